@@ -96,14 +96,13 @@ static _Noreturn void child(const struct campaign *campaign, struct slot *slot)
     _exit(0);
 }
 
-/* Every scenario meets every size of a cluster, whatever the first seed is. But for the last one, `planned`: there no
- * command may fail, and of planned changes that overlap some still make one fail. */
+/* Every scenario meets every size of a cluster, whatever the first seed is. */
 static void choose(const struct campaign *campaign, struct slot *slot, uint64_t seed)
 {
     const struct sim_campaign_options *options = campaign->options;
     const char *const *names = sim_cluster_scenarios();
     uint64_t count = 0;
-    while (names[count + 1] != NULL)
+    while (names[count] != NULL)
         count++;
     slot->seed = seed;
     slot->nodes = options->nodes > 0 ? options->nodes : 3 + 2 * (seed % 3);

@@ -3,7 +3,7 @@
 /* Protocols:
  *   1  0.2.0
  *   2  0.3.0: numbers of buckets are given out again (cluster/node/numbers.c); a cluster of several nodes is restored
- *      into in steps that are compared; bodies of messages may grow at their end
+ *      into in steps that are compared; bodies of messages may grow at their end; a node that stops says so
  * A program with another table is linked in place of this file: tests/next. */
 
 const struct release release_own = {.lowest = 1, .highest = 2, .version = DURAMEN_VERSION};

@@ -618,6 +618,7 @@ bool node_hand_over(struct node *node)
         (void)group_transfer(group, 0); /* if nobody suits now, somebody may in the next call */
     }
     node->handing_over = true;
+    if (!busy) routing_say_stopping(node);
     return !busy && node->requests.executions == NULL && node->requests.replies == NULL;
 }
 

@@ -171,6 +171,7 @@ enum {
     LEVEL_NUMBERS = 2, /* numbers of buckets are given out again */
     LEVEL_RESTORE = 2, /* into a running cluster, compared and with the time */
     LEVEL_GROWTH = 2, /* bodies of all messages may grow at their end */
+    LEVEL_STOPPING = 2, /* a node that stops says so */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);

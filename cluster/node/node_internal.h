@@ -100,6 +100,9 @@ void requests_route_again(struct node *node, uint16_t range);
 void routing_tick(struct node *node);
 void routing_on_message(struct node *node, uint16_t from, const struct message *message);
 void routing_peer_down(struct node *node, uint16_t number);
+/* This node has handed its ranges over: peers are to send it no more requests, whatever they believe it leads. */
+void routing_say_stopping(struct node *node);
+void routing_on_stopping(struct node *node, uint16_t from);
 void routing_free(struct node *node);
 /* Whom to ask; 0: nobody is known. routing_leader() asks for one then, and requests_route_again() follows. */
 uint16_t routing_known(const struct node *node, uint16_t range);

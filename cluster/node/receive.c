@@ -150,6 +150,9 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
     case WIRE_RING:
         routing_on_message(node, from->node, message);
         break;
+    case WIRE_STOPPING:
+        routing_on_stopping(node, from->node);
+        break;
     case WIRE_JOIN_REPLY:
         wire_dropped(node, NODE_DROP_LATE); /* an answer to an earlier question */
         break;
@@ -196,6 +199,7 @@ static void on_frame(
         for (int i = 0; i < NET_LANES; i++)
             peer->assembly[i].id = peer->assembly[i].dropped = 0;
         peer->boot = from->boot;
+        peer->stopping = false;
     }
     peer->heard_ns = node->now_ns;
     if (node->membership.table.count > 0 && from->node >= node->membership.table.next_number &&

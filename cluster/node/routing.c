@@ -83,11 +83,13 @@ static void send_output(struct node *node)
     }
 }
 
-/* What another node says of a leader may be old: one that cannot be reached now is not taken up. */
+/* What is said of a leader may be old. A write that is sent to a process that has ended, or ends while it is under way,
+ * has an unknown outcome; one that waits here for the next leader has not. */
 static bool may_lead(const struct node *node, uint16_t number)
 {
-    return number != node->config.number && has_address(node, number) &&
-        peer_find(node, number)->up;
+    if (number == node->config.number || !has_address(node, number)) return false;
+    const struct peer *peer = peer_find(node, number);
+    return peer->up && !peer->stopping;
 }
 
 /* The ring has answered. */
@@ -198,15 +200,14 @@ static uint16_t believed(const struct node *node, uint16_t range)
     bool knows = group != NULL && group->stale_ns == 0 &&
         raft_config_is_voter(&group->raft.config, node->config.number);
     uint16_t own = knows ? group->raft.leader : 0;
-    return own != 0 && own != hint->denied_by ? own : hint->leader;
+    bool there = own == node->config.number || may_lead(node, own);
+    return there && own != hint->denied_by ? own : hint->leader;
 }
 
 uint16_t routing_known(const struct node *node, uint16_t range)
 {
     uint16_t leader = believed(node, range);
-    /* one that was removed a moment ago would not hear of the request */
-    bool there = leader == node->config.number || has_address(node, leader);
-    return there ? leader : 0;
+    return leader == node->config.number || may_lead(node, leader) ? leader : 0;
 }
 
 /* A node without a replica of range 0 hears of a new leader late. But it knows who shall have the range: each of those
@@ -259,6 +260,22 @@ void routing_peer_down(struct node *node, uint16_t number)
         struct range_hint *hint = &routing->hints[range];
         if (hint->leader == number) hint->leader = 0;
     }
+}
+
+void routing_say_stopping(struct node *node)
+{
+    if (node->said_stopping || node_level(node) < LEVEL_STOPPING) return;
+    node->said_stopping = true;
+    for (uint16_t number = 1; number <= node->wire.peers_end; number++) {
+        if (has_address(node, number))
+            (void)wire_add(node, number, NET_CONTROL, WIRE_STOPPING, 0, 0); /* it is a hint */
+    }
+}
+
+void routing_on_stopping(struct node *node, uint16_t from)
+{
+    struct peer *peer = peer_of(node, from);
+    if (peer != NULL) peer->stopping = true;
 }
 
 /* ---- telling the way ---- */

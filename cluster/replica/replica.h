@@ -72,6 +72,7 @@ enum wire_type {
     WIRE_RING, /* whom to ask for a range, and the upkeep of that */
     WIRE_BACKUP, /* backup_internal.h has what is said */
     WIRE_TOLD, /* node_tell() */
+    WIRE_STOPPING, /* the sender's process evaluates no more requests, and is about to end */
     WIRE_TYPES
 };
 
@@ -263,6 +264,7 @@ struct peer {
     struct lane_buffer lanes[NET_LANES];
     struct assembly assembly[NET_LANES];
     uint64_t boot;
+    bool stopping; /* that process has said WIRE_STOPPING */
     uint64_t heard_ns; /* when a frame last came from it */
     uint64_t lazy_ns; /* since when something lazy waits */
     uint64_t part_id;
@@ -457,6 +459,7 @@ struct node {
     bool failed;
     bool opening;
     bool handing_over;
+    bool said_stopping;
 
     uint32_t group_slots; /* ranges + 1; behind them is the group of what is this node's alone */
     struct group **groups; /* NULL: no replica here */

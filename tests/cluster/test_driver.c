@@ -403,6 +403,7 @@ Test(driver, who_only_learns_a_range_does_not_answer_as_a_copy)
     settle();
     cr_assert(node_has(world.node, 1));
     world.silent[1] = true;
+    peer_of(world.node, 1)->up = true;
     struct node_request request = {.done = on_nothing, .read_only = true, .copy = true};
     cr_assert_eq(node_request_start(world.node, &request, 1, bytes_of_text("x")), OK);
     turn();

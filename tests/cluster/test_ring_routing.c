@@ -179,3 +179,20 @@ Test(ring_routing, a_leader_whose_connection_breaks_is_forgotten, .fini = end)
     answer(OWNER);
     cr_assert_eq(sent_to(OWNER, ids), 1);
 }
+
+/* A write that was under way to it when it ended would have an unknown outcome. */
+Test(ring_routing, who_has_said_that_it_stops_is_asked_no_more, .fini = end)
+{
+    uint64_t ids[8];
+    open_ring();
+    start(1);
+    answer(1);
+    node_request_cancel(world.node, &requests[0]);
+    deliver(1, WIRE_STOPPING, bytes_of(NULL, 0), bytes_of(NULL, 0));
+    run(300);
+    start(1);
+    answer(1);
+    cr_assert_eq(sent_to(1, ids), 1, "only the first one");
+    answer(OWNER);
+    cr_assert_eq(sent_to(OWNER, ids), 1);
+}
