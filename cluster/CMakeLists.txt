@@ -6,7 +6,7 @@ layer(cluster_swim SOURCES swim/swim.c swim/wire.c USES base)
 layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_directory SOURCES directory/vertex.c directory/home.c directory/span.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
-layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
+layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/text.h"
 #include "cluster/jobs/lexer.h"
 #include "cluster/jobs/program_internal.h"
 
@@ -468,11 +467,6 @@ enum err job_compile(
 {
     if (text.size > JOB_TEXT_MAX) {
         job_fault_set(fault_out, 0, "a program has at most %d bytes", JOB_TEXT_MAX);
-        return ERR_INVALID;
-    }
-    const char *wrong = text_open(text, &text);
-    if (wrong != NULL) {
-        job_fault_set(fault_out, 0, "the text %s", wrong);
         return ERR_INVALID;
     }
     struct job_program *program = calloc(1, sizeof *program + text.size);

@@ -19,28 +19,20 @@ static struct bytes take(struct lexer *lexer, size_t size)
     return taken;
 }
 
-/* Bytes of the line end at the front: LF, CR LF or CR; 0: there is none. */
-static size_t line_end(const struct lexer *lexer)
-{
-    if (bytes_have_prefix(lexer->rest, bytes_of_text("\r\n"))) return 2;
-    return lexer->rest.at[0] == '\n' || lexer->rest.at[0] == '\r';
-}
-
 static void skip_blanks(struct lexer *lexer)
 {
     bool comment = false;
     while (lexer->rest.size > 0) {
-        size_t end = line_end(lexer), blank = text_blank(lexer->rest);
-        if (end > 0) {
+        uint8_t byte = lexer->rest.at[0];
+        if (byte == '\n') {
             lexer->line++;
-            lexer->ends_with_cr = lexer->rest.at[0] == '\r';
             comment = false;
-        } else if (lexer->rest.at[0] == '#') {
+        } else if (byte == '#') {
             comment = true;
-        } else if (!comment && blank == 0) {
+        } else if (!comment && byte != ' ' && byte != '\t' && byte != '\r') {
             return;
         }
-        take(lexer, end > 0 ? end : blank > 0 ? blank : 1);
+        take(lexer, 1);
     }
 }
 
@@ -75,9 +67,7 @@ static const char *take_text(struct lexer *lexer, struct token *token)
     uint8_t quote = take(lexer, 1).at[0], *at = lexer->texts;
     token->kind = TOKEN_TEXT;
     while (lexer->rest.size > 0) {
-        size_t end = lexer->ends_with_cr ? line_end(lexer) : 0;
-        uint8_t byte = take(lexer, end > 0 ? end : 1).at[0];
-        if (end > 0) byte = '\n';
+        uint8_t byte = take(lexer, 1).at[0];
         if (byte == quote) {
             token->bytes = bytes_of(lexer->texts, (size_t)(at - lexer->texts));
             lexer->texts = at;

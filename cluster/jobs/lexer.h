@@ -24,8 +24,6 @@ struct token {
 struct lexer {
     struct bytes rest;
     uint32_t line; /* from 1 */
-    bool
-        ends_with_cr; /* the last line did, as on Windows: so do those within a text, which mean LF */
     uint8_t *texts; /* where the next text goes; the room of all that is left suffices */
 };
 

@@ -29,6 +29,10 @@ struct job_fault {
     char text[160];
 };
 
+/* Appends a program as it is to be stored: without the byte-order mark, line ends and blanks of its editor that the
+ * language does not have. So what is stored means the same to every version. ERR_INVALID: *fault_out says why. */
+enum err job_plain(
+    struct bytes saved, struct buffer *plain, struct job_fault *fault_out) MUST_CHECK;
 /* ERR_INVALID: *fault_out says why; ERR_NOMEM. The program does not need the text any more. */
 enum err job_compile(
     struct bytes text, struct job_program **program_out, struct job_fault *fault_out) MUST_CHECK;

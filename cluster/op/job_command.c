@@ -28,20 +28,23 @@ static bool find_text(struct call *call, struct bytes *text_out)
 
 static void run_define(struct call *call)
 {
-    struct bytes name = call->argv[JOB_NAME], text = call->argv[JOB_NAME + 1];
+    struct bytes name = call->argv[JOB_NAME];
+    struct buffer text = {0};
     struct job_program *program;
     struct job_fault fault;
     if (!job_name_is_legal(name)) {
         answer_error(&call->answer, ANSWER_WRONG, JOB_NAME_RULE);
         return;
     }
-    enum err err = job_compile(text, &program, &fault);
-    if (err != OK) {
+    enum err err = job_plain(call->argv[JOB_NAME + 1], &text, &fault);
+    if (err == OK) err = job_compile(buffer_view(&text), &program, &fault);
+    if (err == OK) {
+        job_program_free(program);
+        if (call_put_hidden(call, JOB_TEXT_BUCKET, name, buffer_view(&text), 0)) reply_ok(call);
+    } else {
         (void)job_refuse_fault(&call->answer, err, &fault);
-        return;
     }
-    job_program_free(program);
-    if (call_put_hidden(call, JOB_TEXT_BUCKET, name, text, 0)) reply_ok(call);
+    buffer_deinit(&text);
 }
 
 static void run_show(struct call *call)

@@ -76,6 +76,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct job_program *program;
     struct job_fault fault = {0};
+    struct buffer plain = {0};
+    if (job_plain(bytes_of(data, size), &plain, &fault) == OK) ASSERT(plain.size <= size);
+    buffer_deinit(&plain);
+    fault = (struct job_fault){0};
     enum err err = job_compile(bytes_of(data, size), &program, &fault);
     if (err != OK) {
         ASSERT(err == ERR_NOMEM || fault.text[0] != '\0');

@@ -150,24 +150,43 @@ Test(job_language, a_transfer_moves_money_or_says_why_not)
 }
 
 /* As editors, systems and web pages give it on. */
-Test(job_language, a_program_is_what_its_writer_sees)
+Test(job_language, a_program_is_stored_as_its_writer_sees_it)
+{
+    static const struct {
+        const char *saved, *stored; /* NULL: as it came */
+    } cases[] = {
+        {"\ufeff# one\r\nreturn x, 'a\r\nb'\r\n", "# one\r\nreturn x, 'a\nb'\r\n"},
+        {"# it's one\rx = 1\rreturn x\r", "# it's one\nx = 1\nreturn x\n"},
+        {"x\u00a0= '\u00a0\\'\u00a0'\n\u200breturn x\t\n", "x = '\u00a0\\'\u00a0'\n return x\t\n"},
+        {"return 'a\r\nb'\r\n", "return 'a\nb'\r\n"},
+        {"x = 1\nreturn 'a\r\nb'\n", NULL},
+        {"return 'a\r\nb'", NULL},
+        {"return '#\\", NULL},
+    };
+    struct job_fault fault;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct buffer plain = {0};
+        const char *stored = cases[i].stored != NULL ? cases[i].stored : cases[i].saved;
+        cr_assert_eq(job_plain(bytes_of_text(cases[i].saved), &plain, &fault), OK);
+        cr_expect(bytes_equal(buffer_view(&plain), bytes_of_text(stored)), "case %zu", i);
+        buffer_deinit(&plain);
+    }
+    cr_assert_eq(job_plain(bytes_of("r\0e\0", 4), &(struct buffer){0}, &fault), ERR_INVALID);
+    cr_assert(strstr(fault.text, "UTF-16") != NULL, "%s", fault.text);
+}
+
+/* What 0.2.0 has stored, and what its nodes run beside newer ones. */
+Test(job_language, a_stored_program_means_what_it_always_did)
 {
     static const struct expected cases[] = {
-        {"\ufeff# one\r\nx = 1\r\nreturn x, 'a\r\nb'\r\n", "1 \"a\nb\""},
-        {"# one\rx = 1\rreturn x\r", "1"},
-        {"# one\nx\u00a0= 1 \n\u200breturn x\t\n\n", "1"},
-        {"x = 1\nreturn 'a\r\nb'", "\"a\r\nb\""},
-        {"return 'a\r\nb'", "\"a\r\nb\""},
+        {"x = 1\r\nreturn 'a\r\nb'\r\n", "\"a\r\nb\""},
+        {"# old\rreturn 2\nreturn 1", "1"},
         {"return \u201ca\u201d",
             "wrong 1: this character means nothing outside of texts (and, or, not are words): "
             "\u201c"},
         {"# one\r\n\r\nreturn 1 / 0\r\n", "broke 3: it divides by zero"},
     };
     EXPECT_ALL(cases);
-    struct job_program *program;
-    struct job_fault fault;
-    cr_assert_eq(job_compile(bytes_of("r\0e\0", 4), &program, &fault), ERR_INVALID);
-    cr_assert(strstr(fault.text, "UTF-16") != NULL, "%s", fault.text);
 }
 
 Test(job_language, operators_bind_as_in_arithmetic)
