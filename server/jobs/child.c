@@ -185,9 +185,15 @@ static const char *flaw_of(struct bytes front)
     if (executable || wrong != NULL) return wrong;
     if (!bytes_have_prefix(text, bytes_of_text("#!"))) return NULL;
     if (text.size < front.size) return "has a byte-order mark before its #!; save it without";
-    return memmem(text.at, text.size, "\r\n", 2) != NULL
-        ? "has lines that end with CR LF, as on Windows; save it with LF"
-        : NULL;
+    if (memmem(text.at, text.size, "\r\n", 2) != NULL)
+        return "has lines that end with CR LF, as on Windows; save it with LF";
+    if (memchr(text.at, '\r', text.size) != NULL)
+        return "has lines that end with CR; save it with LF";
+    for (size_t i = 0; i < text.size && text.at[i] != '\n'; i++) {
+        if (text_blank(bytes_of(text.at + i, text.size - i)) > 1)
+            return "has a blank in its #! line that is no plain space";
+    }
+    return NULL;
 }
 
 const char *child_flaw(const char *folder, const char *name)

@@ -310,6 +310,7 @@ Test(child, a_file_that_does_not_run_says_why)
         const char *text, *why;
     } cases[] = {{"#!/bin/sh\r\necho\r\n", "CR LF"}, {"\ufeff#!/bin/sh\necho\n", "byte-order mark"},
         {"#!/no/such/shell -e\necho\n", "/no/such/shell -e, which is not there"},
+        {"#!/bin/sh\recho\r", "end with CR;"}, {"#!/bin/sh\u00a0\necho\n", "no plain space"},
         {"echo\n", "no #! line"}, {"\xff\xfe#", "UTF-16"}};
     const char *const arguments[] = {"job", NULL};
     struct child_command command = command_of(arguments);
