@@ -136,7 +136,7 @@ struct watch {
     struct guard *guard;
     pid_t command;
     int caller; /* readable when that has ended */
-    bool ending; /* it was sent a signal that ends most */
+    bool signalled; /* it was sent a signal, which may be why it ends, whatever its status says */
     bool asked; /* to end, by this process, which kills it at: */
     uint64_t kill_ns;
 };
@@ -175,7 +175,7 @@ static void take_signals(struct watch *watch)
     while (read(watch->guard->signals, &signal, sizeof signal) == sizeof signal) {
         int number = (int)signal.ssi_signo;
         if (number == SIGCHLD) continue;
-        if (number == SIGTERM || number == SIGINT || number == SIGQUIT) watch->ending = true;
+        watch->signalled = true;
         pass_on(watch, number);
     }
 }
@@ -231,7 +231,7 @@ static void wait_for(struct watch *watch, bool all)
 static _Noreturn void guard_command(struct watch *watch)
 {
     wait_for(watch, false);
-    if (watch->asked || watch->ending || WIFSIGNALED(watch->guard->status)) {
+    if (watch->asked || watch->signalled || WIFSIGNALED(watch->guard->status)) {
         if (watch->asked) {
             pass_on(watch, SIGTERM);
         } else {

@@ -135,8 +135,11 @@ WORKER = "setsid sh -c 'trap \"\" TERM HUP USR1 USR2 ALRM; echo $$; while :; do 
 def test_nothing_runs_on_without_the_right():
     with Node() as node:
         make_directory(node)
-        for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGALRM, signal.SIGKILL, signal.SIGSTOP):
-            process = own(node, "sh", "-c", WORKER, flags=("--ttl", "3s"))
+        ways = [(number, "") for number in (
+            signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGALRM, signal.SIGKILL, signal.SIGSTOP)]
+        # a shell that traps the signal comes out of its wait, and ends as if by itself
+        for number, trap in ways + [(signal.SIGUSR1, "trap : USR1; ")]:
+            process = own(node, "sh", "-c", trap + WORKER, flags=("--ttl", "3s"))
             worker = has_begun(process)
             process.send_signal(number)
             other = node.client()
