@@ -67,7 +67,10 @@ static void get(
                                      : error(500, "internal", err_text(err));
         return;
     }
-    if (!conditions_hold(request, err == OK ? value.version : 0, answer)) return;
+    if (!conditions_hold(request, err == OK ? value.version : 0, answer)) {
+        if (answer->status == 304) answer->size = value.bytes.size;
+        return;
+    }
     if (err == ERR_NOT_FOUND) {
         host->keys_missed++;
         *answer = error(404, "not_found", "there is no such key");
@@ -357,6 +360,7 @@ bool entry_execute(
         return false;
     }
     forward_put_answer(execution->reply, &answer);
+    if (answer.status == 304) forward_put_u64(execution->reply, answer.size);
     return true;
 }
 
@@ -370,6 +374,7 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     ASSERT(entry->active);
     entry->active = false;
     if (outcome == NODE_REPLIED) forward_get_answer(&reader, &answer);
+    if (answer.status == 304 && !forward_at_end(&reader)) answer.size = forward_get_u64(&reader);
     if (outcome == NODE_REPLIED && (reader.failed || answer.status < 200 || answer.status > 599))
         answer = error(500, "internal", "another node's answer makes no sense");
     entry->done(entry, outcome, &answer);

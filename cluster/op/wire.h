@@ -137,6 +137,7 @@ struct forward_answer {
     uint64_t version; /* 0: none */
     struct bytes code, message; /* of an error */
     struct bytes body;
+    uint64_t size; /* 304: of the value that is not sent; between nodes it follows the answer */
 };
 struct forward_entry {
     struct bytes key, value;

@@ -309,6 +309,7 @@ static void take_answer(struct request *request, const struct forward_answer *an
         .code = answer->code.size > 0 ? (const char *)answer->code.at : NULL,
         .message = answer->message.size > 0 ? (const char *)answer->message.at : "",
         .version = answer->version,
+        .size = answer->size,
         .value = answer->status == 200};
 }
 
@@ -324,6 +325,7 @@ static void on_key_answered(
             .code = answer->code.size > 0 ? request->code : NULL,
             .message = request->message,
             .version = answer->version,
+            .size = answer->size,
             .value = answer->status == 200};
         if (request->outcome.value) request_take_value(request, answer->body);
     } else {

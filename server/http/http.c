@@ -188,10 +188,24 @@ static void tell_caches(struct MHD_Response *response, uint64_t version)
     response_header(response, "Cache-Control", "no-cache");
 }
 
+static ssize_t read_nothing(void *ctx, uint64_t position, char *target, size_t capacity)
+{
+    (void)ctx, (void)position, (void)target, (void)capacity;
+    return MHD_CONTENT_READER_END_WITH_ERROR;
+}
+
+/* The library tells the length of a 304 as of any answer, and sends no body: it must be that of the 200 (RFC 9110,
+ * 8.6). */
+static struct MHD_Response *response_of_length(uint64_t size)
+{
+    return MHD_create_response_from_callback(size, 1, read_nothing, NULL, NULL);
+}
+
 static enum MHD_Result answer_value(struct request *request)
 {
     bool kept = request->outcome.status == 304;
-    struct MHD_Response *response = response_of_value(request);
+    struct MHD_Response *response =
+        kept ? response_of_length(request->outcome.size) : response_of_value(request);
     if (response == NULL) return MHD_NO;
     tell_caches(response, request->outcome.version);
     return request_queue(
@@ -389,7 +403,8 @@ static enum MHD_Result answer_page(struct request *request)
     if (request->if_none_match.at != NULL &&
         versions_match(request->if_none_match, asset->version, true, &kept) != OK)
         kept = false;
-    struct MHD_Response *response = response_of(kept ? bytes_of(NULL, 0) : asset->content);
+    struct MHD_Response *response =
+        kept ? response_of_length(asset->content.size) : response_of(asset->content);
     if (response == NULL) return MHD_NO;
     tell_caches(response, asset->version);
     response_header(response, "Content-Security-Policy",

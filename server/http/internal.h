@@ -65,6 +65,7 @@ struct outcome {
     const char *challenge; /* WWW-Authenticate */
     const char *encodings; /* Accept-Encoding: those that a body may have */
     uint64_t version; /* ETag, if not 0 */
+    uint64_t size; /* 304: of the value that is not sent */
     unsigned retry_s;
     bool value; /* request.value is the body */
     bool page; /* and it is JSON */

@@ -277,6 +277,8 @@ def test_http_goes_through_every_node():
                 check(status == 201, status)
                 tag = headers["etag"]
                 check(other.http("GET", "/kv/%s%d" % (name, i))[2] == b"%d" % i)
+                status, kept, _ = other.http("GET", "/kv/%s%d" % (name, i), None, {"If-None-Match": tag})
+                check((status, kept["content-length"]) == (304, str(len(str(i)))), status, kept)
                 check(other.http("PUT", "/kv/%s%d" % (name, i), b"x", {"If-None-Match": "*"})[0] == 412)
                 check(other.http("PUT", "/kv/%s%d" % (name, i), b"y", {"If-Match": tag})[0] == 204)
                 check(node.http("PUT", "/kv/%s%d" % (name, i), b"z", {"If-Match": tag})[0] == 412)

@@ -95,7 +95,7 @@ def test_versions_are_compare_and_set():
 
 def test_what_a_cache_keeps_of_an_answer_a_304_says_too():
     """RFC 9110, 15.4.5. Without that a cache forgets what it has, or keeps it for longer than it may."""
-    kept = ("cache-control", "content-location", "etag", "expires", "vary")
+    kept = ("cache-control", "content-length", "content-location", "etag", "expires", "vary")
     with Node() as node:
         check(node.http("PUT", "/kv/k", b"v")[0] == node.http("PUT", "/buckets/site/kv/k", b"v")[0] == 201)
         for path in ("/kv/k", "/buckets/site/kv/k", "/", "/dashboard.js"):
