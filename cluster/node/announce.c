@@ -96,10 +96,11 @@ static void announce_to(struct node *node, uint16_t number, struct bytes questio
         node, number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number, question, bytes_of(NULL, 0));
 }
 
-void announce_to_peer(struct node *node, uint16_t number)
+void announce_to_peer(struct node *node, const struct peer *peer)
 {
     uint8_t bytes[JOIN_MESSAGE_MAX];
-    announce_to(node, number, bytes_of(bytes, own_question(node, bytes)));
+    if (peer->confirms && program_is_told(node)) return;
+    announce_to(node, peer->number, bytes_of(bytes, own_question(node, bytes)));
 }
 
 /* Asks at the addresses of --join, too, as long as the others are not found: all may have moved. */
@@ -292,6 +293,20 @@ static void keep_question(struct node *node, uint16_t number, struct bytes quest
     (void)!buffer_append(&peer->question, question.at, question.size);
 }
 
+static void note_program(struct node *node, uint16_t number, const struct release *program)
+{
+    struct peer *peer = peer_of(node, number);
+    if (peer == NULL) return;
+    const char *own = node->config.release->version;
+    bool news = !peer->program_heard || strcmp(peer->program.version, program->version) != 0;
+    if (news && strcmp(program->version, own) != 0)
+        log_info("a member runs another version; what is new waits until all can do it",
+            "member=%u version=%s own=%s", number,
+            program->version[0] != '\0' ? program->version : "older", own);
+    peer->program = *program;
+    peer->program_heard = true;
+}
+
 void announce_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct join_question question;
@@ -329,8 +344,7 @@ void announce_on_message(struct node *node, uint16_t from, const struct message 
         return;
     }
     note_address(node, from, &question);
-    struct peer *peer = peer_of(node, from);
-    if (peer != NULL) peer->program = question.program;
+    note_program(node, from, &question.program);
     if (member == NULL || strcmp(member->peer, question.peer) != 0)
         pass_on(node, from, message->body);
     keep_question(node, from, message->body);
@@ -353,6 +367,8 @@ static void answer_join(struct node *node, const struct join_question *question,
     memcpy(result.cluster_id, node->config.cluster_id, 16);
     const struct member *member = members_by_number(&node->membership.table, decision->number);
     if (decision->accepted && member == NULL) return; /* it will ask again */
+    if (!decision->accepted)
+        log_warn("a node may not join", "name=%s why=\"%s\"", question->name, decision->detail);
     if (member != NULL) snprintf(result.name, sizeof result.name, "%s", member->name);
     snprintf(result.detail, sizeof result.detail, "%.190s", decision->detail);
     for (uint32_t i = 0; i < node->membership.table.count && result.peer_count < JOIN_PEERS_MAX;

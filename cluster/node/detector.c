@@ -93,7 +93,7 @@ void membership_event(struct node *node, uint16_t number, enum net_event event)
             peer->up = true;
             peer->strange = false;
             peer->refused_ns = 0;
-            if (!peer->confirms) announce_to_peer(node, number);
+            announce_to_peer(node, peer);
         }
         swim_hint(&node->membership.swim, number, true);
         break;

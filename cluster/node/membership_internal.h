@@ -64,8 +64,9 @@ void digest_head(uint8_t *at, uint16_t what, uint16_t number, uint16_t age_ms, s
 /* announce.c */
 /* Says where this process is until the table says so, and asks every peer that has not confirmed this start. */
 void announce_tick(struct node *node);
-/* The same, to one peer, now. */
-void announce_to_peer(struct node *node, uint16_t number);
+/* The same, to a peer that has just been reached, if it has to confirm this start or the table does not say which
+ * program runs here. */
+void announce_to_peer(struct node *node, const struct peer *peer);
 /* Tells the leader of the table which starts were confirmed here, until the table has them. */
 void announce_starts(struct node *node);
 void announce_on_message(struct node *node, uint16_t from, const struct message *message);

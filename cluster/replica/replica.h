@@ -247,6 +247,7 @@ struct peer {
     struct buffer question; /* what it said of itself, until the table has that start */
     struct release
         program; /* as it has said itself; a leader of an older version does not note it */
+    bool program_heard;
     uint64_t refused_boot; /* the process that was last told that it must not go on */
     char address
         [MEMBERS_ADDRESS_MAX]; /* where it said it is, in start `address_start` of its folder */

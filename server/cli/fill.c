@@ -377,9 +377,15 @@ static bool begin(struct fill_run *run, char *detail, size_t detail_size)
     char parameters[100];
     snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu",
         (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source));
-    return find_buckets(run, false, detail, detail_size) &&
-        ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200 &&
-        find_buckets(run, true, detail, detail_size);
+    if (find_buckets(run, false, detail, detail_size) &&
+        ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
+        return find_buckets(run, true, detail, detail_size);
+    /* what 0.2 says of parameters that it does not know */
+    if (strstr(detail, "a restore takes ?step=") != NULL)
+        snprintf(detail, detail_size,
+            "%s runs an older version, which cannot compare what it is given: upgrade it first",
+            run->node);
+    return false;
 }
 
 static enum err send_all(

@@ -73,6 +73,7 @@ def look_between(cluster, newer, level):
     shown = cluster[0].run("member", "list").out
     check(newer in shown, "member list shows versions", shown)
     check("between versions" in cluster[0].run("status").out, "the status says so")
+    check(any("runs another version" in node.stderr() for node in cluster), "and so does a log")
     check(level_of(cluster[0]) == level, "the level waits for all", level_of(cluster[0]), level)
 
 
