@@ -1,8 +1,11 @@
 #include "base/text.h"
 
-/* Byte-order marks stand within texts, too, where files were put together. */
-static const char *const blanks[] = {
-    " ", "\t", "\r", "\n", "\v", "\f", "\u00a0", "\u200b", "\u202f", "\ufeff"};
+/* Unicode's white space, then what has no width: marks of joining, of direction and of byte order. The last stand
+ * within texts, too, where files were put together. */
+static const char *const blanks[] = {" ", "\t", "\r", "\n", "\v", "\f", "\xc2\x85", "\u00a0",
+    "\u1680", "\u2000", "\u2001", "\u2002", "\u2003", "\u2004", "\u2005", "\u2006", "\u2007",
+    "\u2008", "\u2009", "\u200a", "\u2028", "\u2029", "\u202f", "\u205f", "\u3000", "\u200b",
+    "\u200c", "\u200d", "\u200e", "\u200f", "\u2060", "\ufeff"};
 enum { BLANKS = sizeof blanks / sizeof *blanks };
 
 static const char byte_order_mark[] = "\ufeff";
@@ -130,6 +133,13 @@ struct bytes text_value(struct bytes text)
     struct bytes inner;
     if (unquote(text_trim(text), &inner)) return inner;
     return text_trim(text_before(text, remarks));
+}
+
+bool text_is_unclear(struct bytes text)
+{
+    struct bytes inner, rest = behind(text, text_before(text, remarks).size);
+    if (rest.size < 2 || unquote(text_trim(text), &inner)) return false;
+    return rest.at[1] != rest.at[0] && text_blank(behind(rest, 1)) == 0;
 }
 
 const char *text_password(struct bytes file, struct bytes *password_out)

@@ -6,7 +6,7 @@
 /* Text that people give, whatever editor, shell or system has written it down. What is no part of what they see is no
  * part of it here. docs/OPERATIONS.md, "What you type", has the rules for users; whoever reads such a text uses these.
  *
- * A blank is a space, a tab, a line end, a no-break or zero-width space, or a byte-order mark. */
+ * A blank is white space of any kind, or a mark without width, such as that of byte order. */
 
 /* NULL: *text_out is the file's text, without its byte-order mark. Else why it cannot be read: "is ...". */
 const char *text_open(struct bytes file, struct bytes *text_out);
@@ -21,6 +21,8 @@ struct bytes text_before(struct bytes text, const char *marks);
 /* The value in what stands behind `name =`: without blanks around it and a remark behind it, both of which belong to it
  * in quotes, "..." or '...'. */
 struct bytes text_value(struct bytes text);
+/* The remark behind the value may as well be a part of it, as no blank follows its mark: `disk #2`. */
+bool text_is_unclear(struct bytes text);
 /* Bytes of the blank, or of the UTF-8 character, that the text begins with; 0: it does not. */
 size_t text_blank(struct bytes text);
 size_t text_character(struct bytes text);

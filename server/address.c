@@ -70,11 +70,13 @@ static void address_text(const struct sockaddr_storage *address, char *text, siz
     }
 }
 
-/* A socket bound to the first of the addresses that this machine has; -1: errno says why there is none. */
-static int bind_first(const struct addrinfo *address)
+/* A socket bound to the first of the addresses that this machine has, and that others can reach only if `open`; -1:
+ * errno says why there is none. */
+static int bind_first(const struct addrinfo *address, bool open)
 {
     int fd = -1, one = 1;
     for (; address != NULL; address = address->ai_next) {
+        if (!open && !is_loopback(address)) continue;
         fd = socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
         if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0 &&
             bind(fd, address->ai_addr, address->ai_addrlen) == 0)
@@ -103,12 +105,13 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
     struct addrinfo *addresses;
     int code = resolve(flag, text, &addresses);
     if (code != 0) return code;
-    if (!are_loopback(addresses) && server->config.password_hash == NULL) {
+    bool guarded = server->config.password_hash != NULL;
+    if (!is_loopback(addresses) && !guarded) {
         server_complain("--%s %s can be reached from other machines, so it needs a password: set "
                         "requirepass or password-file, or listen on 127.0.0.1",
             flag, text);
         code = EXIT_USAGE;
-    } else if ((*fd_out = bind_first(addresses)) < 0) {
+    } else if ((*fd_out = bind_first(addresses, guarded)) < 0) {
         server_complain(errno == EADDRINUSE
                 ? "--%s %s: the port is in use by another process; stop it or choose another"
                 : "--%s %s cannot be listened on: %m",

@@ -321,9 +321,7 @@ int peer_settle(struct server *server, struct folder *folder)
             server->config.join, folder->path);
         return EXIT_USAGE;
     }
-    uint8_t nothing[sizeof identity.restored_from] = {0};
-    bool restored = memcmp(identity.restored_from, nothing, sizeof nothing) != 0;
-    if (peer_seeds(server) != NULL && restored) {
+    if (peer_seeds(server) != NULL && folder_is_restored(&identity)) {
         server_complain("%s holds data of a backup and cannot join another cluster; start it "
                         "without --join, then let empty nodes join it",
             folder->path);

@@ -2,6 +2,7 @@
 
 #include <poll.h>
 
+#include "base/logger.h"
 #include "cluster/net/nng.h"
 #include "server/rejoin.h"
 
@@ -39,14 +40,6 @@ static bool have_spoken(const struct net *net, const struct asked *asked, uint16
     return i == count;
 }
 
-/* One file for all nodes names each of them. */
-static bool names_itself(const struct server *server, const char *const *seeds)
-{
-    while (*seeds != NULL && strcmp(*seeds, server->peer_text) != 0)
-        seeds++;
-    return *seeds != NULL;
-}
-
 static void on_frame(
     void *receiver, const struct net_peer *from, enum net_lane lane, struct bytes frame)
 {
@@ -63,7 +56,6 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     struct start_history starts;
     struct asked asked = {0};
     uint16_t count = 0;
-    if (names_itself(server, seeds)) return true;
     /* damage is found, and told, when the data is opened */
     if (folder_count_start(folder, &starts) != OK) return true;
     struct net_identity identity = {
@@ -71,10 +63,14 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     memcpy(identity.cluster_id, folder->identity.cluster_id, sizeof identity.cluster_id);
     memcpy(identity.store_id, folder->identity.node_id, sizeof identity.store_id);
     net->start(net->ctx, &identity, &asked, on_frame, on_event);
-    for (; count < SEEDS_MAX && seeds[count] != NULL; count++)
-        (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + count), seeds[count]);
+    for (; count < SEEDS_MAX && *seeds != NULL; seeds++) {
+        if (strcmp(*seeds, server->peer_text) == 0)
+            continue; /* one file for all nodes names each */
+        (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + count++), *seeds);
+    }
     uint64_t all = count == SEEDS_MAX ? UINT64_MAX : (UINT64_C(1) << count) - 1;
-    uint64_t wait_ms = rejoin_has_others(folder) ? WAIT_MS : ALONE_WAIT_MS;
+    bool alone = !rejoin_has_others(folder);
+    uint64_t wait_ms = alone ? ALONE_WAIT_MS : WAIT_MS;
     uint64_t until_ns = clock->monotonic_ns(clock->ctx) + wait_ms * 1000000;
     while (!asked.known && !have_spoken(net, &asked, count) &&
         clock->monotonic_ns(clock->ctx) < until_ns) {
@@ -84,5 +80,12 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     }
     for (uint16_t i = 0; i < count; i++)
         (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + i), NULL);
-    return asked.known || asked.strangers != all;
+    if (asked.known || count == 0) return true;
+    if (asked.strangers == all || (alone && asked.strangers != 0)) return false;
+    if (alone || asked.strangers != 0)
+        log_warn(
+            "nobody at --join answers as one of this folder's cluster, in which the node stays; "
+            "to join another one it needs an empty folder and that cluster's secret",
+            "join=%s data=%s", server->config.join, folder->path);
+    return true;
 }

@@ -50,6 +50,7 @@ struct server_config {
     bool leases; /* answer reads by lease */
     char *routing; /* "map" or "chord" */
     char *password_hash; /* argon2id string, NULL: no authentication */
+    char *older_password_hash; /* of what 0.2 read in the same setting; NULL: the same */
     uint32_t connections_max;
     uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
     uint64_t client_memory; /* of all connections together */

@@ -195,6 +195,12 @@ enum err folder_rewrite_identity(struct folder *folder, const struct folder_iden
     return OK;
 }
 
+bool folder_is_restored(const struct folder_identity *identity)
+{
+    uint8_t nothing[sizeof identity->restored_from] = {0};
+    return memcmp(identity->restored_from, nothing, sizeof nothing) != 0;
+}
+
 /* The text has the same length as before and lies in one sector, which a disk writes whole or not at all: so a node can
  * do it on a full disk, too. */
 enum err folder_raise_format(struct folder *folder)

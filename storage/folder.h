@@ -59,6 +59,7 @@ enum err folder_write_identity(const char *path, const struct folder_identity *i
 /* Replaces the identity of an open folder, durably and atomically: with what is known after joining a cluster. */
 enum err folder_rewrite_identity(
     struct folder *folder, const struct folder_identity *identity) MUST_CHECK;
+bool folder_is_restored(const struct folder_identity *identity);
 /* From now on, durably, the folder is of FOLDER_FORMAT: to be called before anything is written that earlier programs
  * could not read, so that they refuse it as that of a newer one. */
 enum err folder_raise_format(struct folder *folder) MUST_CHECK;

@@ -64,6 +64,8 @@ enum { CLI_PASSWORD_SIZE = 1024, CLI_HASH_SIZE = 128 };
 void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE], struct argp_state *state);
 /* Hashes a node's password, unless it is hashed already; "" for none. Complains; returns an exit code. */
 int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE]);
+/* Hashes what 0.2 took for the password in requirepass. False: that is the same, or was none. */
+bool cli_hash_older_password(const struct config *config, char target[CLI_HASH_SIZE]);
 
 /* A byte count for people: "1.5 GiB". Returns target. */
 const char *cli_bytes(double bytes, char *target, size_t capacity);

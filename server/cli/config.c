@@ -643,32 +643,63 @@ static struct bytes older_reading(struct bytes typed, enum config_origin origin)
     return origin == CONFIG_FILE ? text_trim(text_before(typed, ";")) : typed;
 }
 
+/* What its writer means. A password stays as it was read before where a guess would make it a weaker one, or none. */
+static struct bytes meant_by(
+    const struct config_setting *setting, enum config_origin origin, struct bytes typed)
+{
+    if (origin == CONFIG_FLAG || origin == CONFIG_DEFAULT) return text_without_end(typed);
+    struct bytes value = text_value(typed);
+    if (setting->kind != CONFIG_SECRET || (value.size > 0 && !text_is_unclear(typed))) return value;
+    return text_without_end(older_reading(typed, origin));
+}
+
+/* Says what has become of a password that is not simply what stands there. */
+static void explain_password(const struct config_value *value, struct bytes typed,
+    const char *place, config_complain complain, void *ctx)
+{
+    const char *text = value->text != NULL ? value->text : "";
+    const char *what = NULL;
+    if (value->older != NULL) {
+        what = "has blanks, quotes or a remark around it; clients are let in with them or without";
+    } else if (!bytes_equal(text_value(typed), bytes_of_text(text))) {
+        what = "has what may be a remark, which is taken as a part of the password";
+    } else if (text_is_unclear(typed)) {
+        what = text[0] != '\0' ? "ends before the ; that begins a remark"
+                               : "is only a remark, so there is no password";
+    }
+    if (what != NULL)
+        config_say(complain, ctx,
+            "%s: requirepass %s. In a password-file the whole first line counts", place, what);
+}
+
 /* Puts what was meant to target[CONFIG_VALUE_MAX + 1]. NULL, or what is wrong with it. */
 static const char *read_typed(const struct config_setting *setting, enum config_origin origin,
     const char *typed, char *target)
 {
-    struct bytes all = bytes_of_text(typed);
-    bool by_shell = origin == CONFIG_FLAG || origin == CONFIG_DEFAULT;
-    struct bytes value = by_shell ? text_without_end(all) : text_value(all);
-    struct bytes whole = text_without_end(older_reading(all, origin));
+    struct bytes value = meant_by(setting, origin, bytes_of_text(typed));
     if (value.size > CONFIG_VALUE_MAX) return "write less than 4096 bytes";
-    /* a guess would lock out who guesses otherwise */
-    if (setting->kind == CONFIG_SECRET && !bytes_equal(value, whole))
-        return "it does not say whether the blanks, quotes or remark around it belong to the "
-               "password; write it into a password-file, whose whole first line counts";
     memcpy(target, value.at, value.size);
     target[value.size] = '\0';
     return NULL;
 }
 
-/* Keeps the older reading of a path: what it names may be there since then. False: no memory. */
+static void forget_older(struct config_value *value)
+{
+    if (value->older != NULL) explicit_bzero(value->older, strlen(value->older));
+    free(value->older);
+    value->older = NULL;
+}
+
+/* Keeps the older reading of a path or password: what it names may be there since then, and clients may send it. False:
+ * no memory. */
 static bool keep_older(const struct config_setting *setting, enum config_origin origin,
     const char *typed, struct config_value *value)
 {
     struct bytes older = older_reading(bytes_of_text(typed), origin);
-    free(value->older);
-    value->older = NULL;
-    if (setting->kind != CONFIG_PATH || value->text == NULL ||
+    bool secret = setting->kind == CONFIG_SECRET;
+    if (secret) older = text_without_end(older);
+    forget_older(value);
+    if ((setting->kind != CONFIG_PATH && !secret) || value->text == NULL ||
         bytes_equal(older, bytes_of_text(value->text)))
         return true;
     value->older = strndup((const char *)older.at, older.size);
@@ -709,7 +740,10 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     value->text = copy;
     value->origin = text[0] != '\0' ? origin : CONFIG_DEFAULT;
     snprintf(value->place, sizeof value->place, "%s", value->origin == CONFIG_DEFAULT ? "" : place);
-    return keep_older(setting, origin, typed, value) ? OK : ERR_NOMEM;
+    if (!keep_older(setting, origin, typed, value)) return ERR_NOMEM;
+    if (setting->kind == CONFIG_SECRET && origin != CONFIG_FLAG)
+        explain_password(value, bytes_of_text(typed), place, complain, ctx);
+    return OK;
 }
 
 void config_take_older(struct config *config, int index)
@@ -748,7 +782,7 @@ void config_deinit(struct config *config)
         char *text = config->values[i].text;
         if (text != NULL && settings[i].kind == CONFIG_SECRET) explicit_bzero(text, strlen(text));
         free(text);
-        free(config->values[i].older);
+        forget_older(&config->values[i]);
     }
     memset(config, 0, sizeof *config);
 }
@@ -784,7 +818,9 @@ enum err config_environment(
         const char *text = strchr(*variables, '=');
         char name[64];
         if (text == NULL || (size_t)(text - *variables) >= sizeof name) continue;
-        snprintf(name, sizeof name, "%.*s", (int)(text - *variables), *variables);
+        /* the first line of a file of variables may bring its byte-order mark along */
+        struct bytes seen = text_trim(bytes_of(*variables, (size_t)(text - *variables)));
+        snprintf(name, sizeof name, "%.*s", (int)seen.size, (const char *)seen.at);
         if (strncmp(name, "DURAMEN_", 8) != 0) continue;
         bool known = false;
         for (int i = 0; i < CONFIG_SETTINGS && !known; i++) {

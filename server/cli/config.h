@@ -49,7 +49,7 @@ enum { CONFIG_SETTINGS = 39, CONFIG_VALUE_MAX = 4095, CONFIG_FILE_MAX = 1 << 20 
 
 struct config_value {
     char *text; /* as it was meant (base/text.h), checked; addresses in full form; NULL: unset */
-    /* of a path, with what releases up to 0.2 took for a part of it, such as a remark; NULL: the same */
+    /* of a path or password, with what releases up to 0.2 took for a part of it, such as a remark; NULL: the same */
     char *older;
     enum config_origin origin;
     char place[280]; /* "file:line", "DURAMEN_X", "--x"; "" for a default */

@@ -6,14 +6,11 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "base/buffer.h"
 #include "base/text.h"
 #include "server/cli/cli.h"
 #include "server/cli/config.h"
 
 /* Passwords, which nodes and commands read from the same files, and `duramen passwd`. */
-
-enum { FILE_MAX = 65536 };
 
 static const char hashed_prefix[] = "$argon2id$";
 
@@ -34,22 +31,42 @@ static const char *take_password(struct bytes file, char target[CLI_PASSWORD_SIZ
     return NULL;
 }
 
-/* Complains and returns false if there is none. */
-static bool read_password(const char *path, char target[CLI_PASSWORD_SIZE])
+/* The first line only: what writes to a pipe may keep it open. NULL, or why there is no password in it. With `optional`
+ * an empty line means none, "". */
+static const char *take_line(FILE *file, bool optional, char target[CLI_PASSWORD_SIZE])
 {
-    struct buffer content = {0};
-    bool read = cli_read_file(path, FILE_MAX, &content);
-    const char *wrong = read ? take_password(buffer_view(&content), target) : NULL;
-    if (content.at != NULL) explicit_bzero(content.at, content.size);
-    buffer_deinit(&content);
+    uint8_t line[2 * CLI_PASSWORD_SIZE];
+    size_t size = 0;
+    for (int byte; size < sizeof line && (byte = getc(file)) != EOF;) {
+        line[size++] = (uint8_t)byte;
+        if (byte == '\n') break;
+    }
+    target[0] = '\0';
+    bool none = optional && size > 0 && text_without_end(bytes_of(line, size)).size == 0;
+    const char *wrong = none ? NULL : take_password(bytes_of(line, size), target);
+    explicit_bzero(line, sizeof line);
+    return ferror(file) ? "cannot be read" : wrong;
+}
+
+/* Complains and returns false if there is none. */
+static bool read_password(const char *path, bool optional, char target[CLI_PASSWORD_SIZE])
+{
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        cli_complain("%s cannot be opened: %m", path);
+        return false;
+    }
+    setvbuf(file, NULL, _IONBF, 0); /* no copy stays in memory */
+    const char *wrong = take_line(file, optional, target);
+    fclose(file);
     if (wrong != NULL) cli_complain("%s %s", path, wrong);
-    return read && wrong == NULL;
+    return wrong == NULL;
 }
 
 void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE], struct argp_state *state)
 {
     (void)state;
-    if (!read_password(path, target)) exit(CLI_FAILED);
+    if (!read_password(path, true, target)) exit(CLI_FAILED);
     if (!is_hashed(target)) return;
     cli_complain("%s has the hash of a password, which is for nodes; commands need the password "
                  "itself",
@@ -61,7 +78,7 @@ void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE], struct 
 static bool find_password(const struct config *config, char target[CLI_PASSWORD_SIZE])
 {
     target[0] = '\0';
-    if (config->password_file != NULL) return read_password(config->password_file, target);
+    if (config->password_file != NULL) return read_password(config->password_file, false, target);
     if (config->password == NULL) return true;
     if (strlen(config->password) >= CLI_PASSWORD_SIZE) {
         cli_complain("requirepass must have less than %d bytes", CLI_PASSWORD_SIZE);
@@ -97,6 +114,14 @@ int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE])
     return CLI_FAILED;
 }
 
+bool cli_hash_older_password(const struct config *config, char target[CLI_HASH_SIZE])
+{
+    const char *older = config->values[config_find("requirepass")].older;
+    /* who has read a hash in the file must not get in by sending that */
+    return older != NULL && older[0] != '\0' && !is_hashed(config->password) &&
+        auth_hash(older, target, CLI_HASH_SIZE) == OK;
+}
+
 /* ---- passwd ---- */
 
 /* One line from a terminal, with a prompt and without echo: all that was typed. */
@@ -117,16 +142,6 @@ static const char *ask_password(const char *prompt, char target[CLI_PASSWORD_SIZ
     return NULL;
 }
 
-/* The first line of what comes through a pipe, which is as that of a file. */
-static const char *take_line(char target[CLI_PASSWORD_SIZE])
-{
-    char line[CLI_PASSWORD_SIZE + 8] = "";
-    if (fgets(line, sizeof line, stdin) == NULL) line[0] = '\0';
-    const char *wrong = take_password(bytes_of_text(line), target);
-    explicit_bzero(line, sizeof line);
-    return wrong;
-}
-
 int cli_passwd(int argc, char **argv)
 {
     static const struct argp argp = {.options = cli_no_options,
@@ -136,7 +151,8 @@ int cli_passwd(int argc, char **argv)
     char secret[CLI_PASSWORD_SIZE] = "", again[CLI_PASSWORD_SIZE] = "", hash[CLI_HASH_SIZE];
     bool terminal = isatty(STDIN_FILENO) != 0;
     int code = CLI_FAILED;
-    const char *wrong = terminal ? ask_password("Password", secret) : take_line(secret);
+    const char *wrong =
+        terminal ? ask_password("Password", secret) : take_line(stdin, false, secret);
     if (wrong != NULL) {
         cli_complain("standard input %s", wrong);
     } else if (terminal && (ask_password("Again", again) != NULL || strcmp(secret, again) != 0)) {

@@ -1,6 +1,7 @@
 #include "server/cli/paths.h"
 
 #include <ctype.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "base/text.h"
@@ -43,6 +44,17 @@ static bool has_variable(const char *path)
     return false;
 }
 
+/* `/d# the fast disk`, `/d;`; or `/d#fast` where there is a `/d`. */
+static bool has_remark(const char *path)
+{
+    char front[CONFIG_VALUE_MAX + 1];
+    const char *mark = strpbrk(path, "#;");
+    if (mark == NULL) return false;
+    snprintf(front, sizeof front, "%.*s", (int)(mark - path), path);
+    return mark[1] == '\0' || text_blank(bytes_of_text(mark + 1)) > 0 ||
+        (mark > path && mark[-1] != '/' && exists(front));
+}
+
 /* NULL, or why the path cannot be meant as it stands. */
 static const char *flaw_of(const char *path)
 {
@@ -51,6 +63,9 @@ static const char *flaw_of(const char *path)
     if (!bytes_equal(text, text_trim(text))) return "begins or ends with a blank";
     if (has_quote_at_end(text)) return "begins or ends with a quote that is no part of a pair";
     if (path[0] == '#' || path[0] == ';') return "begins like a remark";
+    if (has_remark(path))
+        return "seems to end in a remark, whose mark needs a blank before it; if it is meant so, "
+               "make it first";
     if (path[0] == '~' || has_variable(path))
         return "has what only shells replace; write the whole path";
     if (!text_is_utf8(text)) return "is not UTF-8";
@@ -64,16 +79,6 @@ enum err path_check(
     if (flaw == NULL) return OK;
     config_say(complain, ctx, "%s: %s '%s' does not exist, and %s", place, name, path, flaw);
     return ERR_INVALID;
-}
-
-/* `/mnt/disk #2` is a path to some and has a remark to others. */
-static bool is_unclear(const struct config_value *value)
-{
-    struct bytes path = bytes_of_text(value->text), typed = bytes_of_text(value->older);
-    if (!bytes_have_prefix(typed, path)) return false;
-    struct bytes rest = text_trim(bytes_of(typed.at + path.size, typed.size - path.size));
-    if (rest.size < 2 || (rest.at[0] != '#' && rest.at[0] != ';')) return false;
-    return rest.at[1] != rest.at[0] && text_blank(bytes_of(rest.at + 1, rest.size - 1)) == 0;
 }
 
 enum err path_settle(struct config *config, int index, config_complain complain, void *ctx)
@@ -95,7 +100,7 @@ enum err path_settle(struct config *config, int index, config_complain complain,
         config_take_older(config, index);
         return OK;
     }
-    if (value->older != NULL && is_unclear(value)) {
+    if (value->older != NULL && text_is_unclear(bytes_of_text(value->older))) {
         config_say(complain, ctx,
             "%s: %s '%s' has a remark, or a name with a #; write a blank behind the # of a remark, "
             "or the path in quotes",

@@ -102,7 +102,8 @@ static bool settle_name(const struct config *config, const struct folder_identit
     cli_complain("%s: name is %s, but %s is the folder of %s, whose name cannot be changed; leave "
                  "the setting out, or look whether data is right",
         config->values[config_find("name")].place, wanted, config->server.data, identity->name);
-    return false;
+    /* 0.2 kept the name that was in the backup, whatever its first start was given */
+    return folder_is_restored(identity);
 }
 
 /* What is fixed when a folder is created. What else may be wrong with it, server_run() finds and says. */
@@ -140,11 +141,13 @@ static int run_server(struct config *config)
         cli_complain("where is the data? give --data DIR (a folder; made if absent)");
         return CLI_USAGE;
     }
-    char hash[CLI_HASH_SIZE];
+    char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
     code = cli_hash_password(config, hash);
     if (code == CLI_DONE) code = settle_folder(config);
     if (code != CLI_DONE) return code;
     if (hash[0] != '\0') config->server.password_hash = hash;
+    if (cli_hash_older_password(config, older_hash))
+        config->server.older_password_hash = older_hash;
     logger_setup(level_of(config->server.log_level), config->server.log_json);
     signal(SIGPIPE, SIG_IGN);
     /* a daemon may have no standard output: nobody waits for its one line then */

@@ -117,7 +117,10 @@ static void *work(void *argument)
         struct job *job = auth->todo;
         unqueue(auth, job);
         pthread_mutex_unlock(&auth->mutex);
-        job->result = is_right(auth->server->config.password_hash, job) ? AUTH_OK : AUTH_WRONG;
+        const struct server_config *config = &auth->server->config;
+        bool right = is_right(config->password_hash, job) ||
+            (config->older_password_hash != NULL && is_right(config->older_password_hash, job));
+        job->result = right ? AUTH_OK : AUTH_WRONG;
         pthread_mutex_lock(&auth->mutex);
         job->next = auth->done;
         auth->done = job;

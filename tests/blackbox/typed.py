@@ -70,14 +70,14 @@ def test_no_spelling_of_a_path_is_a_new_folder():
     with Node(data=data) as node:
         node.client().must("SET", "k", "v")
         check(node.term() == 0)
-    for typed in (data + "\r", '"%s" # the fast disk' % data):
+    for typed in (data + "\r", data + "\u3000\u200e", '"%s" # the fast disk' % data):
         with NodeOfEnvironment(data=data, env={"DURAMEN_DATA": typed}) as node:
             check(node.client().cmd("GET", "k") == b"v", typed)
             check(node.term() == 0)
     for flag in ("--data=%s " % data, "--data=~/data", "--data=%s\n/x" % data, "--data=\u201c%s\u201d" % data):
         refused = run("serve", flag, "--listen", "off", "--http", "off", "--peer", "off")
         check(refused.code == 2 and "does not exist, and" in refused.err, flag, refused)
-    for path in (folder + "/$(POD_NAME)", folder + "/${HOSTNAME}/data", data + '2"'):
+    for path in (folder + "/$(POD_NAME)", folder + "/${HOSTNAME}/data", data + '2"', data + "# fast", data + ";", data + "#fast"):
         refused = run("config", "check", "--data", path)
         check(refused.code == 2 and "does not exist, and" in refused.err, path, refused)
     for typed in (" #2", " #2/node", " ;2"):
@@ -118,13 +118,37 @@ def test_nodes_and_commands_read_the_same_password():
                 check((node.client().cmd("AUTH", given) == "OK") == right, given)
     for content, why in (("secret".encode("utf-16"), "UTF-16"), (b"\nsecret\n", "first line"), (b"", "first line")):
         path = write(folder, "password", content)
-        for refused in (run("serve", "--data", os.path.join(folder, "x"), "--password-file", path),
-                        run("member", "list", "--password-file", path), run("passwd", stdin=content)):
+        readers = [("serve", "--data", os.path.join(folder, "x"), "--password-file", path), ("passwd",)]
+        if content != b"\nsecret\n":  # for commands an empty line is how scripts say that the node has none
+            readers.append(("member", "list", "--password-file", path))
+        for refused in (run(*reader, stdin=content) for reader in readers):
             check(refused.code in (1, 2) and why in refused.err and refused.out == "", content, refused)
     hashed = write(folder, "password", run("passwd", stdin=MARK + b"secret\r\n").out)
     check("hash" in run("member", "list", "--password-file", hashed).err)
     with Node(args=["--password-file", hashed]) as node:
         check(node.client().cmd("AUTH", "secret") == "OK")
+
+
+def test_a_password_of_the_release_before_still_opens():
+    folder = temp_folder()
+    hashed = run("passwd", stdin=b"secret\n").out.strip()
+    for typed, right, wrong in (
+            ('"secret" # why', ("secret", '"secret" # why'), ("secret # other", "why")),
+            ("blue horse #7", ("blue horse #7",), ("blue horse",)),
+            ('"%s"' % hashed, ("secret",), (hashed, '"%s"' % hashed))):
+        with Node(args=["--config", write(folder, "node.conf", "requirepass = %s\n" % typed)]) as node:
+            for given in right + wrong:
+                check((node.client().cmd("AUTH", given) == "OK") == (given in right), typed, given)
+
+
+def test_a_command_reads_only_the_first_line_of_its_password():
+    pipe = os.path.join(temp_folder(), "pipe")
+    os.mkfifo(pipe)
+    for args, line in ((["--requirepass", "secret"], b"secret\n"), ([], b"\n")):
+        with Node(args=args) as node, open(pipe, "r+b", buffering=0) as stays_open:
+            stays_open.write(line)
+            listed = run("member", "list", "--node", node.http_address, "--password-file", pipe)
+            check(listed.code == 0, listed)
 
 
 JOB = "# counts\nif exists(KEY[1]) {\n  fail 'it is there'\n}\nset KEY[1], ARG[1]\nreturn 'a\nb', 2\n"
@@ -171,11 +195,19 @@ def refused_to_start(data, args, why):
     check(False, "started", args)
 
 
+def unused_address():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return "127.0.0.1:%d" % server.getsockname()[1]
+
+
 def test_a_folder_keeps_its_name_and_its_cluster():
     with Node(args=["--name", "a"]) as first, Node(args=["--name", "b"]) as other:
         join = ["--join", "127.0.0.1:%d" % first.peer_port]
         check(other.term() == 0)
-        for args, why in ((["--name", "c"], "name is c"), (join, "another cluster")):
+        own = "127.0.0.1:%d" % other.peer_port
+        for args, why in ((["--name", "c"], "name is c"), (join, "another cluster"),
+                          (["--peer", own, "--join", own + "," + join[1]], "another cluster"),
+                          (["--join", join[1] + "," + unused_address()], "another cluster")):
             refused_to_start(other.data, args, why)
         with Node(args=["--name", "c", *join]) as member:
             check(member.term() == 0)
@@ -188,13 +220,13 @@ def test_a_join_line_that_leads_nowhere_delays_no_start():
     with Node(args=["--memory", "64MiB"]) as node:
         node.args += ["--peer", "127.0.0.1:%d" % node.peer_port]
         args = node.args
-        with socket.create_server(("127.0.0.1", 0)) as server:
-            nowhere = "127.0.0.1:%d" % server.getsockname()[1]
+        nowhere = unused_address()
         for seeds in (nowhere, "127.0.0.1:%d" % node.peer_port):
             node.args = args + ["--join", seeds]
             began = time.monotonic()
             node.restart()
             in_time(time.monotonic() - began < 3, "it has waited for an answer that nobody gives", seeds)
+            check(("nobody at --join" in node.stderr()) == (seeds == nowhere), "it may be another cluster", node.stderr())
 
 
 def test_a_restored_folder_takes_the_name_that_it_is_given():
@@ -205,6 +237,10 @@ def test_a_restored_folder_takes_the_name_that_it_is_given():
     check(run("restore", "--in", backup, "--data", data).code == 0)
     with Node(data=data, args=["--name", "f"]) as node:
         check(json.loads(node.http("GET", "/status")[2])["node"] == "f")
+        check(node.term() == 0)
+    # 0.2 left the backup's name in such a folder, and went on with any other on its line
+    with Node(data=data, args=["--name", "g"]) as node:
+        check("name is g" in node.stderr(), node.stderr())
 
 
 def test_a_secret_may_be_mounted_as_kubernetes_does():

@@ -174,30 +174,53 @@ Test(config, a_file_means_what_its_writer_sees)
     drop(config);
 }
 
-Test(config, a_password_is_never_guessed)
+static const char *or_none(const char *text)
 {
-    struct {
-        const char *typed, *password; /* NULL: refused */
-    } cases[] = {{"a#b\"c'd", "a#b\"c'd"}, {"secret ; why", "secret"}, {"a b;c", "a b;c"},
-        {"#secret", NULL}, {"secret # why", NULL}, {"\"secret\"", NULL}, {"secret\r", "secret"}};
+    return text != NULL ? text : "(none)";
+}
+
+/* Whatever 0.2 let in is still let in, and no guess makes a weaker password, or none, without a word. */
+Test(config, a_password_is_what_it_was_and_what_it_looks_like)
+{
+    static const struct {
+        const char *typed, *password, *older, *said;
+    } cases[] = {
+        {"a#b\"c'd", "a#b\"c'd", NULL, NULL},
+        {"secret ; why", "secret", NULL, NULL},
+        {"a b;c", "a b;c", NULL, NULL},
+        {"secret\r", "secret", NULL, NULL},
+        {"secret # why", "secret", "secret # why", "with them or without"},
+        {"\"secret\"", "secret", "\"secret\"", "with them or without"},
+        {"#secret", "#secret", NULL, "a part of the password"},
+        {"# secret", "# secret", NULL, "a part of the password"},
+        {"secret #7", "secret #7", NULL, "a part of the password"},
+        {"secret ;7", "secret", NULL, "ends before the ;"},
+        {";secret", NULL, NULL, "there is no password"},
+    };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct complaints complaints = {0};
         struct config *config = fresh();
         char line[64];
         snprintf(line, sizeof line, "requirepass = %s\n", cases[i].typed);
-        enum err err = read_text(config, line, &complaints);
-        cr_assert_eq(err, cases[i].password != NULL ? OK : ERR_INVALID, "%s", line);
-        if (err == OK) cr_assert_str_eq(config->password, cases[i].password);
-        cr_assert(strstr(complaints.last, "secret") == NULL, "%s", complaints.last);
+        cr_assert_eq(read_text(config, line, &complaints), OK, "%s", line);
+        const char *older = config->values[config_find("requirepass")].older;
+        cr_expect_str_eq(or_none(config->password), or_none(cases[i].password));
+        cr_expect_str_eq(or_none(older), or_none(cases[i].older), "%s", line);
+        cr_expect(cases[i].said != NULL ? strstr(complaints.last, cases[i].said) != NULL
+                                        : complaints.last[0] == '\0',
+            "%s%s", line, complaints.last);
+        cr_expect(strstr(complaints.last, "secret") == NULL, "%s", complaints.last);
         drop(config);
     }
     struct complaints complaints = {0};
     struct config *config = fresh();
-    cr_assert_eq(
-        set(config, "requirepass", CONFIG_ENVIRONMENT, " secret", &complaints), ERR_INVALID);
-    cr_assert_eq(set(config, "requirepass", CONFIG_ENVIRONMENT, "a ;b", &complaints), ERR_INVALID);
+    cr_assert_eq(set(config, "requirepass", CONFIG_ENVIRONMENT, "a ;b", &complaints), OK);
+    cr_assert_str_eq(config->password, "a ;b");
     cr_assert_eq(set(config, "requirepass", CONFIG_ENVIRONMENT, "#secret\n", &complaints), OK);
     cr_assert_str_eq(config->password, "#secret");
+    const char *const marked[] = {"\ufeffDURAMEN_REQUIREPASS=first", NULL};
+    cr_assert_eq(config_environment(config, marked, note, &complaints), OK);
+    cr_assert_str_eq(config->password, "first");
     cr_assert_eq(set(config, "requirepass", CONFIG_FLAG, " a #b ", &complaints), OK);
     cr_assert_str_eq(config->password, " a #b ");
     drop(config);
