@@ -25,6 +25,7 @@ import time
 from typing import NamedTuple
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+FUZZERS = os.path.join(SOURCE, "build", "fuzz", "tests", "fuzz")
 PROCESSORS = len(os.sched_getaffinity(0))
 SKIPPED, SLOW = 77, 75
 OUTPUT_MAX = 200000
@@ -289,19 +290,27 @@ def judge_bank(arguments, report):
         report.add("failed", "failed: planted bugs that nobody noticed: tests/bugs/bank.py", planted - caught)
 
 
+def fuzz_target(name):
+    """A minute of it, on from what was found before."""
+    found = os.path.join(SOURCE, "build", "fuzz", "corpus", name)
+    known = os.path.join(SOURCE, "tests", "fuzz", "corpus", name)
+    for corpus in (found, known):
+        os.makedirs(corpus, exist_ok=True)
+    command = [os.path.join(FUZZERS, name), "-max_total_time=60", "-print_final_stats=0", "-verbosity=0",
+               "-artifact_prefix=build/fuzz/%s-" % name, found, known]
+    return subprocess.run(fixed_layout() + command, cwd=SOURCE, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT)
+
+
 def fuzz(report):
-    """A minute of each target, on from what was found before."""
-    folder = os.path.join(SOURCE, "build", "fuzz", "tests", "fuzz")
-    for name in sorted(name for name in os.listdir(folder) if re.fullmatch(r"fuzz_\w+", name)):
-        found = os.path.join(SOURCE, "build", "fuzz", "corpus", name)
-        known = os.path.join(SOURCE, "tests", "fuzz", "corpus", name)
-        for corpus in (found, known):
-            os.makedirs(corpus, exist_ok=True)
-        print("-- " + name, flush=True)
-        command = [os.path.join(folder, name), "-max_total_time=60", "-print_final_stats=0", "-verbosity=0",
-                   "-artifact_prefix=build/fuzz/%s-" % name, found, known]
-        failed = subprocess.run(fixed_layout() + command, cwd=SOURCE, stdin=subprocess.DEVNULL).returncode != 0
-        report.add("failed" if failed else "passed", "failed: %s: its input is in build/fuzz" % name if failed else "")
+    names = sorted(name for name in os.listdir(FUZZERS) if re.fullmatch(r"fuzz_\w+", name))
+    with concurrent.futures.ThreadPoolExecutor(PROCESSORS) as pool:
+        for name, done in zip(names, pool.map(fuzz_target, names)):
+            verdict = "failed" if done.returncode else "passed"
+            print("%-7s %s" % (verdict, name), flush=True)
+            if done.returncode:
+                print(done.stdout[-OUTPUT_MAX:].decode("utf-8", "replace"), flush=True)
+            report.add(verdict, "failed: %s: its input is in build/fuzz" % name if done.returncode else "")
 
 
 def in_default(tests):
