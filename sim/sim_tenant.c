@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/op/scatter.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
 #include "sim/sim_door.h"
@@ -61,6 +62,7 @@ struct tenant {
     enum tenant_step step;
     uint32_t uses, key;
     int64_t added; /* at most */
+    uint64_t made; /* buckets_made() of its machine when it asked */
     uint64_t next_ns;
     struct tenant_key keys[TENANT_KEYS];
 };
@@ -160,6 +162,11 @@ static void draw_use(struct tenant *tenant)
     }
 }
 
+static uint64_t made_here(const struct tenant *tenant)
+{
+    return buckets_made(tenants_of(tenant)->cluster->machines[tenant->machine].node);
+}
+
 static void ask(struct tenant *tenant)
 {
     struct buffer commands = {0};
@@ -213,6 +220,7 @@ static void ask(struct tenant *tenant)
         tenant->step == TENANT_HAUNTS ? " (haunts)" : "", words[0],
         words[1] == NULL ? "" : words[1], words[1] == NULL || words[2] == NULL ? "" : words[2]);
     tenant->asked = true;
+    tenant->made = made_here(tenant);
     connection_send(connection, buffer_view(&commands));
     buffer_deinit(&commands);
 }
@@ -346,6 +354,8 @@ static void take_answer(struct tenant *tenant, struct bytes answer)
         take_error(tenant, error, text);
         return;
     }
+    if (tenant->step == TENANT_CREATES && !tenant->same_name && made_here(tenant) <= tenant->made)
+        complain(tenant, bytes_of_text("OK"), "FLUSHALL would not wait for this bucket");
     if (command_take(&answer, ANSWER_INTEGER, &piece)) {
         bool looks = tenant->step == TENANT_LOOKS;
         if (looks && piece.number != 0 && is_at_home(tenant))

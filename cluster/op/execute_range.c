@@ -288,6 +288,7 @@ static bool answer_bucket(
         forward_put_u8(execution->reply, FORWARD_DONE);
         forward_put_u16(execution->reply, err == OK ? bucket : BUCKET_ABSENT);
         forward_put_u64(execution->reply, node_table_version(node));
+        forward_put_u64(execution->reply, buckets_made(node));
         return true;
     }
     err = node_admit(node, RECORD_SIZE);
@@ -359,7 +360,9 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     if (kind == FORWARD_CLEAR && (leaderless_concerns(node, bucket) || bucket == ALL_BUCKETS)) {
         /* nodes of older versions do not say who they are, and leave such buckets alone */
         uint64_t id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
+        uint64_t made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         bool all = bucket == ALL_BUCKETS;
+        if (all && buckets_made(node) < made) return false;
         uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
         if (id != 0 && leaderless_is_used(node) &&
             !execution_clear(

@@ -22,6 +22,7 @@ struct keyspace_command {
     enum work work;
     uint16_t bucket;
     uint64_t id; /* WORK_CLEAR */
+    uint64_t made; /* WORK_CLEAR: buckets_made() when it began */
     bool running; /* `scatter` */
     bool selecting; /* `select` */
     struct scatter scatter;
@@ -132,6 +133,7 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         forward_put_head(body, FORWARD_CLEAR);
         forward_put_u16(body, command->bucket);
         forward_put_u64(body, command->id);
+        forward_put_u64(body, command->made);
         break;
     }
 }
@@ -324,15 +326,9 @@ static void answer_done(struct keyspace_command *command, struct call *call)
     }
 }
 
-static void done(struct scatter *scatter, const struct answer_failure *failure)
+static void finish(struct keyspace_command *command, const struct answer_failure *failure)
 {
-    struct keyspace_command *command = command_of(scatter);
     struct op_client *client = command->client;
-    command->running = false;
-    if (scatter->writes) op_client_writes(client);
-    if (failure == NULL && command->work == WORK_RANDOM && command->found_count == 0 &&
-        draw(command))
-        return;
     struct call call = client_call(client, NULL, 0, NULL);
     size_t before = answer_size(&call.answer);
     if (failure != NULL) {
@@ -342,6 +338,17 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
     }
     command_free(command);
     forward_finish(client, before);
+}
+
+static void done(struct scatter *scatter, const struct answer_failure *failure)
+{
+    struct keyspace_command *command = command_of(scatter);
+    command->running = false;
+    if (scatter->writes) op_client_writes(command->client);
+    if (failure == NULL && command->work == WORK_RANDOM && command->found_count == 0 &&
+        draw(command))
+        return;
+    finish(command, failure);
 }
 
 /* The answer is one of several that are added up. A SCAN is not: if leaders change meanwhile, it would miss keys. */
@@ -429,6 +436,37 @@ static bool prepare(
     return true;
 }
 
+static struct keyspace_command *command_of_select(struct bucket_request *select)
+{
+    return (struct keyspace_command *)(void *)((char *)select -
+        offsetof(struct keyspace_command, select));
+}
+
+static void on_buckets_known(
+    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
+{
+    struct keyspace_command *command = command_of_select(select);
+    const struct node *node = select->host->node;
+    struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
+    (void)id;
+    command->selecting = false;
+    command->made = buckets_made(node);
+    if (failure == NULL && start(command, 1, (uint16_t)node_ranges(node))) return;
+    finish(command, failure != NULL ? failure : &no_memory);
+}
+
+/* FLUSHALL is also for a bucket that was made through another node just now: range 0 says which there are. */
+static bool learn_buckets(struct keyspace_command *command)
+{
+    command->select = (struct bucket_request){.host = command->client->host,
+        .name = "any",
+        .what = BUCKET_FIND,
+        .all_made = true,
+        .done = on_buckets_known};
+    command->selecting = bucket_request_start(&command->select) == OK;
+    return command->selecting;
+}
+
 /* Others lead all ranges. */
 static bool has_no_share(struct node *node)
 {
@@ -451,7 +489,8 @@ void keyspace_run(struct call *call)
             forward_answered(client, before);
             return;
         }
-        if (start(command, first, last)) {
+        bool learns = command->bucket == ALL_BUCKETS && !node_alone(call->node);
+        if (learns ? learn_buckets(command) : start(command, first, last)) {
             client->blocked = true;
             return;
         }
@@ -495,8 +534,7 @@ static bool select_start(struct keyspace_command *command, enum bucket_ask what)
 static void on_selected(
     struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
 {
-    struct keyspace_command *command = (struct keyspace_command *)(void *)((char *)select -
-        offsetof(struct keyspace_command, select));
+    struct keyspace_command *command = command_of_select(select);
     struct op_client *client = command->client;
     struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
     if (failure == NULL && id == BUCKET_ABSENT) {

@@ -140,6 +140,15 @@ void scatter_cancel(struct scatter *scatter)
 
 enum { META_RANGE = 0 };
 
+/* Within a generation each new bucket takes a number of which nothing was heard in it, and that stays heard of. */
+uint64_t buckets_made(const struct node *node)
+{
+    uint32_t generation = node_bucket_generation(node), heard = 0;
+    for (uint32_t id = NODE_BUCKETS_NUMBERED; id < node_bucket_count(node); id++)
+        heard += node_bucket_state(node, (uint16_t)id, generation) != NODE_BUCKET_UNHEARD;
+    return (uint64_t)generation << 32 | heard;
+}
+
 static void bucket_leave(struct bucket_request *bucket)
 {
     struct bucket_request **at = &bucket->host->bucket_requests;
@@ -171,6 +180,7 @@ static bool take_told(struct bucket_request *bucket, struct forward_reader *read
     if (forward_get_u8(reader) != FORWARD_DONE) return false;
     bucket->told = forward_get_u16(reader);
     bucket->version = forward_at_end(reader) ? 0 : forward_get_u64(reader);
+    bucket->made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
     return true;
 }
 
@@ -222,6 +232,8 @@ static void on_bucket(struct node_request *request, enum node_outcome outcome, s
     } else if (!take_told(bucket, &reader)) {
         (void)forward_get_failure(&reader, &failure);
         bucket->done(bucket, &failure, 0);
+    } else if (bucket->all_made && buckets_made(bucket->host->node) >= bucket->made) {
+        bucket->done(bucket, NULL, bucket->told);
     } else if (bucket->told == BUCKET_ABSENT && bucket->version == 0) {
         bucket->done(bucket, NULL, BUCKET_ABSENT);
     } else if (bucket->what == BUCKET_FIND || send(bucket, BUCKET_FIND, on_told) != OK) {
@@ -245,6 +257,7 @@ void bucket_request_cancel(struct bucket_request *bucket)
 static bool is_known(const struct bucket_request *bucket, uint16_t id, bool late)
 {
     const struct node *node = bucket->host->node;
+    if (bucket->all_made) return buckets_made(node) >= bucket->made;
     if (bucket->version == 0) return (id != BUCKET_ABSENT) == (bucket->what != BUCKET_DROP);
     bool found = id != BUCKET_ABSENT && !bucket->all;
     return id == bucket->told && (found || late || node_table_version(node) >= bucket->version);
@@ -264,7 +277,8 @@ void bucket_requests_poll(struct op_host *host)
         if (known) bucket->done(bucket, NULL, id);
         if (late && !known)
             fail_bucket(bucket, ANSWER_UNAVAILABLE,
-                "this node has not heard of the bucket yet; select it again");
+                bucket->all_made ? "this node has not heard of all buckets yet; nothing was changed"
+                                 : "this node has not heard of the bucket yet; select it again");
         bucket = next;
     }
 }

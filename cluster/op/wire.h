@@ -19,15 +19,17 @@
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after    -> u8 result, u8 done, after, u32 visited, u32 n,
  *                                                                  n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text
- *   CLEAR    u16 bucket (0xffff: all), u64 id                   -> u8 result; u8 1: it goes on, ask again
+ *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made         -> u8 result; u8 1: it goes on, ask again
  *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry
  *   BUCKET   u8 make, name                                      -> u8 result, u16 bucket (0xffff: there is none),
- *                                                                  u64 as of which version of the table
+ *                                                                  u64 as of which version of the table, u64 made
  *   BATCH    u8 resp, u8 flags, u32 most, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, u32 answered, answered * text (RESP)
  *   FILL     u8 step, id, u64 done; of a begin u64 time, u64 epoch; with entries u32 n, n * {u16 bucket, struct
  *            forward_entry}                                     -> u8 result; of a look u8 keys, u8 own, u8 ended, u64;
  *                                                                  with entries u32 n, n * {u32 which, u8 fate}
+ *
+ * `made` is buckets_made() of who sends it: a leader clears all buckets only when it has heard of as many.
  *
  * A BATCH is commands of one client, run in their order up to one that finds no room or whose reply makes all replies
  * together longer than `most`, or until they have kept the loop for long enough: that one and those behind it have not

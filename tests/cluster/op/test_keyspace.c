@@ -1,0 +1,150 @@
+#include <criterion/criterion.h>
+
+#include "cluster/op/execute.h"
+#include "cluster/op/scatter.h"
+#include "server/redis/resp_answer.h"
+#include "tests/server/fake_node.h"
+
+/* Emptying and dropping buckets, between nodes that differ in what they have heard of, in their versions, or in room.
+ * The client speaks to one node; another one leads all ranges. */
+
+const struct command *const command_families[] = {commands_key, NULL};
+
+static struct op_host asker, leader;
+static struct op_client client;
+static struct buffer out;
+static uint16_t level = 2;
+
+uint16_t __wrap_node_level(const struct node *node);
+uint16_t __wrap_node_level(const struct node *node)
+{
+    (void)node;
+    return level;
+}
+
+static uint64_t now_ns = 1;
+
+static uint64_t on_clock(void *ctx)
+{
+    (void)ctx;
+    return now_ns;
+}
+
+static void on_refused(void *ctx, const struct op_client *whose, const struct command *command,
+    const struct buffer *answers, size_t before)
+{
+    (void)ctx, (void)whose, (void)command, (void)answers, (void)before;
+}
+
+static void on_relayed(
+    void *ctx, const struct op_client *whose, const struct buffer *answers, size_t before)
+{
+    on_refused(ctx, whose, NULL, answers, before);
+}
+
+static void on_answered(struct op_client *whose, size_t before, ticket_t ticket)
+{
+    (void)whose, (void)before, (void)ticket;
+}
+
+static void on_resume(struct op_client *whose)
+{
+    (void)whose;
+}
+
+static void start(void)
+{
+    static const struct clock clock = {.monotonic_ns = on_clock};
+    static const struct op_door door = {.answered = on_answered, .resume = on_resume};
+    asker = leader = (struct op_host){.clock = &clock,
+        .turn_ns = on_clock,
+        .deadline_ns = 100,
+        .refused = on_refused,
+        .relayed = on_relayed,
+        .format = resp_format};
+    asker.node = fake_node_new();
+    leader.node = fake_node_new();
+    leader.node->alone = false;
+    fake_node_leads_nothing(asker.node);
+    client =
+        (struct op_client){.host = &asker, .door = &door, .out = &out, .dialect = 2, .known = true};
+}
+
+static void stop(void)
+{
+    op_client_close(&client);
+    buffer_deinit(&out);
+    op_close(&asker);
+    op_close(&leader);
+    fake_node_free(asker.node);
+    fake_node_free(leader.node);
+}
+
+TestSuite(keyspace, .init = start, .fini = stop);
+
+static void hear_of_bucket(struct op_host *host, enum bucket_mode mode)
+{
+    memcpy(host->node->bucket, "new", 4);
+    host->node->bucket_settings.mode = (uint8_t)mode;
+}
+
+static void say(const char *command)
+{
+    struct bytes word = bytes_of_text(command);
+    cr_assert(op_submit(&client, 1, &word, word.size));
+}
+
+static void answer_all(void)
+{
+    while (asker.node->request_count > 0)
+        fake_node_answer(asker.node, &leader, NODE_REPLIED);
+}
+
+static bool was_told(const char *start)
+{
+    return bytes_have_prefix(buffer_view(&out), bytes_of_text(start));
+}
+
+/* False: the leader cannot answer yet. Else `out` has its reply. */
+static bool execute(uint16_t range, const struct buffer *body)
+{
+    struct node_execution execution = {.range = range, .body = buffer_view(body), .reply = &out};
+    buffer_reset(&out, SIZE_MAX);
+    return op_execute(&leader, &execution);
+}
+
+Test(keyspace, a_leader_empties_all_buckets_when_it_has_heard_of_the_newest)
+{
+    hear_of_bucket(&asker, BUCKET_LEADER);
+    say("FLUSHALL");
+    fake_node_answer(asker.node, &leader, NODE_REPLIED);
+    cr_assert_eq(asker.node->request_count, FAKE_RANGES);
+    const struct node_request *request = asker.node->requests[0];
+    cr_assert_not(execute(request->range, &request->body), "it would leave the new bucket's keys");
+    hear_of_bucket(&leader, BUCKET_LEADER);
+    answer_all();
+    cr_assert(was_told("+OK"));
+}
+
+Test(keyspace, all_buckets_are_those_that_were_made_through_any_node)
+{
+    hear_of_bucket(&leader, BUCKET_LEADER);
+    say("FLUSHALL");
+    answer_all();
+    bucket_requests_poll(&asker);
+    cr_assert(out.size == 0 && asker.node->request_count == 0, "it has not heard of the bucket");
+    hear_of_bucket(&asker, BUCKET_LEADER);
+    bucket_requests_poll(&asker);
+    answer_all();
+    cr_assert(was_told("+OK"));
+}
+
+Test(keyspace, who_does_not_hear_of_all_buckets_in_time_empties_none)
+{
+    hear_of_bucket(&leader, BUCKET_LEADER);
+    say("FLUSHALL");
+    answer_all();
+    now_ns += asker.deadline_ns;
+    bucket_requests_poll(&asker);
+    cr_assert(was_told("-CLUSTERDOWN ") && asker.node->request_count == 0);
+}
