@@ -291,7 +291,7 @@ static bool answer_bucket(
         forward_put_u64(execution->reply, buckets_made(node));
         return true;
     }
-    err = node_admit(node, RECORD_SIZE);
+    err = (what == BUCKET_DROP ? node_admit_removal : node_admit)(node, RECORD_SIZE);
     if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
     node_txn_begin(node);

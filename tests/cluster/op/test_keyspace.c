@@ -148,3 +148,16 @@ Test(keyspace, who_does_not_hear_of_all_buckets_in_time_empties_none)
     bucket_requests_poll(&asker);
     cr_assert(was_told("-CLUSTERDOWN ") && asker.node->request_count == 0);
 }
+
+Test(keyspace, a_bucket_is_dropped_on_a_full_disk)
+{
+    struct buffer body = {0};
+    hear_of_bucket(&leader, BUCKET_DIRECTORY);
+    leader.node->admits = ERR_FULL;
+    forward_put_head(&body, FORWARD_BUCKET);
+    forward_put_u8(&body, BUCKET_DROP);
+    forward_put_text(&body, bytes_of_text("new"));
+    cr_assert(execute(0, &body));
+    buffer_deinit(&body);
+    cr_assert_null(node_bucket_name(leader.node, NODE_BUCKETS_NUMBERED));
+}
