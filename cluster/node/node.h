@@ -170,6 +170,7 @@ void node_unknown(struct node *node, const struct node_execution *execution, uin
 enum {
     LEVEL_NUMBERS = 2, /* numbers of buckets are given out again */
     LEVEL_RESTORE = 2, /* into a running cluster, compared and with the time */
+    LEVEL_CLEAR = 2, /* FLUSHDB of a bucket without leaders */
     LEVEL_GROWTH = 2, /* bodies of all messages may grow at their end */
     LEVEL_STOPPING = 2, /* a node that stops says so */
 };

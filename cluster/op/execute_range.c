@@ -358,11 +358,15 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
     if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
     if (kind == FORWARD_CLEAR && (leaderless_concerns(node, bucket) || bucket == ALL_BUCKETS)) {
-        /* nodes of older versions do not say who they are, and leave such buckets alone */
+        /* nodes of older versions do not say who they are, and would not ask again: such buckets are left alone */
         uint64_t id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         uint64_t made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         bool all = bucket == ALL_BUCKETS;
         if (all && buckets_made(node) < made) return false;
+        if (!all && id == 0) {
+            return execution_fail(execution, ANSWER_WRONG,
+                NOT_IN_MODE "a bucket without leaders is not emptied at once: drop it");
+        }
         uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
         if (id != 0 && leaderless_is_used(node) &&
             !execution_clear(

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/leaderless.h"
+#include "cluster/op/own.h"
 #include "cluster/op/scatter.h"
 
 /* DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB and FLUSHALL of a cluster, and the SELECT that makes a bucket.
@@ -432,6 +433,13 @@ static bool prepare(
         if (!flush_options(call)) return false;
         command->id = 1 + op_random(call->host, UINT64_MAX - 1);
         if (strcmp(name, "flushall") == 0) command->bucket = ALL_BUCKETS;
+        if (leaderless_concerns(call->node, command->bucket) &&
+            node_level(call->node) < LEVEL_CLEAR) {
+            answer_error(&call->answer, ANSWER_WRONG,
+                NOT_IN_MODE "a bucket without leaders cannot be emptied until all nodes run the "
+                            "new version; nothing was changed");
+            return false;
+        }
     }
     return true;
 }

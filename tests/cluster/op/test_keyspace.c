@@ -161,3 +161,27 @@ Test(keyspace, a_bucket_is_dropped_on_a_full_disk)
     buffer_deinit(&body);
     cr_assert_null(node_bucket_name(leader.node, NODE_BUCKETS_NUMBERED));
 }
+
+Test(keyspace, an_older_node_is_not_told_that_a_bucket_without_leaders_is_empty)
+{
+    struct buffer body = {0};
+    struct answer_failure failure;
+    hear_of_bucket(&leader, BUCKET_QUORUM);
+    forward_put_head(&body, FORWARD_CLEAR);
+    forward_put_u16(&body, NODE_BUCKETS_NUMBERED);
+    cr_assert(execute(1, &body));
+    buffer_deinit(&body);
+    struct forward_reader reader = {.rest = buffer_view(&out)};
+    cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
+    cr_assert(forward_get_failure(&reader, &failure));
+    cr_assert_not_null(strstr(failure.text, "NOTINMODE"));
+}
+
+Test(keyspace, older_leaders_are_not_asked_to_empty_a_bucket_without_leaders)
+{
+    level = 1;
+    hear_of_bucket(&asker, BUCKET_GOSSIP);
+    client.bucket = NODE_BUCKETS_NUMBERED;
+    say("FLUSHDB");
+    cr_assert(was_told("-ERR NOTINMODE ") && asker.node->request_count == 0);
+}
