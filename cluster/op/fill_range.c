@@ -136,8 +136,8 @@ static bool is_used(struct op_host *host, uint16_t bucket, struct bytes key)
     return own != NULL && own_object_of(bucket, key, &object) && own_is_known(own, &object);
 }
 
-/* What the range knows already is newer: of a client that went on with its numbers, and of a job, which is not to run
- * twice. */
+/* What the range has learnt since the filling began is newer: of a client that went on with its numbers, and of a job,
+ * which is not to run twice. */
 static bool is_known(
     struct op_host *host, uint16_t bucket, const struct forward_entry *entry, struct value *value)
 {
@@ -268,6 +268,27 @@ static bool go_on_from(const struct filling *filling)
             own_raise_epochs(host->own, filling->execution->range, filling->epoch) == OK);
 }
 
+/* It does not go on with what it has put here before. A beginning that merely comes twice does. */
+static bool begins_anew(const struct filling *filling)
+{
+    return !filling->own || (filling->ended && filling->done == 0 && !has_keys(filling));
+}
+
+/* In the open transaction: the range has no keys, so what numbered writes and jobs did here is gone, and they must not
+ * pass for done. False: no room. */
+static bool forget_done(const struct filling *filling)
+{
+    static const uint16_t buckets[] = {ONCE_BUCKET, JOB_ENDED_BUCKET};
+    struct node *node = filling->host->node;
+    uint16_t range = filling->execution->range;
+    bool room = true;
+    for (size_t i = 0; i < sizeof buckets / sizeof *buckets && room; i++) {
+        if (node_count(node, NODE_PENDING, range, buckets[i]) > 0)
+            room = node_clear(node, buckets[i], range);
+    }
+    return room;
+}
+
 static bool write(struct filling *filling, struct forward_reader *reader)
 {
     struct node_execution *execution = filling->execution;
@@ -284,6 +305,7 @@ static bool write(struct filling *filling, struct forward_reader *reader)
     node_hear_time(node, filling->time_ms);
     node_txn_begin(node);
     enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader, &fates) : TAKEN;
+    if (begin && begins_anew(filling) && !forget_done(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && begin && !go_on_from(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && !write_record(filling, filling->step == FILL_END, done))
         taken = TAKEN_NO_ROOM;

@@ -187,6 +187,36 @@ def test_what_was_cleared_in_part_comes_again():
             check(step("POST", "aa?step=begin") == (200, b'{"done":0}\n'))
 
 
+def test_what_was_done_after_the_backup_is_not_done_after_the_restore():
+    def add(sequence, amount):
+        return client.cmd("DURAMEN.ONCE", "till", sequence, "INCRBY", "account", amount)
+
+    file = os.path.join(temp_folder(), "backup")
+    with Node(args=RANGES) as node:
+        client = node.client()
+        client.must("JOB", "DEFINE", "mark", "set KEY[1], 1")
+        check(add(1, 100) == 100)
+        check(lib.run("backup", "--node", node.http_address, "--out", file).code == 0)
+        for empty in (("FLUSHALL",), ("DEL", "account", "marked")):  # after the second the ranges know of the restore before
+            check(add(2, 1) == 101)
+            job = client.must("JOB", "SUBMIT", "mark", "KEYS", 1, "marked")
+            check(client.must("JOB", "WAIT", job, 60000)[0] == b"finished")
+            client.must(*empty)
+            check(lib.run("restore", "--in", file, "--node", node.http_address).code == 0)
+            check("no job" in str(client.cmd("JOB", "RESULT", job)), "what the job has written is gone", empty)
+            check(add(1, 100) == 100 and client.must("GET", "account") == b"100", "it ran twice", empty)
+            check(add(2, 1) == 101 and client.must("GET", "account") == b"101", "acknowledged, and not applied", empty)
+
+
+def test_a_restore_that_goes_on_forgets_no_numbered_write():
+    with Node(args=RANGES) as node:
+        client = node.client()
+        check(node.http("POST", "/restore/aa?step=begin")[0] == 200)
+        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1)
+        check(node.http("POST", "/restore/aa?step=begin")[0] == 200)
+        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1, "it ran twice")
+
+
 def start_restore(file, node):
     return subprocess.Popen([DURAMEN, "restore", "--in", file, "--node", node.http_address],
                             stdout=subprocess.PIPE, stderr=subprocess.PIPE)
