@@ -187,7 +187,7 @@ struct scan_arguments {
     uint64_t cursor;
     int64_t count;
     struct bytes pattern;
-    bool strings; /* the only type there is so far is wanted, or any */
+    bool strings, sets; /* keys of this type are wanted; only buckets of mode gossip have sets */
 };
 bool scan_arguments(struct call *call, struct scan_arguments *scan_out);
 /* FLUSHDB and FLUSHALL take SYNC or ASYNC; false: an error was answered. */

@@ -54,6 +54,8 @@ struct walk {
     struct op_host *host;
     struct buffer *reply;
     struct bytes pattern;
+    bool typed; /* only keys of this type are wanted: */
+    uint8_t type;
     uint32_t visited, count;
     uint64_t work;
 };
@@ -61,10 +63,10 @@ struct walk {
 static bool visit_key(void *ctx, struct bytes key, const struct value *value)
 {
     struct walk *walk = ctx;
-    (void)value;
     walk->visited++;
+    bool fits = !walk->typed || value->flags == walk->type;
     bool all = walk->pattern.size == 1 && walk->pattern.at[0] == '*';
-    if (all || glob_match_counted(walk->pattern, key, false, &walk->work)) {
+    if (fits && (all || glob_match_counted(walk->pattern, key, false, &walk->work))) {
         forward_put_text(walk->reply, key);
         walk->count++;
     }
@@ -80,11 +82,14 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct forward_re
     struct bytes pattern = forward_get_text(reader);
     bool resume = forward_get_u8(reader) != 0;
     struct bytes after = forward_get_text(reader);
+    bool typed = !forward_at_end(reader);
+    uint8_t type = typed ? forward_get_u8(reader) : 0;
     if (reader->failed || after.size > KEY_SIZE_MAX || limit == 0)
         return execution_malformed(execution);
     if (!op_in_time(host)) return false;
     struct buffer keys = {0};
-    struct walk walk = {.host = host, .reply = &keys, .pattern = pattern};
+    struct walk walk = {
+        .host = host, .reply = &keys, .pattern = pattern, .typed = typed, .type = type};
     struct node_position position = {.only_range = execution->range};
     if (resume) position = node_position_behind(execution->range, after);
     bool done = false;

@@ -235,8 +235,8 @@ static bool cursor_argument(struct call *call, uint64_t *cursor_out)
 
 bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
 {
-    *scan_out =
-        (struct scan_arguments){.count = 10, .pattern = bytes_of_text("*"), .strings = true};
+    *scan_out = (struct scan_arguments){
+        .count = 10, .pattern = bytes_of_text("*"), .strings = true, .sets = true};
     if (!cursor_argument(call, &scan_out->cursor)) return false;
     for (uint32_t i = 2; i < call->argc; i += 2) {
         if (i + 1 >= call->argc) {
@@ -255,6 +255,7 @@ bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
             scan_out->pattern = argument;
         } else if (argument_is(option, "type")) {
             scan_out->strings = argument_is(argument, "string");
+            scan_out->sets = argument_is(argument, "set");
         } else {
             reply_syntax_error(call);
             return false;

@@ -35,7 +35,9 @@ struct keyspace_command {
     uint64_t keys; /* counted in all ranges */
     uint64_t *counts; /* RANDOMKEY: by range */
     bool drawing; /* RANDOMKEY: the counts are known */
-    bool strings;
+    bool shows; /* the keys that ranges name are wanted */
+    bool typed; /* SCAN: ranges are to name only those of this type: */
+    uint8_t type;
     int64_t wanted; /* SCAN: visits left in this call */
     uint32_t visited_ranges;
     bool resume; /* SCAN: from `after` */
@@ -107,6 +109,7 @@ static void ask_walk(struct keyspace_command *command, struct scatter_slot *slot
     forward_put_text(body, buffer_view(&command->pattern));
     forward_put_u8(body, resume);
     forward_put_text(body, after);
+    if (command->typed) forward_put_u8(body, command->type);
 }
 
 static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
@@ -168,7 +171,7 @@ static bool take_walk(
     struct answer found = found_answer(command);
     for (uint32_t i = 0; i < count && !reader->failed; i++) {
         struct bytes key = forward_get_text(reader);
-        if (!command->strings || found_too_long(command) || found_enough(command)) continue;
+        if (!command->shows || found_too_long(command) || found_enough(command)) continue;
         if (!is_wanted(command, key)) continue;
         if (!command->filter.counted) answer_bytes(&found, key);
         command->found_count++;
@@ -392,7 +395,11 @@ static bool prepare_scan(struct call *call, struct keyspace_command *command, ui
     }
     *first_out = position.range == 0 ? 1 : position.range;
     command->wanted = scan.count;
-    command->strings = scan.strings;
+    /* an older leader would refuse a request that names a type: there all keys pass for strings */
+    command->typed = scan.strings != scan.sets && leaderless_merges(call->node, call->bucket) &&
+        node_level(call->node) >= LEVEL_GROWTH;
+    command->type = scan.sets ? TYPE_SET : TYPE_STRING;
+    command->shows = scan.strings || command->typed;
     command->resume = position.key_size > 0;
     if (buffer_append(&command->pattern, scan.pattern.at, scan.pattern.size) == OK &&
         buffer_append(&command->after, position.key, position.key_size) == OK)
@@ -408,7 +415,7 @@ static bool prepare(
     const char *name = call->command->name;
     *first_out = 1;
     *last_out = (uint16_t)node_ranges(call->node);
-    command->strings = true;
+    command->shows = true;
     if (strcmp(name, "dbsize") == 0) {
         command->work = WORK_COUNT;
     } else if (strcmp(name, "keys") == 0) {
@@ -514,7 +521,7 @@ void keyspace_find(struct call *call, uint16_t range, const struct key_filter *f
     struct keyspace_command *command = command_new(call);
     if (command == NULL) return;
     command->work = WORK_KEYS;
-    command->strings = true;
+    command->shows = true;
     command->filter = *filter;
     if (buffer_append(&command->pattern, "*", 1) == OK && start(command, range, range)) {
         call->client->blocked = true;

@@ -16,8 +16,8 @@
  *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token}
  *   KEY      struct forward_key, in order                       -> struct forward_answer, in order
  *   COUNT    u16 bucket                                         -> u8 result, u64
- *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after    -> u8 result, u8 done, after, u32 visited, u32 n,
- *                                                                  n * text
+ *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
+ *            u8 type (TYPE_STRING, TYPE_SET) if not all are wanted n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text
  *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made         -> u8 result; u8 1: it goes on, ask again
  *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry

@@ -121,5 +121,19 @@ def test_all_buckets_are_emptied():
         check(client.must("EXEC") == ["OK"], "there is nothing that a transaction could not empty")
 
 
+def test_a_scan_tells_sets_from_strings():
+    with Node(args=["--ranges", "4"]) as node:
+        client = node.client()
+        client.must("BUCKET", "CREATE", "talk", "MODE", "gossip")
+        client.must("SELECT", "talk")
+        client.must("SADD", "set", "a")
+        client.must("SET", "text", "x")
+        client.must("INCR", "counter")
+        for options, keys in ((("TYPE", "set"), [b"set"]), (("TYPE", "string"), [b"counter", b"text"]), (("TYPE", "hash"), []),
+                              (("TYPE", "SET", "MATCH", "t*"), []), ((), [b"counter", b"set", b"text"])):
+            cursor, found = client.must("SCAN", 0, "COUNT", 1000, *options)
+            check(cursor == b"0" and sorted(found) == keys, options, found)
+
+
 if __name__ == "__main__":
     main()
