@@ -62,6 +62,7 @@ struct operation {
     uint32_t listener_count;
     bool changes; /* it is in leaderless.changes */
     bool starting; /* it is over when the turn ends, not before */
+    uint32_t offers; /* of its record to replicas, without those that this one has refused */
     struct quorum core;
     struct buffer record; /* what is written, or the newest that was read */
     struct stamp known; /* of that; all zero: none */
@@ -132,6 +133,7 @@ struct leaderless {
     struct operation *changes, *last_change; /* those whose records are written then, too */
     struct buffer drops; /* records that go then */
     struct buffer merged; /* room for one record */
+    size_t open_bytes; /* of them in the open transaction */
     RING(struct receipt) receipts;
     RING(struct written) written;
     bool
@@ -178,7 +180,7 @@ uint64_t local_pending_note(struct leaderless *leaderless, uint16_t range, uint3
 /* All leaves of a range, as they are durable. False: some cannot be read. */
 bool local_leaves(struct leaderless *leaderless, uint16_t range, uint64_t leaves_out[LEAVES]);
 /* Merges the record into what is here, with this turn's other writes. The receipt is given when that is durable, and
- * never if there is no room for it. */
+ * never if there is no room for it: then it is dropped, and holds up nothing else. */
 void local_put(struct leaderless *leaderless, struct bytes key, struct bytes record,
     const struct receipt *receipt);
 /* The operation's record follows from what is here, and is written with this turn's. Then operation_stored(). */
@@ -278,6 +280,8 @@ bool operation_config(struct leaderless *leaderless, uint16_t range,
 /* index: the configuration that the member had applied when its disk had the record. */
 /* False: nobody waits for it any more. */
 bool operation_stored(struct leaderless *leaderless, uint64_t id, uint16_t node, uint64_t index);
+/* This node's disk has no room for its record. If nobody else may have that, it is over when the turn ends. */
+void operation_refused(struct leaderless *leaderless, uint64_t id);
 /* Takes in what another one has of the key. */
 enum err operation_learn(struct operation *operation, struct bytes record) MUST_CHECK;
 /* Another process speaks for this node now. */

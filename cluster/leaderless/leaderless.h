@@ -66,6 +66,7 @@ struct leaderless_request {
     enum err (*change)(struct leaderless_request *request, struct bytes stored,
         const struct stamp *stamp, struct buffer *out);
     enum err err;
+    bool disk_full; /* that is why a write has ended with NODE_UNAVAILABLE */
     /* Of a read: what was found. The owner frees it, or leaves it here for a write, which knows of it then. */
     struct buffer record;
     bool adds; /* of a write: to a counter or set */

@@ -171,6 +171,7 @@ static void ask_member(struct leaderless *leaderless, struct operation *operatio
         .index = operation->core.config.index,
         .stamp = operation->known,
         .key = operation_key(operation)};
+    operation->offers += stores;
     if (stores) telling.record = buffer_view(&operation->record);
     if (!stores && operation->core.writes) telling.stamp.time = UINT64_MAX; /* it needs no record */
     tell(leaderless, node, &telling);
@@ -183,6 +184,7 @@ static void store_here(struct leaderless *leaderless, struct operation *operatio
         .range = operation->range,
         .kind = TELL_STORED,
         .id = operation->id};
+    operation->offers++;
     local_put(leaderless, operation_key(operation), buffer_view(&operation->record), &receipt);
 }
 
@@ -315,6 +317,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
         return ERR_NOMEM;
     }
     request->operation = operation;
+    request->disk_full = false;
     operation->older = leaderless->newest;
     *(leaderless->newest == NULL ? &leaderless->oldest : &leaderless->newest->newer) = operation;
     leaderless->newest = operation;
@@ -345,6 +348,17 @@ bool operation_stored(struct leaderless *leaderless, uint64_t id, uint16_t node,
     else if (index == operation->core.config.index && quorum_on_stored(&operation->core, node))
         operation_finish(leaderless, operation, NODE_REPLIED);
     return true;
+}
+
+void operation_refused(struct leaderless *leaderless, uint64_t id)
+{
+    struct operation *operation = find(leaderless, id);
+    if (operation == NULL || !operation->writes) return;
+    if (!operation->gossips && --operation->offers > 0) return;
+    operation->request->disk_full = true;
+    operation->starting = true; /* a transaction is open */
+    operation_finish(leaderless, operation, NODE_UNAVAILABLE);
+    operation->starting = false;
 }
 
 void operation_on_stamp(struct leaderless *leaderless, uint16_t from, const struct telling *telling)

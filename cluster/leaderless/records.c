@@ -9,7 +9,10 @@
  *   bucket RANGE   u16 bucket, big-endian | key     record
  *                  u16 0xffff | u16 leaf, big-endian   u64: the digests of the leaf's records, added without carry
  *
- * All that comes in a turn is written in one transaction at its end: one entry, one record of the log. */
+ * All that comes in a turn is written in one transaction at its end: one entry, one record of the log.
+ *
+ * A full disk takes what removes something, and nothing else. What it refuses is dropped, since deletions wait behind
+ * it; whoever has sent it hears nothing, and tries again. */
 
 enum { PUTS_MAX = 32 << 20, PUT_HEAD = 24, TRANSACTION_BYTES = 8 << 20 };
 
@@ -199,12 +202,24 @@ static struct put first_put(const struct buffer *puts)
         .record = bytes_of(at + PUT_HEAD + key_size, load_u32(at + 4))};
 }
 
+/* Whether the store may grow by the record, besides what the open transaction has. ERR_AGAIN: it is to be asked again
+ * in another one; ERR_BUSY: the disk is full. */
+static enum err admit_growth(struct leaderless *leaderless, struct bytes key, struct bytes record)
+{
+    size_t size = 2 * leaderless->open_bytes + PUT_HEAD + key.size + record.size;
+    enum err err = node_admit(leaderless->node, size);
+    if (err == OK) return OK;
+    if (leaderless->open_bytes > 0) return ERR_AGAIN;
+    return err == ERR_FULL ? ERR_BUSY : err == ERR_TOO_LARGE ? err : ERR_AGAIN;
+}
+
 /* In the open transaction: `record` takes the place of what is there. ERR_FULL: it has no room for this one;
- * ERR_TOO_LARGE: no transaction has. */
+ * ERR_TOO_LARGE: no transaction has. Unless it `removes`, also as admit_growth(). */
 static enum err store(struct leaderless *leaderless, uint16_t range, struct bytes key,
-    struct bytes before, struct bytes record)
+    struct bytes before, struct bytes record, bool removes)
 {
     if (record.size > VALUE_SIZE_MAX) return ERR_TOO_LARGE;
+    if (!removes) TRY(admit_growth(leaderless, key, record));
     uint64_t change = local_digest(key, before) ^ local_digest(key, record);
     uint64_t more = (uint64_t)local_shows(record) - local_shows(before);
     uint8_t *at = node_put_in(leaderless->node, leaderless->local, range, key, record.size, 0);
@@ -308,7 +323,9 @@ static enum err merge_put(struct leaderless *leaderless, const struct put *put)
     TRY(record_merge(remembered(leaderless, range, before), put->record, merged));
     if (buffer_view(merged).size > VALUE_SIZE_MAX) TRY(trim(leaderless, merged));
     struct bytes record = buffer_view(merged);
-    return record.size == 0 ? OK : store(leaderless, range, put->key, before, record);
+    /* others may go on writing and deleting keys that this replica has never had room for */
+    bool removes = before.size > 0 && !local_shows(put->record);
+    return record.size == 0 ? OK : store(leaderless, range, put->key, before, record, removes);
 }
 
 /* The change may be refused: then request->err says why, and nothing is stored. */
@@ -332,7 +349,7 @@ static enum err make_change(struct leaderless *leaderless, struct operation *ope
     request->err = request->change(request, before, &stamp, changed);
     struct bytes record = buffer_view(changed);
     if (request->err != OK || bytes_equal(record, before)) return OK;
-    return store(leaderless, operation->range, key, stored, record);
+    return store(leaderless, operation->range, key, stored, record, !local_shows(record));
 }
 
 static void keep_receipt(
@@ -370,6 +387,12 @@ static size_t next_size(const struct buffer *puts)
     return PUT_HEAD + put.key.size + put.record.size;
 }
 
+/* What could not be written for this reason keeps its place. */
+static bool stays(enum err err)
+{
+    return err == ERR_FULL || err == ERR_NOMEM || err == ERR_AGAIN;
+}
+
 /* Takes the next thing that is to be written; ERR_NOT_FOUND: there is none. */
 static enum err write_next(
     struct leaderless *leaderless, struct receipt *receipt_out, size_t *size_out)
@@ -380,7 +403,7 @@ static enum err write_next(
         enum err err = merge_put(leaderless, &put);
         *receipt_out = put.receipt;
         *size_out = next_size(puts);
-        if (err != ERR_FULL && err != ERR_NOMEM) buffer_consume(puts, *size_out);
+        if (!stays(err)) buffer_consume(puts, *size_out);
         return err;
     }
     struct operation *operation = leaderless->changes;
@@ -393,7 +416,7 @@ static enum err write_next(
         .gossips = true,
         .id = operation->id};
     *size_out = leaderless->merged.size;
-    if (err != ERR_FULL && err != ERR_NOMEM) local_forget_change(leaderless, operation);
+    if (!stays(err)) local_forget_change(leaderless, operation);
     return err;
 }
 
@@ -401,24 +424,31 @@ static enum err write_next(
 static bool write_some(struct leaderless *leaderless)
 {
     struct node *node = leaderless->node;
-    size_t bytes = 0, receipts = 0, size = 0;
+    size_t receipts = 0, size = 0;
     enum err err = OK, room = OK;
     bool wrote = false;
     const struct operation *changes = leaderless->changes;
     node_txn_begin(node);
-    while (bytes < TRANSACTION_BYTES) {
+    leaderless->open_bytes = 0;
+    while (leaderless->open_bytes < TRANSACTION_BYTES) {
         struct receipt receipt;
         /* not for all that waits: that may be more than there ever is room for */
-        room = node_admit(node, 2 * (bytes + next_size(&leaderless->puts)));
+        room =
+            node_admit_removal(node, 2 * (leaderless->open_bytes + next_size(&leaderless->puts)));
         if (room != OK && (room != ERR_TOO_LARGE || wrote)) break;
         err = write_next(leaderless, &receipt, &size);
-        if (err == ERR_NOT_FOUND || err == ERR_FULL || err == ERR_NOMEM) break;
+        if (err == ERR_NOT_FOUND || stays(err)) break;
+        if (err == ERR_BUSY) {
+            if (receipt.node == node_number(node) && receipt.kind == TELL_STORED)
+                operation_refused(leaderless, receipt.id);
+            continue;
+        }
         /* who cannot read what it has cannot say that it has this */
         if (err == OK) keep_receipt(leaderless, &receipt, &receipts);
-        bytes += size;
+        leaderless->open_bytes += size;
         wrote = true;
     }
-    if (changes != leaderless->changes && !stamps_keep(leaderless)) err = ERR_NOMEM;
+    if (wrote && changes != leaderless->changes && !stamps_keep(leaderless)) err = ERR_NOMEM;
     if (err == ERR_NOMEM || (err == ERR_FULL && !wrote)) {
         node_txn_abort(node);
         leaderless->receipts.count -= receipts;
@@ -429,6 +459,7 @@ static bool write_some(struct leaderless *leaderless)
     if (ticket == 0) ticket = node_read_ticket(node, leaderless->local, NODE_PENDING);
     struct written *written = RING_ADD(&leaderless->written);
     if (written != NULL) *written = (struct written){ticket, receipts};
+    if (err == ERR_AGAIN && !wrote) return false;
     return written != NULL && err != ERR_NOT_FOUND && (room == OK || room == ERR_TOO_LARGE);
 }
 

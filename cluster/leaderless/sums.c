@@ -20,13 +20,13 @@ static bool add(void *ctx, struct bytes key, const struct value *value)
 }
 
 /* Notes what is not noted yet, in as many transactions as it takes: nobody reads it before SUMMED says that it is all.
- * */
+ * Also on a full disk: without sums nothing can be removed. */
 static bool write_note(struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t sum)
 {
     enum { RECORD_SIZE = 128 };
     struct node *node = leaderless->node;
     if (local_pending_note(leaderless, range, number) == sum) return true;
-    if (node_admit(node, RECORD_SIZE) != OK) return false;
+    if (node_admit_removal(node, RECORD_SIZE) != OK) return false;
     node_txn_begin(node);
     return local_end(leaderless, local_set_note(leaderless, range, number, sum));
 }

@@ -351,6 +351,8 @@ static uint32_t walk_on(struct leaderless *leaderless)
         operation_config(leaderless, look.range, &config, &member) && !member;
     (void)!node_walk(leaderless->node, NODE_COMMITTED, look.range, &position, VISITS, &done,
         look_at, &look); /* damage is others' to find */
+    /* nothing goes without them, and nobody else may ask */
+    if (look.count > 0) (void)sums_ready(leaderless, look.range);
 
     leaderless->tends_any = leaderless->tends_any || look.any;
     leaderless->tends_dead = leaderless->tends_dead || look.dead;

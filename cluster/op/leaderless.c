@@ -42,6 +42,7 @@ struct leaderless_command {
     bool writing; /* the keys are written now, before they are read */
     bool too_long; /* so much was read that it can be no answer */
     enum node_outcome outcome; /* the worst */
+    bool disk_full; /* has refused a key */
     uint32_t failed, running, begun; /* keys */
     struct buffer answer;
     size_t bytes; /* of memory */
@@ -224,6 +225,8 @@ static void answer_failure(struct leaderless_command *command)
     const char *text;
     bool partly = command->writing && command->failed < command->count;
     enum answer_error error = forward_outcome_error(command->outcome, command->writing, &text);
+    if (command->disk_full && command->outcome != NODE_UNKNOWN)
+        error = command_refusal(ERR_FULL, &text);
     if (partly)
         answer_error(&answer, ANSWER_UNKNOWN,
             "some of the keys were written and some were not, or may not have been: %s", text);
@@ -363,6 +366,7 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
     }
     if (outcome != NODE_REPLIED) {
         if (command->failed++ == 0 || outcome == NODE_UNKNOWN) command->outcome = outcome;
+        command->disk_full = command->disk_full || request->disk_full;
     }
     if (!start_some(command)) go_on(command);
 }

@@ -74,6 +74,10 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
             : NODE_UNAVAILABLE;
         if (outcome == NODE_REPLIED) return;
     }
+    if (request->disk_full) {
+        outcome = NODE_REPLIED;
+        answer = error(507, "full", "the disk is full; nothing was written");
+    }
     entry->leaderless = NULL;
     entry->done(entry, outcome, &answer);
     entry_free(at);

@@ -140,6 +140,35 @@ def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
         subprocess.run(["umount", "-l", folder])
 
 
+def test_buckets_without_leaders_refuse_and_delete():
+    folder = temp_folder("duramen-full-")
+    if not mount_tmpfs(folder, 300):
+        print("skipped: cannot mount")
+        sys.exit(77)
+    try:
+        with Node(data=os.path.join(folder, "data"), args=["--memory", "64MiB"]) as node:
+            client = node.client()
+            value = b"v" * 500000
+            for mode in ("quorum", "gossip"):
+                client.must("BUCKET", "CREATE", mode, "MODE", mode)
+            for mode in ("quorum", "gossip"):
+                client.must("SELECT", mode)
+                refused = 0
+                for i in range(2000):
+                    reply = client.cmd("SET", "k%d" % i, value)
+                    check(reply == "OK" or reply.word == "OOM", mode, reply)
+                    refused = 0 if reply == "OK" else refused + 1
+                    if refused == 20:
+                        break
+                check(refused == 20, "the disk did not fill")
+                check(node.http("PUT", "/buckets/%s/kv/large" % mode, value * 24)[0] == 507, mode)
+                check(client.cmd("DEL", "k0") == 1, "a key can be deleted", mode)
+                check(client.cmd("FLUSHDB") == "OK", mode)
+                eventually(lambda: client.cmd("SET", "again", value) == "OK", 20, "writes after keys were deleted")
+    finally:
+        subprocess.run(["umount", "-l", folder])
+
+
 def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 600):

@@ -284,14 +284,15 @@ bool node_serves(const struct node *node, uint16_t range)
 
 enum err node_admit(struct node *node, size_t size)
 {
-    (void)node;
     (void)size;
-    return OK;
+    return node->disk_full ? ERR_FULL : OK;
 }
 
 enum err node_admit_removal(struct node *node, size_t size)
 {
-    return node_admit(node, size);
+    (void)node;
+    (void)size;
+    return OK;
 }
 
 void node_txn_begin(struct node *node)

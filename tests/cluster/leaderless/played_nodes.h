@@ -29,6 +29,7 @@ struct node {
     uint32_t config; /* that it has applied: one of played.configs */
     uint32_t generation; /* of numbers of buckets, that it has heard of, */
     bool drops; /* and that those of before were dropped, if it has not heard of the present ones */
+    bool disk_full; /* it has room only for what removes */
     struct played_store durable, now, before; /* before: the open transaction */
     struct played_store written[8]; /* that are not durable yet, oldest first */
     uint32_t written_count;

@@ -538,3 +538,108 @@ Test(gossip_nodes, who_has_read_a_record_tells_the_replica_that_has_lost_it)
     alone = &played.nodes[1];
     finds_once_all_are_back(guest, "kept");
 }
+
+/* ---- full disks ---- */
+
+static void fill_disks(void)
+{
+    for (int i = 0; i < PLAYED_NODES; i++)
+        played.nodes[i].disk_full = true;
+}
+
+/* Returns what came of it. */
+static enum node_outcome try_write(struct node *node, const char *key, bool *disk_full_out)
+{
+    enum node_outcome outcome = NODE_REPLIED;
+    struct leaderless_request request = {.done = on_ended, .ctx = &outcome, .change = set};
+    enum err err =
+        leaderless_start(node->leaderless, &request, LEADERLESS_WRITE, BUCKET, bytes_of_text(key));
+    cr_assert_eq(err, OK);
+    pass(2100);
+    cr_assert_null(request.operation);
+    *disk_full_out = request.disk_full;
+    return outcome;
+}
+
+/* `certain`: who takes a write knows that nobody has stored it. */
+static void delete_on_full_disks(uint32_t voters, enum bucket_mode mode, bool certain)
+{
+    struct node *node = &played.nodes[0];
+    struct leaderless_request deletion = {.change = clear};
+    bool disk_full;
+    played_end();
+    played_begin(voters);
+    played.mode = mode;
+    pass(4000);
+    write(node, "gone");
+    pass(100);
+    fill_disks();
+    cr_assert_eq(try_write(node, "new", &disk_full), certain ? NODE_UNAVAILABLE : NODE_UNKNOWN);
+    cr_assert_eq(disk_full, certain);
+    ask(node, &deletion, LEADERLESS_WRITE, "gone");
+    pass(100);
+    for (uint32_t i = 0; i < voters; i++) {
+        cr_assert_not(shows(&played.nodes[i], "gone"), "node %u", i + 1);
+        cr_assert_not(shows(&played.nodes[i], "new"), "node %u", i + 1);
+    }
+}
+
+Test(gossip_nodes, full_disks_refuse_writes_and_take_deletions)
+{
+    delete_on_full_disks(3, BUCKET_GOSSIP, true);
+    delete_on_full_disks(1, BUCKET_QUORUM, true);
+    delete_on_full_disks(3, BUCKET_QUORUM, false);
+}
+
+Test(gossip_nodes, others_store_what_the_full_disk_of_who_asks_them_refuses)
+{
+    bool disk_full;
+    played.mode = BUCKET_QUORUM;
+    pass(4000);
+    played.nodes[0].disk_full = true;
+    cr_assert_eq(try_write(&played.nodes[0], "kept", &disk_full), NODE_REPLIED);
+}
+
+Test(gossip_nodes, a_full_disk_takes_no_deletion_of_what_it_does_not_have)
+{
+    struct node *full = &played.nodes[2];
+    struct leaderless_request deletion = {.change = clear};
+    pass(4000);
+    write(&played.nodes[0], "kept");
+    pass(100);
+    full->disk_full = true;
+    uint32_t before = full->durable.count;
+    write(&played.nodes[0], "gone");
+    ask(&played.nodes[0], &deletion, LEADERLESS_WRITE, "gone");
+    pass(500);
+    cr_assert_eq(full->durable.count, before);
+}
+
+/* The only voter starts with records and without their sums. */
+static struct node *restored(void)
+{
+    struct node *node = &played.nodes[0];
+    played_end();
+    played_begin(1);
+    played.mode = BUCKET_GOSSIP;
+    pass(1000);
+    write(node, "kept");
+    played_crash(node);
+    struct played_store *store = &node->durable;
+    for (uint32_t i = store->count; i-- > 0;) {
+        if (load_u16_be(store->entries[i].key) != BUCKET)
+            store->entries[i] = store->entries[--store->count];
+    }
+    played_start(node);
+    return node;
+}
+
+Test(gossip_nodes, a_dropped_bucket_leaves_a_full_disk)
+{
+    struct node *node = restored();
+    node->disk_full = node->drops = true;
+    played.generation = 1;
+    pass(500);
+    for (uint32_t i = 0; i < node->durable.count; i++)
+        cr_assert_neq(load_u16_be(node->durable.entries[i].key), BUCKET);
+}
