@@ -19,6 +19,7 @@ enum {
     FULL_AGE_MS = 200, /* of what is applied on a full disk: removals make room only in the store */
     FULL_LOOK_MS = 1000, /* and others may have made some */
     SMALL_WRITE = 4096,
+    REFUSED_MS = 5000, /* so long it is full for a larger one, which may not come again */
     ROOM_AT_LAST =
         1 << 20, /* when a full disk counts as full no more: not after each write that still fits */
     SEAL_SLOTS = 8, /* of log grown since the last seal: metas alone are worth a checkpoint then */
@@ -298,6 +299,10 @@ static enum err admit(struct engine *engine, size_t size, bool removal)
     if (engine->failed != OK) return ERR_POISONED;
     enum err err = look_for_room(engine, size, removal);
     if (err == ERR_FULL && lacks_room(engine, SMALL_WRITE)) engine->full = true;
+    if (err == ERR_FULL) {
+        engine->refused_until_ns = engine_now_ns(engine) + (uint64_t)REFUSED_MS * 1000000u;
+        engine->refused_size = size;
+    }
     if (err != ERR_AGAIN) {
         engine->waiting_since_ns = 0;
         return err;
@@ -319,8 +324,16 @@ static void look_again(struct engine *engine)
         engine->waiting_since_ns = 0;
 }
 
+/* A write was refused a moment ago, and would be again. */
+static bool still_refuses(struct engine *engine)
+{
+    return engine_now_ns(engine) < engine->refused_until_ns &&
+        lacks_room(engine, engine->refused_size);
+}
+
 bool engine_is_full(struct engine *engine)
 {
+    if (still_refuses(engine)) return true;
     return engine->full || waits_in_vain(engine) || lacks_room(engine, SMALL_WRITE);
 }
 

@@ -103,7 +103,8 @@ lsn_t engine_checkpointed(const struct engine *engine);
 enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 /* The same for a write that only removes keys: it is allowed on a full disk, so that room can be made there. */
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
-/* Writes are refused for want of disk space, or would be if one came. It ends by itself when there is room. */
+/* Writes are refused for want of disk space, or a small one would be if it came. It ends by itself when there is room;
+ * if only large ones lack it, also some seconds after the last of them. */
 bool engine_is_full(struct engine *engine);
 /* Starts the log write of what was appended. `alone`: nobody else needs this thread now, so the write may block it.
  * The write is delayed (back-pressure) while the memtable fills faster than it is checkpointed. */

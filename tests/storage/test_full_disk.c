@@ -243,6 +243,26 @@ Test(full_disk, holes_and_values_of_several_pages, .timeout = 600)
     expect_no_failure(); /* there is room, if not where LMDB wants to write */
 }
 
+Test(full_disk, it_is_full_while_large_writes_are_refused, .timeout = 60)
+{
+    enum { LARGE = 500000 };
+    struct engine *engine = store.engine;
+    fill_by_others(true);
+    for (unsigned number = 0; engine_admit(engine, LARGE) != ERR_FULL; number++) {
+        cr_assert_lt(number, KEYS);
+        cr_assert_eq(put(number, VALUE_MAX), OK);
+    }
+    cr_assert_eq(engine_admit(engine, 100), OK);
+    cr_assert(engine_is_full(engine));
+    uint64_t until_ns = engine->refused_until_ns;
+    engine->refused_until_ns = engine_now_ns(engine);
+    cr_assert_not(engine_is_full(engine), "one large write is not held against it for ever");
+    engine->refused_until_ns = until_ns;
+    fill_by_others(false);
+    engine_reserve_anew(engine);
+    cr_assert_not(engine_is_full(engine), "there is room");
+}
+
 /* Holes in the file, and no room on the disk but for a few blocks: others have all the rest. */
 static void leave_little(void)
 {
