@@ -643,3 +643,14 @@ Test(gossip_nodes, a_dropped_bucket_leaves_a_full_disk)
     for (uint32_t i = 0; i < node->durable.count; i++)
         cr_assert_neq(load_u16_be(node->durable.entries[i].key), BUCKET);
 }
+
+/* ---- how many keys ---- */
+
+Test(gossip_nodes, keys_are_counted_before_their_sums_are_durable)
+{
+    struct node *node = restored();
+    for (int i = 0; i < 10; i++) {
+        cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1, "after %d turns", i);
+        pass(5);
+    }
+}
