@@ -138,6 +138,10 @@ struct leaderless {
     RING(struct written) written;
     bool
         late; /* what nobody waits for any more may come to the disk yet: then others have to hear of it */
+    /* listing.c: by bucket and range, no record expires before this; NULL, 0: not known. Nor does one of those that are
+     * not durable yet. */
+    int64_t *expiries_ms[NODE_BUCKETS_MAX];
+    int64_t written_expiry_ms;
     /* operation.c */
     struct table operations; /* by id */
     struct operation *oldest, *newest;
@@ -255,6 +259,13 @@ bool clock_has_heard(const struct leaderless *leaderless, uint16_t from);
 /* Until it says something. */
 void clock_note_silent(struct leaderless *leaderless, uint16_t member);
 bool clock_is_silent(struct leaderless *leaderless, uint16_t member);
+
+/* ---- listing.c ---- */
+
+/* The record is written here. */
+void listing_note(
+    struct leaderless *leaderless, uint16_t range, uint16_t bucket, struct bytes record);
+void listing_free(struct leaderless *leaderless);
 
 /* ---- sums.c ---- */
 

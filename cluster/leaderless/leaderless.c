@@ -51,6 +51,7 @@ void leaderless_free(struct leaderless *leaderless)
     hints_free(leaderless);
     sweeps_free(leaderless);
     exchanges_free(leaderless);
+    listing_free(leaderless);
     local_free(leaderless);
     free(leaderless);
 }

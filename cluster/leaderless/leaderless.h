@@ -95,7 +95,7 @@ uint64_t leaderless_gather(struct leaderless *leaderless, uint16_t range, bool m
 enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
     struct node_position *position, uint64_t limit, bool *done_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* As node_count(). */
+/* As node_count(). In a bucket of more than some 130,000 keys, those that have expired count until they are removed. */
 uint64_t leaderless_count(struct leaderless *leaderless, uint16_t range, uint16_t bucket);
 
 struct leaderless_stats {

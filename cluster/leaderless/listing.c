@@ -1,8 +1,15 @@
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "cluster/leaderless/internal.h"
 
-/* What this node's records of a range show: keys in order, and how many there are. */
+/* What this node's records of a range show: keys in order, and how many there are.
+ *
+ * The sums count a key until tend.c has come by and found it expired. So the earliest expiry of each bucket and range
+ * is remembered, and once that has passed, the records are gone through to take off those that have. Nobody else is
+ * served meanwhile: in a bucket of more than CENSUS_MAX keys it is not done. */
+
+enum { CENSUS_MAX = 1 << 17 };
 
 struct listing {
     struct leaderless *leaderless;
@@ -85,28 +92,58 @@ enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
 struct census {
     uint16_t bucket;
     int64_t now_ms;
-    uint64_t live; /* keys that clients see */
+    uint64_t live, expired; /* keys that clients see, and others that the sums count */
+    int64_t earliest_ms; /* expiry of all these */
     bool ended; /* all keys of the bucket were visited */
 };
+
+static void lower(int64_t *earliest_ms, struct bytes stored)
+{
+    struct record record;
+    if (record_get(stored, &record) == OK && record.expires_ms != 0 &&
+        record.expires_ms < *earliest_ms)
+        *earliest_ms = record.expires_ms;
+}
+
+void listing_note(
+    struct leaderless *leaderless, uint16_t range, uint16_t bucket, struct bytes record)
+{
+    lower(&leaderless->written_expiry_ms, record);
+    if (bucket < NODE_BUCKETS_MAX && leaderless->expiries_ms[bucket] != NULL)
+        lower(&leaderless->expiries_ms[bucket][range], record);
+}
+
+void listing_free(struct leaderless *leaderless)
+{
+    for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
+        free(leaderless->expiries_ms[i]);
+}
 
 static bool count_one(void *ctx, struct bytes key, const struct value *value)
 {
     struct census *census = ctx;
     census->ended = load_u16_be(key.at) != census->bucket;
     if (census->ended) return false;
-    census->live += record_type(value->bytes, census->now_ms) != RECORD_NOTHING;
+    bool lives = record_type(value->bytes, census->now_ms) != RECORD_NOTHING;
+    census->live += lives;
+    census->expired += !lives && local_shows(value->bytes);
+    lower(&census->earliest_ms, value->bytes);
     return true;
 }
 
 /* Damaged records are left out, as in the sums. */
-static struct census take_census(struct leaderless *leaderless, uint16_t range, uint16_t bucket)
+static struct census take_census(
+    struct leaderless *leaderless, uint16_t range, uint16_t bucket, uint64_t limit)
 {
     struct node *node = leaderless->node;
-    struct census census = {.bucket = bucket, .now_ms = node_now_ms(node)};
+    struct census census = {.bucket = bucket,
+        .now_ms = node_now_ms(node),
+        .earliest_ms = leaderless->written_expiry_ms};
     struct node_position position = before_bucket(leaderless, bucket);
     bool done = false;
     /* it goes on behind damage, which is others' to find */
-    (void)!node_walk(node, NODE_COMMITTED, range, &position, UINT64_MAX, &done, count_one, &census);
+    (void)!node_walk(node, NODE_COMMITTED, range, &position, limit, &done, count_one, &census);
+    census.ended = census.ended || done;
     return census;
 }
 
@@ -120,11 +157,27 @@ static bool noted_count(
         local_note(leaderless, range, COUNTS + bucket, count_out);
 }
 
+/* How many of the `count` keys in the sums have expired. */
+static uint64_t count_expired(
+    struct leaderless *leaderless, uint16_t range, uint16_t bucket, uint64_t count)
+{
+    uint32_t ranges = node_ranges(leaderless->node);
+    uint64_t most = CENSUS_MAX / ranges;
+    if (count == 0 || count > most) return 0;
+    int64_t **expiries_ms = &leaderless->expiries_ms[bucket];
+    if (*expiries_ms == NULL) *expiries_ms = calloc(ranges + 1, sizeof **expiries_ms);
+    if (*expiries_ms == NULL || (*expiries_ms)[range] > node_now_ms(leaderless->node)) return 0;
+    /* deletions lie between them */
+    struct census census = take_census(leaderless, range, bucket, 2 * most);
+    if (census.ended) (*expiries_ms)[range] = census.earliest_ms;
+    return census.expired < count ? census.expired : count;
+}
+
 uint64_t leaderless_count(struct leaderless *leaderless, uint16_t range, uint16_t bucket)
 {
     uint64_t count;
     if (!generation_has(leaderless, bucket)) return 0;
     if (!noted_count(leaderless, range, bucket, &count))
-        return take_census(leaderless, range, bucket).live;
-    return count;
+        return take_census(leaderless, range, bucket, UINT64_MAX).live;
+    return count - count_expired(leaderless, range, bucket, count);
 }

@@ -226,6 +226,7 @@ static enum err store(struct leaderless *leaderless, uint16_t range, struct byte
     if (at == NULL) return ERR_FULL;
     memcpy(at, record.at, record.size);
     tend_note(leaderless, range);
+    listing_note(leaderless, range, load_u16_be(key.at), record);
     if (more != 0) TRY(change_note(leaderless, range, COUNTS + load_u16_be(key.at), 0, more));
     return change_note(leaderless, range, local_leaf(key), change, 0);
 }
@@ -535,6 +536,7 @@ static void give_receipts(struct leaderless *leaderless)
 void local_turn(struct leaderless *leaderless)
 {
     give_receipts(leaderless);
+    if (leaderless->written.count == 0) leaderless->written_expiry_ms = INT64_MAX;
     hints_confirm(leaderless);
 }
 

@@ -256,14 +256,15 @@ struct look {
     struct leaderless *leaderless;
     uint16_t range;
     bool handed; /* as tended.handed, and nothing was written since */
-    bool any, dead, parts;
+    bool any, dead, parts, expired;
     bool ended;
     uint32_t count; /* of those that go */
     uint32_t visits;
 };
 
-/* What has expired for everybody is gone: it is not counted any more, and takes no room. */
-static void expire(
+/* What has expired for everybody is gone, and takes no room. That cannot be undone, so it goes by the earlier of two
+ * times: that of this node alone may be wrong. True: it has expired. */
+static bool expire(
     struct leaderless *leaderless, uint16_t range, struct bytes key, struct bytes record)
 {
     struct buffer gone = {0};
@@ -274,6 +275,7 @@ static void expire(
         local_put(leaderless, key, buffer_view(&gone),
             &(struct receipt){.node = node_number(leaderless->node), .range = range});
     buffer_deinit(&gone);
+    return expired;
 }
 
 static bool look_at(void *ctx, struct bytes key, const struct value *value)
@@ -284,7 +286,7 @@ static bool look_at(void *ctx, struct bytes key, const struct value *value)
     if (look->ended) return false;
     look->any = true;
     look->visits++;
-    expire(leaderless, look->range, key, value->bytes);
+    if (expire(leaderless, look->range, key, value->bytes)) look->expired = true;
     int64_t now_ms = node_now_ms(leaderless->node);
     uint64_t newest = record_newest(value->bytes).time;
     bool dead = record_type(value->bytes, now_ms) == RECORD_NOTHING;
@@ -352,7 +354,7 @@ static uint32_t walk_on(struct leaderless *leaderless)
     (void)!node_walk(leaderless->node, NODE_COMMITTED, look.range, &position, VISITS, &done,
         look_at, &look); /* damage is others' to find */
     /* nothing goes without them, and nobody else may ask */
-    if (look.count > 0) (void)sums_ready(leaderless, look.range);
+    if (look.count > 0 || look.expired) (void)sums_ready(leaderless, look.range);
 
     leaderless->tends_any = leaderless->tends_any || look.any;
     leaderless->tends_dead = leaderless->tends_dead || look.dead;

@@ -654,3 +654,40 @@ Test(gossip_nodes, keys_are_counted_before_their_sums_are_durable)
         pass(5);
     }
 }
+
+static enum err set_briefly(struct leaderless_request *request, struct bytes stored,
+    const struct stamp *stamp, struct buffer *out)
+{
+    return record_write(stored, stamp, bytes_of_text("v"), node_now_ms(request->ctx) + 100, out);
+}
+
+Test(gossip_nodes, a_key_is_not_counted_once_it_has_expired)
+{
+    struct node *node = &played.nodes[0];
+    struct leaderless_request request = {.change = set_briefly, .ctx = node};
+    pass(1000);
+    write(node, "kept");
+    cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1);
+    ask(node, &request, LEADERLESS_WRITE, "brief");
+    cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 2);
+    for (int i = 0; i < 10; i++) { /* before it is removed, and after */
+        pass(100);
+        cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1, "after %d00 ms", i + 1);
+    }
+}
+
+Test(gossip_nodes, nor_is_one_that_was_not_durable_when_keys_were_last_counted)
+{
+    struct node *node = &played.nodes[0];
+    struct leaderless_request request = {.done = on_done, .change = set_briefly, .ctx = node};
+    pass(1000);
+    write(node, "kept");
+    enum err err = leaderless_start(
+        node->leaderless, &request, LEADERLESS_WRITE, BUCKET, bytes_of_text("brief"));
+    cr_assert_eq(err, OK);
+    played_turn(node, UINT32_MAX, false);
+    cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1);
+    pass(150);
+    cr_assert_null(request.operation);
+    cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1);
+}
