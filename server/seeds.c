@@ -82,10 +82,11 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
         (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + i), NULL);
     if (asked.known || count == 0) return true;
     if (asked.strangers == all || (alone && asked.strangers != 0)) return false;
-    if (alone || asked.strangers != 0)
+    if (alone || asked.strangers != 0) {
         log_warn(
             "nobody at --join answers as one of this folder's cluster, in which the node stays; "
             "to join another one it needs an empty folder and that cluster's secret",
             "join=%s data=%s", server->config.join, folder->path);
+    }
     return true;
 }

@@ -63,9 +63,10 @@ static const char *flaw_of(const char *path)
     if (!bytes_equal(text, text_trim(text))) return "begins or ends with a blank";
     if (has_quote_at_end(text)) return "begins or ends with a quote that is no part of a pair";
     if (path[0] == '#' || path[0] == ';') return "begins like a remark";
-    if (has_remark(path))
+    if (has_remark(path)) {
         return "seems to end in a remark, whose mark needs a blank before it; if it is meant so, "
                "make it first";
+    }
     if (path[0] == '~' || has_variable(path))
         return "has what only shells replace; write the whole path";
     if (!text_is_utf8(text)) return "is not UTF-8";
