@@ -228,7 +228,8 @@ static bool is_replica(const struct node_range *status, const struct machine *ma
     return false;
 }
 
-/* Each machine knows whether it is a replica of the key: who was just left out asks the wrong ones. */
+/* Each machine knows whether it is a replica of the key: who was just left out asks the wrong ones. And the caller's
+ * has heard who is: else it answers by itself, as if it were cut off. */
 static bool all_know_replicas(const struct caller *caller)
 {
     struct sim_cluster *cluster = caller->workload->cluster;
@@ -243,6 +244,10 @@ static bool all_know_replicas(const struct caller *caller)
         bool votes = node_voters(machine->node, range, &voters);
         if (votes != is_replica(&status, machine) || (votes && voters.before_count > 0))
             return false;
+        if (i != caller->machine) continue;
+        struct node_range heard;
+        node_range_status(machine->node, range, &heard);
+        if (heard.replica_count == 0) return false;
     }
     return true;
 }
