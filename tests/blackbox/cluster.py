@@ -579,7 +579,8 @@ class Prober:
     def _probe(self):
         import selectors
         selector = selectors.DefaultSelector()
-        idle = {node: [] for node in self.nodes}
+        # SELECT of a name waits for range 0's leader, and would keep this thread from reading the others' answers
+        idle = {node: [node.enter(self.bucket) for _ in self.keys if self.bucket != 0] for node in self.nodes}
         busy = {}
         due = {part: time.monotonic() + self.pause * i / len(self.keys) for i, part in enumerate(self.keys)}
         turn = 0
