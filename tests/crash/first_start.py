@@ -193,7 +193,8 @@ def test_a_restore_in_a_power_cut():
     if not can_cut_power():
         print("  skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
         return
-    with LoopFileSystem(700) as disk:
+    # room for several nodes' logs: that of a killed one may be given back late on a busy machine
+    with LoopFileSystem(3000) as disk:
         disk.mount()
         interrupt_a_restore(there=True, how="cut", disk=disk)
         disk.unmount()
