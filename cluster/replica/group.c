@@ -244,7 +244,9 @@ static void apply(struct group *group)
             err = catchup_apply_from_log(group);
             if (err == OK && group->applied == was) break;
         } else {
-            ASSERT(entry->term == raft_term_at(&group->raft, entry->index));
+            /* of an entry that has waited for many terms the core may know no more than that it is committed */
+            bool known = entry->index >= group->raft.first;
+            ASSERT_IF(known, entry->term == raft_term_at(&group->raft, entry->index));
             err = group_apply_one(
                 group, entry->index, entry->term, entry->kind, bytes_of(entry->data, entry->size));
         }

@@ -181,12 +181,13 @@ Test(driver, a_vote_outlives_the_process)
 struct run {
     struct buffer bytes;
     uint32_t count;
+    uint64_t later; /* its term, and its leader's, is so much later than the first */
 };
 
 static void run_add(struct run *run, uint8_t kind, const void *data, size_t size)
 {
     uint8_t head[16] = {0};
-    store_u64(head, 1);
+    store_u64(head, 1 + run->later);
     store_u32(head + 8, (uint32_t)size);
     head[12] = kind;
     static const uint8_t zeros[8];
@@ -214,7 +215,7 @@ static void run_send(struct run *run, uint64_t previous, uint64_t previous_term)
 {
     uint8_t head[WIRE_RAFT_SIZE + 8];
     struct raft_message message = {
-        .type = RAFT_APPEND, .term = 1, .index = previous, .log_term = previous_term};
+        .type = RAFT_APPEND, .term = 1 + run->later, .index = previous, .log_term = previous_term};
     wire_encode_raft(head, &message);
     store_u64(head + WIRE_RAFT_SIZE, run->count);
     deliver(1, WIRE_APPEND, bytes_of(head, sizeof head), buffer_view(&run->bytes));
@@ -387,6 +388,26 @@ Test(driver, of_a_run_with_many_configurations_the_begin_is_taken)
 static void on_nothing(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     (void)request, (void)outcome, (void)reply;
+}
+
+/* The core remembers so many terms only, and forgets those of what is committed. */
+Test(driver, what_waited_for_a_snapshot_is_applied_however_many_terms_ago_it_came)
+{
+    enum { TERMS = RAFT_TERM_RUNS + 8 };
+    begin(2, false);
+    for (uint64_t term = 1; term <= TERMS; term++) {
+        struct run run = {.later = term - 1};
+        struct raft_config config = {.voters = {1, 2}, .voter_count = 2};
+        uint8_t bytes[RAFT_CONFIG_BYTES_MAX];
+        run_add(&run, ENTRY_CONFIG, bytes, raft_config_encode(bytes, &config));
+        run_send(&run, term - 1, term - 1);
+        say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .commit = term});
+        group()->apply_paused = true;
+        buffer_deinit(&run.bytes);
+    }
+    cr_assert(group()->applied == 1 && group()->raft.first > 3);
+    group_resume(group());
+    cr_assert_eq(group()->applied, TERMS);
 }
 
 /* It has the range's entries, but may have nothing yet of what is written without a leader. */
