@@ -45,5 +45,6 @@ Test(records, the_starts_in_a_question_end_at_the_first_that_is_not_known)
     store_u64(wire + size + 8, 2);
     cr_assert_eq(join_question_decode(bytes_of(wire, size + 16), &decoded), OK);
     cr_assert_eq(decoded.starts.boots[1], 4);
-    cr_assert_eq(decoded.starts.boots[3], 0, "what is said again must be the same");
+    for (uint32_t i = 2; i < START_HISTORY_MAX; i++)
+        cr_assert_eq(decoded.starts.boots[i], 0, "what is said again must be the same");
 }
