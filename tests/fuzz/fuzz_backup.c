@@ -24,7 +24,7 @@ static void entries(struct bytes rest, uint32_t ranges)
     struct buffer again = {0};
     while (backup_entry_next(&rest, ranges, &entry) == OK) {
         ASSERT(entry.range <= ranges);
-        ASSERT(entry.key.size >= 2 && entry.key.size <= KEY_SIZE_MAX + 2);
+        ASSERT(entry.key.size >= 2 && entry.key.size <= KEY_SIZE_MAX_STORED);
         touch(entry.key);
         touch(entry.value.bytes);
         /* What decodes can be encoded, and then says the same. */
