@@ -17,15 +17,15 @@ layer(cluster_node
   SOURCES node/node.c node/node_check.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/request.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/store.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
-layer(cluster_op_wire SOURCES op/answer.c op/wire.c op/glob.c USES base)
-layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c USES cluster_op_wire cluster_directory cluster_node)
+layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/glob.c codec/resp.c codec/resp_answer.c USES base)
+layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
   SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c
-  USES cluster_op_wire cluster_quorum cluster_gossip cluster_node)
+  USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_op
   SOURCES op/table.c op/call.c op/run.c op/state.c op/string.c op/key.c op/expire.c op/transaction.c op/once.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/entry.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
     op/bucket.c op/bucket_command.c op/leaderless.c op/leaderless_entry.c op/gossip.c op/own.c op/own_request.c op/own_view.c op/own_command.c
     op/job_text.c op/job_run.c op/job_later.c op/job_queue.c op/job_ask.c op/job_command.c
-  USES cluster_jobs cluster_op_wire cluster_own cluster_leaderless cluster_node)
+  USES cluster_jobs cluster_codec cluster_own cluster_leaderless cluster_node)

@@ -1,7 +1,7 @@
 #ifndef SERVER_ADDRESS_H
 #define SERVER_ADDRESS_H
 
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* Where a node listens: HOST:PORT as people give it. Both complain, and return an exit code. */
 

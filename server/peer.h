@@ -1,7 +1,7 @@
 #ifndef SERVER_PEER_H
 #define SERVER_PEER_H
 
-#include "server/server.h"
+#include "server/ops/server.h"
 #include "storage/folder.h"
 
 /* The way to the other nodes: the network, and how a new folder becomes a member's. Failures are told to the operator

@@ -1,4 +1,6 @@
 #define _GNU_SOURCE
+#include "server/server.h"
+
 #include <errno.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -21,6 +23,7 @@
 #include "cluster/op/scatter.h"
 #include "server/address.h"
 #include "server/http/gate.h"
+#include "server/http/http.h"
 #include "server/jobs/errand.h"
 #include "server/opening.h"
 #include "server/peer.h"

@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "server/redis/resp.h"
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp.h"
+#include "cluster/codec/resp_answer.h"
 
 bool operation_writes(const struct operation *operation)
 {

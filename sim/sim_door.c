@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp_answer.h"
 #include "sim/sim_cluster_internal.h"
 
 enum {

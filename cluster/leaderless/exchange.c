@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
+#include "cluster/codec/wire.h"
 #include "cluster/leaderless/internal.h"
-#include "cluster/op/wire.h"
 
 /* Two replicas find out where their records of a range differ, by a Merkle tree of one level (as Dynamo: DeCandia and
  * others 2007), and tell each other what they lack. Whoever begins asks, and the other one answers:

@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_COMMAND_H
 #define CLUSTER_OP_COMMAND_H
 
+#include "cluster/codec/answer.h"
 #include "cluster/node/node.h"
-#include "cluster/op/answer.h"
 
 /* The command table and what a command sees.
  *

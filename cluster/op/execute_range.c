@@ -1,9 +1,9 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/codec/glob.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
-#include "cluster/op/glob.h"
 #include "cluster/op/leaderless.h"
 #include "cluster/op/own.h"
 

@@ -2,8 +2,8 @@
 #define CLUSTER_OP_FILL_OWNED_H
 
 #include "base/array.h"
+#include "cluster/codec/wire.h"
 #include "cluster/op/fill_found.h"
-#include "cluster/op/wire.h"
 
 /* Entries of a filling (cluster/op/fill.h) for keys of directory buckets that clients use already: they are where the
  * right to them is. So they are written, and compared, by commands that fetch the right, as clients' commands do. */

@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_FORWARD_H
 #define CLUSTER_OP_FORWARD_H
 
+#include "cluster/codec/wire.h"
 #include "cluster/op/host.h"
-#include "cluster/op/wire.h"
 
 /* Transactions whose range another node leads, and what answers from other nodes have in common.
  *

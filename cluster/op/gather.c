@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 
 enum { NO_PART = UINT16_MAX, END = UINT32_MAX };
 

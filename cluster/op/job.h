@@ -1,9 +1,9 @@
 #ifndef CLUSTER_OP_JOB_H
 #define CLUSTER_OP_JOB_H
 
+#include "cluster/codec/wire.h"
 #include "cluster/jobs/program.h"
 #include "cluster/op/host.h"
-#include "cluster/op/wire.h"
 
 /* Jobs: programs (cluster/jobs/program.h) that run where their keys are.
  *

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/codec/glob.h"
 #include "cluster/op/fill.h"
-#include "cluster/op/glob.h"
 #include "cluster/op/leaderless.h"
 
 /* The key space: what exists, names and walks. Walks go in (range, key) order, so a key that is there from

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
+#include "cluster/codec/wire.h"
 #include "cluster/op/leaderless.h"
-#include "cluster/op/wire.h"
 
 /* Requests to one key, as HTTP makes them, in buckets without leaders. */
 

@@ -4,12 +4,12 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 
 /* Exactly-once writes: DURAMEN.ONCE client sequence command ...
  *
  * The range of the command's key remembers, for each client that names itself, the last sequence number and
- * the last replies (cluster/op/wire.h has the form). Both go into the same transaction as the write, so they are
+ * the last replies (cluster/codec/wire.h has the form). Both go into the same transaction as the write, so they are
  * replicated, recovered and moved with it. Who does not know whether a write was applied sends it again with the same
  * number, to any node: it is run once, and the reply is the same.
  *

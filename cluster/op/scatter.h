@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_SCATTER_H
 #define CLUSTER_OP_SCATTER_H
 
+#include "cluster/codec/wire.h"
 #include "cluster/op/host.h"
-#include "cluster/op/wire.h"
 
 /* What concerns all ranges of a cluster: each is asked where it is led, a number of them at a time, and the
  * answers are put together. Nothing is ever answered from a part of them: if one range cannot say, the whole is an

@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OWN_OWN_H
 #define CLUSTER_OWN_OWN_H
 
+#include "cluster/codec/wire.h"
 #include "cluster/node/node.h"
-#include "cluster/op/wire.h"
 
 /* The exclusive right to the keys of directory buckets, which moves to whoever uses them, with their values.
  *

@@ -2,9 +2,9 @@
 #define CLUSTER_OWN_RECORD_H
 
 #include "base/array.h"
+#include "cluster/codec/wire.h"
 #include "cluster/directory/directory.h"
 #include "cluster/node/node.h"
-#include "cluster/op/wire.h"
 
 /* What a range keeps of directories that it takes part in, and what ranges tell each other. Pure; docs/formats has the
  * bytes. */

@@ -2,7 +2,7 @@
 #define SERVER_CLI_CONFIG_H
 
 #include "base/bytes.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* Every setting of a node, from four places: flag > environment > file > default.
  *

@@ -12,6 +12,7 @@
 #include "server/cli/config.h"
 #include "server/cli/machine.h"
 #include "server/cli/paths.h"
+#include "server/server.h"
 #include "storage/folder.h"
 
 /* serve and config: the commands that take all settings. */

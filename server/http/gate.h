@@ -2,7 +2,7 @@
 #define SERVER_HTTP_GATE_H
 
 #include "server/http/parse.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* The gate before the HTTP library: owns the clients' sockets, judges framing and pace, and passes what is good
  * on through a socket pair, one request at a time. See server/http/gate.c. All of it belongs to the loop's thread. */

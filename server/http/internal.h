@@ -11,6 +11,7 @@
 #include "cluster/op/own_view.h"
 #include "cluster/op/page.h"
 #include "server/http/gate.h"
+#include "server/http/http.h"
 #include "server/http/parse.h"
 #include "server/redis/session.h"
 #include "web/assets.h"

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/text.h"
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp_answer.h"
 
 /* POST /txn: commands of the command table, as JSON, alone or as a transaction with comparisons.
  *

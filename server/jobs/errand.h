@@ -1,7 +1,7 @@
 #ifndef SERVER_JOBS_ERRAND_H
 #define SERVER_JOBS_ERRAND_H
 
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* Executables as jobs: JOB RUN of a name that no program has, and the operator has said where executables are.
  *

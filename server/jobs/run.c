@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/codec/resp_answer.h"
 #include "cluster/op/job.h"
 #include "server/jobs/child.h"
-#include "server/redis/resp_answer.h"
 
 enum stage {
     STAGE_NEW,

@@ -25,7 +25,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/text.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 enum {
     PASSWORD_MAX = 1024,

@@ -1,7 +1,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* What the doors share: tickets that somebody waits for, the memory of clients, and who counts as one. */
 

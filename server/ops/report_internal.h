@@ -3,7 +3,7 @@
 
 #include "cluster/op/host.h"
 #include "cluster/op/leaderless.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* What the reports share: server/ops/{metrics,status,info}.c. */
 

@@ -1,7 +1,7 @@
 #include "server/redis/command.h"
 
 #include "base/check.h"
-#include "cluster/op/glob.h"
+#include "cluster/codec/glob.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli
  * for its hints. What is not in the table (arguments by name, history) is not in the reply; every

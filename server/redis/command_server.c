@@ -7,7 +7,7 @@
 #include <time.h>
 
 #include "base/check.h"
-#include "cluster/op/glob.h"
+#include "cluster/codec/glob.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG, MEMORY and what little else Redis's tools ask for. */
 

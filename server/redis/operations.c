@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
+#include "cluster/codec/resp_answer.h"
 #include "cluster/op/execute.h"
 #include "server/redis/command.h"
-#include "server/redis/resp_answer.h"
 
 /* What operations ask of this server: time, limits, and to be counted. */
 

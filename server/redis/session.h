@@ -2,7 +2,7 @@
 #define SERVER_REDIS_SESSION_H
 
 #include "base/ring.h"
-#include "server/server.h"
+#include "server/ops/server.h"
 
 /* A client's RESP connection.
  *

@@ -1,3 +1,4 @@
+add_subdirectory(codec)
 add_subdirectory(jobs)
 add_subdirectory(net)
 add_subdirectory(op)

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp_answer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/text.h"
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 #include "server/http/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

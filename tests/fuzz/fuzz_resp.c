@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "server/redis/resp.h"
+#include "cluster/codec/resp.h"
 
 /* The RESP parser, fed in two ways that must agree: all bytes at once, and in pieces, as a connection
  * gets them. The first byte chooses limits and pieces. */

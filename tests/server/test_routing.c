@@ -6,12 +6,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cluster/codec/resp_answer.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/pipeline.h"
 #include "cluster/op/scatter.h"
 #include "server/redis/command.h"
-#include "server/redis/resp_answer.h"
 #include "tests/server/fake_node.h"
 
 /* Where commands run and what their replies wait for, on a node that a test controls. A request to

@@ -17,37 +17,46 @@ LINES_MAX = 900
 LINES_MORE = {"storage/memtable.c": 1100, "storage/kv_lmdb.c": 1100, "tests/": 1500}
 COLUMNS_MAX = 120
 
-# Who may include whom. First match wins; an entry of the right side is a prefix of the included path.
-PURE_PARSERS = ("server/redis/resp", "server/http/parse.", "server/cli/suggest.")
-OP_WIRE = ("cluster/op/answer.", "cluster/op/wire.", "cluster/op/glob.")
-STORE = ("base/", "wal/", "storage/")
-NODE = STORE + ("cluster/",)
-INCLUDES = (
-    (r"base/", ("base/",)),
-    (r"wal/", ("base/", "wal/")),
-    (r"storage/", STORE),
-    (r"cluster/node/", NODE),
-    (r"cluster/op/(answer|wire|glob)\.", ("base/",) + OP_WIRE),
-    (r"cluster/op/", STORE + ("cluster/node/", "cluster/own/own.h", "cluster/own/record.h", "cluster/leaderless/leaderless.h", "cluster/jobs/", "cluster/op/")),
-    (r"cluster/leaderless/", STORE + ("cluster/node/node.h", "cluster/quorum/", "cluster/gossip/", "cluster/leaderless/") + OP_WIRE),
-    (r"cluster/quorum/", ("base/", "cluster/gossip/record.h", "cluster/quorum/")),
-    (r"cluster/own/", STORE + ("cluster/node/node.h", "cluster/directory/", "cluster/own/") + OP_WIRE),
-    (r"cluster/replica/", STORE + tuple("cluster/%s/" % room for room in ("map", "raft", "swim", "net", "replica"))),
-    (r"cluster/(\w+)/", ("base/", "cluster/{0}/")),
-    (r"server/(redis/resp\w*|http/parse|cli/suggest)\.", ("base/",) + OP_WIRE + PURE_PARSERS),
-    (r"server/loop/", ("base/", "server/loop/")),
-    (r"server/cli/main\.c$", NODE + ("server/", "bench/bench.h", "sim/sim.h")),
-    (r"server/http/internal\.h$", NODE + ("server/", "web/assets.h")),
-    (r"server/server.h$", NODE + ("server/loop/",) + PURE_PARSERS),
-    (r"server/ops/", NODE + ("server/server.h", "server/loop/", "server/ops/") + PURE_PARSERS),
-    (r"server/redis/", NODE + ("server/server.h", "server/loop/", "server/redis/") + PURE_PARSERS),
-    (r"server/http/", NODE + ("server/server.h", "server/loop/", "server/http/") + PURE_PARSERS),
-    (r"server/", NODE + ("server/",)),
-    (r"web/", ("base/", "web/")),
-    (r"bench/", NODE + ("bench/",) + PURE_PARSERS),
-    (r"sim/", NODE + ("sim/", "server/redis/resp")),
-    (r"tests/", ("",)),
-)
+# The floors of the house, from the ground up: a folder includes its own headers, those of `base`, and what is named
+# here, a whole folder or one header. It may name only what stands above it in this table, so there is no circle.
+STORE = "wal storage storage/archive "
+CORES = "cluster/map cluster/raft cluster/swim cluster/net "
+NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
+                       "cluster/node "
+SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op server/loop "
+FOLDERS = {
+    "base": "",
+    "wal": "",
+    "storage": "wal",
+    "storage/archive": "wal storage",
+    "cluster/codec": "",
+    "cluster/map": "",
+    "cluster/raft": "",
+    "cluster/swim": "",
+    "cluster/ring": "",
+    "cluster/net": "",
+    "cluster/jobs": "",
+    "cluster/directory": "",
+    "cluster/gossip": "",
+    "cluster/quorum": "cluster/gossip/record.h",
+    "cluster/replica": STORE + CORES,
+    "cluster/node": STORE + CORES + "cluster/ring cluster/gossip cluster/replica",
+    "cluster/own": STORE + "cluster/codec cluster/directory cluster/node/node.h",
+    "cluster/leaderless": STORE + "cluster/codec cluster/gossip cluster/quorum cluster/node/node.h",
+    "cluster/call": "",
+    "cluster/op": STORE + "cluster/codec cluster/jobs cluster/node cluster/own/own.h cluster/own/record.h "
+                          "cluster/leaderless/leaderless.h",
+    "web": "",
+    "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op",
+    "bench": NODE,
+    "server/loop": "",
+    "server/ops": SERVER + "server/http/parse.h",
+    "server/jobs": SERVER + "server/ops",
+    "server/redis": SERVER + "server/ops",
+    "server/http": SERVER + "server/ops server/redis/session.h web",
+    "server": SERVER + "server/ops server/jobs server/redis server/http",
+    "server/cli": SERVER + "server/ops server bench/bench.h sim/sim.h",
+}
 
 # A library that is not the system's is known to the files named here and to no others.
 THIRD_PARTY = {
@@ -167,12 +176,10 @@ def without_comments(text):
     return re.sub(r"/\*.*?\*/|//[^\n]*|\"(?:\\.|[^\"\\\n])*\"|'(?:\\.|[^'\\\n])*'", blank, text, flags=re.S)
 
 
-def allowed_includes(path):
-    for pattern, allowed in INCLUDES:
-        match = re.match(pattern, path)
-        if match:
-            return tuple(entry.format(*match.groups()) for entry in allowed)
-    return ()
+def may_include(path, header):
+    folder = os.path.dirname(path)
+    allowed = FOLDERS.get(folder, "").split() + [folder, "base"]
+    return path.startswith("tests/") or header in allowed or os.path.dirname(header) in allowed
 
 
 def check_includes(root, path, text):
@@ -182,7 +189,7 @@ def check_includes(root, path, text):
             continue
         name = match.group(2)
         if match.group(1) == '"':
-            if not name.startswith(allowed_includes(path)):
+            if not may_include(path, name):
                 problem(path, number, "%s may not include %s (docs/STYLE.md, who may include whom)" % (path, name))
             elif not os.path.exists(os.path.join(root, name)) and "/" in name:
                 problem(path, number, "%s does not exist" % name)

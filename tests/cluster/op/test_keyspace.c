@@ -1,8 +1,8 @@
 #include <criterion/criterion.h>
 
+#include "cluster/codec/resp_answer.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/scatter.h"
-#include "server/redis/resp_answer.h"
 #include "tests/server/fake_node.h"
 
 /* Emptying and dropping buckets, between nodes that differ in what they have heard of, in their versions, or in room.

@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 #include "server/http/parse.h"
 
 /* Feeds `text` in pieces of `step` bytes, as a connection would: what passed is taken off the front. */

@@ -9,6 +9,7 @@
 
 #include "base/prng.h"
 #include "cluster/op/scatter.h"
+#include "server/http/http.h"
 #include "server/redis/command.h"
 #include "tests/server/fake_node.h"
 

@@ -1,5 +1,5 @@
+#include "cluster/codec/resp_answer.h"
 #include "server/redis/command.h"
-#include "server/redis/resp_answer.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-#include "cluster/op/glob.h"
+#include "cluster/codec/glob.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/redis/resp.h"
+#include "cluster/codec/resp.h"
 
 static const struct resp_limits usual = {
     .arguments_max = RESP_ARGUMENTS_MAX,

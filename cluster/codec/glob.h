@@ -1,5 +1,5 @@
-#ifndef CLUSTER_OP_GLOB_H
-#define CLUSTER_OP_GLOB_H
+#ifndef CLUSTER_CODEC_GLOB_H
+#define CLUSTER_CODEC_GLOB_H
 
 #include "base/bytes.h"
 

@@ -1,4 +1,4 @@
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp_answer.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

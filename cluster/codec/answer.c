@@ -1,4 +1,4 @@
-#include "cluster/op/answer.h"
+#include "cluster/codec/answer.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
-#ifndef CLUSTER_OP_WIRE_H
-#define CLUSTER_OP_WIRE_H
+#ifndef CLUSTER_CODEC_WIRE_H
+#define CLUSTER_CODEC_WIRE_H
 
-#include "cluster/op/answer.h"
+#include "cluster/codec/answer.h"
 
 /* The bytes of a request that another node evaluates, and of its reply. Pure; base only.
  *

@@ -1,5 +1,5 @@
-#ifndef SERVER_REDIS_RESP_H
-#define SERVER_REDIS_RESP_H
+#ifndef CLUSTER_CODEC_RESP_H
+#define CLUSTER_CODEC_RESP_H
 
 #include "base/buffer.h"
 #include "base/bytes.h"

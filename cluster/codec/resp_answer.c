@@ -1,9 +1,9 @@
-#include "server/redis/resp_answer.h"
+#include "cluster/codec/resp_answer.h"
 
 #include <stdio.h>
 
 #include "base/check.h"
-#include "server/redis/resp.h"
+#include "cluster/codec/resp.h"
 
 enum { ARRAY_HEADER_MAX = 24 };
 

@@ -1,4 +1,4 @@
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-#include "cluster/op/glob.h"
+#include "cluster/codec/glob.h"
 
 /* The matcher walks pattern and text once and remembers only the last star it has passed. When a byte
  * does not match, that star takes one byte more and everything behind it is tried again. Earlier

@@ -1,7 +1,7 @@
-#ifndef SERVER_REDIS_RESP_ANSWER_H
-#define SERVER_REDIS_RESP_ANSWER_H
+#ifndef CLUSTER_CODEC_RESP_ANSWER_H
+#define CLUSTER_CODEC_RESP_ANSWER_H
 
-#include "cluster/op/answer.h"
+#include "cluster/codec/answer.h"
 
 /* Answers of operations as RESP: the dialects are its versions, 2 and 3, and one for doors that read the answers, as
  * HTTP does: as 3, but each error has a word of its own (answer_exact_word()). A node that does not know it answers in

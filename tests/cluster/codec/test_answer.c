@@ -1,10 +1,10 @@
-#include "cluster/op/answer.h"
+#include "cluster/codec/answer.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/op/wire.h"
+#include "cluster/codec/wire.h"
 
 /* Errors are values: their words are only how they travel. */
 

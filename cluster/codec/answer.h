@@ -1,5 +1,5 @@
-#ifndef CLUSTER_OP_ANSWER_H
-#define CLUSTER_OP_ANSWER_H
+#ifndef CLUSTER_CODEC_ANSWER_H
+#define CLUSTER_CODEC_ANSWER_H
 
 #include "base/buffer.h"
 

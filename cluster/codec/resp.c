@@ -1,4 +1,4 @@
-#include "server/redis/resp.h"
+#include "cluster/codec/resp.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,0 +1,251 @@
+#ifndef SERVER_OPS_SERVER_H
+#define SERVER_OPS_SERVER_H
+
+#include <netinet/in.h>
+
+#include "base/buffer.h"
+#include "base/histogram.h"
+#include "cluster/codec/resp.h"
+#include "cluster/op/host.h"
+#include "server/loop/loop.h"
+
+/* The running server: one struct, nothing global. Owned by the loop's thread. */
+
+struct session;
+struct folder;
+struct command;
+struct peers;
+struct errands;
+
+enum { SESSION_LISTS = 4 }; /* enum session_list, server/redis/session.h */
+
+/* The Redis release whose commands these are; clients look at it to know what they may send. */
+#define REDIS_COMPATIBLE_VERSION "7.0.15"
+
+/* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
+enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
+
+/* What the operator set (server/cli/config.c fills it: flag > environment > file > default). */
+struct server_config {
+    const char *data;
+    char *listen; /* "host:port" or "off" */
+    char *http;
+    char *peer;
+    char *join;
+    char *name;
+    char *zone;
+    uint32_t weight; /* in hundredths */
+    uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
+    uint32_t
+        forget_after_s; /* deletions in buckets without leaders are remembered at least so long */
+    uint32_t replicas;
+    uint32_t ranges;
+    uint64_t memory;
+    uint64_t log_bytes;
+    enum log_io log_io;
+    char *io; /* "auto", "uring" or "posix": of the loop */
+    char *cluster_secret_file; /* shared by all nodes; needed where --peer is not loopback */
+    uint32_t join_timeout_s;
+    uint32_t deadline_ms; /* of a request that needs other nodes */
+    bool leases; /* answer reads by lease */
+    char *routing; /* "map" or "chord" */
+    char *password_hash; /* argon2id string, NULL: no authentication */
+    char *older_password_hash; /* of what 0.2 read in the same setting; NULL: the same */
+    uint32_t connections_max;
+    uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
+    uint64_t client_memory; /* of all connections together */
+    uint32_t idle_timeout_s; /* 0: none */
+    uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
+    uint32_t slowlog_max;
+    bool debug_command;
+    uint32_t redis_cluster; /* enum redis_cluster */
+    char *jobs_dir; /* folder of executables that clients may run as jobs; NULL or empty: none */
+    uint32_t jobs_timeout_s; /* of each of them */
+    bool scrub;
+    lsn_t accept_loss;
+    char *allowed_hosts; /* HTTP Host allow-list beside loopback names, comma-separated */
+    char *log_level;
+    bool log_json;
+};
+
+struct server_counters {
+    uint64_t commands;
+    uint64_t connections;
+    uint64_t connections_rejected;
+    uint64_t net_in;
+    uint64_t net_out;
+    uint64_t errors; /* error replies */
+    uint64_t protocol_errors;
+    uint64_t auth_failures;
+    uint64_t slow_readers; /* dropped */
+    uint64_t http_requests;
+};
+
+struct slowlog_entry;
+
+/* Statistics of one command, kept by server/redis/operations.c; its place in the array is its place in
+ * command_table(). `failed` counts error replies of the command itself, `rejected` those of the dispatcher
+ * (arity, authentication, no room). */
+struct command_stats {
+    uint64_t calls;
+    uint64_t failed;
+    uint64_t rejected;
+    uint64_t ns; /* spent in all calls */
+    struct histogram *latency_ns; /* allocated at the first call; NULL: never called */
+};
+
+/* Counting keys walks the memtables: done at most once a second, for whoever reports. */
+enum { ERROR_WORDS_MAX = 32 }; /* more than there are */
+
+/* Of a bucket: commands run here, whoever asked, and errors that clients of this node were answered. */
+struct bucket_counters {
+    uint64_t reads, writes, errors;
+};
+
+struct report_cache {
+    uint64_t counted_ns; /* 0: never */
+    uint32_t buckets;
+    uint32_t replicas; /* of the range that has fewest */
+    uint64_t keys[NODE_BUCKETS_MAX];
+    uint64_t memory_peak; /* the most that a report has seen */
+    uint64_t rated_ns; /* when these were taken: */
+    struct server_counters rated;
+    struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
+    double commands_per_s, in_per_s, out_per_s; /* in the second before */
+    struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
+};
+
+/* Error replies that begin with the same word. */
+struct error_count {
+    char word[16];
+    uint64_t count;
+};
+
+/* Somebody (HTTP) waits for a ticket: on_ready runs from the loop when it waits no more. Embedded. */
+struct ticket_waiter {
+    ticket_t ticket;
+    void (*on_ready)(struct ticket_waiter *waiter, enum ticket_state state);
+    struct ticket_waiter *next;
+};
+
+struct http_stats {
+    uint32_t connections; /* open */
+    uint64_t accepted;
+    uint64_t rejected; /* at a limit */
+    uint64_t refused; /* malformed requests */
+    uint64_t timed_out;
+    uint64_t answers[6]; /* by hundreds of the status: answers[2] is 2xx */
+    uint64_t backups; /* running */
+    struct histogram *latency_ns; /* head to answer; NULL before the first */
+};
+
+struct server {
+    struct server_config config;
+    struct io io;
+    struct node *node;
+    struct op_host op;
+    struct loop *loop;
+    struct disk *disk;
+    struct session *sessions; /* all, newest first, linked by session.next_all */
+    struct session *session_lists[SESSION_LISTS];
+    struct session *session_cursor; /* the next that sessions_tick() visits */
+    uint32_t session_count;
+    uint32_t held_count; /* sessions with held replies */
+    uint64_t next_session_id;
+    uint64_t client_bytes; /* memory in all connections' buffers */
+    uint64_t
+        gate_bytes; /* in HTTP's buffers of fixed size, for requests and answers on their way */
+    uint64_t stranger_bytes; /* the same of those that have not given the password yet */
+    struct resp_limits limits[2]; /* before and after authentication */
+    uint64_t now_ns; /* monotonic, taken once a turn */
+    uint64_t active_session; /* id of the last one that sent something */
+    uint64_t other_active_ns; /* when the active session last changed */
+    uint64_t stop_by_ns; /* shutdown: sessions are cut off then, */
+    uint64_t rest_by_ns; /* and until then each may finish what it has begun */
+    uint64_t left_ns; /* the others were told that this member leaves; 0: not yet */
+    uint64_t handed_over_ns; /* shutdown: since when nothing is led here; 0: something is */
+    uint64_t hand_over_by_ns; /* before that: others lead what this node led; 0: not stopping yet */
+    struct ticket_waiter *waiters;
+    struct peers *peers; /* server/peer.c's */
+    struct server_counters counters;
+    struct bucket_counters buckets[NODE_BUCKETS_MAX];
+    uint64_t started_ns;
+    int64_t started_wall_ms;
+    int listen_fd, http_fd, signal_fd;
+    struct sockaddr_storage resp_address, http_address;
+    char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
+    void *http; /* server/http/http.c's */
+    void (*http_stats)(
+        const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
+    uint32_t http_connections_max; /* as descriptors allow */
+    struct errands *errands; /* server/jobs/errand.c's */
+    void *auth; /* server/ops/auth.c's */
+    struct report_cache report;
+    struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
+    struct error_count error_counts[ERROR_WORDS_MAX];
+    struct slowlog_entry *slowlog;
+    uint32_t slowlog_count;
+    uint64_t slowlog_next_id;
+    uint64_t run_id[3]; /* random, shown by INFO */
+    uint32_t ticks;
+    bool stopping;
+    bool leaving; /* the cluster has removed this member */
+    uint64_t peers_hash; /* of what the folder's file `peers` has */
+    bool format_waits; /* the folder could not be made one of the present format */
+    struct folder *folder;
+};
+
+/* Registers a waiter; if its ticket does not wait (any more), on_ready runs before this returns. */
+void server_wait(struct server *server, struct ticket_waiter *waiter);
+void server_unwait(struct server *server, struct ticket_waiter *waiter);
+/* Some ticket is done, or came to nothing. */
+void server_run_waiters(struct server *server);
+
+/* What each client may hold even if all together use more than --client-memory. */
+enum { CLIENT_LITTLE = 64 << 10 };
+/* How long a reply may be now: three quarters of --client-memory are for those that nobody has read yet, so that there
+ * is always room for commands; but at least a little. */
+uint64_t clients_room(const struct server *server);
+/* All clients together use more memory than --client-memory allows. */
+bool clients_over_budget(const struct server *server);
+
+/* server/ops/report.c: what INFO, /metrics and /status are made of. */
+enum err report_metrics(struct server *server, struct buffer *out) MUST_CHECK;
+enum err report_status(struct server *server, struct buffer *out) MUST_CHECK;
+/* Why /health/ready says no; NULL: ready. */
+const char *report_unready(struct server *server, bool for_writes);
+/* Once a second: takes the rates that INFO shows. */
+void report_tick(struct server *server);
+/* server/ops/buckets.c. A command ran in the bucket; a client of this node was answered with an error. */
+void buckets_ran(struct server *server, uint16_t bucket, bool writes);
+void buckets_failed(struct server *server, uint16_t bucket);
+/* Appends what is to be told of a bucket beside its name and kind, as members of a JSON object. */
+void report_bucket(struct server *server, uint16_t bucket, struct buffer *out);
+/* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones. */
+enum err report_info(struct server *server, uint32_t count, const struct bytes *names,
+    struct buffer *out) MUST_CHECK;
+
+/* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */
+uint32_t server_source(const struct sockaddr_storage *peer);
+
+/* server/ops/auth.c. Verification runs on a worker thread; a verified secret is remembered by hash. */
+/* Makes the argon2id string that is kept instead of `password` (crypto_pwhash_STRBYTES, 128 bytes, do).
+ * Takes milliseconds; for start-up. ERR_NOMEM. */
+enum err auth_hash(const char *password, char *out, size_t size) MUST_CHECK;
+enum auth_result {
+    AUTH_OK,
+    AUTH_WRONG,
+    AUTH_WAIT,
+    AUTH_LIMITED, /* too many wrong ones from this address */
+    AUTH_BUSY, /* too many checks are waiting, from whomever */
+};
+enum err auth_open(struct server *server) MUST_CHECK;
+void auth_close(struct server *server);
+bool auth_required(const struct server *server);
+/* AUTH_WAIT: on_done(ctx, result) comes from the loop later. `source`: server_source() of the peer. */
+enum auth_result auth_check(struct server *server, struct bytes password, uint32_t source,
+    void (*on_done)(void *ctx, enum auth_result result), void *ctx);
+/* From on_wake: delivers finished verifications. */
+void auth_poll(struct server *server);
+
+#endif
