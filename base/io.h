@@ -167,7 +167,7 @@ struct io {
     struct disk disk; /* the log's folder */
     struct disk
         home; /* the folder above it, for what must not be lost with it; ctx NULL: the log's */
-    struct net net; /* ctx NULL: a single node, for good (cluster/node/store.h) */
+    struct net net; /* ctx NULL: a single node, for good (bench/store.h) */
     uint64_t seed; /* of every random choice, hash seeds included */
 };
 

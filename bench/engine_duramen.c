@@ -3,8 +3,8 @@
 #include <time.h>
 
 #include "bench/engine.h"
+#include "bench/store.h"
 #include "cluster/map/release.h"
-#include "cluster/node/store.h"
 
 /* A single node without the server around it, through its interface for C programs. */
 

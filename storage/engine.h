@@ -18,7 +18,7 @@
  * applied index and its data are committed in one transaction, and effects are absolute, so nothing
  * is applied twice or left out.
  *
- * One thread at a time owns an engine (for a node: its loop; for cluster/node/store.h: who holds the lock) and makes
+ * One thread at a time owns an engine (for a node: its loop; for bench/store.h: who holds the lock) and makes
  * all calls, unless one says otherwise. A checkpoint thread works beside it when config.background is set; in the
  * simulator engine_checkpoint_step() is called instead. */
 

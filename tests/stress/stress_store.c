@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "cluster/node/store.h"
+#include "bench/store.h"
 #include "tests/temp_folder.h"
 
 /* Threads write, read, delete and walk one store while its checkpoints run; then it is opened again. Every

@@ -1,5 +1,5 @@
-#ifndef CLUSTER_NODE_STORE_H
-#define CLUSTER_NODE_STORE_H
+#ifndef BENCH_STORE_H
+#define BENCH_STORE_H
 
 #include "base/err.h"
 #include "cluster/node/node.h"

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "cluster/node/store.h"
+#include "bench/store.h"
 
 #include <linux/futex.h>
 #include <pthread.h>
