@@ -4,7 +4,7 @@ layer(cluster_map SOURCES map/map.c map/members.c map/members_decide.c map/membe
 set_property(SOURCE map/release.c PROPERTY COMPILE_DEFINITIONS DURAMEN_VERSION="${PROJECT_VERSION}")
 layer(cluster_swim SOURCES swim/swim.c swim/wire.c USES base)
 layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
-layer(cluster_directory SOURCES directory/vertex.c directory/home.c directory/span.c USES base)
+layer(cluster_directory SOURCES directory/vertex.c directory/home.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)

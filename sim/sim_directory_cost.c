@@ -5,8 +5,8 @@
 #include "base/check.h"
 #include "base/prng.h"
 #include "base/ring.h"
-#include "cluster/directory/span.h"
 #include "sim/sim_directory.h"
+#include "sim/span.h"
 
 /* One request at a time: so nothing is ever under way but its own messages, one after the other. */
 

@@ -1,6 +1,7 @@
 unit_test(test_history USES sim_check SUITES history)
 unit_test(test_sim_net USES sim_lib SUITES sim_net)
 unit_test(test_directory USES sim_directory SUITES directory)
+unit_test(test_span USES sim_directory SUITES span)
 # one thread and much work: nothing for ThreadSanitizer, and a smaller campaign under AddressSanitizer
 if(NOT DURAMEN_SANITIZE MATCHES "thread")
   if(DURAMEN_SANITIZE)

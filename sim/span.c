@@ -1,4 +1,4 @@
-#include "cluster/directory/span.h"
+#include "sim/span.h"
 
 #include "base/check.h"
 #include "base/hash.h"

@@ -1,5 +1,5 @@
-#ifndef CLUSTER_DIRECTORY_SPAN_H
-#define CLUSTER_DIRECTORY_SPAN_H
+#ifndef SIM_SPAN_H
+#define SIM_SPAN_H
 
 #include <stdbool.h>
 #include <stdint.h>

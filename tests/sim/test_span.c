@@ -4,7 +4,7 @@
 
 #include "base/prng.h"
 #include "base/ring.h"
-#include "cluster/directory/span.h"
+#include "sim/span.h"
 
 /* The tree that vertices find by messages is the cheapest one, however late the messages are. */
 
