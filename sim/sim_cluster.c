@@ -2,12 +2,10 @@
 
 #include <inttypes.h>
 #include <malloc.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/hash.h"
 #include "sim/sim_cluster_internal.h"
 
 /* The world of the cluster simulation: one virtual time, moved from event to event. */
@@ -24,60 +22,12 @@ enum {
     TEND_STEPS = 10
 };
 
-static const char *const fault_texts[] = {
-#define FAULT_TEXT(name, text) [SIM_FAULT_##name] = text,
-    SIM_FAULT_MAP(FAULT_TEXT)};
-static const char *const seen_texts[] = {
-#define SEEN_TEXT(name, text) [SIM_SEEN_##name] = text,
-    SIM_SEEN_MAP(SEEN_TEXT)};
-
-const char *sim_fault_text(enum sim_fault fault)
-{
-    return fault_texts[fault];
-}
-
-const char *sim_seen_text(enum sim_seen seen)
-{
-    return seen_texts[seen];
-}
-
-void sim_cluster_violation(struct sim_cluster *cluster, const char *format, ...)
-{
-    if (cluster->violated) return;
-    cluster->violated = true;
-    cluster->result->outcome = SIM_UNSAFE;
-    int size = snprintf(cluster->result->detail, sizeof cluster->result->detail,
-        "at %.3f s: ", (double)cluster->now_ns / 1e9);
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(cluster->result->detail + size, sizeof cluster->result->detail - (size_t)size, format,
-        arguments);
-    va_end(arguments);
-}
-
 static void stuck(struct sim_cluster *cluster, const char *what, const char *why)
 {
     if (cluster->violated || cluster->result->outcome != SIM_OK) return;
     cluster->result->outcome = SIM_STUCK;
     snprintf(cluster->result->detail, sizeof cluster->result->detail, "at %.3f s: %s: %s",
         (double)cluster->now_ns / 1e9, what, why);
-}
-
-void sim_cluster_trace(struct sim_cluster *cluster, uint64_t event, uint64_t detail)
-{
-    uint64_t words[3] = {event, detail, cluster->now_ns};
-    cluster->hash = hash64(cluster->hash, bytes_of(words, sizeof words));
-}
-
-void sim_cluster_note(struct sim_cluster *cluster, const char *format, ...)
-{
-    if (!cluster->options->verbose) return;
-    va_list arguments;
-    va_start(arguments, format);
-    printf("%9.3f ", (double)cluster->now_ns / 1e9);
-    vprintf(format, arguments);
-    printf("\n");
-    va_end(arguments);
 }
 
 /* ---- time ---- */

@@ -193,25 +193,32 @@ struct sim_cluster {
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
 };
 
+/* Called from within a turn that is frozen: runs all other machines until then, or until the faults end. */
+void sim_cluster_pass(struct sim_cluster *cluster, uint64_t until_ns);
+
+/* ---- sim_state.c: the record of a run, and the state of a machine ---- */
+
 /* Ends the run as unsafe; the first violation counts. */
 void sim_cluster_violation(struct sim_cluster *cluster, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Adds an event to the trace hash. */
 void sim_cluster_trace(struct sim_cluster *cluster, uint64_t event, uint64_t detail);
-/* Called from within a turn that is frozen: runs all other machines until then, or until the faults end. */
-void sim_cluster_pass(struct sim_cluster *cluster, uint64_t until_ns);
 /* With --verbose: one line about what happens. */
 void sim_cluster_note(struct sim_cluster *cluster, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Its process answers requests; it has a process at all. */
+bool machine_serves(const struct machine *machine);
+bool machine_has_process(const struct machine *machine);
+/* It is to have a turn soon. */
+void machine_wake(struct machine *machine);
+/* The same when so much time has passed. */
+void machine_wake_in(struct machine *machine, uint64_t ns);
 
 /* ---- sim_machine.c: one machine ---- */
 
 /* An empty machine: disk, clocks and addresses, but no folder and no process. */
 void machine_init(struct sim_cluster *cluster, unsigned index);
 void machine_deinit(struct machine *machine);
-/* Its process answers requests; it has a process at all. */
-bool machine_serves(const struct machine *machine);
-bool machine_has_process(const struct machine *machine);
 /* Starts the cluster (founder), or what its folder holds. */
 void machine_start(struct machine *machine);
 /* Joins with an empty folder; `replace`: in the place of the member of the machine's name. */
@@ -237,10 +244,6 @@ void machine_freeze(struct machine *machine, bool evaluated, uint32_t looks, uin
 void machine_may_freeze(struct machine *machine, bool evaluated);
 /* When the machine needs its next turn. */
 uint64_t machine_due(const struct machine *machine);
-/* It is to have a turn soon. */
-void machine_wake(struct machine *machine);
-/* The same when so much time has passed. */
-void machine_wake_in(struct machine *machine, uint64_t ns);
 struct caller;
 /* One turn of its loop; caller: a client that sends something in it (workload_begin()), or NULL. */
 void machine_turn(struct machine *machine, struct caller *caller);

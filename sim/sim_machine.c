@@ -60,17 +60,6 @@ void machine_init(struct sim_cluster *cluster, unsigned index)
     random_id(&cluster->prng, machine->store_id);
 }
 
-bool machine_has_process(const struct machine *machine)
-{
-    return machine->state == MACHINE_JOINING || machine->state == MACHINE_RUNNING ||
-        machine->state == MACHINE_STOPPING;
-}
-
-bool machine_serves(const struct machine *machine)
-{
-    return machine->node != NULL && machine->state == MACHINE_RUNNING;
-}
-
 static uint64_t drifted(const struct machine *machine, uint64_t ns)
 {
     return ns * 1000000 / (uint64_t)(1000000 + machine->clock.drift_ppm);
@@ -147,17 +136,6 @@ static int64_t look_at_wall_ns(void *ctx)
 {
     struct machine *machine = ctx;
     return machine->clock.wall_ns;
-}
-
-void machine_wake(struct machine *machine)
-{
-    machine->poll_ns = machine->cluster->now_ns + 20000;
-}
-
-void machine_wake_in(struct machine *machine, uint64_t ns)
-{
-    uint64_t at_ns = machine->cluster->now_ns + ns;
-    if (at_ns < machine->poll_ns) machine->poll_ns = at_ns;
 }
 
 static void on_wake(void *ctx)

@@ -1,0 +1,77 @@
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/hash.h"
+#include "sim/sim_cluster_internal.h"
+
+/* The floor of the cluster simulator: the record of a run, and the state of a machine. Calls no other part of it. */
+
+static const char *const fault_texts[] = {
+#define FAULT_TEXT(name, text) [SIM_FAULT_##name] = text,
+    SIM_FAULT_MAP(FAULT_TEXT)};
+static const char *const seen_texts[] = {
+#define SEEN_TEXT(name, text) [SIM_SEEN_##name] = text,
+    SIM_SEEN_MAP(SEEN_TEXT)};
+
+const char *sim_fault_text(enum sim_fault fault)
+{
+    return fault_texts[fault];
+}
+
+const char *sim_seen_text(enum sim_seen seen)
+{
+    return seen_texts[seen];
+}
+
+void sim_cluster_violation(struct sim_cluster *cluster, const char *format, ...)
+{
+    if (cluster->violated) return;
+    cluster->violated = true;
+    cluster->result->outcome = SIM_UNSAFE;
+    int size = snprintf(cluster->result->detail, sizeof cluster->result->detail,
+        "at %.3f s: ", (double)cluster->now_ns / 1e9);
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(cluster->result->detail + size, sizeof cluster->result->detail - (size_t)size, format,
+        arguments);
+    va_end(arguments);
+}
+
+void sim_cluster_trace(struct sim_cluster *cluster, uint64_t event, uint64_t detail)
+{
+    uint64_t words[3] = {event, detail, cluster->now_ns};
+    cluster->hash = hash64(cluster->hash, bytes_of(words, sizeof words));
+}
+
+void sim_cluster_note(struct sim_cluster *cluster, const char *format, ...)
+{
+    if (!cluster->options->verbose) return;
+    va_list arguments;
+    va_start(arguments, format);
+    printf("%9.3f ", (double)cluster->now_ns / 1e9);
+    vprintf(format, arguments);
+    printf("\n");
+    va_end(arguments);
+}
+
+bool machine_has_process(const struct machine *machine)
+{
+    return machine->state == MACHINE_JOINING || machine->state == MACHINE_RUNNING ||
+        machine->state == MACHINE_STOPPING;
+}
+
+bool machine_serves(const struct machine *machine)
+{
+    return machine->node != NULL && machine->state == MACHINE_RUNNING;
+}
+
+void machine_wake(struct machine *machine)
+{
+    machine->poll_ns = machine->cluster->now_ns + 20000;
+}
+
+void machine_wake_in(struct machine *machine, uint64_t ns)
+{
+    uint64_t at_ns = machine->cluster->now_ns + ns;
+    if (at_ns < machine->poll_ns) machine->poll_ns = at_ns;
+}
