@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/logger.h"
+#include "base/thread.h"
 #include "server/peer.h"
 
 enum { PATH_SIZE = 4200, CRASHES = 2 };
@@ -24,8 +25,7 @@ struct opening {
     char path[PATH_SIZE];
     int end_fd; /* written to when the watcher shall end */
     int signal_fd;
-    bool watched;
-    pthread_t watcher;
+    struct thread watcher;
 };
 
 /* A signal handler has no argument of ours: where it writes, and what it stands before. It is installed once and stays,
@@ -51,14 +51,14 @@ static void install(void)
         sigaction(crash_signals[i], &action, &after[i]);
 }
 
-static void *watch(void *ctx)
+static void watch(void *ctx)
 {
     struct opening *opening = ctx;
     struct pollfd wait[] = {
         {.fd = opening->signal_fd, .events = POLLIN}, {.fd = opening->end_fd, .events = POLLIN}};
     while (poll(wait, 2, -1) < 0) {
     }
-    if (wait[1].revents != 0) return NULL;
+    if (wait[1].revents != 0) return;
     server_complain("stopped while the data was being opened; nothing is lost");
     _exit(0);
 }
@@ -78,8 +78,9 @@ bool opening_begins(const struct folder *folder, int signal_fd, struct opening *
     pthread_once(&once, install);
     opening->signal_fd = signal_fd;
     opening->end_fd = eventfd(0, EFD_CLOEXEC);
-    opening->watched =
-        opening->end_fd >= 0 && pthread_create(&opening->watcher, NULL, watch, opening) == 0;
+    struct thread_config config = {.name = "opening", .run = watch, .ctx = opening};
+    /* without a watcher, a signal is seen when the data is open */
+    if (opening->end_fd >= 0) (void)!thread_start(&opening->watcher, config);
     *opening_out = opening;
     return crashed;
 }
@@ -88,8 +89,8 @@ void opening_ends(struct opening *opening)
 {
     if (opening == NULL) return;
     uint64_t one = 1;
-    if (opening->watched && write(opening->end_fd, &one, sizeof one) == (ssize_t)sizeof one)
-        pthread_join(opening->watcher, NULL);
+    if (opening->watcher.started && write(opening->end_fd, &one, sizeof one) == (ssize_t)sizeof one)
+        thread_join(&opening->watcher);
     if (opening->end_fd >= 0) close(opening->end_fd);
     int fd = atomic_exchange(&mark_fd, -1);
     if (fd >= 0) close(fd);

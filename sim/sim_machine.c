@@ -1,8 +1,8 @@
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/thread.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/scatter.h"
 #include "sim/sim_cluster_internal.h"
@@ -541,11 +541,10 @@ struct sleep {
     uint64_t until_ns;
 };
 
-static void *pass(void *ctx)
+static void pass(void *ctx)
 {
     const struct sleep *sleep = ctx;
     sim_cluster_pass(sleep->cluster, sleep->until_ns);
-    return NULL;
 }
 
 /* The world goes on within this call, so whoever freezes last wakes first. It does so in another thread, while this one
@@ -564,11 +563,12 @@ void machine_may_freeze(struct machine *machine, bool evaluated)
     machine->frozen = true;
     machine_pause(machine, wake_ns - cluster->now_ns);
     cluster->wake_ns = wake_ns;
-    pthread_t thread;
+    struct thread thread = {0};
     struct sleep sleep = {.cluster = cluster, .until_ns = wake_ns};
-    int failed = pthread_create(&thread, NULL, pass, &sleep);
-    ASSERT(failed == 0);
-    pthread_join(thread, NULL);
+    enum err err =
+        thread_start(&thread, (struct thread_config){.name = "world", .run = pass, .ctx = &sleep});
+    ASSERT(err == OK);
+    thread_join(&thread);
     cluster->wake_ns = outer_ns;
     machine->frozen = false;
     machine->paused_until_ns = 0;

@@ -1,14 +1,10 @@
-#define _GNU_SOURCE
 #include "storage/checkpoint.h"
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "base/thread.h"
 #include "storage/engine_meta.h"
 
 enum {
@@ -22,7 +18,7 @@ enum {
     SMALLER = 4,
 };
 
-static void *checkpoint_thread(void *argument);
+static bool work(void *ctx);
 
 static uint64_t now_ns(const struct checkpoint *checkpoint)
 {
@@ -40,10 +36,10 @@ static void room_look(struct checkpoint *checkpoint)
     atomic_store(&checkpoint->room, ops->reserve(checkpoint->config.kv, wanted));
     atomic_store(&checkpoint->room_looked_ns, now_ns(checkpoint));
     /* more may have been asked for meanwhile: that needs another look */
-    pthread_mutex_lock(&checkpoint->lock);
+    thread_lock(&checkpoint->thread);
     if (atomic_load(&checkpoint->room_wanted) == wanted)
         atomic_store(&checkpoint->room_asked, false);
-    pthread_mutex_unlock(&checkpoint->lock);
+    thread_unlock(&checkpoint->thread);
 }
 
 static bool is_short_of_room(const struct checkpoint *checkpoint)
@@ -55,13 +51,13 @@ static bool is_short_of_room(const struct checkpoint *checkpoint)
 /* The look is the thread's if there is one; true: it will come. */
 static bool room_ask(struct checkpoint *checkpoint, uint64_t size)
 {
-    pthread_mutex_lock(&checkpoint->lock);
+    thread_lock(&checkpoint->thread);
     atomic_store(&checkpoint->room_wanted, size + 2 * (uint64_t)ROOM_AHEAD);
     atomic_store(&checkpoint->room_asked, true);
-    pthread_cond_broadcast(&checkpoint->changed);
-    pthread_mutex_unlock(&checkpoint->lock);
-    if (!checkpoint->thread_started) room_look(checkpoint);
-    return checkpoint->thread_started;
+    thread_wake(&checkpoint->thread);
+    thread_unlock(&checkpoint->thread);
+    if (!checkpoint->thread.started) room_look(checkpoint);
+    return checkpoint->thread.started;
 }
 
 bool checkpoint_lacks_room(const struct checkpoint *checkpoint, uint64_t size)
@@ -97,39 +93,19 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
 {
     *checkpoint = (struct checkpoint){.config = *config};
     ASSERT(config->chunk_puts > 0);
-    pthread_mutex_init(&checkpoint->lock, NULL);
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&checkpoint->changed, &attributes);
-    pthread_condattr_destroy(&attributes);
     atomic_store(&checkpoint->room_wanted, 2 * (uint64_t)ROOM_AHEAD);
     room_look(checkpoint);
-    if (config->background) {
-        if (pthread_create(&checkpoint->thread, NULL, checkpoint_thread, checkpoint) != 0) {
-            pthread_cond_destroy(&checkpoint->changed);
-            pthread_mutex_destroy(&checkpoint->lock);
-            return ERR_NOMEM;
-        }
-        checkpoint->thread_started = true;
-    }
-    return OK;
+    if (!config->background) return OK;
+    /* behind the log and the loop wherever they want the processor */
+    return thread_start(&checkpoint->thread,
+        (struct thread_config){.name = "checkpoint", .step = work, .ctx = checkpoint, .nice = 19});
 }
 
 void checkpoint_deinit(struct checkpoint *checkpoint)
 {
-    if (checkpoint->thread_started) {
-        pthread_mutex_lock(&checkpoint->lock);
-        checkpoint->stop = true;
-        pthread_cond_broadcast(&checkpoint->changed);
-        pthread_mutex_unlock(&checkpoint->lock);
-        pthread_join(checkpoint->thread, NULL);
-        checkpoint->thread_started = false;
-    }
+    thread_stop(&checkpoint->thread);
     free(checkpoint->cleared.at);
     memset(&checkpoint->cleared, 0, sizeof checkpoint->cleared);
-    pthread_cond_destroy(&checkpoint->changed);
-    pthread_mutex_destroy(&checkpoint->lock);
 }
 
 static void note_cleared(void *ctx, uint16_t range, uint16_t bucket)
@@ -143,7 +119,7 @@ static void note_cleared(void *ctx, uint16_t range, uint16_t bucket)
 
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job)
 {
-    pthread_mutex_lock(&checkpoint->lock);
+    thread_lock(&checkpoint->thread);
     ASSERT(atomic_load(&checkpoint->state) == CHECKPOINT_IDLE);
     checkpoint->job = *job;
     checkpoint->range = 0;
@@ -158,8 +134,8 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     atomic_store(&checkpoint->total, memtable_count(job->memtable));
     checkpoint->started_ns = now_ns(checkpoint);
     atomic_store(&checkpoint->state, CHECKPOINT_RUNNING);
-    pthread_cond_broadcast(&checkpoint->changed);
-    pthread_mutex_unlock(&checkpoint->lock);
+    thread_wake(&checkpoint->thread);
+    thread_unlock(&checkpoint->thread);
 }
 
 bool checkpoint_collect(struct checkpoint *checkpoint)
@@ -306,7 +282,7 @@ static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
 
 static void step_publish(struct checkpoint *checkpoint, const struct step *step)
 {
-    pthread_mutex_lock(&checkpoint->lock);
+    thread_lock(&checkpoint->thread);
     checkpoint->range = step->range;
     checkpoint->key_size = step->key_size;
     memcpy(checkpoint->key, step->key, step->key_size);
@@ -319,9 +295,9 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
         atomic_store(&checkpoint->ended_ns, now);
         atomic_fetch_add(&checkpoint->checkpoints, 1);
         atomic_store(&checkpoint->state, CHECKPOINT_DONE);
-        pthread_cond_broadcast(&checkpoint->changed);
+        thread_wake(&checkpoint->thread);
     }
-    pthread_mutex_unlock(&checkpoint->lock);
+    thread_unlock(&checkpoint->thread);
 }
 
 /* How much the next transaction may have: what found room the last time, and a little more. */
@@ -388,7 +364,7 @@ enum err checkpoint_step(struct checkpoint *checkpoint)
 
 enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts)
 {
-    if (!checkpoint->thread_started) {
+    if (!checkpoint->thread.started) {
         while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
             enum err err = checkpoint_step(checkpoint);
             if (err != OK && attempts-- <= 1) return err;
@@ -397,64 +373,37 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts)
     }
     uint64_t failures = atomic_load(&checkpoint->failures);
     enum err err = OK;
-    pthread_mutex_lock(&checkpoint->lock);
+    thread_lock(&checkpoint->thread);
     while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
         if (atomic_load(&checkpoint->failures) - failures >= attempts) {
             err = ERR_FULL;
             break;
         }
-        struct timespec until;
-        clock_gettime(CLOCK_MONOTONIC, &until);
-        until.tv_sec += 1;
-        pthread_cond_timedwait(&checkpoint->changed, &checkpoint->lock, &until);
+        thread_wait_for(&checkpoint->thread, 1000000000u);
     }
-    pthread_mutex_unlock(&checkpoint->lock);
+    thread_unlock(&checkpoint->thread);
     return err;
 }
 
-/* sleeps, but not through a stop; lock held */
-static void rest(struct checkpoint *checkpoint, uint64_t ns)
+static bool work(void *ctx)
 {
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    uint64_t total = (uint64_t)until.tv_nsec + ns;
-    until.tv_sec += (time_t)(total / 1000000000u);
-    until.tv_nsec = (long)(total % 1000000000u);
-    while (!checkpoint->stop) {
-        if (pthread_cond_timedwait(&checkpoint->changed, &checkpoint->lock, &until) != 0) return;
+    struct checkpoint *checkpoint = ctx;
+    bool room_asked = atomic_load(&checkpoint->room_asked);
+    if (!room_asked && atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return false;
+    enum err err = OK;
+    thread_unlock(&checkpoint->thread);
+    if (room_asked) {
+        room_look(checkpoint);
+    } else {
+        err = checkpoint_step(checkpoint);
     }
-}
-
-static void *checkpoint_thread(void *argument)
-{
-    struct checkpoint *checkpoint = argument;
-    /* behind the log and the loop wherever they want the processor; without the right to, as it is */
-    thread_set_nice(19);
-    pthread_mutex_lock(&checkpoint->lock);
-    while (!checkpoint->stop) {
-        if (atomic_load(&checkpoint->room_asked)) {
-            pthread_mutex_unlock(&checkpoint->lock);
-            room_look(checkpoint);
-            if (checkpoint->config.wake != NULL)
-                checkpoint->config.wake(checkpoint->config.wake_ctx);
-            pthread_mutex_lock(&checkpoint->lock);
-            continue;
-        }
-        if (atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) {
-            pthread_cond_wait(&checkpoint->changed, &checkpoint->lock);
-            continue;
-        }
-        pthread_mutex_unlock(&checkpoint->lock);
-        enum err err = checkpoint_step(checkpoint);
-        if (checkpoint->config.wake != NULL) checkpoint->config.wake(checkpoint->config.wake_ctx);
-        pthread_mutex_lock(&checkpoint->lock);
-        if (err != OK) {
-            pthread_cond_broadcast(&checkpoint->changed);
-            rest(checkpoint, RETRY_MS * 1000000u);
-        } else if (atomic_load(&checkpoint->pause_us) > 0) {
-            rest(checkpoint, (uint64_t)atomic_load(&checkpoint->pause_us) * 1000u);
-        }
+    if (checkpoint->config.wake != NULL) checkpoint->config.wake(checkpoint->config.wake_ctx);
+    thread_lock(&checkpoint->thread);
+    uint64_t pause_us = room_asked ? 0 : atomic_load(&checkpoint->pause_us);
+    if (err != OK) {
+        thread_wake(&checkpoint->thread);
+        pause_us = (uint64_t)RETRY_MS * 1000;
     }
-    pthread_mutex_unlock(&checkpoint->lock);
-    return NULL;
+    if (pause_us > 0) (void)thread_rest(&checkpoint->thread, pause_us * 1000);
+    return true;
 }

@@ -1,11 +1,11 @@
 #ifndef STORAGE_CHECKPOINT_H
 #define STORAGE_CHECKPOINT_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/array.h"
 #include "base/io.h"
+#include "base/thread.h"
 #include "storage/effect.h"
 #include "storage/kv.h"
 #include "storage/memtable.h"
@@ -47,15 +47,11 @@ struct checkpoint_job {
 
 struct checkpoint {
     struct checkpoint_config config;
-    pthread_t thread;
-    bool thread_started;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    bool stop;
+    struct thread thread;
     _Atomic int state;
     struct checkpoint_job job;
 
-    /* where the job is; written by the worker, under `lock` */
+    /* where the job is; written by the worker, under the lock */
     uint32_t range; /* entries of lower ranges are in the store */
     uint16_t key_size; /* and those of `range` up to this key */
     uint8_t key[KEY_SIZE_MAX_STORED];

@@ -1,9 +1,9 @@
 #ifndef STORAGE_COMPACTION_H
 #define STORAGE_COMPACTION_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/thread.h"
 #include "storage/kv.h"
 
 /* Gives the disk space of removed data back to the file system (kv_ops.give_back), in small parts with pauses, so that
@@ -19,11 +19,7 @@ enum compaction_state {
 struct compaction {
     const struct kv_ops *ops;
     struct kv *kv;
-    pthread_t thread;
-    bool started;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    bool stop;
+    struct thread thread;
     bool slowly;
     _Atomic int state; /* enum compaction_state */
     _Atomic int result; /* enum err, of the last one */

@@ -1,9 +1,8 @@
-#define _GNU_SOURCE
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/check.h"
+#include "base/list.h"
 #include "base/logger.h"
 #include "base/thread.h"
 #include "storage/range_chunk.h"
@@ -40,7 +39,7 @@ struct item {
 
 struct install {
     struct sinks *sinks;
-    struct install *next;
+    struct list_link link; /* in sinks->open; under the lock */
     uint16_t range;
     void (*done)(void *ctx, enum err result);
     void *ctx;
@@ -65,12 +64,8 @@ struct install {
 
 struct sinks {
     struct streams_config config;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    pthread_t thread;
-    bool started;
-    bool stop;
-    struct install *open;
+    struct thread thread;
+    struct list open;
     size_t queued; /* of all installs */
 };
 
@@ -210,17 +205,13 @@ static bool ready(const struct install *install)
 /* lock held; round robin: who had a turn goes to the end of the list */
 static struct install *next_turn(struct sinks *sinks)
 {
-    struct install **link = &sinks->open;
-    while (*link != NULL && !ready(*link))
-        link = &(*link)->next;
-    struct install *install = *link;
-    if (install == NULL) return NULL;
-    *link = install->next;
-    install->next = NULL;
-    while (*link != NULL)
-        link = &(*link)->next;
-    *link = install;
-    return install;
+    LIST_EACH (&sinks->open, struct install, link, install) {
+        if (!ready(install)) continue;
+        list_remove(&install->link);
+        list_append(&sinks->open, &install->link);
+        return install;
+    }
+    return NULL;
 }
 
 static void end(struct install *install, enum err result)
@@ -236,9 +227,9 @@ static void end(struct install *install, enum err result)
 static void step_reset(struct sinks *sinks, struct install *install)
 {
     bool done = false;
-    pthread_mutex_unlock(&sinks->lock);
+    thread_unlock(&sinks->thread);
     enum err err = reset_step(&sinks->config, install->range, &done);
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     if (err != OK) {
         end(install, err);
     } else if (done) {
@@ -287,19 +278,19 @@ static void step_load(struct sinks *sinks, struct install *first)
     struct load loads[LOADS_MAX];
     uint32_t count = 0;
     load_take(&loads[count++], first);
-    for (struct install *install = sinks->open; install != NULL && count < LOADS_MAX;
-         install = install->next) {
+    LIST_EACH (&sinks->open, struct install, link, install) {
+        if (count == LOADS_MAX) break;
         if (install->busy || install->phase != PHASE_LOAD || !ready(install)) continue;
         loads[count - 1].next = &loads[count];
         load_take(&loads[count++], install);
     }
-    pthread_mutex_unlock(&sinks->lock);
+    thread_unlock(&sinks->thread);
     if (sinks->config.wake != NULL) sinks->config.wake(sinks->config.wake_ctx); /* there is room */
     enum err err = leave_room(&sinks->config, loads);
     if (err == OK) err = in_transaction(&sinks->config, fill_loads, loads_committed, loads);
     for (uint32_t i = 0; i < count; i++)
         items_free(loads[i].items);
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     for (uint32_t i = 0; i < count; i++)
         load_done(&loads[i], err);
 }
@@ -316,35 +307,25 @@ static bool step(struct sinks *sinks)
     } else {
         step_load(sinks, install);
     }
-    pthread_cond_broadcast(&sinks->changed);
+    thread_wake(&sinks->thread);
     return true;
 }
 
 bool sinks_step(struct sinks *sinks)
 {
-    ASSERT(!sinks->started);
-    pthread_mutex_lock(&sinks->lock);
+    ASSERT(!sinks->thread.started);
+    thread_lock(&sinks->thread);
     bool did = step(sinks);
-    pthread_mutex_unlock(&sinks->lock);
+    thread_unlock(&sinks->thread);
     return did;
 }
 
-static void *sinks_thread(void *argument)
+static bool work(void *ctx)
 {
-    struct sinks *sinks = argument;
-    thread_set_nice(10);
-    pthread_mutex_lock(&sinks->lock);
-    while (!sinks->stop) {
-        if (!step(sinks)) {
-            pthread_cond_wait(&sinks->changed, &sinks->lock);
-            continue;
-        }
-        pthread_mutex_unlock(&sinks->lock);
-        if (sinks->config.wake != NULL) sinks->config.wake(sinks->config.wake_ctx);
-        pthread_mutex_lock(&sinks->lock);
-    }
-    pthread_mutex_unlock(&sinks->lock);
-    return NULL;
+    struct sinks *sinks = ctx;
+    if (!step(sinks)) return false;
+    thread_notify(&sinks->thread, sinks->config.wake, sinks->config.wake_ctx);
+    return true;
 }
 
 /* ---- the owner's calls ---- */
@@ -354,8 +335,6 @@ enum err sinks_new(const struct streams_config *config, struct sinks **sinks_out
     struct sinks *sinks = calloc(1, sizeof *sinks);
     if (sinks == NULL) return ERR_NOMEM;
     sinks->config = *config;
-    pthread_mutex_init(&sinks->lock, NULL);
-    pthread_cond_init(&sinks->changed, NULL);
     *sinks_out = sinks;
     return OK;
 }
@@ -363,16 +342,8 @@ enum err sinks_new(const struct streams_config *config, struct sinks **sinks_out
 void sinks_free(struct sinks *sinks)
 {
     if (sinks == NULL) return;
-    ASSERT(sinks->open == NULL);
-    if (sinks->started) {
-        pthread_mutex_lock(&sinks->lock);
-        sinks->stop = true;
-        pthread_cond_broadcast(&sinks->changed);
-        pthread_mutex_unlock(&sinks->lock);
-        pthread_join(sinks->thread, NULL);
-    }
-    pthread_cond_destroy(&sinks->changed);
-    pthread_mutex_destroy(&sinks->lock);
+    ASSERT(sinks->open.count == 0);
+    thread_stop(&sinks->thread);
     free(sinks);
 }
 
@@ -380,10 +351,9 @@ enum err sinks_begin(struct sinks *sinks, uint16_t range, bool empty,
     const struct range_meta *meta_while, void (*done)(void *ctx, enum err result), void *ctx,
     struct install **install_out)
 {
-    if (sinks->config.background && !sinks->started) {
-        if (pthread_create(&sinks->thread, NULL, sinks_thread, sinks) != 0) return ERR_NOMEM;
-        sinks->started = true;
-    }
+    struct thread_config config = {.name = "snapshot in", .step = work, .ctx = sinks, .nice = 10};
+    if (sinks->config.background && !sinks->thread.started)
+        TRY(thread_start(&sinks->thread, config));
     struct install *install = calloc(1, sizeof *install);
     if (install == NULL) return ERR_NOMEM;
     install->sinks = sinks;
@@ -394,13 +364,12 @@ enum err sinks_begin(struct sinks *sinks, uint16_t range, bool empty,
     struct range_meta meta = *meta_while;
     meta.flags |= RANGE_META_INSTALLING;
     range_table_want(sinks->config.table, range, &meta);
-    pthread_mutex_lock(&sinks->lock);
-    for (const struct install *other = sinks->open; other != NULL; other = other->next)
+    thread_lock(&sinks->thread);
+    LIST_EACH (&sinks->open, struct install, link, other)
         ASSERT(other->range != range);
-    install->next = sinks->open;
-    sinks->open = install;
-    pthread_cond_broadcast(&sinks->changed);
-    pthread_mutex_unlock(&sinks->lock);
+    list_prepend(&sinks->open, &install->link);
+    thread_wake(&sinks->thread);
+    thread_unlock(&sinks->thread);
     *install_out = install;
     return OK;
 }
@@ -501,11 +470,11 @@ enum err install_add(struct install *install, struct bytes chunk)
     struct sinks *sinks = install->sinks;
     ASSERT(!install->finishing);
     if (install->refused != OK) return install->refused;
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     bool full = sinks->queued >= QUEUE_BYTES;
     bool ended = install->phase == PHASE_ENDED;
     enum err result = install->result;
-    pthread_mutex_unlock(&sinks->lock);
+    thread_unlock(&sinks->thread);
     if (ended) return result;
     if (full) return ERR_AGAIN;
     struct item *item = NULL;
@@ -513,7 +482,7 @@ enum err install_add(struct install *install, struct bytes chunk)
     if (err == ERR_INVALID) install->refused = err;
     if (err != OK) return err;
     if (item == NULL) return OK;
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     if (install->newest != NULL) {
         install->newest->next = item;
     } else {
@@ -522,8 +491,8 @@ enum err install_add(struct install *install, struct bytes chunk)
     install->newest = item;
     install->queued += item->size;
     sinks->queued += item->size;
-    pthread_cond_broadcast(&sinks->changed);
-    pthread_mutex_unlock(&sinks->lock);
+    thread_wake(&sinks->thread);
+    thread_unlock(&sinks->thread);
     return OK;
 }
 
@@ -533,34 +502,31 @@ void install_finish(struct install *install, const struct range_meta *meta)
     ASSERT(!install->finishing);
     enum err refused = install->refused;
     if (refused == OK && install->part != NULL) refused = ERR_INVALID;
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     if (refused == OK) {
         install->meta = *meta;
         install->finishing = true;
     } else {
         /* what was wrong stays wrong: nothing of it may be taken for whole */
         while (install->busy)
-            pthread_cond_wait(&sinks->changed, &sinks->lock);
+            thread_wait(&sinks->thread);
         if (install->phase != PHASE_ENDED) end(install, refused);
     }
-    pthread_cond_broadcast(&sinks->changed);
-    pthread_mutex_unlock(&sinks->lock);
+    thread_wake(&sinks->thread);
+    thread_unlock(&sinks->thread);
 }
 
 void install_close(struct install *install)
 {
     if (install == NULL) return;
     struct sinks *sinks = install->sinks;
-    pthread_mutex_lock(&sinks->lock);
+    thread_lock(&sinks->thread);
     while (install->busy)
-        pthread_cond_wait(&sinks->changed, &sinks->lock);
-    struct install **link = &sinks->open;
-    while (*link != install)
-        link = &(*link)->next;
-    *link = install->next;
+        thread_wait(&sinks->thread);
+    list_remove(&install->link);
     sinks->queued -= install->queued;
-    pthread_cond_broadcast(&sinks->changed);
-    pthread_mutex_unlock(&sinks->lock);
+    thread_wake(&sinks->thread);
+    thread_unlock(&sinks->thread);
     items_free(install->first);
     free(install->part);
     free(install);
@@ -571,12 +537,12 @@ void sinks_collect(struct sinks *sinks,
     void *ctx)
 {
     for (;;) {
-        pthread_mutex_lock(&sinks->lock);
-        struct install *install = sinks->open;
+        thread_lock(&sinks->thread);
+        struct install *install = LIST_HEAD_OF(&sinks->open, struct install, link);
         while (install != NULL &&
             (install->phase != PHASE_ENDED || install->reported || install->busy))
-            install = install->next;
-        pthread_mutex_unlock(&sinks->lock);
+            install = LIST_NEXT_OF(install, struct install, link);
+        thread_unlock(&sinks->thread);
         if (install == NULL) return;
         install->reported = true;
         ended(ctx, install->range, install->result, &install->meta);

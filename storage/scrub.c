@@ -1,11 +1,6 @@
-#define _GNU_SOURCE
 #include "storage/scrub.h"
 
-#include <time.h>
-#include <unistd.h>
-
 #include "base/check.h"
-#include "base/thread.h"
 
 enum {
     STEPS_PER_S = 10,
@@ -18,12 +13,6 @@ void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, ui
     struct damage *damage)
 {
     *scrub = (struct scrub){.ops = ops, .kv = kv, .ranges = ranges, .damage = damage};
-    pthread_mutex_init(&scrub->lock, NULL);
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&scrub->changed, &attributes);
-    pthread_condattr_destroy(&attributes);
 }
 
 /* Past a page that cannot be read. false: nothing is left of the range. */
@@ -57,7 +46,7 @@ static bool visit_range(struct scrub *scrub, struct kv_read *read, void *cursor,
         scrub->visited = true;
         atomic_fetch_add(&scrub->values, 1);
         *bytes += VALUE_BYTES + value.bytes.size;
-        if (*bytes >= STEP_BYTES || atomic_load(&scrub->stop)) return true;
+        if (*bytes >= STEP_BYTES || scrub->thread.stop) return true;
         value = (struct value){0};
         err = ops->cursor_next(cursor, &key, &value);
     }
@@ -78,7 +67,7 @@ size_t scrub_step(struct scrub *scrub)
     struct kv_read *read;
     if (scrub->ops->read_begin(scrub->kv, &read) != OK) return 0;
     size_t bytes = 0;
-    while (bytes < STEP_BYTES && !atomic_load(&scrub->stop)) {
+    while (bytes < STEP_BYTES && !scrub->thread.stop) {
         void *cursor;
         bytes += RANGE_BYTES;
         bool more = false;
@@ -92,44 +81,24 @@ size_t scrub_step(struct scrub *scrub)
     return bytes;
 }
 
-static void *run(void *argument)
+static bool work(void *ctx)
 {
-    struct scrub *scrub = argument;
-    /* without the right to, as it is */
-    thread_set_nice(19);
-    while (!atomic_load(&scrub->stop)) {
-        size_t bytes = scrub_step(scrub);
-        if (bytes < STEP_BYTES) bytes = STEP_BYTES;
-        struct timespec until;
-        clock_gettime(CLOCK_MONOTONIC, &until);
-        uint64_t ns = (uint64_t)until.tv_nsec + bytes * UINT64_C(1000000000) / SCRUB_BYTES_PER_S;
-        until.tv_sec += (time_t)(ns / 1000000000u);
-        until.tv_nsec = (long)(ns % 1000000000u);
-        pthread_mutex_lock(&scrub->lock);
-        while (!atomic_load(&scrub->stop) &&
-            pthread_cond_timedwait(&scrub->changed, &scrub->lock, &until) == 0)
-            ;
-        pthread_mutex_unlock(&scrub->lock);
-    }
-    return NULL;
+    struct scrub *scrub = ctx;
+    thread_unlock(&scrub->thread);
+    size_t bytes = scrub_step(scrub);
+    if (bytes < STEP_BYTES) bytes = STEP_BYTES;
+    thread_lock(&scrub->thread);
+    (void)thread_rest(&scrub->thread, bytes * UINT64_C(1000000000) / SCRUB_BYTES_PER_S);
+    return true;
 }
 
 enum err scrub_start(struct scrub *scrub)
 {
-    if (pthread_create(&scrub->thread, NULL, run, scrub) != 0) return ERR_NOMEM;
-    scrub->started = true;
-    return OK;
+    return thread_start(&scrub->thread,
+        (struct thread_config){.name = "scrub", .step = work, .ctx = scrub, .nice = 19});
 }
 
 void scrub_deinit(struct scrub *scrub)
 {
-    if (scrub->started) {
-        pthread_mutex_lock(&scrub->lock);
-        atomic_store(&scrub->stop, true);
-        pthread_cond_broadcast(&scrub->changed);
-        pthread_mutex_unlock(&scrub->lock);
-        pthread_join(scrub->thread, NULL);
-    }
-    pthread_cond_destroy(&scrub->changed);
-    pthread_mutex_destroy(&scrub->lock);
+    thread_stop(&scrub->thread);
 }

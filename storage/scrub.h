@@ -1,9 +1,9 @@
 #ifndef STORAGE_SCRUB_H
 #define STORAGE_SCRUB_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/thread.h"
 #include "storage/damage.h"
 #include "storage/effect.h"
 #include "storage/kv.h"
@@ -18,11 +18,7 @@ struct scrub {
     const struct kv_ops *ops;
     struct kv *kv;
     uint32_t ranges; /* highest range id + 1 */
-    pthread_t thread;
-    bool started;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    atomic_bool stop;
+    struct thread thread;
     _Atomic uint64_t values; /* visited */
     _Atomic uint64_t rounds; /* done */
     struct damage *damage;

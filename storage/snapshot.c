@@ -1,10 +1,8 @@
-#define _GNU_SOURCE
 #include "storage/snapshot.h"
 
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/logger.h"
@@ -53,11 +51,7 @@ struct snapshot {
 
 struct sources {
     struct streams_config config;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    pthread_t thread;
-    bool started;
-    bool stop;
+    struct thread thread;
     struct snapshot *open[OPEN_MAX];
     unsigned turn;
 };
@@ -188,9 +182,9 @@ static bool step(struct sources *sources)
     if (snapshot == NULL) return false;
     snapshot->busy = true;
     struct chunk_slot *slot = &snapshot->ring[snapshot->made % RING];
-    pthread_mutex_unlock(&sources->lock);
+    thread_unlock(&sources->thread);
     enum err err = make_chunk(snapshot, slot);
-    pthread_mutex_lock(&sources->lock);
+    thread_lock(&sources->thread);
     snapshot->busy = false;
     if (err == OK) {
         snapshot->made++;
@@ -198,35 +192,25 @@ static bool step(struct sources *sources)
         snapshot->ended = true;
         snapshot->result = err;
     }
-    pthread_cond_broadcast(&sources->changed);
+    thread_wake(&sources->thread);
     return true;
 }
 
 bool sources_step(struct sources *sources)
 {
-    ASSERT(!sources->started);
-    pthread_mutex_lock(&sources->lock);
+    ASSERT(!sources->thread.started);
+    thread_lock(&sources->thread);
     bool did = step(sources);
-    pthread_mutex_unlock(&sources->lock);
+    thread_unlock(&sources->thread);
     return did;
 }
 
-static void *sources_thread(void *argument)
+static bool work(void *ctx)
 {
-    struct sources *sources = argument;
-    thread_set_nice(10);
-    pthread_mutex_lock(&sources->lock);
-    while (!sources->stop) {
-        if (!step(sources)) {
-            pthread_cond_wait(&sources->changed, &sources->lock);
-            continue;
-        }
-        pthread_mutex_unlock(&sources->lock);
-        if (sources->config.wake != NULL) sources->config.wake(sources->config.wake_ctx);
-        pthread_mutex_lock(&sources->lock);
-    }
-    pthread_mutex_unlock(&sources->lock);
-    return NULL;
+    struct sources *sources = ctx;
+    if (!step(sources)) return false;
+    thread_notify(&sources->thread, sources->config.wake, sources->config.wake_ctx);
+    return true;
 }
 
 /* ---- the owner's calls ---- */
@@ -236,8 +220,6 @@ enum err sources_new(const struct streams_config *config, struct sources **sourc
     struct sources *sources = calloc(1, sizeof *sources);
     if (sources == NULL) return ERR_NOMEM;
     sources->config = *config;
-    pthread_mutex_init(&sources->lock, NULL);
-    pthread_cond_init(&sources->changed, NULL);
     *sources_out = sources;
     return OK;
 }
@@ -247,33 +229,25 @@ void sources_free(struct sources *sources)
     if (sources == NULL) return;
     for (int i = 0; i < OPEN_MAX; i++)
         ASSERT(sources->open[i] == NULL);
-    if (sources->started) {
-        pthread_mutex_lock(&sources->lock);
-        sources->stop = true;
-        pthread_cond_broadcast(&sources->changed);
-        pthread_mutex_unlock(&sources->lock);
-        pthread_join(sources->thread, NULL);
-    }
-    pthread_cond_destroy(&sources->changed);
-    pthread_mutex_destroy(&sources->lock);
+    thread_stop(&sources->thread);
     free(sources);
 }
 
 static enum err add(struct sources *sources, struct snapshot *snapshot)
 {
-    if (sources->config.background && !sources->started) {
-        if (pthread_create(&sources->thread, NULL, sources_thread, sources) != 0) return ERR_NOMEM;
-        sources->started = true;
-    }
+    struct thread_config config = {
+        .name = "snapshot out", .step = work, .ctx = sources, .nice = 10};
+    if (sources->config.background && !sources->thread.started)
+        TRY(thread_start(&sources->thread, config));
     enum err err = ERR_AGAIN;
-    pthread_mutex_lock(&sources->lock);
+    thread_lock(&sources->thread);
     for (int i = 0; i < OPEN_MAX && err != OK; i++) {
         if (sources->open[i] != NULL) continue;
         sources->open[i] = snapshot;
         err = OK;
     }
-    pthread_cond_broadcast(&sources->changed);
-    pthread_mutex_unlock(&sources->lock);
+    thread_wake(&sources->thread);
+    thread_unlock(&sources->thread);
     return err;
 }
 
@@ -306,15 +280,15 @@ enum err snapshot_next(struct snapshot *snapshot, struct bytes *chunk_out)
 {
     struct sources *sources = snapshot->sources;
     enum err err = ERR_AGAIN;
-    pthread_mutex_lock(&sources->lock);
+    thread_lock(&sources->thread);
     if (snapshot->made > snapshot->taken) {
         *chunk_out = snapshot->ring[snapshot->taken++ % RING].chunk;
-        pthread_cond_broadcast(&sources->changed);
+        thread_wake(&sources->thread);
         err = OK;
     } else if (snapshot->ended) {
         err = snapshot->result;
     }
-    pthread_mutex_unlock(&sources->lock);
+    thread_unlock(&sources->thread);
     return err;
 }
 
@@ -328,14 +302,14 @@ void snapshot_close(struct snapshot *snapshot)
 {
     if (snapshot == NULL) return;
     struct sources *sources = snapshot->sources;
-    pthread_mutex_lock(&sources->lock);
+    thread_lock(&sources->thread);
     snapshot->ended = true;
     while (snapshot->busy)
-        pthread_cond_wait(&sources->changed, &sources->lock);
+        thread_wait(&sources->thread);
     for (int i = 0; i < OPEN_MAX; i++) {
         if (sources->open[i] == snapshot) sources->open[i] = NULL;
     }
-    pthread_mutex_unlock(&sources->lock);
+    thread_unlock(&sources->thread);
     sources->config.ops->read_end(snapshot->read);
     for (int i = 0; i < RING; i++)
         free(snapshot->ring[i].memory);

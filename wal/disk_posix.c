@@ -2,9 +2,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <sched.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -299,11 +297,8 @@ void disk_folder_close(struct disk *disk)
 
 struct disk_posix {
     struct disk_files files; /* first */
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t work;
+    struct thread thread;
     bool asleep; /* all under lock, down to ... */
-    bool stop;
     struct disk_op *queue;
     struct disk_op *queue_last;
     struct disk_op *finished;
@@ -344,42 +339,33 @@ static enum err op_result(const struct disk_op *op)
     return (enum err)(-(long)op->size);
 }
 
-static void *log_main(void *argument)
+static void log_main(void *ctx)
 {
-    struct disk_posix *posix = argument;
-    /* Helps most when all processors are busy; needs CAP_SYS_NICE, and its absence is no error. */
-    thread_set_nice(-10);
-    pthread_mutex_lock(&posix->lock);
+    struct disk_posix *posix = ctx;
+    thread_lock(&posix->thread);
     for (;;) {
         struct disk_op *op = posix->queue;
         if (op == NULL) {
-            if (posix->stop) break;
+            if (posix->thread.stop) break;
             posix->asleep = true;
-            pthread_cond_wait(&posix->work, &posix->lock);
+            thread_wait(&posix->thread);
             posix->asleep = false;
             continue;
         }
         posix->queue = op->next;
-        pthread_mutex_unlock(&posix->lock);
+        thread_unlock(&posix->thread);
         if (op->delay_us > 0) {
             nap_us(op->delay_us);
         }
         enum err result = disk_files_write(&posix->files, op->file, op->offset, op->at, op->size);
-        pthread_mutex_lock(&posix->lock);
+        thread_lock(&posix->thread);
         op_keep_result(op, result);
         bool first = posix->finished == NULL;
         push(&posix->finished, &posix->finished_last, op);
         atomic_store_explicit(&posix->any_finished, true, memory_order_release);
-        void (*wake)(void *) = posix->wake;
-        void *wake_ctx = posix->wake_ctx;
-        if (first && wake != NULL) {
-            pthread_mutex_unlock(&posix->lock);
-            wake(wake_ctx);
-            pthread_mutex_lock(&posix->lock);
-        }
+        if (first) thread_notify(&posix->thread, posix->wake, posix->wake_ctx);
     }
-    pthread_mutex_unlock(&posix->lock);
-    return NULL;
+    thread_unlock(&posix->thread);
 }
 
 static uint64_t monotonic_ns(void)
@@ -401,7 +387,7 @@ static void follow(struct disk_posix *posix)
     CPU_ZERO(&set);
     CPU_SET((size_t)cpu, &set);
     /* if it is not allowed, the thread stays where the scheduler puts it */
-    (void)pthread_setaffinity_np(posix->thread, sizeof set, &set);
+    (void)pthread_setaffinity_np(posix->thread.id, sizeof set, &set);
     posix->cpu = cpu;
 }
 
@@ -412,12 +398,12 @@ static void posix_submit(void *ctx, struct disk_op *op)
     if (posix->follow) {
         follow(posix);
     }
-    pthread_mutex_lock(&posix->lock);
+    thread_lock(&posix->thread);
     push(&posix->queue, &posix->queue_last, op);
     bool asleep = posix->asleep;
-    pthread_mutex_unlock(&posix->lock);
+    thread_unlock(&posix->thread);
     if (asleep) {
-        pthread_cond_signal(&posix->work);
+        thread_wake(&posix->thread);
     }
 }
 
@@ -425,11 +411,11 @@ static int posix_poll(void *ctx)
 {
     struct disk_posix *posix = ctx;
     if (!atomic_load_explicit(&posix->any_finished, memory_order_acquire)) return 0;
-    pthread_mutex_lock(&posix->lock);
+    thread_lock(&posix->thread);
     struct disk_op *op = posix->finished;
     posix->finished = NULL;
     atomic_store_explicit(&posix->any_finished, false, memory_order_relaxed);
-    pthread_mutex_unlock(&posix->lock);
+    thread_unlock(&posix->thread);
     int count = 0;
     while (op != NULL) {
         struct disk_op *next = op->next;
@@ -443,10 +429,10 @@ static int posix_poll(void *ctx)
 static void posix_set_wake(void *ctx, void (*wake)(void *wake_ctx), void *wake_ctx)
 {
     struct disk_posix *posix = ctx;
-    pthread_mutex_lock(&posix->lock);
+    thread_lock(&posix->thread);
     posix->wake = wake;
     posix->wake_ctx = wake_ctx;
-    pthread_mutex_unlock(&posix->lock);
+    thread_unlock(&posix->thread);
 }
 
 enum err disk_posix_open(const char *folder, enum log_io mode, struct disk *disk_out)
@@ -459,18 +445,10 @@ enum err disk_posix_open(const char *folder, enum log_io mode, struct disk *disk
         free(posix);
         return err;
     }
-    pthread_mutex_init(&posix->lock, NULL);
-    pthread_cond_init(&posix->work, NULL);
-    /* Signals are for the threads that expect them. */
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&posix->thread, NULL, log_main, posix);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (failed != 0) {
-        pthread_cond_destroy(&posix->work);
-        pthread_mutex_destroy(&posix->lock);
+    /* The priority helps most when all processors are busy. Signals are for the threads that expect them. */
+    struct thread_config config = {
+        .name = "log", .run = log_main, .ctx = posix, .nice = -10, .no_signals = true};
+    if (thread_start(&posix->thread, config) != OK) {
         disk_files_deinit(&posix->files);
         free(posix);
         return ERR_NOMEM;
@@ -494,13 +472,7 @@ void disk_posix_close(struct disk *disk)
 {
     struct disk_posix *posix = disk->ctx;
     if (posix == NULL) return;
-    pthread_mutex_lock(&posix->lock);
-    posix->stop = true;
-    pthread_cond_signal(&posix->work);
-    pthread_mutex_unlock(&posix->lock);
-    pthread_join(posix->thread, NULL);
-    pthread_cond_destroy(&posix->work);
-    pthread_mutex_destroy(&posix->lock);
+    thread_stop(&posix->thread);
     disk_files_deinit(&posix->files);
     free(posix);
     *disk = (struct disk){0};

@@ -1,8 +1,6 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <liburing.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -11,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/thread.h"
 #include "wal/disk_files.h"
 
 /* Durable writes through a ring of their own.
@@ -53,24 +52,22 @@ struct disk_uring {
     struct disk_op *failed; /* could not be submitted at all */
     bool dead; /* the kernel took no more: everything fails from here on */
     int event;
-    pthread_t waiter;
-    atomic_bool stop;
-    pthread_mutex_t lock; /* of wake */
+    struct thread waiter; /* its lock is that of wake */
     void (*wake)(void *wake_ctx);
     void *wake_ctx;
 };
 
-static void *waiter_main(void *argument)
+static void waiter_main(void *ctx)
 {
-    struct disk_uring *uring = argument;
+    struct disk_uring *uring = ctx;
     for (;;) {
         uint64_t count;
-        if (read(uring->event, &count, sizeof count) < 0 && errno != EINTR) return NULL;
-        if (atomic_load(&uring->stop)) return NULL;
-        pthread_mutex_lock(&uring->lock);
+        if (read(uring->event, &count, sizeof count) < 0 && errno != EINTR) return;
+        if (uring->waiter.stop) return;
+        thread_lock(&uring->waiter);
         void (*wake)(void *) = uring->wake;
         void *wake_ctx = uring->wake_ctx;
-        pthread_mutex_unlock(&uring->lock);
+        thread_unlock(&uring->waiter);
         if (wake != NULL) {
             wake(wake_ctx);
         }
@@ -283,10 +280,10 @@ static int uring_poll(void *ctx)
 static void uring_set_wake(void *ctx, void (*wake)(void *wake_ctx), void *wake_ctx)
 {
     struct disk_uring *uring = ctx;
-    pthread_mutex_lock(&uring->lock);
+    thread_lock(&uring->waiter);
     uring->wake = wake;
     uring->wake_ctx = wake_ctx;
-    pthread_mutex_unlock(&uring->lock);
+    thread_unlock(&uring->waiter);
 }
 
 static enum err ring_start(struct disk_uring *uring)
@@ -298,16 +295,10 @@ static enum err ring_start(struct disk_uring *uring)
         (void)close(uring->event);
         return ERR_UNSUPPORTED;
     }
-    bool ok = io_uring_register_eventfd(&uring->ring, uring->event) == 0;
-    if (ok) {
-        sigset_t all;
-        sigset_t before;
-        sigfillset(&all);
-        pthread_sigmask(SIG_SETMASK, &all, &before);
-        ok = pthread_create(&uring->waiter, NULL, waiter_main, uring) == 0;
-        pthread_sigmask(SIG_SETMASK, &before, NULL);
-    }
-    if (!ok) {
+    struct thread_config config = {
+        .name = "log", .run = waiter_main, .ctx = uring, .no_signals = true};
+    if (io_uring_register_eventfd(&uring->ring, uring->event) != 0 ||
+        thread_start(&uring->waiter, config) != OK) {
         io_uring_queue_exit(&uring->ring);
         (void)close(uring->event);
         return ERR_UNSUPPORTED;
@@ -328,10 +319,8 @@ enum err disk_uring_open(const char *folder, enum log_io mode, struct disk *disk
         free(uring);
         return err;
     }
-    pthread_mutex_init(&uring->lock, NULL);
     err = ring_start(uring);
     if (err != OK) {
-        pthread_mutex_destroy(&uring->lock);
         disk_files_deinit(&uring->files);
         free(uring);
         return err;
@@ -355,12 +344,11 @@ void disk_uring_close(struct disk *disk)
 {
     struct disk_uring *uring = disk->ctx;
     if (uring == NULL) return;
-    atomic_store(&uring->stop, true);
+    thread_ask_stop(&uring->waiter);
     raise_event(uring);
-    pthread_join(uring->waiter, NULL);
+    thread_join(&uring->waiter);
     io_uring_queue_exit(&uring->ring);
     (void)close(uring->event);
-    pthread_mutex_destroy(&uring->lock);
     disk_files_deinit(&uring->files);
     free(uring);
     *disk = (struct disk){0};

@@ -1,11 +1,8 @@
-#define _GNU_SOURCE
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "base/thread.h"
 #include "wal/wal_internal.h"
 
 /* The log's files. A slot is made once, filled with zeros, and then goes round: spare, used for a segment, spare again.
@@ -123,65 +120,38 @@ static enum err slot_create(
     return OK;
 }
 
-static void *filler_main(void *argument)
+static bool filler_step(void *ctx)
 {
-    struct wal *wal = argument;
+    struct wal *wal = ctx;
     struct filler *filler = &wal->filler;
-    /* Filling must not compete with the log's own writes. */
-    thread_set_nice(10);
-    pthread_mutex_lock(&filler->lock);
-    while (!filler->stop) {
-        if (!filler->wanted || atomic_load(&filler->ready)) {
-            pthread_cond_wait(&filler->work, &filler->lock);
-            continue;
-        }
-        uint32_t number = filler->number;
-        pthread_mutex_unlock(&filler->lock);
-        struct slot *slot = NULL;
-        enum err err = slot_create(&wal->io.disk, number, wal->config.slot_size, &slot);
-        pthread_mutex_lock(&filler->lock);
-        filler->slot = slot;
-        filler->result = err;
-        atomic_store(&filler->ready, true);
-        if (err == OK && wal->config.wake != NULL) {
-            pthread_mutex_unlock(&filler->lock);
-            wal->config.wake(wal->config.ctx);
-            pthread_mutex_lock(&filler->lock);
-        }
-    }
-    pthread_mutex_unlock(&filler->lock);
-    return NULL;
+    if (!filler->wanted || atomic_load(&filler->ready)) return false;
+    uint32_t number = filler->number;
+    thread_unlock(&filler->thread);
+    struct slot *slot = NULL;
+    enum err err = slot_create(&wal->io.disk, number, wal->config.slot_size, &slot);
+    thread_lock(&filler->thread);
+    filler->slot = slot;
+    filler->result = err;
+    atomic_store(&filler->ready, true);
+    if (err == OK) thread_notify(&filler->thread, wal->config.wake, wal->config.ctx);
+    return true;
 }
 
 enum err filler_start(struct wal *wal)
 {
-    struct filler *filler = &wal->filler;
-    pthread_mutex_init(&filler->lock, NULL);
-    pthread_cond_init(&filler->work, NULL);
-    if (pthread_create(&filler->thread, NULL, filler_main, wal) != 0) {
-        pthread_cond_destroy(&filler->work);
-        pthread_mutex_destroy(&filler->lock);
-        return ERR_NOMEM;
-    }
-    filler->running = true;
-    return OK;
+    /* Filling must not compete with the log's own writes. */
+    return thread_start(&wal->filler.thread,
+        (struct thread_config){.name = "slot filler", .step = filler_step, .ctx = wal, .nice = 10});
 }
 
 void filler_stop(struct wal *wal)
 {
     struct filler *filler = &wal->filler;
-    if (!filler->running) return;
-    pthread_mutex_lock(&filler->lock);
-    filler->stop = true;
-    pthread_cond_signal(&filler->work);
-    pthread_mutex_unlock(&filler->lock);
-    pthread_join(filler->thread, NULL);
+    if (!filler->thread.started) return;
+    thread_stop(&filler->thread);
     if (filler->slot != NULL) {
         slot_free(wal, filler->slot);
     }
-    pthread_cond_destroy(&filler->work);
-    pthread_mutex_destroy(&filler->lock);
-    filler->running = false;
 }
 
 void slot_made(struct wal *wal, struct slot *slot, enum err err)
@@ -240,20 +210,20 @@ void slots_maintain(struct wal *wal)
 {
     struct filler *filler = &wal->filler;
     recycle(wal);
-    if (filler->running && atomic_load_explicit(&filler->ready, memory_order_acquire)) {
-        pthread_mutex_lock(&filler->lock);
+    if (filler->thread.started && atomic_load_explicit(&filler->ready, memory_order_acquire)) {
+        thread_lock(&filler->thread);
         struct slot *slot = filler->slot;
         enum err err = filler->result;
         filler->slot = NULL;
         filler->wanted = false;
         atomic_store(&filler->ready, false);
-        pthread_mutex_unlock(&filler->lock);
+        thread_unlock(&filler->thread);
         wal->next_number -= err != OK;
         slot_made(wal, slot, err);
     }
     if (wal->poisoned || !slot_wanted(wal)) return;
     if (wal->retry_ns != 0 && wal_now_ns(wal) < wal->retry_ns) return;
-    if (!filler->running) {
+    if (!filler->thread.started) {
         while (slot_wanted(wal)) {
             struct slot *slot = NULL;
             enum err err =
@@ -266,17 +236,17 @@ void slots_maintain(struct wal *wal)
     }
     /* `wanted` is written by this thread alone. */
     if (filler->wanted) return;
-    pthread_mutex_lock(&filler->lock);
+    thread_lock(&filler->thread);
     filler->wanted = true;
     filler->number = wal->next_number++;
-    pthread_cond_signal(&filler->work);
-    pthread_mutex_unlock(&filler->lock);
+    thread_wake(&filler->thread);
+    thread_unlock(&filler->thread);
 }
 
 /* A slot is being filled and nothing has gone wrong with it: room comes by itself, in milliseconds. */
 bool slots_coming(const struct wal *wal)
 {
-    return wal->filler.running && wal->filler.wanted && wal->retry_ns == 0;
+    return wal->filler.thread.started && wal->filler.wanted && wal->retry_ns == 0;
 }
 
 /* The segment of this run needs a slot, and the log never has fewer than two: on a full disk, what is in the older

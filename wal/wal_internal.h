@@ -1,9 +1,9 @@
 #ifndef WAL_WAL_INTERNAL_H
 #define WAL_WAL_INTERNAL_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/thread.h"
 #include "wal/record.h"
 #include "wal/wal.h"
 
@@ -89,11 +89,7 @@ struct wal_plan {
 
 /* Fills slots with zeros in a thread of its own, one at a time. */
 struct filler {
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t work;
-    bool running;
-    bool stop; /* under lock */
+    struct thread thread;
     bool wanted; /* under lock: a job waits or runs */
     uint32_t number; /* under lock: of the job */
     struct slot *slot; /* under lock: the result, NULL if it failed */
@@ -118,13 +114,9 @@ struct witness {
     uint32_t turn; /* which block is next */
     struct note noted; /* the newest that was given to the writer */
     uint64_t since_ns; /* since when there is something to note; 0: there is nothing */
-    bool running;
-    bool stop; /* under lock */
     atomic_bool busy; /* `noted` is being written */
     atomic_bool failing; /* the last note could not be written */
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t work;
+    struct thread thread;
 };
 
 /* Reads the witness of a stopped log; all zero if there is none. *damaged_out: there is one, but it has no valid note,

@@ -1,6 +1,5 @@
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -146,23 +145,16 @@ static void write_note(struct witness *witness, const struct note *note)
     atomic_store(&witness->failing, err != OK);
 }
 
-static void *witness_main(void *argument)
+static bool witness_step(void *ctx)
 {
-    struct witness *witness = argument;
-    pthread_mutex_lock(&witness->lock);
-    while (!witness->stop) {
-        if (!atomic_load(&witness->busy)) {
-            pthread_cond_wait(&witness->work, &witness->lock);
-            continue;
-        }
-        struct note note = witness->noted;
-        pthread_mutex_unlock(&witness->lock);
-        write_note(witness, &note);
-        pthread_mutex_lock(&witness->lock);
-        atomic_store(&witness->busy, false);
-    }
-    pthread_mutex_unlock(&witness->lock);
-    return NULL;
+    struct witness *witness = ctx;
+    if (!atomic_load(&witness->busy)) return false;
+    struct note note = witness->noted;
+    thread_unlock(&witness->thread);
+    write_note(witness, &note);
+    thread_lock(&witness->thread);
+    atomic_store(&witness->busy, false);
+    return true;
 }
 
 /* The owner's calls */
@@ -177,13 +169,8 @@ enum err witness_start(struct witness *witness, const struct io *io, const uint8
     witness->noted = *note;
     write_note(witness, note);
     if (!background) return OK;
-    pthread_mutex_init(&witness->lock, NULL);
-    pthread_cond_init(&witness->work, NULL);
-    witness->running = pthread_create(&witness->thread, NULL, witness_main, witness) == 0;
-    if (witness->running) return OK;
-    pthread_cond_destroy(&witness->work);
-    pthread_mutex_destroy(&witness->lock);
-    return ERR_NOMEM;
+    return thread_start(&witness->thread,
+        (struct thread_config){.name = "witness", .step = witness_step, .ctx = witness});
 }
 
 void witness_keep(struct witness *witness, const struct note *note, uint64_t now_ns)
@@ -197,30 +184,21 @@ void witness_keep(struct witness *witness, const struct note *note, uint64_t now
     if (failing ? age_ns < AGAIN_NS : !due) return;
     if (atomic_load_explicit(&witness->busy, memory_order_acquire)) return;
     witness->since_ns = 0;
-    if (!witness->running) {
+    if (!witness->thread.started) {
         witness->noted = *note;
         write_note(witness, note);
         return;
     }
-    pthread_mutex_lock(&witness->lock);
+    thread_lock(&witness->thread);
     witness->noted = *note;
     atomic_store(&witness->busy, true);
-    pthread_cond_signal(&witness->work);
-    pthread_mutex_unlock(&witness->lock);
+    thread_wake(&witness->thread);
+    thread_unlock(&witness->thread);
 }
 
 void witness_stop(struct witness *witness, const struct note *last)
 {
-    if (witness->running) {
-        pthread_mutex_lock(&witness->lock);
-        witness->stop = true;
-        pthread_cond_signal(&witness->work);
-        pthread_mutex_unlock(&witness->lock);
-        pthread_join(witness->thread, NULL);
-        pthread_cond_destroy(&witness->work);
-        pthread_mutex_destroy(&witness->lock);
-        witness->running = false;
-    }
+    thread_stop(&witness->thread);
     if (last != NULL && witness->block != NULL) write_note(witness, last);
     if (witness->open) witness->disk->close(witness->disk->ctx, witness->file);
     witness->open = false;

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "base/thread.h"
 #include "cluster/net/transport.h"
 
 /* Where a peer is, by its name. NNG would try the first address that a name has, and no other. So names are looked up
@@ -16,7 +17,7 @@ enum { FRESH_MS = 1000 }; /* a lookup is not repeated sooner */
 struct name {
     char address[ADDRESS_SIZE];
     bool number; /* nobody has to be asked */
-    pthread_mutex_t lock; /* of the rest */
+    struct thread thread; /* its lock is that of the rest */
     int users; /* a peer, and the thread */
     bool asked; /* there is a thread */
     uint64_t told_ms; /* when it ended; 0: never yet */
@@ -66,47 +67,46 @@ int name_look_up(const char *address, bool number, struct name_urls *urls_out)
     return urls_out->count == 0 ? EAI_NONAME : 0;
 }
 
-static void *look_up(void *arg)
+static void look_up(void *ctx)
 {
-    struct name *name = arg;
+    struct name *name = ctx;
     struct name_urls urls;
     int code = name_look_up(name->address, false, &urls);
-    pthread_mutex_lock(&name->lock);
+    thread_lock(&name->thread);
     if (code == 0) name->urls = urls; /* else it may still be where it was */
     name->told_ms = now_ms();
     name->asked = false;
-    pthread_mutex_unlock(&name->lock);
+    thread_unlock(&name->thread);
     name_leave(name);
-    return NULL;
 }
 
 /* Under the lock. */
 static void ask(struct name *name)
 {
-    pthread_t thread;
-    if (name->asked || pthread_create(&thread, NULL, look_up, name) != 0) return;
-    pthread_detach(thread);
+    struct thread_config config = {.name = "name", .run = look_up, .ctx = name};
+    if (name->asked || thread_start(&name->thread, config) != OK) return;
+    thread_detach(&name->thread);
     name->asked = true;
     name->users++;
 }
 
 bool name_url(struct name *name, unsigned attempt, char url_out[ADDRESS_SIZE])
 {
-    pthread_mutex_lock(&name->lock);
+    thread_lock(&name->thread);
     bool fresh = name->number || (name->told_ms != 0 && now_ms() - name->told_ms < FRESH_MS);
     bool known = fresh && name->urls.count > 0;
     if (known) memcpy(url_out, name->urls.urls[attempt % name->urls.count], ADDRESS_SIZE);
     if (!fresh) ask(name);
-    pthread_mutex_unlock(&name->lock);
+    thread_unlock(&name->thread);
     return known;
 }
 
 bool name_is_tried(struct name *name, unsigned attempt)
 {
-    pthread_mutex_lock(&name->lock);
+    thread_lock(&name->thread);
     size_t count = name->urls.count;
     bool tried = count > 0 ? attempt >= count : name->told_ms != 0;
-    pthread_mutex_unlock(&name->lock);
+    thread_unlock(&name->thread);
     return tried;
 }
 
@@ -117,7 +117,6 @@ struct name *name_new(const char *address)
     struct name *name = calloc(1, sizeof *name);
     if (name == NULL) return NULL;
     snprintf(name->address, sizeof name->address, "%s", address);
-    pthread_mutex_init(&name->lock, NULL);
     name->users = 1;
     name->number = name_look_up(address, true, &name->urls) == 0;
     return name;
@@ -130,10 +129,8 @@ const char *name_text(const struct name *name)
 
 void name_leave(struct name *name)
 {
-    pthread_mutex_lock(&name->lock);
+    thread_lock(&name->thread);
     bool last = --name->users == 0;
-    pthread_mutex_unlock(&name->lock);
-    if (!last) return;
-    pthread_mutex_destroy(&name->lock);
-    free(name);
+    thread_unlock(&name->thread);
+    if (last) free(name);
 }

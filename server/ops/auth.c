@@ -18,13 +18,14 @@
  *
  * Cost: 3 passes over 8 MiB, about 10 ms. That is meant for long random secrets; see docs/SECURITY.md. */
 
-#include <pthread.h>
 #include <sodium.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/list.h"
 #include "base/logger.h"
 #include "base/text.h"
+#include "base/thread.h"
 #include "server/ops/server.h"
 
 enum {
@@ -45,7 +46,8 @@ struct waiter {
 };
 
 struct job {
-    struct job *next, *previous;
+    struct list_link link; /* in `todo` */
+    struct job *next; /* in `done` */
     uint8_t digest[DIGEST];
     uint32_t source;
     struct waiter *waiters; /* the loop's; the worker does not look at it */
@@ -64,13 +66,9 @@ struct source {
 
 struct auth {
     struct server *server;
-    pthread_t thread;
-    pthread_mutex_t mutex;
-    pthread_cond_t work;
-    struct job *todo, *todo_last; /* newest first; under the mutex, as are `done` and `stop` */
+    struct thread thread;
+    struct list todo; /* newest first; under the lock, as is `done` */
     struct job *done;
-    bool stop;
-    bool started;
     uint32_t waiters;
     struct job *pending[JOBS_MAX]; /* the loop's view of all jobs */
     uint8_t key[crypto_generichash_KEYBYTES];
@@ -88,14 +86,6 @@ enum err auth_hash(const char *password, char *out, size_t size)
     return OK;
 }
 
-static void unqueue(struct auth *auth, struct job *job)
-{
-    if (job->previous != NULL) job->previous->next = job->next;
-    if (job->previous == NULL) auth->todo = job->next;
-    if (job->next != NULL) job->next->previous = job->previous;
-    if (job->next == NULL) auth->todo_last = job->previous;
-}
-
 /* Nobody sees blanks around a password: a file may have them, and then some clients send them and others do not. A hash
  * may have been made with them. */
 static bool is_right(const char *hash, const struct job *job)
@@ -106,28 +96,22 @@ static bool is_right(const char *hash, const struct job *job)
             crypto_pwhash_str_verify(hash, (const char *)seen.at, seen.size) == 0);
 }
 
-static void *work(void *argument)
+static bool work(void *ctx)
 {
-    struct auth *auth = argument;
-    pthread_mutex_lock(&auth->mutex);
-    for (;;) {
-        while (auth->todo == NULL && !auth->stop)
-            pthread_cond_wait(&auth->work, &auth->mutex);
-        if (auth->stop) break;
-        struct job *job = auth->todo;
-        unqueue(auth, job);
-        pthread_mutex_unlock(&auth->mutex);
-        const struct server_config *config = &auth->server->config;
-        bool right = is_right(config->password_hash, job) ||
-            (config->older_password_hash != NULL && is_right(config->older_password_hash, job));
-        job->result = right ? AUTH_OK : AUTH_WRONG;
-        pthread_mutex_lock(&auth->mutex);
-        job->next = auth->done;
-        auth->done = job;
-        loop_wake(auth->server->loop);
-    }
-    pthread_mutex_unlock(&auth->mutex);
-    return NULL;
+    struct auth *auth = ctx;
+    struct job *job = LIST_HEAD_OF(&auth->todo, struct job, link);
+    if (job == NULL) return false;
+    list_remove(&job->link);
+    thread_unlock(&auth->thread);
+    const struct server_config *config = &auth->server->config;
+    bool right = is_right(config->password_hash, job) ||
+        (config->older_password_hash != NULL && is_right(config->older_password_hash, job));
+    job->result = right ? AUTH_OK : AUTH_WRONG;
+    thread_lock(&auth->thread);
+    job->next = auth->done;
+    auth->done = job;
+    loop_wake(auth->server->loop);
+    return true;
 }
 
 bool auth_required(const struct server *server)
@@ -144,11 +128,8 @@ enum err auth_open(struct server *server)
     if (auth == NULL) return ERR_NOMEM;
     auth->server = server;
     randombytes_buf(auth->key, sizeof auth->key);
-    pthread_mutex_init(&auth->mutex, NULL);
-    pthread_cond_init(&auth->work, NULL);
-    if (pthread_create(&auth->thread, NULL, work, auth) != 0) {
-        pthread_mutex_destroy(&auth->mutex);
-        pthread_cond_destroy(&auth->work);
+    struct thread_config config = {.name = "password", .step = work, .ctx = auth};
+    if (thread_start(&auth->thread, config) != OK) {
         free(auth);
         return ERR_NOMEM;
     }
@@ -187,19 +168,13 @@ void auth_close(struct server *server)
 {
     struct auth *auth = server->auth;
     if (auth == NULL) return;
-    pthread_mutex_lock(&auth->mutex);
-    auth->stop = true;
-    pthread_cond_signal(&auth->work);
-    pthread_mutex_unlock(&auth->mutex);
-    pthread_join(auth->thread, NULL);
+    thread_stop(&auth->thread);
     /* nobody is left waiting for an answer that will not come */
     for (uint32_t i = 0; i < JOBS_MAX; i++) {
         struct job *job = auth->pending[i];
         if (job != NULL) tell(auth, job, AUTH_BUSY);
     }
     server->auth = NULL;
-    pthread_mutex_destroy(&auth->mutex);
-    pthread_cond_destroy(&auth->work);
     sodium_memzero(auth, sizeof *auth);
     free(auth);
 }
@@ -244,16 +219,16 @@ static bool wait_for(struct auth *auth, struct job *job,
 /* The oldest check that has not begun gives up its place; auth_poll() tells those who wait for it. */
 static void make_room(struct auth *auth)
 {
-    pthread_mutex_lock(&auth->mutex);
-    struct job *job = auth->todo_last;
+    thread_lock(&auth->thread);
+    struct job *job = CONTAINER_OR_NULL(auth->todo.last, struct job, link);
     if (job != NULL) {
-        unqueue(auth, job);
+        list_remove(&job->link);
         job->result = AUTH_BUSY;
         job->next = auth->done;
         auth->done = job;
         forget(auth, job);
     }
-    pthread_mutex_unlock(&auth->mutex);
+    thread_unlock(&auth->thread);
     loop_wake(auth->server->loop);
 }
 
@@ -298,13 +273,10 @@ static enum auth_result check(struct auth *auth, struct bytes password, uint32_t
     job->source = source_address;
     auth->pending[slot] = job;
     source->in_flight++;
-    pthread_mutex_lock(&auth->mutex);
-    job->next = auth->todo;
-    if (job->next != NULL) job->next->previous = job;
-    if (job->next == NULL) auth->todo_last = job;
-    auth->todo = job;
-    pthread_cond_signal(&auth->work);
-    pthread_mutex_unlock(&auth->mutex);
+    thread_lock(&auth->thread);
+    list_prepend(&auth->todo, &job->link);
+    thread_wake(&auth->thread);
+    thread_unlock(&auth->thread);
     return AUTH_WAIT;
 }
 
@@ -321,10 +293,10 @@ void auth_poll(struct server *server)
 {
     struct auth *auth = server->auth;
     if (auth == NULL) return;
-    pthread_mutex_lock(&auth->mutex);
+    thread_lock(&auth->thread);
     struct job *job = auth->done;
     auth->done = NULL;
-    pthread_mutex_unlock(&auth->mutex);
+    thread_unlock(&auth->thread);
     while (job != NULL) {
         struct job *next = job->next;
         struct source *source = source_find(auth, job->source);

@@ -1,9 +1,6 @@
-#define _GNU_SOURCE
 #include "storage/archive/part.h"
 
-#include <pthread.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/logger.h"
@@ -23,15 +20,11 @@ struct source {
 
 struct backup_part {
     struct backup_part_config config;
-    pthread_t thread;
-    bool started;
+    struct thread thread;
 
     /* under the lock */
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
     struct buffer ring[AHEAD];
     uint32_t first, count;
-    bool stop;
     bool ended; /* the thread is past its last use of anything here */
     enum err result; /* OK: there is more to come */
 
@@ -167,21 +160,19 @@ static enum err make_block(struct backup_part *part, struct buffer *block)
     return backup_pack_entries(part->zstd, entries, buffer_view(&part->raw), block);
 }
 
-static void *work(void *argument)
+static void work(void *ctx)
 {
-    struct backup_part *part = argument;
-    /* a backup takes what the loop and the log leave; clients must not notice it */
-    thread_give_way();
-    pthread_mutex_lock(&part->lock);
-    while (!part->stop && part->result == OK) {
+    struct backup_part *part = ctx;
+    thread_lock(&part->thread);
+    while (!part->thread.stop && part->result == OK) {
         if (part->count == AHEAD) {
-            pthread_cond_wait(&part->changed, &part->lock);
+            thread_wait(&part->thread);
             continue;
         }
-        pthread_mutex_unlock(&part->lock);
+        thread_unlock(&part->thread);
         struct buffer block = {0};
         enum err err = make_block(part, &block);
-        pthread_mutex_lock(&part->lock);
+        thread_lock(&part->thread);
         if (err == OK)
             part->ring[(part->first + part->count++) % AHEAD] = block;
         else
@@ -191,8 +182,7 @@ static void *work(void *argument)
     }
     part->ended = true;
     if (part->config.wake != NULL) part->config.wake(part->config.wake_ctx);
-    pthread_mutex_unlock(&part->lock);
-    return NULL;
+    thread_unlock(&part->thread);
 }
 
 /* ---- the owner's calls ---- */
@@ -205,8 +195,6 @@ static void part_free(struct backup_part *part)
     buffer_deinit(&part->raw);
     buffer_deinit(&part->record);
     backup_compressor_free(part->zstd);
-    pthread_cond_destroy(&part->changed);
-    pthread_mutex_destroy(&part->lock);
     free(part);
 }
 
@@ -218,13 +206,10 @@ enum err backup_part_open(const struct backup_part_config *config, struct backup
     if (config->count > 0)
         memcpy(part->ranges, config->ranges, config->count * sizeof part->ranges[0]);
     part->config.ranges = part->ranges;
-    pthread_mutex_init(&part->lock, NULL);
-    pthread_cond_init(&part->changed, NULL);
     part->zstd = backup_compressor_new();
-    bool done = part->zstd != NULL;
-    if (done && config->background)
-        done = part->started = pthread_create(&part->thread, NULL, work, part) == 0;
-    if (!done) {
+    /* a backup takes what the loop and the log leave; clients must not notice it */
+    struct thread_config thread = {.name = "backup", .run = work, .ctx = part, .idle = true};
+    if (part->zstd == NULL || (config->background && thread_start(&part->thread, thread) != OK)) {
         part_free(part);
         return ERR_NOMEM;
     }
@@ -235,43 +220,40 @@ enum err backup_part_open(const struct backup_part_config *config, struct backup
 enum err backup_part_next(struct backup_part *part, struct buffer *block_out)
 {
     ASSERT(block_out->size == 0);
-    if (!part->started) {
+    if (!part->thread.started) {
         if (part->result == OK) part->result = make_block(part, block_out);
         return part->result;
     }
     enum err err = OK;
-    pthread_mutex_lock(&part->lock);
+    thread_lock(&part->thread);
     if (part->count > 0) {
         buffer_deinit(block_out);
         *block_out = part->ring[part->first];
         part->ring[part->first] = (struct buffer){0};
         part->first = (part->first + 1) % AHEAD;
         part->count--;
-        pthread_cond_signal(&part->changed);
+        thread_wake(&part->thread);
     } else {
         err = part->result == OK ? ERR_AGAIN : part->result;
     }
-    pthread_mutex_unlock(&part->lock);
+    thread_unlock(&part->thread);
     return err;
 }
 
 void backup_part_stop(struct backup_part *part)
 {
-    pthread_mutex_lock(&part->lock);
-    part->stop = true;
-    pthread_cond_signal(&part->changed);
-    pthread_mutex_unlock(&part->lock);
+    thread_ask_stop(&part->thread);
 }
 
 bool backup_part_close(struct backup_part *part, bool wait)
 {
-    if (part->started) {
+    if (part->thread.started) {
         backup_part_stop(part);
-        pthread_mutex_lock(&part->lock);
+        thread_lock(&part->thread);
         bool ended = part->ended;
-        pthread_mutex_unlock(&part->lock);
+        thread_unlock(&part->thread);
         if (!ended && !wait) return false;
-        pthread_join(part->thread, NULL);
+        thread_join(&part->thread);
     }
     part_free(part);
     return true;
