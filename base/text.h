@@ -4,7 +4,7 @@
 #include "base/bytes.h"
 
 /* Text that people give, whatever editor, shell or system has written it down. What is no part of what they see is no
- * part of it here. docs/OPERATIONS.md, "What you type", has the rules for users; whoever reads such a text uses these.
+ * part of it here. docs/operations/setup.md has the rules for users; whoever reads such a text uses these.
  *
  * A blank is white space of any kind, or a mark without width, such as that of byte order. */
 

@@ -8,6 +8,7 @@ set(packaging ${PROJECT_SOURCE_DIR}/packaging)
 install(TARGETS duramen RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES README.md CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES docs/ARCHITECTURE.md docs/OPERATIONS.md docs/LIMITS.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY docs/operations DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES scripts/completion/duramen.bash
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME duramen)
 install(FILES scripts/completion/_duramen DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions)

@@ -79,8 +79,8 @@ void config_variable(const struct config_setting *setting, char *target, size_t 
 enum err config_init(struct config *config) MUST_CHECK;
 void config_deinit(struct config *config);
 /* Checks what was typed and stores it unless a stronger place has set it before. A flag has had its quotes and remarks
- * taken off by the shell; else it is read as docs/OPERATIONS.md says. ERR_INVALID after complaining, ERR_NOMEM. `place`
- * is for messages and `config show`. */
+ * taken off by the shell; else it is read as docs/operations/setup.md says. ERR_INVALID after complaining, ERR_NOMEM.
+ * `place` is for messages and `config show`. */
 enum err config_set(struct config *config, int index, enum config_origin origin, const char *place,
     const char *typed, config_complain complain, void *ctx) MUST_CHECK;
 /* Takes the older reading of a path, which has one. */

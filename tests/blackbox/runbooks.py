@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Does what docs/OPERATIONS.md says about clusters, as it is written there.
+"""Does what docs/operations says about clusters, as it is written there.
 
-Every console block of its section "A cluster" is run in order. A line `a# command` is typed on machine a; the lines
+Every console block of its pages is run, as one story. A line `a# command` is typed on machine a; the lines
 after it must come back in that order (others may stand between; an ellipsis stands for anything). What an operator
 would see or wait for outside of the blocks is in comments of the page:
 
@@ -25,8 +25,7 @@ import urllib.request
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from lib import DURAMEN, SOURCE, CheckFailed, _die_with_parent, check, eventually, main, temp_folder  # noqa: E402
 
-PAGE = os.path.join(SOURCE, "docs", "OPERATIONS.md")
-BEGIN, END = "## A cluster\n", "## Back up and restore\n"
+PAGES = os.path.join(SOURCE, "docs", "operations")
 MACHINES = "abcdefg"
 WAIT_SECONDS = 40
 
@@ -208,12 +207,17 @@ class Story:
             machine.kill()
 
 
+def read_page(name):
+    with open(os.path.join(PAGES, name), encoding="utf-8") as file:
+        return file.read()
+
+
 def test_every_command_of_the_page_does_what_it_says():
-    with open(PAGE, encoding="utf-8") as file:
-        page = file.read()
+    # the majority is lost, and comes back, between the replacement of a node and the upgrade
+    first, second = read_page("cluster.md").split("## Upgrade a cluster\n")
     story = Story()
     try:
-        story.tell(page[page.index(BEGIN):page.index(END)])
+        story.tell(first + read_page("trouble.md") + second + read_page("backup.md"))
         check(story.commands >= 40, "too few commands were found:", story.commands)
     except Exception:
         for machine in story.machines.values():
