@@ -29,14 +29,6 @@ void digest_tick(struct node *node)
     }
 }
 
-void digest_head(uint8_t *at, uint16_t what, uint16_t number, uint16_t age_ms, size_t size)
-{
-    store_u16(at, what);
-    store_u16(at + 2, number);
-    store_u16(at + 4, age_ms);
-    store_u16(at + 6, (uint16_t)size);
-}
-
 void digest_on_wanted(struct node *node, uint16_t from)
 {
     struct buffer digest = {0};

@@ -12,11 +12,6 @@
 
 enum { LOOK_MS = 100 };
 
-uint16_t node_level(const struct node *node)
-{
-    return node->membership.table.level;
-}
-
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind)
 {
     wire_unknown(node, execution->origin, "request", kind);

@@ -72,12 +72,9 @@ void loads_copy(struct node *node, uint16_t number, struct buffer *out)
     uint32_t count;
     struct node_load load = load_of(node, number);
     const struct node_busy *busy = busy_of(node, number, &count);
-    size_t size = load_size(count);
-    uint8_t *at = load.disk_total == 0 ? NULL : buffer_reserve(out, DIGEST_HEAD + size);
-    if (at == NULL) return;
-    digest_head(at, MEMBER_ENTRY, number, 0, size);
-    encode(&load, busy, count, at + DIGEST_HEAD);
-    buffer_wrote(out, DIGEST_HEAD + size);
+    if (load.disk_total == 0) return;
+    uint8_t *at = digest_add(out, MEMBER_ENTRY, number, 0, load_size(count));
+    if (at != NULL) encode(&load, busy, count, at);
 }
 
 void loads_on_message(struct node *node, uint16_t from, struct bytes body)

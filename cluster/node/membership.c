@@ -146,31 +146,6 @@ void membership_table_changed(struct node *node)
     table_copy_inform(node);
 }
 
-uint16_t membership_leader(const struct node *node)
-{
-    const struct group *meta = node->groups[META_RANGE];
-    if (meta != NULL && meta->raft.leader != 0) return meta->raft.leader;
-    return node_range_leader(node, META_RANGE);
-}
-
-bool membership_looks_alive(const struct node *node, uint16_t number)
-{
-    return number == node->config.number ||
-        swim_state(&node->membership.swim, number) <= SWIM_SUSPECT;
-}
-
-struct members_alive membership_alive(const struct node *node, uint16_t *numbers)
-{
-    struct members_alive alive = {.numbers = numbers};
-    for (uint32_t i = 0; i < node->membership.table.count; i++) {
-        uint16_t number = node->membership.table.at[i].number;
-        if (node->membership.table.at[i].state != MEMBER_REMOVED &&
-            membership_looks_alive(node, number))
-            numbers[alive.count++] = number;
-    }
-    return alive;
-}
-
 /* ---- decisions of the meta group's leader ---- */
 
 static bool put_record(struct node *node, const char *key, const uint8_t *value, size_t size)

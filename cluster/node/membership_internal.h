@@ -19,11 +19,18 @@ static inline uint64_t own_boot(const struct node *node)
     return node->config.starts.boots[0];
 }
 
+/* view.c */
+bool membership_looks_alive(const struct node *node, uint16_t number);
+/* The members that seem to be alive; numbers has MEMBERS_MAX places, which the result borrows. */
+struct members_alive membership_alive(const struct node *node, uint16_t *numbers);
+/* The leader of range 0 as far as this node knows; 0: nobody. */
+uint16_t membership_leader(const struct node *node);
+/* The member shall have a replica of range 0; true of all while that is not known. */
+bool membership_informed(const struct node *node, uint16_t number);
+
 /* membership.c */
 /* The transport finds the member there from now on; NULL: nowhere. */
 void membership_set_address(struct node *node, uint16_t number, const char *address);
-/* The members that seem to be alive; numbers has MEMBERS_MAX places, which the result borrows. */
-struct members_alive membership_alive(const struct node *node, uint16_t *numbers);
 /* The decision would change the table. */
 bool membership_is_changed(const struct members_decision *decision);
 /* Logs what was decided; 0: nothing to log, or not now. */
@@ -31,17 +38,13 @@ ticket_t membership_propose(struct node *node, const struct members_decision *de
 
 /* Effects of range 0 up to entry `index`: on the table and the names of buckets. */
 void membership_take(struct node *node, uint64_t index, struct bytes effects);
-/* Whoever leads range 0 as far as this node knows; 0: nobody. */
-uint16_t membership_leader(const struct node *node);
 
 /* level.c */
 /* Prepares the folder, makes and learns of new levels. */
 void level_tick(struct node *node);
 
 /* table_copy.c: members without a replica of range 0 */
-/* The member shall have one. */
-bool membership_informed(const struct node *node, uint16_t number);
-/* Finds out who shall, after the table has changed. */
+/* Chooses the members that shall have one, after the table has changed. */
 void table_copy_inform(struct node *node);
 /* What messages of the failure detector tell of this node's version of the table; and one has come. */
 uint32_t table_copy_hint(const struct node *node);
@@ -58,8 +61,19 @@ void digest_on_wanted(struct node *node, uint16_t from);
 void digest_on_message(struct node *node, struct bytes body);
 /* What an entry is about: a range, or one of these. */
 enum { MOVES_ENTRY = 0xfffe, MEMBER_ENTRY = 0xffff, DIGEST_HEAD = 8 };
-/* Writes the DIGEST_HEAD bytes before the `size` bytes of an entry: what member `number` said `age_ms` ago. */
-void digest_head(uint8_t *at, uint16_t what, uint16_t number, uint16_t age_ms, size_t size);
+/* Appends an entry of `size` bytes, which member `number` said `age_ms` ago. Returns their place; NULL: no memory. */
+static inline uint8_t *digest_add(
+    struct buffer *out, uint16_t what, uint16_t number, uint16_t age_ms, size_t size)
+{
+    uint8_t *at = buffer_reserve(out, DIGEST_HEAD + size);
+    if (at == NULL) return NULL;
+    store_u16(at, what);
+    store_u16(at + 2, number);
+    store_u16(at + 4, age_ms);
+    store_u16(at + 6, (uint16_t)size);
+    buffer_wrote(out, DIGEST_HEAD + size);
+    return at + DIGEST_HEAD;
+}
 
 /* announce.c */
 /* Says where this process is until the table says so, and asks every peer that has not confirmed this start. */

@@ -144,12 +144,8 @@ void moving_copy(struct node *node, uint16_t number, struct buffer *out)
         moves = peer->moves;
         count = peer->move_count;
     }
-    size_t size = 8 + (size_t)count * MOVE_SIZE;
-    uint8_t *at = buffer_reserve(out, DIGEST_HEAD + size);
-    if (at == NULL) return;
-    digest_head(at, MOVES_ENTRY, number, 0, size);
-    encode_moves(at + DIGEST_HEAD, moves, count);
-    buffer_wrote(out, DIGEST_HEAD + size);
+    uint8_t *at = digest_add(out, MOVES_ENTRY, number, 0, 8 + (size_t)count * MOVE_SIZE);
+    if (at != NULL) encode_moves(at, moves, count);
 }
 
 /* After an election the new leader goes on with it, and tells so itself. */

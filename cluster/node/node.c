@@ -637,11 +637,6 @@ const char *node_cluster_id(const struct node *node)
     return node->cluster_id;
 }
 
-uint16_t node_local_range(const struct node *node)
-{
-    return (uint16_t)node->group_slots;
-}
-
 uint64_t node_local_index(const struct node *node)
 {
     return group_of(node, node_local_range(node))->applied;

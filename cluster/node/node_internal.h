@@ -60,7 +60,6 @@ void membership_event(struct node *node, uint16_t number, enum net_event event);
 void membership_table_changed(struct node *node);
 /* This node leads the table of members, and a member speaks that is not in it: the folder is an old copy. */
 void membership_outdated(struct node *node, uint16_t number);
-bool membership_looks_alive(const struct node *node, uint16_t number);
 /* An operator's change that came as a request to range 0: fills reply and gives its ticket. False: another change is
  * under way, and this one is to be tried again. */
 bool membership_execute(

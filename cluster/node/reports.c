@@ -275,11 +275,9 @@ void reports_copy(struct node *node, uint32_t range, struct buffer *out)
     struct range_report report = leads ? report_of(group) : node->reports[range];
     uint64_t age_ms = leads ? 0 : (node->now_ns - report.heard_ns) / 1000000;
     if (report.leader == 0 || report.count == 0 || age_ms > HEARSAY_MS) return;
-    uint8_t *at = buffer_reserve(out, DIGEST_HEAD + REPORT_HEAD + REPLICAS_TOLD * REPORT_REPLICA);
-    if (at == NULL) return;
-    size_t size = encode(&report, (struct index_hash){0}, at + DIGEST_HEAD);
-    digest_head(at, (uint16_t)range, report.leader, (uint16_t)age_ms, size);
-    buffer_wrote(out, DIGEST_HEAD + size);
+    size_t size = REPORT_HEAD + (size_t)report.count * REPORT_REPLICA;
+    uint8_t *at = digest_add(out, (uint16_t)range, report.leader, (uint16_t)age_ms, size);
+    if (at != NULL) (void)encode(&report, (struct index_hash){0}, at);
 }
 
 bool reports_take(
@@ -358,13 +356,6 @@ uint16_t node_joined(const struct node *node)
     return (uint16_t)(node->membership.table.next_number - 1);
 }
 
-const char *node_member_name(const struct node *node, uint16_t number)
-{
-    if (number == node->config.number) return node->name;
-    const struct member *member = members_by_number(&node->membership.table, number);
-    return member == NULL ? NULL : member->name;
-}
-
 bool node_member_addresses(
     const struct node *node, uint16_t number, const char **resp_out, const char **peer_out)
 {
@@ -373,11 +364,6 @@ bool node_member_addresses(
     *resp_out = member->resp;
     *peer_out = member->peer;
     return true;
-}
-
-uint16_t node_number(const struct node *node)
-{
-    return node->config.number;
 }
 
 /* The others go on without this node, which has a copy for some seconds yet and hears no leader. */

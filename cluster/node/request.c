@@ -20,8 +20,6 @@ enum {
     GENERATION_SHIFT = 8, /* above the flags */
 };
 
-#define LEADER_FRESH_NS UINT64_C(3000000000)
-
 enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
 
 enum reply_how { REPLY_DONE = 1, REPLY_NOT_LEADER, REPLY_UNKNOWN, REPLY_REFUSED };
@@ -78,31 +76,6 @@ static void finish(
     buffer_deinit(&request->body);
     request->state = 0;
     request->done(request, outcome, reply);
-}
-
-/* Who hears of leaders now and then only knows this one until then, unless it cannot be reached. */
-static bool may_still_lead(const struct node *node, const struct range_report *report)
-{
-    const struct peer *peer = peer_find(node, report->leader);
-    uint64_t age_ns = node->now_ns - report->heard_ns;
-    return peer != NULL && peer->up && age_ns < LEADER_FRESH_NS + node->membership.digest_wait_ns;
-}
-
-/* What this replica's group says counts, unless a leader of a later term has reported: the group
- * may have gone on without this node. */
-uint16_t node_range_leader(const struct node *node, uint16_t range)
-{
-    ASSERT(range < node->group_slots);
-    const struct group *group = group_of(node, range);
-    const struct range_report *report = &node->reports[range];
-    uint64_t age_ns = node->now_ns - report->heard_ns;
-    bool fresh = report->leader != 0 && (age_ns < LEADER_FRESH_NS || may_still_lead(node, report));
-    bool newer = group == NULL || report->term > group->raft.term ||
-        (group->raft.leader == 0 &&
-            (group->stale_ns != 0 ||
-                !raft_config_is_voter(&group->raft.config, node->config.number)));
-    if (newer) return fresh ? report->leader : 0;
-    return group->raft.leader;
 }
 
 static void enqueue_execution(struct node *node, struct execution_item *item)

@@ -17,19 +17,6 @@ enum {
     MISSED_MS = 1500, /* whoever heard range 0's leader within this gets all by its replica */
 };
 
-static bool is_listed(const struct node *node, uint16_t number)
-{
-    for (uint32_t i = 0; i < node->membership.informed_count; i++) {
-        if (node->membership.informed[i] == number) return true;
-    }
-    return false;
-}
-
-bool membership_informed(const struct node *node, uint16_t number)
-{
-    return node->membership.informed_count == 0 || is_listed(node, number);
-}
-
 void table_copy_inform(struct node *node)
 {
     struct node_membership *membership = &node->membership;
@@ -46,7 +33,7 @@ void table_copy_inform(struct node *node)
         const struct member *member = &table->at[i];
         bool suits = everybody ? member->state != MEMBER_REMOVED
                                : member->state == MEMBER_MEMBER && observers < OBSERVERS_MAX;
-        if (!suits || is_listed(node, member->number)) continue;
+        if (!suits || membership_informed(node, member->number)) continue;
         membership->informed[membership->informed_count++] = member->number;
         observers++;
     }
