@@ -149,8 +149,8 @@ struct net {
      * Numbers from NET_BY_ADDRESS on are for peers known only by address: members to ask for joining, and nodes
      * that asked. ERR_INVALID: not an address. */
     enum err (*set_peer)(void *ctx, uint16_t node, const char *address);
-    /* Queues a frame of at most NET_FRAME_MAX bytes; copies it. It reaches one process at most, and that once: who says
-     * that it did nothing with a request speaks for all of them. ERR_AGAIN: the lane's queue is full (nothing
+    /* Sends or queues a borrowed frame of up to NET_FRAME_MAX bytes. It reaches one process at most, and that once:
+     * who says that it did nothing with a request speaks for all of them. ERR_AGAIN: the lane's queue is full (nothing
      * was queued); ERR_NOT_FOUND: no such peer; ERR_TOO_LARGE. */
     enum err (*send)(void *ctx, uint16_t node, enum net_lane lane, struct bytes frame);
     /* Bytes queued and not yet taken by the transport. */

@@ -61,6 +61,11 @@ void envelope_sum(uint8_t *packet, size_t size)
     store_u32(packet + AT_SUM, sum_of(bytes_of(packet, size)));
 }
 
+void envelope_sum_more(uint8_t at[ENVELOPE_SIZE], struct bytes more)
+{
+    store_u32(at + AT_SUM, crc32c(load_u32(at + AT_SUM), more.at, more.size));
+}
+
 enum err envelope_check_sum(struct bytes packet)
 {
     ASSERT(packet.size >= ENVELOPE_SIZE);

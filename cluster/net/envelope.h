@@ -54,6 +54,8 @@ struct envelope {
 void envelope_encode(const struct envelope *envelope, uint8_t at[ENVELOPE_SIZE]);
 /* For an unsealed packet: computes the checksum of header and body and writes it into the header. */
 void envelope_sum(uint8_t *packet, size_t size);
+/* Extends that checksum over bytes of the packet that follow those summed so far. */
+void envelope_sum_more(uint8_t at[ENVELOPE_SIZE], struct bytes more);
 /* From its header, how long a packet is, checksum or seal unseen. ERR_CORRUPT: it begins none of ours; ERR_MISMATCH: of
  * another version. */
 enum err envelope_packet_size(const uint8_t at[ENVELOPE_SIZE], size_t *size_out) MUST_CHECK;

@@ -77,93 +77,103 @@ static void send_rest(struct lane *lane)
 
 /* ---- packets ---- */
 
-static bool put_hello(struct lane *lane)
+/* Keeps what the system has not taken of transport->out and `tail`. False: no memory. */
+static bool keep_rest(struct lane *lane, struct bytes tail, size_t wrote)
+{
+    struct buffer spare = lane->rest;
+    lane->rest = lane->transport->out;
+    lane->transport->out = spare;
+    size_t of_head = wrote < lane->rest.size ? wrote : lane->rest.size, of_tail = wrote - of_head;
+    buffer_consume(&lane->rest, of_head);
+    return tail.size == 0 ||
+        buffer_append(&lane->rest, tail.at + of_tail, tail.size - of_tail) == OK;
+}
+
+/* Sends a packet whose body is `head`, then `tail`, or breaks the link. False: no memory now, and nothing was done. */
+static bool send_packet(
+    struct lane *lane, struct envelope *envelope, struct bytes head, struct bytes tail)
 {
     struct transport *transport = lane->transport;
+    if (!packet_make(transport, envelope, head, &tail)) return false;
+    size_t size = transport->out.size + tail.size, wrote;
+    COUNT(transport, packets_sent, 1);
+    COUNT(transport, bytes_sent, size);
+    bool sound = link_write(lane->link, buffer_view(&transport->out), tail, &wrote);
+    if (sound && wrote > 0) lane->moved_ms = now_ms();
+    lane->broken = !sound || (wrote < size && !keep_rest(lane, tail, wrote));
+    if (lane->broken) {
+        COUNT(transport, dropped_unsent, 1);
+        link_end(lane->link);
+    } else if (wrote < size) {
+        send_rest(lane);
+    }
+    return true;
+}
+
+static bool send_hello(struct lane *lane)
+{
     struct envelope envelope = lane->stamp;
     envelope.kind = ENVELOPE_HELLO;
-    envelope.body_size = ENVELOPE_GREETING_SIZE;
     randombytes_buf(&envelope.seq, sizeof envelope.seq);
-    uint8_t *body = packet_begin(transport, &envelope);
-    if (body == NULL) return false;
-    memcpy(body, transport->trust.self.store_id, ENVELOPE_GREETING_SIZE);
+    struct bytes body = bytes_of(lane->transport->trust.self.store_id, ENVELOPE_GREETING_SIZE);
+    if (!send_packet(lane, &envelope, body, bytes_of(NULL, 0))) return false;
     lane->nonce = envelope.seq;
     lane->hello_due = false;
     lane->hello_ms = now_ms();
-    seal_close(&transport->seal, transport->out.at, envelope.body_size);
     return true;
 }
 
-/* How much of the queue the next packet takes: whole frames, at least one. */
-static size_t take(const struct lane *lane, uint32_t *count_out)
+static bool send_frames(struct lane *lane, uint32_t count, struct bytes head, struct bytes tail)
 {
-    struct bytes rest = buffer_view(&lane->queue);
-    struct bytes frame;
-    size_t taken = 0;
+    struct envelope envelope = lane->stamp;
+    envelope.kind = ENVELOPE_FRAMES;
+    envelope.count = count;
+    envelope.seq = lane->transport->seq[lane->kind] + 1;
+    if (!send_packet(lane, &envelope, head, tail)) return false;
+    lane->transport->seq[lane->kind]++;
+    COUNT(lane->transport, frames_sent, count);
+    return true;
+}
+
+/* Sends one packet from the queue: whole frames, at least one. */
+static bool send_queued(struct lane *lane)
+{
+    struct bytes rest = buffer_view(&lane->queue), taken = bytes_of(rest.at, 0), frame;
     uint32_t count = 0;
-    while (envelope_next_frame(&rest, &frame) == OK) {
+    for (; envelope_next_frame(&rest, &frame) == OK; count++) {
         size_t span = envelope_frame_span(frame.size);
-        if (count > 0 && taken + span > packet_max[lane->kind]) break;
-        taken += span;
-        count++;
+        if (count > 0 && taken.size + span > packet_max[lane->kind]) break;
+        taken.size += span;
     }
     ASSERT(count > 0);
-    *count_out = count;
-    return taken;
-}
-
-static bool put_frames(struct lane *lane)
-{
-    struct transport *transport = lane->transport;
-    struct envelope envelope = lane->stamp;
-    size_t size = take(lane, &envelope.count);
-    envelope.kind = ENVELOPE_FRAMES;
-    envelope.body_size = (uint32_t)size;
-    envelope.seq = transport->seq[lane->kind] + 1;
-    uint8_t *body = packet_begin(transport, &envelope);
-    if (body == NULL) return false;
-    transport->seq[lane->kind]++;
-    memcpy(body, buffer_view(&lane->queue).at, size);
-    buffer_consume(&lane->queue, size);
-    if (buffer_view(&lane->queue).size == 0) buffer_reset(&lane->queue, QUEUE_KEEP);
-    COUNT(transport, frames_sent, envelope.count);
-    seal_close(&transport->seal, transport->out.at, size);
+    if (!send_frames(lane, count, bytes_of(NULL, 0), taken)) return false;
+    buffer_consume(&lane->queue, taken.size);
+    if (lane->queue.size == 0) buffer_reset(&lane->queue, QUEUE_KEEP);
     return true;
 }
 
-/* Sends the packet in transport->out. False: the connection is broken. */
-static bool send_packet(struct lane *lane)
+static bool is_writable(const struct lane *lane)
 {
-    struct transport *transport = lane->transport;
-    struct bytes packet = buffer_view(&transport->out);
-    size_t wrote;
-    COUNT(transport, packets_sent, 1);
-    COUNT(transport, bytes_sent, packet.size);
-    bool sound = link_write(lane->link, packet, &wrote);
-    if (sound && wrote > 0) lane->moved_ms = now_ms();
-    if (sound && wrote < packet.size) {
-        struct buffer spare = lane->rest;
-        lane->rest = transport->out;
-        transport->out = spare;
-        buffer_consume(&lane->rest, wrote);
-        send_rest(lane);
-    }
-    if (!sound) {
-        COUNT(transport, dropped_unsent, 1);
-        link_end(lane->link);
-    }
-    return sound;
+    return lane->link != NULL && !lane->broken && lane->waits == LANE_FREE;
+}
+
+bool lane_send_now(struct lane *lane, struct bytes frame)
+{
+    uint8_t header[ENVELOPE_FRAME_HEADER_SIZE];
+    bool idle = is_writable(lane) && lane->welcomed && !lane->hello_due && lane->queue.size == 0;
+    if (!idle || frame.size % 8 != 0) return false; /* the queue pads it; messages need none */
+    store_u64(header, frame.size);
+    return send_frames(lane, 1, bytes_of(header, sizeof header), frame);
 }
 
 void lane_pump(struct lane *lane)
 {
     if (!lane->opened) return;
     if (lane->link == NULL && lane->waits == LANE_FREE) dial(lane);
-    while (lane->link != NULL && !lane->broken && lane->waits == LANE_FREE) {
+    while (is_writable(lane)) {
         bool frames = lane->welcomed && buffer_view(&lane->queue).size > 0;
         if (!lane->hello_due && !frames) return;
-        if (!(lane->hello_due ? put_hello(lane) : put_frames(lane))) return; /* no memory now */
-        lane->broken = !send_packet(lane);
+        if (!(lane->hello_due ? send_hello(lane) : send_queued(lane))) return; /* no memory now */
     }
 }
 

@@ -89,12 +89,13 @@ static enum err take_packets(struct link *link)
 }
 
 /* NNG tries at once. What it then waits for is taken back: nothing of that has been done. */
-static int do_now(struct link *link, void (*operation)(nng_stream *, nng_aio *), const void *at,
-    size_t size, size_t *done_out)
+static int do_now(struct link *link, void (*operation)(nng_stream *, nng_aio *), struct bytes head,
+    struct bytes tail, size_t *done_out)
 {
     nng_aio *aio = link->transport->now_aio;
-    nng_iov iov = {.iov_buf = (void *)(uintptr_t)at, .iov_len = size};
-    (void)nng_aio_set_iov(aio, 1, &iov);
+    nng_iov iov[] = {{.iov_buf = (void *)(uintptr_t)head.at, .iov_len = head.size},
+        {.iov_buf = (void *)(uintptr_t)tail.at, .iov_len = tail.size}};
+    (void)nng_aio_set_iov(aio, tail.size > 0 ? 2 : 1, iov);
     operation(link->stream, aio);
     nng_aio_cancel(aio);
     nng_aio_wait(aio);
@@ -128,7 +129,8 @@ void link_read(struct link *link)
 {
     size_t count = 0;
     void *at = buffer_reserve(&link->in, link->room);
-    if (at == NULL || do_now(link, nng_stream_recv, at, link->room, &count) != 0) {
+    if (at == NULL ||
+        do_now(link, nng_stream_recv, bytes_of(at, link->room), bytes_of(NULL, 0), &count) != 0) {
         link_end(link);
         return;
     }
@@ -227,7 +229,7 @@ void link_close(struct link *link)
     if (link->packets == 0) free(link); /* else with the last of them */
 }
 
-bool link_write(struct link *link, struct bytes bytes, size_t *wrote_out)
+bool link_write(struct link *link, struct bytes head, struct bytes tail, size_t *wrote_out)
 {
-    return do_now(link, nng_stream_send, bytes.at, bytes.size, wrote_out) == 0;
+    return do_now(link, nng_stream_send, head, tail, wrote_out) == 0;
 }

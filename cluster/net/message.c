@@ -4,54 +4,37 @@
 
 enum { TYPE = 0, FLAGS = 2, GROUP = 4, SIZE = 8, ZERO = 12 };
 
-static void store_header(uint8_t *at, uint16_t type, uint32_t group, size_t size)
+/* Appends header and padding; the body is left undefined. */
+static uint8_t *reserve(struct buffer *out, uint16_t type, uint32_t group, size_t size)
 {
-    ASSERT(size <= UINT32_MAX);
+    ASSERT(type != 0 && size <= UINT32_MAX);
+    uint8_t *at = buffer_reserve(out, message_size(size));
+    if (at == NULL) return NULL;
+    store_u64(at + message_size(size) - 8, 0);
     store_u16(at + TYPE, type);
     store_u16(at + FLAGS, 0);
     store_u32(at + GROUP, group);
     store_u32(at + SIZE, (uint32_t)size);
     store_u32(at + ZERO, 0);
-}
-
-uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size)
-{
-    ASSERT(type != 0);
-    uint8_t *at = buffer_reserve(out, message_size(size));
-    if (at == NULL) {
-        out->failed = true;
-        return NULL;
-    }
-    store_header(at, type, group, size);
-    memset(at + MESSAGE_HEADER_SIZE, 0, message_size(size) - MESSAGE_HEADER_SIZE);
     buffer_wrote(out, message_size(size));
     return at + MESSAGE_HEADER_SIZE;
 }
 
-size_t message_begin(struct buffer *out, uint16_t type, uint32_t group)
+uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size)
 {
-    size_t mark =
-        out->size - out->head; /* counted from the head: appending may move what is consumed */
-    (void)!message_add(out, type, group, 0); /* out->failed says it too */
-    return mark;
+    uint8_t *at = reserve(out, type, group, size);
+    if (at != NULL) memset(at, 0, size);
+    return at;
 }
 
-enum err message_end(struct buffer *out, size_t mark)
+bool message_put(
+    struct buffer *out, uint16_t type, uint32_t group, struct bytes head, struct bytes tail)
 {
-    static const uint8_t zeros[8];
-    size_t live = out->size - out->head;
-    ASSERT(mark <= live);
-    if (!out->failed) {
-        size_t size = live - mark - MESSAGE_HEADER_SIZE;
-        ASSERT(live - mark >= MESSAGE_HEADER_SIZE);
-        if (buffer_append(out, zeros, round_up(size, 8) - size) == OK) {
-            store_u32(out->at + out->head + mark + SIZE, (uint32_t)size);
-            ASSERT(size <= UINT32_MAX);
-            return OK;
-        }
-    }
-    out->size = out->head + mark;
-    return ERR_NOMEM;
+    uint8_t *at = reserve(out, type, group, head.size + tail.size);
+    if (at == NULL) return false;
+    if (head.size > 0) memcpy(at, head.at, head.size);
+    if (tail.size > 0) memcpy(at + head.size, tail.at, tail.size);
+    return true;
 }
 
 enum err message_next(struct bytes *rest, struct message *out)

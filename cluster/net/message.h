@@ -37,12 +37,9 @@ static inline size_t message_size(size_t size)
  * `out`. NULL: no memory, `out` is as it was but for `failed`. */
 uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size) MUST_CHECK;
 
-/* For a message whose size is not known in advance: begin, then append the body to `out` piece by piece, then end.
- * Returns the mark for message_end(). If there is no memory for a piece, that sets out->failed, which
- * message_end() checks. */
-size_t message_begin(struct buffer *out, uint16_t type, uint32_t group);
-/* ERR_NOMEM: there was no memory for something since `out` was reset; the message is removed from `out` again. */
-enum err message_end(struct buffer *out, size_t mark) MUST_CHECK;
+/* Appends a message whose body is `head`, then `tail`. False: no memory, as above. */
+bool message_put(struct buffer *out, uint16_t type, uint32_t group, struct bytes head,
+    struct bytes tail) MUST_CHECK;
 
 /* Reads the next message and advances *rest. ERR_NOT_FOUND: there are no more; ERR_CORRUPT: not a message. After an
  * error *rest and *out are as they were. */

@@ -48,17 +48,26 @@ void stamp_identity(const struct transport *transport, struct envelope *envelope
     envelope->from_boot = transport->boot;
 }
 
-uint8_t *packet_begin(struct transport *transport, struct envelope *envelope)
+bool packet_make(
+    struct transport *transport, struct envelope *envelope, struct bytes head, struct bytes *tail)
 {
-    const struct seal *seal = &transport->seal;
-    size_t size = seal_packet_size(seal, envelope->body_size);
-    if (seal->on) envelope->flags |= ENVELOPE_SEALED;
+    struct seal *seal = &transport->seal;
+    size_t copied = head.size + (seal->on ? tail->size : 0), size = seal_packet_size(seal, copied);
     buffer_reset(&transport->out, OUT_KEEP);
     uint8_t *packet = buffer_reserve(&transport->out, size);
-    if (packet == NULL) return NULL;
+    if (packet == NULL) return false;
     buffer_wrote(&transport->out, size);
+    if (seal->on) envelope->flags |= ENVELOPE_SEALED;
+    envelope->body_size = (uint32_t)(head.size + tail->size);
     envelope_encode(envelope, packet);
-    return packet + ENVELOPE_SIZE;
+    if (head.size > 0) memcpy(packet + ENVELOPE_SIZE, head.at, head.size);
+    if (copied > head.size) {
+        memcpy(packet + ENVELOPE_SIZE + head.size, tail->at, tail->size);
+        tail->size = 0;
+    }
+    seal_close(seal, packet, copied);
+    if (tail->size > 0) envelope_sum_more(packet, *tail);
+    return true;
 }
 
 /* ---- connections to us ---- */
@@ -134,24 +143,21 @@ static void accepted(void *arg)
 static void answer_hello(struct transport *transport, const struct envelope *hello,
     struct link *link, enum envelope_kind kind)
 {
-    bool welcome = kind == ENVELOPE_WELCOME;
+    size_t size = kind == ENVELOPE_WELCOME ? ENVELOPE_GREETING_SIZE : 0;
+    struct bytes body = bytes_of(transport->trust.self.store_id, size), none = {0};
     struct envelope envelope = {
         .lane = hello->lane,
         .kind = (uint8_t)kind,
         .to = hello->from,
         .to_boot = hello->from_boot,
         .seq = hello->seq,
-        .body_size = welcome ? ENVELOPE_GREETING_SIZE : 0,
     };
     stamp_identity(transport, &envelope);
-    uint8_t *body = packet_begin(transport, &envelope);
-    if (body == NULL) return; /* it will say hello again */
-    if (welcome) memcpy(body, transport->trust.self.store_id, ENVELOPE_GREETING_SIZE);
+    if (!packet_make(transport, &envelope, body, &none)) return; /* it will say hello again */
     struct bytes packet = buffer_view(&transport->out);
-    seal_close(&transport->seal, transport->out.at, envelope.body_size);
     size_t wrote;
     /* whoever does not read his answers has no use for the connection */
-    if (!link_write(link, packet, &wrote) || wrote < packet.size) link_end(link);
+    if (!link_write(link, packet, none, &wrote) || wrote < packet.size) link_end(link);
 }
 
 /* ---- peers ---- */
@@ -260,6 +266,7 @@ static enum err transport_send(void *ctx, uint16_t node, enum net_lane kind, str
     if (peer == NULL) return ERR_NOT_FOUND;
     if (frame.size > NET_FRAME_MAX) return ERR_TOO_LARGE;
     struct lane *lane = peer->lanes[kind];
+    if (lane_send_now(lane, frame)) return OK;
     size_t span = envelope_frame_span(frame.size);
     size_t live = buffer_view(&lane->queue).size;
     uint8_t *at = NULL;

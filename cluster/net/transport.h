@@ -91,8 +91,8 @@ struct link *link_open(struct transport *transport, struct lane *lane, nng_strea
 void link_close(struct link *link);
 /* Takes what has come, up to some hundred KiB or the end of a packet. */
 void link_read(struct link *link);
-/* Gives the system what it takes at once, perhaps nothing. False: the connection is broken. */
-bool link_write(struct link *link, struct bytes bytes, size_t *wrote_out);
+/* Gives the system what it takes at once of `head`, then `tail`; perhaps nothing. False: the connection is broken. */
+bool link_write(struct link *link, struct bytes head, struct bytes tail, size_t *wrote_out);
 /* Notes that it is over; the next poll tells of it, behind the packets that have come. */
 void link_end(struct link *link);
 
@@ -134,6 +134,8 @@ void lane_free(struct lane *lane);
 void lane_stamp(struct lane *lane);
 /* Does what can be done now: connects, says hello, sends. */
 void lane_pump(struct lane *lane);
+/* Sends a frame from the caller's memory, past the queue. False: something is before it; it is to be queued. */
+bool lane_send_now(struct lane *lane, struct bytes frame);
 /* Ends what has lasted long enough: it can go on, or lane_go_on() is due. */
 void lane_expire(struct lane *lane);
 /* What it waited for has ended. ERR_CLOSED: the link broke; ERR_AGAIN: the peer has taken nothing for a second, so it
@@ -234,7 +236,7 @@ struct transport {
     uint32_t links; /* the id of the newest */
     uint64_t seq[NET_LANES]; /* of the last packet of frames */
     uint64_t foreign_ms; /* when another version was last met and told of; 0: never */
-    struct buffer out; /* the packet being sent */
+    struct buffer out; /* the packet being sent, or its begin: packet_make() */
 
     struct inbox inbox;
     struct notices notices;
@@ -269,7 +271,9 @@ void tick_by(struct transport *transport, uint64_t due_ms);
 void stamp_identity(const struct transport *transport, struct envelope *envelope);
 /* The node number that a peer's packets are addressed to; 0 for peers known only by address. */
 uint16_t number_of(uint16_t node);
-/* Begins a packet in transport->out; where its body goes, or NULL: no memory. Then seal_close() it. */
-uint8_t *packet_begin(struct transport *transport, struct envelope *envelope);
+/* Makes a packet whose body is `head`, then *tail. On the wire it is transport->out, then *tail: that is not copied,
+ * unless it must be encrypted, and is empty then. False: no memory. */
+bool packet_make(
+    struct transport *transport, struct envelope *envelope, struct bytes head, struct bytes *tail);
 
 #endif

@@ -122,6 +122,9 @@ struct node_request {
  * same range that were started in order and meet no election. ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;
+/* The same without a copy: takes the memory of `body`, which is empty afterwards, unless there is an error. */
+enum err node_request_adopt(struct node *node, struct node_request *request, uint16_t range,
+    struct buffer *body) MUST_CHECK;
 void node_request_cancel(struct node *node, struct node_request *request);
 /* Executions that await this are tried again, in the order they came. */
 void node_wake(struct node *node, uint64_t awaits);
@@ -236,7 +239,8 @@ bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct nod
 
 /* False: this node has no vote there, or does not know of one yet. */
 bool node_voters(const struct node *node, uint16_t range, struct node_voters *out);
-/* Says something to another member's node_config.told: both parts, in one piece. It may get lost. */
+/* Says something to another member's node_config.told: both parts, in one piece. It may get lost. The parts
+ * are copied once, into the frame that goes to the system. */
 void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes body);
 /* What its wall clock says right now, in nanoseconds since 1970, and its monotonic one: not for expiry. */
 int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out);

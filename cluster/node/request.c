@@ -168,15 +168,23 @@ static void route(struct node *node, struct node_request *request)
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body)
 {
-    ASSERT(range < node->group_slots && request->done != NULL);
+    struct buffer copy = {0};
     if (body.size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
-    request->body = (struct buffer){0};
-    TRY(buffer_append(&request->body, body.at, body.size));
+    TRY(buffer_append(&copy, body.at, body.size));
+    enum err err = node_request_adopt(node, request, range, &copy);
+    buffer_deinit(&copy);
+    return err;
+}
+
+enum err node_request_adopt(
+    struct node *node, struct node_request *request, uint16_t range, struct buffer *body)
+{
+    ASSERT(range < node->group_slots && request->done != NULL);
+    if (buffer_view(body).size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
     request->id = node->requests.next_id++;
-    if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) {
-        buffer_deinit(&request->body);
-        return ERR_NOMEM;
-    }
+    if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) return ERR_NOMEM;
+    request->body = *body;
+    *body = (struct buffer){0};
     request->range = range;
     request->generation = node->buckets.generation - request->generations_old;
     request->sent_to = 0;

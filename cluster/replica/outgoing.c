@@ -138,12 +138,9 @@ static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct byt
     store_u64(head, out->id);
     store_u64(head + 8, out->made + 1);
     buffer_reset(&chunk->bytes, 2 * SNAPSHOT_CHUNK_MAX);
-    if (buffer_reserve(&chunk->bytes, message_size(sizeof head + bytes.size)) == NULL)
+    if (!message_put(
+            &chunk->bytes, WIRE_SNAPSHOT_CHUNK, out->group, bytes_of(head, sizeof head), bytes))
         return ERR_NOMEM;
-    size_t mark = message_begin(&chunk->bytes, WIRE_SNAPSHOT_CHUNK, out->group);
-    TRY(buffer_append(&chunk->bytes, head, sizeof head));
-    TRY(buffer_append(&chunk->bytes, bytes.at, bytes.size));
-    TRY(message_end(&chunk->bytes, mark));
     chunk->number = ++out->made;
     return OK;
 }

@@ -113,8 +113,8 @@ static void send_frame(struct node *node, struct peer *peer, enum net_lane lane)
     if (lane == NET_CONTROL) peer->lazy_ns = 0;
 }
 
-uint8_t *wire_add(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
-    uint32_t group, size_t size)
+/* Returns the frame that a message of this size goes into; NULL: there is no such peer. */
+static struct buffer *frame_for(struct node *node, uint16_t to, enum net_lane lane, size_t size)
 {
     ASSERT(message_size(size) <= NET_FRAME_MAX);
     if (node->config.io->net.ctx == NULL || to == node->config.number) return NULL;
@@ -124,8 +124,15 @@ uint8_t *wire_add(struct node *node, uint16_t to, enum net_lane lane, enum wire_
     size_t used = buffer_view(&buffer->frame).size;
     if (used > 0 && used + message_size(size) > FRAME_BYTES) send_frame(node, peer, lane);
     buffer->urgent = true;
-    uint8_t *at = message_add(&buffer->frame, (uint16_t)type, group, size);
-    if (at == NULL) wire_dropped(node, NODE_DROP_NO_MEMORY);
+    return &buffer->frame;
+}
+
+uint8_t *wire_add(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+    uint32_t group, size_t size)
+{
+    struct buffer *frame = frame_for(node, to, lane, size);
+    uint8_t *at = frame == NULL ? NULL : message_add(frame, (uint16_t)type, group, size);
+    if (frame != NULL && at == NULL) wire_dropped(node, NODE_DROP_NO_MEMORY);
     return at;
 }
 
@@ -175,11 +182,10 @@ bool wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_typ
 {
     if (head.size + body.size > PART_BYTES)
         return send_parts(node, to, lane, type, group, head, body);
-    uint8_t *at = wire_add(node, to, lane, type, group, head.size + body.size);
-    if (at == NULL) return false;
-    if (head.size > 0) memcpy(at, head.at, head.size);
-    if (body.size > 0) memcpy(at + head.size, body.at, body.size);
-    return true;
+    struct buffer *frame = frame_for(node, to, lane, head.size + body.size);
+    bool put = frame != NULL && message_put(frame, (uint16_t)type, group, head, body);
+    if (frame != NULL && !put) wire_dropped(node, NODE_DROP_NO_MEMORY);
+    return put;
 }
 
 void wire_encode_raft(uint8_t *at, const struct raft_message *message)

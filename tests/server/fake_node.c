@@ -131,6 +131,14 @@ enum err node_request_start(
     return OK;
 }
 
+enum err node_request_adopt(
+    struct node *node, struct node_request *request, uint16_t range, struct buffer *body)
+{
+    TRY(node_request_start(node, request, range, buffer_view(body)));
+    buffer_deinit(body);
+    return OK;
+}
+
 void node_request_cancel(struct node *node, struct node_request *request)
 {
     for (uint32_t i = 0; i < node->request_count; i++) {

@@ -30,12 +30,8 @@ Test(message, what_was_added_comes_out_in_order)
 Test(message, a_body_may_be_built_piece_by_piece)
 {
     struct buffer out = {0};
-    size_t mark = message_begin(&out, 3, 9);
-    cr_assert_eq(buffer_append(&out, "hello ", 6), OK);
-    cr_assert_eq(buffer_append(&out, "world", 5), OK);
-    cr_assert_eq(message_end(&out, mark), OK);
-    mark = message_begin(&out, 4, 10);
-    cr_assert_eq(message_end(&out, mark), OK);
+    cr_assert(message_put(&out, 3, 9, bytes_of_text("hello "), bytes_of_text("world")));
+    cr_assert(message_put(&out, 4, 10, bytes_of(NULL, 0), bytes_of(NULL, 0)));
     struct bytes rest = buffer_view(&out);
     struct message message;
     cr_assert_eq(message_next(&rest, &message), OK);
@@ -51,10 +47,10 @@ Test(message, a_message_that_found_no_memory_leaves_nothing)
 {
     struct buffer out = {0};
     cr_assert_not_null(message_add(&out, 1, 1, 3));
-    size_t before = out.size;
-    size_t mark = message_begin(&out, 2, 2);
-    out.failed = true;
-    cr_assert_eq(message_end(&out, mark), ERR_NOMEM);
+    size_t before = SIZE_MAX / 4;
+    out.capacity = out.size = before; /* as if it could not grow */
+    cr_assert_not(message_put(&out, 2, 2, bytes_of_text("a"), bytes_of_text("b")));
+    cr_assert(out.failed);
     cr_assert_eq(out.size, before);
     buffer_deinit(&out);
 }
