@@ -45,8 +45,8 @@ struct disk_op {
     uint32_t delay_us; /* wait this long before the write starts (back-pressure); usually 0 */
     void (*done)(struct disk_op *op, enum err result);
     void *ctx; /* the owner's */
-    uint64_t submitted_ns; /* set by submit() */
-    struct disk_op *next; /* the disk's, while in flight */
+    struct disk_op *next; /* the disk's while in flight, as is the next */
+    enum err result;
 };
 
 enum disk_open_flags {
@@ -79,8 +79,6 @@ struct disk {
     enum err (*remove)(void *ctx, const char *name);
     /* Calls each() with every name, in no order. */
     enum err (*list)(void *ctx, void (*each)(void *each_ctx, const char *name), void *each_ctx);
-    /* Bytes on the file system that this process can still use. */
-    enum err (*space)(void *ctx, uint64_t *free_out);
 
     /* Starts a durable write. Any number may be in flight. */
     void (*submit)(void *ctx, struct disk_op *op);

@@ -130,7 +130,6 @@ static enum err log_engine_wait(void *handle, uint64_t after, uint64_t *done_out
         poll(&wait, 1, 100);
         (void)!eventfd_read(engine->wake, &count); /* only resets the counter */
     }
-    wal_release(engine->wal, engine->durable);
     wal_trim(engine->wal, engine->durable);
     *done_out = engine->durable;
     return OK;

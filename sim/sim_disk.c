@@ -365,22 +365,11 @@ static enum err table_list(
     return OK;
 }
 
-static enum err table_space(void *ctx, uint64_t *free_out)
-{
-    struct sim_disk *sim = ctx;
-    if (sim->cut) return ERR_IO;
-    uint64_t used = sim_disk_used(sim);
-    uint64_t capacity = sim->config.capacity == 0 ? UINT64_MAX / 2 : sim->config.capacity;
-    *free_out = capacity > used ? capacity - used : 0;
-    return OK;
-}
-
 static void table_submit(void *ctx, struct disk_op *op)
 {
     struct sim_disk *sim = ctx;
     ASSERT(op->offset % DISK_BLOCK == 0 && op->size % DISK_BLOCK == 0 && op->size > 0);
     ASSERT((uintptr_t)op->at % DISK_BLOCK == 0);
-    op->submitted_ns = sim->now_ns;
     struct flight flight = {.op = op, .order = sim->order++, .due_ns = sim->now_ns};
     uint64_t spread = sim->config.latency_max_ns - sim->config.latency_min_ns;
     flight.due_ns += (uint64_t)op->delay_us * 1000 + sim->config.latency_min_ns;
@@ -505,7 +494,6 @@ struct disk sim_disk_table(struct sim_disk *sim)
         .rename = table_rename,
         .remove = table_remove,
         .list = table_list,
-        .space = table_space,
         .submit = table_submit,
         .poll = table_poll,
         .write_durable = table_write_durable,

@@ -20,9 +20,6 @@ enum err disk_files_init(struct disk_files *files, const char *folder, bool dire
 void disk_files_deinit(struct disk_files *files);
 /* Fills in the blocking calls, write_durable included; the caller sets ctx. */
 void disk_files_table(struct disk *disk);
-/* The durable write itself, on any thread; sizes and errors as in struct disk. */
-enum err disk_files_write(struct disk_files *files, disk_file file, uint64_t offset, const void *at,
-    size_t size) MUST_CHECK;
 /* disk_close() of what disk_folder_open() made. */
 void disk_folder_close(struct disk *disk);
 /* Makes a file, writes a block durably through submit() and poll(), reads it back and removes it. */

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -54,7 +53,7 @@ static enum err files_open(void *ctx, const char *name, int flags, disk_file *fi
         /* The file may have been created before O_DIRECT was refused. */
         fd = openat(files->folder, name, how & ~(O_DIRECT | O_EXCL), 0600);
     }
-    if (fd < 0) return errno == ENOENT ? ERR_NOT_FOUND : err_from_errno(errno);
+    if (fd < 0) return err_from_errno(errno);
     *file_out = fd;
     return OK;
 }
@@ -162,16 +161,13 @@ static enum err files_fill(void *ctx, disk_file file, uint64_t size)
 static enum err files_rename(void *ctx, const char *from, const char *to)
 {
     struct disk_files *files = ctx;
-    int failed = renameat(files->folder, from, files->folder, to);
-    if (failed == 0) return OK;
-    return errno == ENOENT ? ERR_NOT_FOUND : err_from_errno(errno);
+    return renameat(files->folder, from, files->folder, to) == 0 ? OK : err_from_errno(errno);
 }
 
 static enum err files_remove(void *ctx, const char *name)
 {
     struct disk_files *files = ctx;
-    if (unlinkat(files->folder, name, 0) == 0) return OK;
-    return errno == ENOENT ? ERR_NOT_FOUND : err_from_errno(errno);
+    return unlinkat(files->folder, name, 0) == 0 ? OK : err_from_errno(errno);
 }
 
 static enum err files_list(
@@ -201,18 +197,10 @@ static enum err files_list(
     return err;
 }
 
-static enum err files_space(void *ctx, uint64_t *free_out)
+static enum err files_write_durable(
+    void *ctx, disk_file file, uint64_t offset, const void *at, size_t size)
 {
     struct disk_files *files = ctx;
-    struct statvfs info;
-    if (fstatvfs(files->folder, &info) != 0) return err_from_errno(errno);
-    *free_out = (uint64_t)info.f_bavail * info.f_frsize;
-    return OK;
-}
-
-enum err disk_files_write(
-    struct disk_files *files, disk_file file, uint64_t offset, const void *at, size_t size)
-{
     int number;
     if (atomic_load_explicit(&files->sync_by_write, memory_order_relaxed)) {
         enum err err = write_all(file, offset, at, size, RWF_DSYNC, &number);
@@ -221,12 +209,6 @@ enum err disk_files_write(
     }
     TRY(write_all(file, offset, at, size, 0, &number));
     return fdatasync(file) == 0 ? OK : err_from_errno(errno);
-}
-
-static enum err files_write_durable(
-    void *ctx, disk_file file, uint64_t offset, const void *at, size_t size)
-{
-    return disk_files_write(ctx, file, offset, at, size);
 }
 
 enum err disk_files_init(struct disk_files *files, const char *folder, bool direct)
@@ -267,7 +249,6 @@ void disk_files_table(struct disk *disk)
     disk->rename = files_rename;
     disk->remove = files_remove;
     disk->list = files_list;
-    disk->space = files_space;
     disk->write_durable = files_write_durable;
 }
 
@@ -328,17 +309,6 @@ static void nap_us(uint32_t us)
     }
 }
 
-/* The result travels in the op's own memory until poll(): size is not needed any more. */
-static void op_keep_result(struct disk_op *op, enum err result)
-{
-    op->size = (size_t)-result;
-}
-
-static enum err op_result(const struct disk_op *op)
-{
-    return (enum err)(-(long)op->size);
-}
-
 static void log_main(void *ctx)
 {
     struct disk_posix *posix = ctx;
@@ -357,22 +327,16 @@ static void log_main(void *ctx)
         if (op->delay_us > 0) {
             nap_us(op->delay_us);
         }
-        enum err result = disk_files_write(&posix->files, op->file, op->offset, op->at, op->size);
+        enum err result =
+            files_write_durable(&posix->files, op->file, op->offset, op->at, op->size);
         thread_lock(&posix->thread);
-        op_keep_result(op, result);
+        op->result = result;
         bool first = posix->finished == NULL;
         push(&posix->finished, &posix->finished_last, op);
         atomic_store_explicit(&posix->any_finished, true, memory_order_release);
         if (first) thread_notify(&posix->thread, posix->wake, posix->wake_ctx);
     }
     thread_unlock(&posix->thread);
-}
-
-static uint64_t monotonic_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
 /* Moves the log thread to the submitter's processor. The two work in turns: the loop submits and
@@ -394,7 +358,6 @@ static void follow(struct disk_posix *posix)
 static void posix_submit(void *ctx, struct disk_op *op)
 {
     struct disk_posix *posix = ctx;
-    op->submitted_ns = monotonic_ns();
     if (posix->follow) {
         follow(posix);
     }
@@ -419,7 +382,7 @@ static int posix_poll(void *ctx)
     int count = 0;
     while (op != NULL) {
         struct disk_op *next = op->next;
-        op->done(op, op_result(op));
+        op->done(op, op->result);
         op = next;
         count++;
     }

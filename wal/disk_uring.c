@@ -178,9 +178,6 @@ static void start(struct disk_uring *uring, struct ring_op *slot, struct disk_op
 static void uring_submit(void *ctx, struct disk_op *op)
 {
     struct disk_uring *uring = ctx;
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    op->submitted_ns = (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
     op->next = NULL;
     if (uring->dead) {
         op->next = uring->failed;

@@ -7,9 +7,7 @@
 /* Reading slots: the window that recovery and readers share, and readers of a live log.
  *
  * A reader works on copies of what it needs to know about the slots it pinned, so it shares no memory
- * with the owner; the owner only hands it a new end between two reads. Its window may hold blocks that
- * were read while a write to them was in flight, so whatever lies behind the known end is dropped
- * when the end moves. */
+ * with the owner. */
 
 enum { READER_WINDOW = 256 << 10 };
 
@@ -75,7 +73,8 @@ enum err window_get(struct window *window, uint64_t offset, size_t size, struct 
     return OK;
 }
 
-enum err window_header(struct window *window, uint32_t seed, uint64_t offset,
+/* Reads and checks the header of the batch at `offset`, not its records; errors as window_batch(). */
+static enum err window_header(struct window *window, uint32_t seed, uint64_t offset,
     const struct expect *expect, struct batch_header *header_out)
 {
     struct bytes bytes;
@@ -118,8 +117,7 @@ struct piece {
 #define LSN_OPEN UINT64_MAX
 
 struct wal_reader {
-    struct wal *wal;
-    struct wal_reader *next_reader; /* of the log; the owner's */
+    struct list_link link; /* in wal->readers; the owner's */
     atomic_bool lapsed; /* its slots were given to others: what it reads fails their checks */
     struct disk disk;
     uint32_t seed;
@@ -127,7 +125,6 @@ struct wal_reader {
     lsn_t next; /* not before this one */
     ARRAY(struct piece) pieces;
     size_t at; /* piece being read */
-    size_t unpinned; /* pieces before this one are read and let go of */
     uint64_t offset; /* of the next batch in it */
     uint32_t previous_crc;
     struct window window;
@@ -150,14 +147,6 @@ static enum err reader_add(struct wal_reader *reader, struct slot *slot)
     return OK;
 }
 
-static void reader_seek(struct wal_reader *reader, size_t piece, struct slot_mark mark)
-{
-    reader->at = piece;
-    reader->offset = mark.offset;
-    reader->previous_crc = mark.previous_crc;
-    window_seek(&reader->window, reader->pieces.at[piece].file, reader->pieces.at[piece].size);
-}
-
 enum err wal_reader_open(struct wal *wal, lsn_t after, lsn_t upto, struct wal_reader **reader_out)
 {
     ASSERT(upto <= atomic_load(&wal->durable));
@@ -169,9 +158,7 @@ enum err wal_reader_open(struct wal *wal, lsn_t after, lsn_t upto, struct wal_re
     }
     struct wal_reader *reader = calloc(1, sizeof *reader);
     if (reader == NULL) return ERR_NOMEM;
-    reader->wal = wal;
-    reader->next_reader = wal->readers;
-    wal->readers = reader;
+    list_prepend(&wal->readers, &reader->link);
     reader->disk = wal->io.disk;
     reader->seed = wal->seed;
     reader->upto = upto;
@@ -185,56 +172,31 @@ enum err wal_reader_open(struct wal *wal, lsn_t after, lsn_t upto, struct wal_re
         wal_reader_close(reader);
         return err;
     }
-    reader_seek(reader, 0, mark);
+    reader->offset = mark.offset;
+    reader->previous_crc = mark.previous_crc;
+    window_seek(&reader->window, reader->pieces.at[0].file, reader->pieces.at[0].size);
     *reader_out = reader;
     return OK;
 }
 
-static void reader_unpin(struct wal_reader *reader, size_t upto)
+static void reader_unpin(struct wal_reader *reader)
 {
-    for (; reader->unpinned < upto; reader->unpinned++) {
-        ASSERT(reader->pieces.at[reader->unpinned].slot->pins > 0);
-        reader->pieces.at[reader->unpinned].slot->pins--;
+    if (atomic_load(&reader->lapsed)) return;
+    for (size_t i = 0; i < reader->pieces.count; i++) {
+        ASSERT(reader->pieces.at[i].slot->pins > 0);
+        reader->pieces.at[i].slot->pins--;
     }
 }
 
 void readers_lapse(struct wal *wal, const struct slot *slot)
 {
-    for (struct wal_reader *reader = wal->readers; reader != NULL; reader = reader->next_reader) {
+    LIST_EACH (&wal->readers, struct wal_reader, link, reader) {
         bool holds = false;
-        for (size_t i = reader->unpinned; i < reader->pieces.count; i++)
+        for (size_t i = 0; i < reader->pieces.count; i++)
             holds = holds || reader->pieces.at[i].slot == slot;
         if (!holds) continue;
+        reader_unpin(reader);
         atomic_store(&reader->lapsed, true);
-        reader_unpin(reader, reader->pieces.count);
-    }
-}
-
-void wal_reader_extend(struct wal_reader *reader, lsn_t upto)
-{
-    struct wal *wal = reader->wal;
-    ASSERT(upto >= reader->upto && upto <= atomic_load(&wal->durable));
-    if (atomic_load(&reader->lapsed)) return;
-    /* a reader that follows for long must not keep the whole log */
-    reader_unpin(reader, reader->at);
-    struct piece *last = &reader->pieces.at[reader->pieces.count - 1];
-    bool grown = true;
-    for (struct slot *slot = last->slot->next; slot != NULL && grown; slot = slot->next) {
-        last = &reader->pieces.at[reader->pieces.count - 1];
-        last->end = last->slot->end;
-        /* Without memory the reader stays where it is: the next extension tries again. */
-        grown = reader_add(reader, slot) == OK;
-    }
-    if (!grown) {
-        reader->pieces.at[reader->pieces.count - 1].end = LSN_OPEN;
-        return;
-    }
-    reader->upto = upto;
-    /* What lies behind the batch at hand was read before it was complete. The batch stays. */
-    struct window *window = &reader->window;
-    if (reader->offset < window->offset + window->size) {
-        window->size =
-            reader->offset > window->offset ? (size_t)(reader->offset - window->offset) : 0;
     }
 }
 
@@ -298,11 +260,8 @@ enum err wal_reader_next(struct wal_reader *reader, struct wal_record *record_ou
 void wal_reader_close(struct wal_reader *reader)
 {
     if (reader == NULL) return;
-    reader_unpin(reader, reader->pieces.count);
-    struct wal_reader **at = &reader->wal->readers;
-    while (*at != reader)
-        at = &(*at)->next_reader;
-    *at = reader->next_reader;
+    reader_unpin(reader);
+    list_remove(&reader->link);
     window_deinit(&reader->window);
     free(reader->pieces.at);
     free(reader);

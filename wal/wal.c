@@ -17,8 +17,8 @@
  * the payload. wal_flush() says that all payloads are there. As soon as fewer than `depth` writes
  * are in flight, the chunk is closed, given its place in the current slot (or in the next spare
  * one), its checksums and its promise, and submitted as one durable write; what is appended
- * meanwhile collects in the next chunk. On completion the durable mark moves, in order of LSN. The
- * chunk stays readable for wal_next_record() until released, then goes back to the pool.
+ * meanwhile collects in the next chunk. On completion the durable mark moves, in order of LSN, and
+ * the chunk goes back to the pool.
  *
  * Placement is decided when a batch is sent, not when its records arrive, so the promise in it is as
  * fresh as can be and a batch may wait for a slot. The rule of placement is so simple (it fits into
@@ -63,9 +63,6 @@ static void chunk_free(struct chunk *chunk)
 
 static void chunk_drop(struct wal *wal, struct chunk *chunk)
 {
-    if (wal->seek_chunk == chunk) {
-        wal->seek_chunk = NULL;
-    }
     if (!chunk->pooled || wal->pooled >= CHUNK_POOL) {
         chunk_free(chunk);
         return;
@@ -110,14 +107,11 @@ static struct chunk *chunk_open(struct wal *wal, size_t span)
     if (wal->newest != NULL) {
         wal->newest->next = chunk;
     } else {
-        wal->oldest = chunk;
+        wal->undurable = chunk;
     }
     wal->newest = chunk;
     if (wal->unsent == NULL) {
         wal->unsent = chunk;
-    }
-    if (wal->undurable == NULL) {
-        wal->undurable = chunk;
     }
     wal->open = chunk;
     return chunk;
@@ -251,7 +245,7 @@ static void chunk_written(struct disk_op *op, enum err result)
     wal->poisoned = true;
 }
 
-/* Moves the durable mark over what is complete, in order of LSN. */
+/* Moves the durable mark over what is complete, in order of LSN, and drops those chunks. */
 static void advance(struct wal *wal)
 {
     while (wal->undurable != NULL && !wal->poisoned) {
@@ -261,6 +255,9 @@ static void advance(struct wal *wal)
         wal->promised = chunk->promise;
         wal->durable_sequence = chunk->sequence;
         wal->undurable = chunk->next;
+        if (wal->undurable == NULL) wal->newest = NULL;
+        ASSERT(chunk != wal->open && chunk != wal->unsent);
+        chunk_drop(wal, chunk);
     }
 }
 
@@ -402,11 +399,6 @@ void *wal_append(struct wal *wal, uint8_t type, uint64_t group, size_t size, lsn
     return at + RECORD_HEADER;
 }
 
-lsn_t wal_next(const struct wal *wal)
-{
-    return wal->next;
-}
-
 void wal_flush(struct wal *wal, uint32_t delay_us)
 {
     wal->delay_us = delay_us;
@@ -476,51 +468,6 @@ bool wal_waiting(const struct wal *wal)
 bool wal_in_flight(const struct wal *wal)
 {
     return wal->in_flight > 0;
-}
-
-bool wal_next_record(struct wal *wal, lsn_t lsn, struct wal_record *record_out)
-{
-    struct chunk *chunk = wal->seek_chunk;
-    size_t offset = wal->seek_offset;
-    if (chunk == NULL || wal->seek_lsn != lsn) {
-        chunk = wal->oldest;
-        while (chunk != NULL && chunk_last(chunk) <= lsn) {
-            chunk = chunk->next;
-        }
-        offset = BATCH_HEADER;
-    } else if (offset == chunk->size) {
-        chunk = chunk->next;
-        offset = BATCH_HEADER;
-    }
-    if (chunk == NULL) return false;
-    struct bytes rest = bytes_of(chunk_batch(chunk) + offset, chunk->size - offset);
-    do {
-        enum err err = record_next(&rest, record_out);
-        ASSERT(err == OK);
-    } while (record_out->lsn <= lsn);
-    wal->seek_chunk = chunk;
-    wal->seek_offset = (size_t)(rest.at - chunk_batch(chunk));
-    wal->seek_lsn = record_out->lsn;
-    return true;
-}
-
-void wal_release(struct wal *wal, lsn_t lsn)
-{
-    if (lsn > wal->released) {
-        wal->released = lsn;
-    }
-    lsn_t durable = counter_get(&wal->durable);
-    lsn_t upto = wal->released < durable ? wal->released : durable;
-    while (wal->oldest != NULL && chunk_last(wal->oldest) <= upto) {
-        struct chunk *chunk = wal->oldest;
-        /* Reported durable by another batch's completion cannot be: order of LSN. */
-        ASSERT(chunk->done && chunk != wal->open);
-        wal->oldest = chunk->next;
-        if (wal->oldest == NULL) {
-            wal->newest = NULL;
-        }
-        chunk_drop(wal, chunk);
-    }
 }
 
 void wal_stored(struct wal *wal, lsn_t lsn)
@@ -605,34 +552,30 @@ static enum err segment_first(struct wal *wal)
     ASSERT(placed);
     struct disk_op *op = &chunk->op;
     TRY(wal->io.disk.write_durable(wal->io.disk.ctx, op->file, op->offset, op->at, op->size));
-    chunk->sent = true;
+    struct wal_record mark = {.lsn = chunk->first, .type = WAL_RECORD_MARK};
     chunk->done = true;
-    wal->undurable = chunk->next;
-    wal->flushed = chunk->first;
-    wal->reported = chunk->first;
-    wal->promised = chunk->promise;
-    wal->durable_sequence = chunk->sequence;
-    counter_set(&wal->durable, chunk->first);
+    advance(wal);
+    wal->flushed = mark.lsn;
+    wal->reported = mark.lsn;
     wal->plan = (struct wal_plan){.offset = wal->used.last->end_offset};
     if (wal->config.on_replay == NULL) return OK;
-    struct wal_record mark = {.lsn = chunk->first, .type = WAL_RECORD_MARK};
     return wal->config.on_replay(wal->config.ctx, &mark);
+}
+
+static void chunks_free(struct chunk *chunk)
+{
+    for (struct chunk *next; chunk != NULL; chunk = next) {
+        next = chunk->next;
+        chunk_free(chunk);
+    }
 }
 
 static void wal_free(struct wal *wal)
 {
     filler_stop(wal);
     witness_stop(&wal->witness, NULL);
-    while (wal->oldest != NULL) {
-        struct chunk *chunk = wal->oldest;
-        wal->oldest = chunk->next;
-        chunk_free(chunk);
-    }
-    while (wal->pool != NULL) {
-        struct chunk *chunk = wal->pool;
-        wal->pool = chunk->next;
-        chunk_free(chunk);
-    }
+    chunks_free(wal->undurable);
+    chunks_free(wal->pool);
     struct slot *slot;
     while (
         (slot = slot_list_pop(&wal->used)) != NULL || (slot = slot_list_pop(&wal->spare)) != NULL) {

@@ -118,11 +118,8 @@ bool wal_is_starved(const struct wal *wal);
 /* Largest payload of one record: about half a slot. */
 size_t wal_record_size_max(const struct wal *wal);
 /* Adds a record of `size` payload bytes to the open batch and returns where the caller writes them before the next
- * wal_flush(). The bytes stay readable there until wal_release(). *lsn_out (NULL: not wanted) is the record's
- * number. NULL: no memory. */
+ * wal_flush(). *lsn_out (NULL: not wanted) is the record's number. NULL: no memory. */
 void *wal_append(struct wal *wal, uint8_t type, uint64_t group, size_t size, lsn_t *lsn_out);
-/* The LSN that the next wal_append() will use. */
-lsn_t wal_next(const struct wal *wal);
 
 /* Starts writing the open batch if fewer than `depth` writes are in flight; else wal_poll() does, as soon as
  * one is done. Returns at once. delay_us: see struct disk_op. */
@@ -139,11 +136,6 @@ void wal_idle(struct wal *wal);
 bool wal_in_flight(const struct wal *wal);
 /* There are records whose write has not been started. */
 bool wal_waiting(const struct wal *wal);
-
-/* The record after `lsn` among those still in memory; false if there is none. */
-bool wal_next_record(struct wal *wal, lsn_t lsn, struct wal_record *record_out);
-/* Records up to lsn are applied: their memory may be reused. */
-void wal_release(struct wal *wal, lsn_t lsn);
 
 /* Records up to lsn, which is durable, are checkpointed and not needed: their slots may be reused. */
 void wal_trim(struct wal *wal, lsn_t lsn);
@@ -168,9 +160,6 @@ enum err wal_reader_open(
     struct wal *wal, lsn_t after, lsn_t upto, struct wal_reader **reader_out) MUST_CHECK;
 /* OK and the next record (valid until the next call), ERR_NOT_FOUND after the last, ERR_GAP if it lost its place. */
 enum err wal_reader_next(struct wal_reader *reader, struct wal_record *record_out) MUST_CHECK;
-/* Moves the end up to `upto`, which must be durable, and releases slots that were read to their end.
- * Owner's thread, between reads. */
-void wal_reader_extend(struct wal_reader *reader, lsn_t upto);
 /* Owner's thread. NULL is allowed. */
 void wal_reader_close(struct wal_reader *reader);
 

@@ -3,6 +3,7 @@
 
 #include <stdatomic.h>
 
+#include "base/list.h"
 #include "base/thread.h"
 #include "wal/record.h"
 #include "wal/wal.h"
@@ -48,7 +49,7 @@ struct slot_list {
     uint32_t count;
 };
 
-/* Memory of one batch, from its first append until its records are released. */
+/* Memory of one batch, from its first append until it is durable. */
 struct chunk {
     struct chunk *next; /* in order of LSN */
     struct wal *wal;
@@ -148,12 +149,11 @@ struct wal {
     uint32_t seed; /* of batch headers */
     size_t chunk_size;
 
-    /* Batches, oldest first. unsent and undurable point into the list. */
-    struct chunk *oldest;
+    /* Batches that are not durable yet, oldest first. The next three point into this list. */
+    struct chunk *undurable;
     struct chunk *newest;
     struct chunk *open;
     struct chunk *unsent;
-    struct chunk *undurable;
     struct chunk *pool;
     uint32_t pooled;
     uint32_t in_flight;
@@ -161,7 +161,6 @@ struct wal {
 
     lsn_t next;
     lsn_t flushed; /* wal_flush() was called when this was the last LSN */
-    lsn_t released;
     lsn_t reported; /* to on_durable */
     lsn_t promised; /* highest promise that is durable itself */
     lsn_t last_data; /* newest record that is not a MARK */
@@ -181,12 +180,7 @@ struct wal {
     bool poisoned;
     struct filler filler;
     struct witness witness;
-    struct wal_reader *readers;
-
-    /* Position of wal_next_record(). */
-    struct chunk *seek_chunk;
-    size_t seek_offset;
-    lsn_t seek_lsn;
+    struct list readers;
 
     /* Written by the owner only, read by anyone. */
     _Atomic uint64_t last;
@@ -286,9 +280,6 @@ struct expect {
     bool chained; /* previous_crc counts */
 };
 
-/* Reads and checks the header of the batch at `offset`, not its records; errors as window_batch(). */
-enum err window_header(struct window *window, uint32_t seed, uint64_t offset,
-    const struct expect *expect, struct batch_header *header_out) MUST_CHECK;
 /* Reads and checks the batch at `offset`: ERR_CORRUPT if it is not what is expected there or fails
  * a checksum, ERR_IO if it cannot be read, ERR_NOT_FOUND behind the end. *records_out borrows from the window. */
 enum err window_batch(struct window *window, uint32_t seed, uint64_t offset,

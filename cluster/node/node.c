@@ -207,7 +207,6 @@ static void on_durable(void *ctx, lsn_t lsn)
     struct node *node = ctx;
     /* while the engine opens, there is nobody to tell and nothing to apply */
     if (node->engine == NULL || node->failed || node->opening) return;
-    wal_release(engine_wal(node->engine), lsn);
     groups_on_durable(node, lsn);
     starts_on_durable(node);
     if (!node->failed) tell_tickets(node);
@@ -405,7 +404,6 @@ enum err node_open(
     }
     struct wal_stats stats;
     wal_stats(engine_wal(node->engine), &stats);
-    wal_release(engine_wal(node->engine), stats.durable);
     node->log.durable = stats.durable;
     node->opening = false;
     node_turn_begin(node);

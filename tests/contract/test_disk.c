@@ -315,9 +315,6 @@ static void names_can_be_listed_renamed_and_removed(void)
     /* An open file outlives its name. */
     cr_assert_eq(rig.disk.write(rig.disk.ctx, file, 0, rig.memory, DISK_BLOCK), OK);
     rig.disk.close(rig.disk.ctx, file);
-    uint64_t space = 0;
-    cr_assert_eq(rig.disk.space(rig.disk.ctx, &space), OK);
-    cr_assert_gt(space, 0);
 }
 
 static void a_write_that_cannot_be_whole_fails(void)

@@ -60,13 +60,10 @@ static void on_durable(void *ctx, lsn_t lsn)
 {
     struct harness *harness = ctx;
     if (harness->engine == NULL) return;
-    struct wal *wal = engine_wal(harness->engine);
-    struct wal_record record;
-    while (harness->applied < lsn && wal_next_record(wal, harness->applied, &record)) {
-        cr_assert_leq(record.lsn, lsn);
+    while (harness->applied < lsn) {
+        struct wal_record record = appended_after(&harness->appended, harness->applied);
         apply(harness, harness->engine, &record);
     }
-    wal_release(wal, harness->applied);
 }
 
 enum err harness_try_open(struct harness *harness, const char *path, struct engine_report *report)
@@ -117,7 +114,6 @@ enum err harness_try_open(struct harness *harness, const char *path, struct engi
     struct wal_stats stats;
     wal_stats(engine_wal(engine), &stats);
     harness->applied = stats.durable;
-    wal_release(engine_wal(engine), stats.durable);
     return engine_shorten_log(engine);
 }
 
@@ -153,6 +149,7 @@ void harness_close(struct harness *harness, bool checkpoint)
 {
     if (harness->engine == NULL) return;
     engine_close(harness->engine, checkpoint);
+    appended_deinit(&harness->appended);
     harness->engine = NULL;
     disk_posix_close(&harness->io.disk);
     disk_close(&harness->io.home);
@@ -182,6 +179,7 @@ enum err harness_write(struct harness *harness, const struct effect *effect, boo
     store_u64(at, harness->metas[effect->range].index + 1);
     uint8_t *value = effect_encode(at + 8, effect, effect->value.size);
     if (effect->value.size > 0) memcpy(value, effect->value.at, effect->value.size);
+    appended_add(&harness->appended, lsn, effect->range, bytes_of(at, size));
     engine_flush(harness->engine, true);
     while (harness->applied < lsn)
         cr_assert_eq(engine_poll(harness->engine), OK);

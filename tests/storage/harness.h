@@ -4,6 +4,7 @@
 #include "base/buffer.h"
 #include "storage/engine.h"
 #include "storage/folder.h"
+#include "tests/storage/appended.h"
 
 /* A small store for tests: folder, log and engine in one thread, every step asked for. Each call
  * checks its own success and ends the test otherwise. Every range is a group of one in place of Raft, as in
@@ -20,6 +21,7 @@ struct harness {
     struct io io;
     struct engine *engine;
     lsn_t applied;
+    struct appended appended;
     struct range_meta metas[HARNESS_RANGES_MAX + 1];
 };
 

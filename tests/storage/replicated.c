@@ -71,18 +71,17 @@ static void on_durable(void *ctx, lsn_t lsn)
 {
     struct replica *replica = ctx;
     if (replica->engine == NULL) return;
-    struct wal *wal = engine_wal(replica->engine);
-    struct wal_record record;
-    while (replica->seen < lsn && wal_next_record(wal, replica->seen, &record) &&
-        record.lsn <= lsn && (replica->held == 0 || record.lsn <= replica->held))
+    while (replica->seen < lsn && (replica->held == 0 || replica->seen < replica->held)) {
+        struct wal_record record = appended_after(&replica->appended, replica->seen);
         apply(replica, replica->engine, &record);
-    wal_release(wal, replica->seen);
+    }
 }
 
 void replica_open(struct replica *replica)
 {
     for (int i = 0; i <= REPLICA_RANGES; i++)
         replica->ranges[i] = (struct replica_range){0};
+    appended_deinit(&replica->appended);
     replica->seen = 0;
     replica->replayed = 0;
     replica->io = (struct io){
@@ -118,7 +117,6 @@ void replica_open(struct replica *replica)
     struct wal_stats stats;
     wal_stats(engine_wal(engine), &stats);
     if (replica->held == 0) replica->seen = stats.durable;
-    wal_release(engine_wal(engine), replica->seen);
 }
 
 void replica_create(struct replica *replica)
@@ -139,6 +137,7 @@ void replica_crash(struct replica *replica)
 {
     sim_disk_cut(replica->disk);
     engine_close(replica->engine, false);
+    appended_deinit(&replica->appended);
     replica->engine = NULL;
     sim_disk_restart(replica->disk);
 }
@@ -146,6 +145,7 @@ void replica_crash(struct replica *replica)
 void replica_close(struct replica *replica, bool checkpoint)
 {
     engine_close(replica->engine, checkpoint);
+    appended_deinit(&replica->appended);
     replica->engine = NULL;
 }
 
@@ -176,6 +176,7 @@ static void append(
         uint8_t *value = effect_encode(at + 8, effect, effect->value.size);
         if (effect->value.size > 0) memcpy(value, effect->value.at, effect->value.size);
     }
+    if (type == WAL_RECORD_ENTRY) appended_add(&replica->appended, lsn, range, bytes_of(at, size));
     engine_flush(replica->engine, true);
     struct wal_stats stats;
     do {

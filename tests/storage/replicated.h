@@ -5,6 +5,7 @@
 #include "sim/sim_disk.h"
 #include "sim/sim_kv.h"
 #include "storage/engine.h"
+#include "tests/storage/appended.h"
 
 /* A node's engine in replicated mode, in one thread, with a group of one in place of Raft: an entry is committed when
  * the test says so. The log's records are of type WAL_RECORD_ENTRY: u64 index, effects. */
@@ -26,6 +27,7 @@ struct replica {
     struct engine *engine;
     struct engine_report report;
     struct replica_range ranges[REPLICA_RANGES + 1];
+    struct appended appended;
     lsn_t seen; /* records up to here were applied */
     lsn_t held; /* records after this one count as not committed; 0: all are committed */
     lsn_t low; /* answer of low_water() if not 0 */

@@ -117,26 +117,25 @@ static void *watch_main(void *argument)
     return NULL;
 }
 
-/* Hands the reader a new end, or a new start when it has fallen behind what is kept. */
+/* Opens a reader for what has become durable since the last one. */
 static void turn_reader(struct stress *stress)
 {
     pthread_mutex_lock(&stress->lock);
     if (!stress->readers_turn) {
-        if (stress->read + KEEP / 2 < stress->durable) {
-            wal_reader_close(stress->reader);
-            stress->reader = NULL;
-        }
-        if (stress->reader == NULL) {
-            enum err err =
-                wal_reader_open(stress->wal, stress->read, stress->durable, &stress->reader);
-            ASSERT(err == OK);
-        } else {
-            wal_reader_extend(stress->reader, stress->durable);
-        }
+        wal_reader_close(stress->reader);
+        enum err err = wal_reader_open(stress->wal, stress->read, stress->durable, &stress->reader);
+        ASSERT(err == OK);
         stress->readers_turn = true;
         pthread_cond_signal(&stress->moved);
     }
     pthread_mutex_unlock(&stress->lock);
+}
+
+static lsn_t last_lsn(const struct stress *stress)
+{
+    struct wal_stats stats;
+    wal_stats(stress->wal, &stats);
+    return stats.last;
 }
 
 static void await(struct stress *stress, lsn_t lsn)
@@ -148,17 +147,15 @@ static void await(struct stress *stress, lsn_t lsn)
         uint64_t count;
         ASSERT(read(stress->event, &count, sizeof count) == sizeof count);
     }
-    wal_release(stress->wal, stress->durable);
 }
 
 static void append_one(struct stress *stress)
 {
-    size_t size = size_of(wal_next(stress->wal));
+    size_t size = size_of(last_lsn(stress) + 1);
     for (int round = 0; wal_admit(stress->wal, size) != OK; round++) {
         ASSERT(round < 100000);
         enum err err = wal_poll(stress->wal);
         ASSERT(err == OK);
-        wal_release(stress->wal, stress->durable);
         if (stress->durable > KEEP) {
             pthread_mutex_lock(&stress->lock);
             lsn_t seen = stress->readers_turn ? 0 : stress->read;
@@ -226,7 +223,7 @@ static lsn_t run(struct stress *stress, lsn_t applied)
             wal_flush(stress->wal, batch % 301 == 0 ? 500 : 0);
         }
         if (batch % 3 == 0) {
-            await(stress, wal_next(stress->wal) - 1);
+            await(stress, last_lsn(stress));
             turn_reader(stress);
         }
         if (batch % 50 == 0 && stress->durable > KEEP) {
@@ -236,9 +233,9 @@ static lsn_t run(struct stress *stress, lsn_t applied)
             }
         }
     }
-    await(stress, wal_next(stress->wal) - 1);
+    await(stress, last_lsn(stress));
     wal_idle(stress->wal);
-    await(stress, wal_next(stress->wal) - 1);
+    await(stress, last_lsn(stress));
     pthread_mutex_lock(&stress->lock);
     while (stress->readers_turn) {
         pthread_mutex_unlock(&stress->lock);
@@ -252,11 +249,8 @@ static lsn_t run(struct stress *stress, lsn_t applied)
     atomic_store(&stress->watch_stop, true);
     pthread_join(watcher, NULL);
     ASSERT(atomic_load(&stress->watched) > 0);
-    if (stress->reader != NULL) {
-        wal_reader_extend(stress->reader, stress->durable);
-        wal_reader_close(stress->reader);
-        stress->reader = NULL;
-    }
+    wal_reader_close(stress->reader);
+    stress->reader = NULL;
     struct wal_stats stats;
     wal_stats(stress->wal, &stats);
     wal_close(stress->wal);

@@ -52,7 +52,6 @@ static enum err script(struct world *world, int steps)
         }
         if (sim_disk_is_cut(world->sim)) return ERR_IO;
         if (world->fault[0] != 0) return ERR_CORRUPT;
-        wal_release(world->wal, world->durable);
     }
     return OK;
 }

@@ -44,6 +44,13 @@ static lsn_t drain(struct wal_reader *reader, lsn_t after)
     return after;
 }
 
+/* Goes on after `at`, up to what is durable now. */
+static void reopen(struct wal_reader **reader, lsn_t at)
+{
+    wal_reader_close(*reader);
+    cr_assert_eq(wal_reader_open(world.wal, at, world.durable, reader), OK);
+}
+
 Test(reader, returns_exactly_what_lies_between)
 {
     fill(60);
@@ -68,7 +75,7 @@ Test(reader, follows_the_log_as_it_grows)
         at = drain(reader, at);
         cr_assert_eq(at, world.durable);
         fill(1 + round % 5);
-        wal_reader_extend(reader, world.durable);
+        reopen(&reader, at);
     }
     cr_assert_eq(drain(reader, at), world.durable);
     wal_reader_close(reader);
@@ -177,7 +184,7 @@ Test(reader, a_reader_that_follows_lets_go_of_what_it_has_read)
     for (int round = 0; round < 20; round++) {
         read = drain(reader, read);
         fill(15);
-        wal_reader_extend(reader, world.durable);
+        reopen(&reader, read);
         world_checkpoint(&world);
         struct wal_stats stats;
         wal_stats(world.wal, &stats);

@@ -45,7 +45,7 @@ Test(wal, a_new_log_starts_with_a_mark)
     cr_assert_eq(world.report.records, 0);
     cr_assert_eq(world.report.last, 1);
     cr_assert_eq(world.replayed, 1, "the mark is replayed");
-    cr_assert_eq(wal_next(world.wal), 2);
+    cr_assert_eq(world_next(&world), 2);
     cr_assert_eq(stats().durable, 1);
     cr_assert_eq(wal_segment(world.wal), 1);
     cr_assert_eq(stats().slots_spare, 2);
@@ -147,32 +147,6 @@ Test(wal, a_delay_holds_the_write_back)
     sim_disk_run_until(world.sim, world.now_ns);
     wal_flush(world.wal, 5000);
     cr_assert_eq(sim_disk_next_due(world.sim), world.now_ns + 5000000 + 1000);
-}
-
-Test(wal, records_stay_readable_until_released)
-{
-    open_fresh();
-    for (int i = 0; i < 150; i++) {
-        append(8 + (size_t)i * 7);
-        if (i % 10 == 0) {
-            wal_flush(world.wal, 0);
-        }
-    }
-    struct wal_record record;
-    lsn_t lsn = 1;
-    while (wal_next_record(world.wal, lsn, &record)) {
-        cr_assert_eq(record.lsn, lsn + 1);
-        cr_assert(world_matches(&world, &record), "LSN %llu", (unsigned long long)record.lsn);
-        lsn = record.lsn;
-    }
-    cr_assert_eq(lsn, 151);
-    world.flushed = world.last;
-    wal_flush(world.wal, 0);
-    cr_assert_eq(world_wait(&world), OK);
-    cr_assert_not(wal_next_record(world.wal, 1, &record), "all are released");
-    append(100);
-    cr_assert(wal_next_record(world.wal, 7, &record), "the next there is");
-    cr_assert_eq(record.lsn, 152);
 }
 
 Test(wal, a_record_larger_than_a_chunk_is_a_batch_of_its_own)
@@ -303,14 +277,14 @@ Test(wal, an_idle_log_leaves_one_promise)
     open_fresh();
     append(100);
     cr_assert_eq(world_commit(&world), OK);
-    lsn_t next = wal_next(world.wal);
+    lsn_t next = world_next(&world);
     world_idle(&world);
-    cr_assert_eq(wal_next(world.wal), next + 1);
+    cr_assert_eq(world_next(&world), next + 1);
     world_idle(&world);
-    cr_assert_eq(wal_next(world.wal), next + 1, "nothing while a write is in flight");
+    cr_assert_eq(world_next(&world), next + 1, "nothing while a write is in flight");
     cr_assert_eq(world_wait(&world), OK);
     world_idle(&world);
-    cr_assert_eq(wal_next(world.wal), next + 1, "a mark needs no promise itself");
+    cr_assert_eq(world_next(&world), next + 1, "a mark needs no promise itself");
 }
 
 Test(wal, a_failed_write_poisons_the_log_for_good)

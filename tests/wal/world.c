@@ -143,15 +143,21 @@ enum err world_open(struct world *world)
     world->last = world->report.last;
     world->flushed = world->last;
     world->durable = world->last;
-    wal_release(world->wal, world->last);
     return OK;
+}
+
+lsn_t world_next(const struct world *world)
+{
+    struct wal_stats stats;
+    wal_stats(world->wal, &stats);
+    return stats.last + 1;
 }
 
 void world_idle(struct world *world)
 {
-    lsn_t next = wal_next(world->wal);
+    lsn_t next = world_next(world);
     wal_idle(world->wal);
-    if (wal_next(world->wal) == next) return;
+    if (world_next(world) == next) return;
     world->written[next % WORLD_LSNS] = 0;
     world->last = next;
     world->flushed = next;
@@ -213,7 +219,6 @@ enum err world_wait(struct world *world)
         sim_disk_run_until(world->sim, world->now_ns);
         TRY(wal_poll(world->wal));
     }
-    wal_release(world->wal, world->durable);
     return OK;
 }
 

@@ -66,5 +66,7 @@ void world_payload(uint64_t id, uint8_t *at, size_t size);
 bool world_matches(const struct world *world, const struct wal_record *record);
 void world_fault(struct world *world, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* The LSN of the next record. */
+lsn_t world_next(const struct world *world);
 
 #endif
