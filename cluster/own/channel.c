@@ -27,6 +27,7 @@ enum {
 
 struct lane {
     struct own *own;
+    struct list_link link;
     struct table_link by_ends;
     uint16_t from, to;
     bool active; /* `request` is under way */
@@ -37,8 +38,7 @@ struct lane {
     struct node_request request;
 };
 
-/* 0 if there is none. */
-static enum err get_number(
+enum err channel_get_number(
     struct node *node, uint16_t range, struct bytes key, uint64_t *number_out)
 {
     struct value value;
@@ -50,7 +50,7 @@ static enum err get_number(
     return err;
 }
 
-static enum err put_number(struct node *node, uint16_t range, struct bytes key, uint64_t number)
+enum err channel_put_number(struct node *node, uint16_t range, struct bytes key, uint64_t number)
 {
     uint8_t *at = node_put_in(node, range, OWN_LANE_BUCKET, key, sizeof number, 0);
     if (at == NULL) return ERR_NOMEM;
@@ -60,62 +60,41 @@ static enum err put_number(struct node *node, uint16_t range, struct bytes key, 
 
 void channel_send(struct step *step, uint16_t to, const struct own_message *message)
 {
-    uint8_t at[OWN_LANE_KEY_SIZE];
+    uint8_t given_at[OWN_LANE_KEY_SIZE], at[OWN_LANE_KEY_SIZE];
+    struct bytes given = own_lane_key(given_at, OWN_LANE_GIVEN, to, 0);
     uint64_t number = 0;
-    struct buffer *bytes = &step->message;
     if (step->err != OK) return;
     ASSERT(to != step->range);
-    step->err =
-        get_number(step->node, step->range, own_lane_key(at, OWN_LANE_GIVEN, to, 0), &number);
+    step->err = channel_get_number(step->node, step->range, given, &number);
     struct own_message written = *message;
     written.generation = node_bucket_generation(step->node);
-    buffer_reset(bytes, SIZE_MAX);
-    own_put_message(bytes, &written);
-    struct bytes text = buffer_view(bytes);
-    uint8_t *place = step->err != OK || bytes->failed
-        ? NULL
-        : node_put_in(step->node, step->range, OWN_LANE_BUCKET,
-              own_lane_key(at, OWN_LANE_MESSAGE, to, number + 1), text.size, 0);
-    struct lane_end *end = place == NULL ? NULL : ARRAY_ADD(&step->ends);
-    if (end == NULL) {
-        if (step->err == OK) step->err = ERR_NOMEM;
-        return;
-    }
-    memcpy(place, text.at, text.size);
-    *end = (struct lane_end){.to = to, .last = number + 1};
-    step->err =
-        put_number(step->node, step->range, own_lane_key(at, OWN_LANE_GIVEN, to, 0), number + 1);
+    buffer_reset(&step->message, SIZE_MAX);
+    own_put_message(&step->message, &written);
+    if (step->message.failed || !ARRAY_ROOM(&step->ends, 1)) step_fail(step, ERR_NOMEM);
+    step_put(step, OWN_LANE_BUCKET, own_lane_key(at, OWN_LANE_MESSAGE, to, number + 1),
+        buffer_view(&step->message), 0);
+    if (step->err != OK) return;
+    step->ends.at[step->ends.count++] = (struct lane_end){.to = to, .last = number + 1};
+    step->err = channel_put_number(step->node, step->range, given, number + 1);
 }
 
 /* ---- lanes of ranges that are led here ---- */
 
-static uint64_t lane_hash(uint16_t from, uint16_t to)
-{
-    return (uint64_t)from << 16 | to;
-}
-
-static struct lane *lane_of_link(struct table_link *link)
-{
-    return (struct lane *)(void *)((char *)link - offsetof(struct lane, by_ends));
-}
-
 /* NULL: no memory. */
 static struct lane *lane_of(struct own *own, uint16_t from, uint16_t to)
 {
-    uint64_t hash = lane_hash(from, to); /* no two have the same */
+    uint64_t hash = (uint64_t)from << 16 | to; /* no two have the same */
     struct table_link *link = table_find(&own->lanes_by_ends, hash);
-    if (link != NULL) return lane_of_link(link);
+    if (link != NULL) return CONTAINER_OF(link, struct lane, by_ends);
     struct lane *lane = calloc(1, sizeof *lane);
-    bool room = lane != NULL && ARRAY_ROOM(&own->lanes, 1) &&
-        table_insert(&own->lanes_by_ends, &lane->by_ends, hash);
-    if (!room) {
+    if (lane == NULL || !table_insert(&own->lanes_by_ends, &lane->by_ends, hash)) {
         free(lane);
         return NULL;
     }
     lane->own = own;
     lane->from = from;
     lane->to = to;
-    own->lanes.at[own->lanes.count++] = lane;
+    list_prepend(&own->lanes, &lane->link);
     return lane;
 }
 
@@ -123,6 +102,7 @@ static void lane_free(struct lane *lane)
 {
     if (lane->active) node_request_cancel(lane->own->node, &lane->request);
     table_remove(&lane->own->lanes_by_ends, &lane->by_ends);
+    list_remove(&lane->link);
     free(lane);
 }
 
@@ -162,18 +142,15 @@ void channel_begin(struct own *own, uint16_t range)
 
 void channel_end(struct own *own, uint16_t range)
 {
-    for (size_t i = own->lanes.count; i-- > 0;) {
-        if (own->lanes.at[i]->from != range) continue;
-        lane_free(own->lanes.at[i]);
-        own->lanes.at[i] = own->lanes.at[--own->lanes.count];
+    LIST_EACH (&own->lanes, struct lane, link, lane) {
+        if (lane->from == range) lane_free(lane);
     }
 }
 
 void channel_free(struct own *own)
 {
-    for (size_t i = 0; i < own->lanes.count; i++)
-        lane_free(own->lanes.at[i]);
-    free(own->lanes.at);
+    LIST_EACH (&own->lanes, struct lane, link, lane)
+        lane_free(lane);
     table_deinit(&own->lanes_by_ends);
 }
 
@@ -195,10 +172,17 @@ static void on_taken(struct node_request *request, enum node_outcome outcome, st
     if (lane->trim_ns == 0) lane->trim_ns = lane->own->now_ns;
 }
 
+static enum err get_message(
+    const struct lane *lane, enum node_view view, uint64_t number, struct value *value_out)
+{
+    uint8_t at[OWN_LANE_KEY_SIZE];
+    struct bytes key = own_lane_key(at, OWN_LANE_MESSAGE, lane->to, number);
+    return node_get_in(lane->own->node, view, lane->from, OWN_LANE_BUCKET, key, value_out);
+}
+
 /* What is committed and not taken yet, as far as it goes together; returns how many. */
 static uint32_t gather(const struct lane *lane, struct buffer *body)
 {
-    uint8_t at[OWN_LANE_KEY_SIZE];
     uint32_t count = 0;
     forward_put_head(body, FORWARD_CHANNEL);
     forward_put_u16(body, lane->from);
@@ -207,9 +191,7 @@ static uint32_t gather(const struct lane *lane, struct buffer *body)
     forward_put_u32(body, 0);
     while (lane->taken + count < lane->last && count < BATCH_COUNT && !body->failed) {
         struct value value;
-        struct bytes key = own_lane_key(at, OWN_LANE_MESSAGE, lane->to, lane->taken + 1 + count);
-        enum err err =
-            node_get_in(lane->own->node, NODE_COMMITTED, lane->from, OWN_LANE_BUCKET, key, &value);
+        enum err err = get_message(lane, NODE_COMMITTED, lane->taken + 1 + count, &value);
         if (err != OK || (count > 0 && body->size + value.bytes.size > BATCH_BYTES)) break;
         forward_put_text(body, value.bytes);
         count++;
@@ -243,8 +225,7 @@ static void trim(struct own *own, uint16_t range)
         node_admit_removal(own->node, TRIM_COUNT * (OWN_LANE_KEY_SIZE + 32)) != OK)
         return;
     node_txn_begin(own->node);
-    for (size_t i = 0; i < own->lanes.count; i++) {
-        struct lane *lane = own->lanes.at[i];
+    LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (lane->from != range) continue;
         while (lane->trimmed < lane->taken && count < TRIM_COUNT &&
             node_delete_in(own->node, range, OWN_LANE_BUCKET,
@@ -264,49 +245,35 @@ static void suspect(struct lane *lane)
 {
     struct own *own = lane->own;
     struct step *step;
-    uint8_t at[OWN_LANE_KEY_SIZE];
     enum { SUSPECTS = 64 };
     lane->silent_ns = own->now_ns;
-    if (!node_serves(own->node, lane->from) ||
-        step_begin(own, lane->from, SUSPECTS * KEY_SIZE_MAX, &step) != OK)
-        return;
+    if (step_begin(own, lane->from, SUSPECTS * KEY_SIZE_MAX, &step) != OK) return;
     for (uint64_t i = 1; i <= SUSPECTS && lane->taken + i <= lane->last; i++) {
         struct value value;
         struct own_message message;
-        struct bytes key = own_lane_key(at, OWN_LANE_MESSAGE, lane->to, lane->taken + i);
-        if (node_get_in(own->node, NODE_COMMITTED, lane->from, OWN_LANE_BUCKET, key, &value) !=
-                OK ||
+        if (get_message(lane, NODE_COMMITTED, lane->taken + i, &value) != OK ||
             own_get_message(value.bytes, &message) != OK || message.kind != OWN_MESSAGE_CORE ||
             node_bucket_state(own->node, message.bucket, message.generation) != NODE_BUCKET_THERE)
             continue;
         uint16_t home = node_range_of(own->node, message.tag);
         if (home == lane->to) continue;
-        struct own_message told = {
-            .kind = OWN_MESSAGE_SUSPECT, .bucket = message.bucket, .tag = message.tag};
         step_turn_to(step, &(struct own_object){message.bucket, message.tag});
-        if (home == lane->from)
-            step_take(step, &told);
-        else
-            channel_send(step, home, &told);
+        step_tell_home(step, home, OWN_MESSAGE_SUSPECT);
     }
-    ticket_t ticket;
-    (void)!step_end(step, &ticket); /* else it is suspected later */
+    (void)!step_end(step, NULL); /* else it is suspected later */
 }
 
 /* ---- turns ---- */
 
 void channel_turn(struct own *own)
 {
-    for (size_t i = own->lanes.count; i-- > 0;) {
-        struct lane *lane = own->lanes.at[i];
+    LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (!lane->active && lane->taken < lane->last && own->now_ns >= lane->again_ns) send(lane);
         if (lane->silent_ns != 0 && own->now_ns - lane->silent_ns > SUSPECT_MS * UINT64_C(1000000))
             suspect(lane);
         if (lane->trim_ns != 0 && own->now_ns - lane->trim_ns > TRIM_MS * UINT64_C(1000000))
             trim(own, lane->from);
-        if (lane->active || lane->trimmed < lane->last) continue;
-        lane_free(lane);
-        own->lanes.at[i] = own->lanes.at[--own->lanes.count];
+        if (!lane->active && lane->trimmed >= lane->last) lane_free(lane);
     }
 }
 
@@ -321,7 +288,7 @@ bool own_receive(struct own *own, struct forward_reader *reader, struct node_exe
     struct bytes key = own_lane_key(at, OWN_LANE_TAKEN, from, 0);
     enum err err = step_begin(own, execution->range, execution->body.size, &step);
     if (err != OK) return false;
-    step->err = get_number(node, execution->range, key, &taken);
+    step->err = channel_get_number(node, execution->range, key, &taken);
     uint64_t before = taken;
     for (uint32_t i = 0; i < count && step->err == OK; i++, number++) {
         struct own_message message;
@@ -340,7 +307,7 @@ bool own_receive(struct own *own, struct forward_reader *reader, struct node_exe
         taken = number;
     }
     if (step->err == OK && taken > before)
-        step->err = put_number(node, execution->range, key, taken);
+        step->err = channel_put_number(node, execution->range, key, taken);
     err = step_end(step, &execution->ticket);
     if (err == ERR_AGAIN) return false;
     if (err != OK) {

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_OWN_INTERNAL_H
 #define CLUSTER_OWN_INTERNAL_H
 
+#include "base/list.h"
 #include "base/ring.h"
 #include "cluster/own/own.h"
 #include "cluster/own/record.h"
@@ -13,8 +14,6 @@
 /* A vertex believes for so long that somebody waits of whom it does not hear. */
 enum { WAITS_MS = 5000 };
 
-struct lane; /* channel.c */
-
 /* The end of a lane that a transaction has added to. */
 struct lane_end {
     uint16_t to;
@@ -25,6 +24,7 @@ struct lane_end {
 struct step {
     struct own *own;
     struct node *node;
+    struct directory_out out; /* for the core */
     uint16_t range;
     enum err err; /* not OK: nothing of it will be kept */
     struct own_object object; /* that is looked at */
@@ -53,7 +53,7 @@ struct own {
     struct step step; /* one at a time */
     uint64_t *terms; /* by range: since when it is served here; 0: it is not */
     uint64_t now_ns, looked_ns; /* of this turn; when it was last looked at who serves what */
-    ARRAY(struct lane *) lanes;
+    struct list lanes; /* channel.c */
     struct table lanes_by_ends;
     uint16_t *vertices; /* the ranges that this node shall lead */
     uint32_t vertex_count;
@@ -62,11 +62,17 @@ struct own {
 
 /* ---- step.c ---- */
 
+void step_init(struct step *step, struct own *own);
 /* Begins a transaction in the range. ERR_AGAIN: this node does not serve it, or there is no room; and others. */
 enum err step_begin(
     struct own *own, uint16_t range, size_t size, struct step **step_out) MUST_CHECK;
 /* What follows is about this object. */
 void step_turn_to(struct step *step, const struct own_object *object);
+/* Dooms the transaction, unless `err` is OK; the first error counts. */
+void step_fail(struct step *step, enum err err);
+/* Puts a key in the step's range, unless the step has failed. */
+void step_put(
+    struct step *step, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms);
 /* The object's vertex here; NULL: it cannot be read. */
 struct own_vertex *step_vertex(struct step *step);
 /* One more client, or (id OWN_COMMANDS) the commands that wait here, unless they do already. */
@@ -75,10 +81,12 @@ void step_ask(struct step *step, const struct own_waiter *waiter);
 void step_leave(struct step *step, uint64_t id);
 void step_release(struct step *step);
 void step_take(struct step *step, const struct own_message *message);
+/* Sends a message without a body to the object's home, which may be this range. */
+void step_tell_home(struct step *step, uint16_t home, enum own_message_kind kind);
 /* The time of the vertex's record has come, or that of the home's. */
 void step_due(struct step *step);
 void step_home_due(struct step *step);
-/* Commits, or drops everything if something has failed, and tells whoever waits for it. */
+/* Commits, or drops everything if something has failed, and tells whoever waits for it. ticket_out may be NULL. */
 enum err step_end(struct step *step, ticket_t *ticket_out) MUST_CHECK;
 void step_free(struct step *step);
 
@@ -94,8 +102,8 @@ uint32_t near_entrance(void *ctx, const struct directory_home *home, uint32_t ve
 /* Something that people may want to see later. */
 void own_note_event(
     const struct step *step, enum own_event_kind kind, uint16_t to, uint64_t number);
-/* The execution is one of OWN_SHOW and what follows it. False: not now. */
-bool own_show(struct own *own, enum own_ask what, const struct own_object *object,
+/* The execution is one of OWN_SHOW and what follows it. */
+void own_show(struct own *own, enum own_ask what, const struct own_object *object,
     struct node_execution *execution);
 
 /* ---- own.c ---- */
@@ -105,13 +113,16 @@ enum err own_glance(const struct own *own, enum node_view view, uint16_t range,
     const struct own_object *object, struct own_glance *glance_out) MUST_CHECK;
 /* A client has the right now, and not only commands for a moment. */
 bool own_is_leased(const struct own *own, const struct own_glance *glance);
-/* By how much fences of the range are ahead of the time. */
-enum err own_lead(const struct own *own, uint16_t range, uint64_t *lead_out) MUST_CHECK;
 /* This node has begun to serve the range, perhaps just now. */
 void own_serve(struct own *own, uint16_t range);
 
 /* ---- channel.c: from range to range, once and in order ---- */
 
+/* A number in OWN_LANE_BUCKET, which is 0 if there is none; it is put in the open transaction. */
+enum err channel_get_number(
+    struct node *node, uint16_t range, struct bytes key, uint64_t *number_out) MUST_CHECK;
+enum err channel_put_number(
+    struct node *node, uint16_t range, struct bytes key, uint64_t number) MUST_CHECK;
 /* In the step's transaction. */
 void channel_send(struct step *step, uint16_t to, const struct own_message *message);
 /* The step is committed. */

@@ -59,32 +59,13 @@ uint64_t own_epoch(const struct node *node, uint16_t range, uint64_t fence)
     return fence * node_ranges(node) + range - 1;
 }
 
-static struct bytes lead_key(void)
-{
-    return bytes_of_text(OWN_LEAD_KEY);
-}
-
-enum err own_lead(const struct own *own, uint16_t range, uint64_t *lead_out)
-{
-    struct value value;
-    *lead_out = 0;
-    enum err err = node_get_in(own->node, NODE_PENDING, range, OWN_LANE_BUCKET, lead_key(), &value);
-    if (err == ERR_NOT_FOUND) return OK;
-    if (err == OK && value.bytes.size != sizeof *lead_out) err = ERR_CORRUPT;
-    if (err == OK) *lead_out = load_u64(value.bytes.at);
-    return err;
-}
-
 enum err own_raise_epochs(struct own *own, uint16_t range, uint64_t epoch)
 {
     uint64_t fence = epoch / node_ranges(own->node) + 1, now = own_fence_at(node_now_ms(own->node));
     uint64_t lead;
-    TRY(own_lead(own, range, &lead));
+    TRY(channel_get_number(own->node, range, bytes_of_text(OWN_LEAD_KEY), &lead));
     if (fence <= now + lead) return OK;
-    uint8_t *at = node_put_in(own->node, range, OWN_LANE_BUCKET, lead_key(), sizeof lead, 0);
-    if (at == NULL) return ERR_NOMEM;
-    store_u64(at, fence - now);
-    return OK;
+    return channel_put_number(own->node, range, bytes_of_text(OWN_LEAD_KEY), fence - now);
 }
 
 uint16_t own_epoch_range(const struct node *node, uint64_t epoch)
@@ -147,20 +128,18 @@ enum own_state own_look(struct own *own, enum node_view view, uint16_t range,
 enum err own_want(struct own *own, uint16_t range, const struct own_object *object)
 {
     struct step *step;
-    ticket_t ticket;
     TRY(step_begin(own, range, 0, &step));
     step_turn_to(step, object);
     step_ask(step,
         &(struct own_waiter){
             .id = OWN_COMMANDS, .until_ms = node_now_ms(own->node) + WAITS_MS, .ttl_ms = 100});
-    return step_end(step, &ticket);
+    return step_end(step, NULL);
 }
 
 void own_used(struct own *own, uint16_t range, const struct own_object *object)
 {
     struct own_glance glance;
     struct step *step;
-    ticket_t ticket;
     if (node_awaited(own->node, own_awaits(range, object)) ||
         own_glance(own, NODE_PENDING, range, object, &glance) != OK)
         return;
@@ -168,13 +147,12 @@ void own_used(struct own *own, uint16_t range, const struct own_object *object)
     if (step_begin(own, range, 0, &step) != OK) return; /* it lapses in a moment */
     step_turn_to(step, object);
     step_release(step);
-    (void)!step_end(step, &ticket);
+    (void)!step_end(step, NULL);
 }
 
 void own_due(struct own *own, uint16_t range, uint16_t bucket, struct bytes key)
 {
     struct step *step;
-    ticket_t ticket;
     bool home = bucket >= NODE_HOME_BUCKETS;
     struct own_object object = {
         .bucket = (uint16_t)(bucket - (home ? NODE_HOME_BUCKETS : NODE_VERTEX_BUCKETS)),
@@ -190,7 +168,7 @@ void own_due(struct own *own, uint16_t range, uint16_t bucket, struct bytes key)
         step_home_due(step);
     else
         step_due(step);
-    (void)!step_end(step, &ticket);
+    (void)!step_end(step, NULL);
 }
 
 /* ---- what other nodes ask ---- */
@@ -225,40 +203,33 @@ static bool has(const struct own *own, const struct own_vertex *vertex, uint64_t
     return vertex->core.held && vertex->holder == id && vertex->until_ms > node_now_ms(own->node);
 }
 
-static uint64_t epoch_now(const struct own *own, uint16_t range, const struct own_vertex *vertex)
-{
-    return own_epoch(own->node, range, vertex->core.fence);
-}
-
 /* False: it waits, and is to be asked again when there is news. */
 static bool change(
     struct own *own, struct step *step, const struct asked *asked, struct node_execution *execution)
 {
     int64_t now_ms = node_now_ms(own->node);
-    uint16_t range = execution->range;
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return true;
+    if (asked->what == OWN_ACQUIRE)
+        step_ask(step,
+            &(struct own_waiter){
+                .id = asked->id, .until_ms = now_ms + WAITS_MS, .ttl_ms = asked->ttl_ms});
+    if (asked->what == OWN_GIVE_UP) step_leave(step, asked->id);
+    uint64_t epoch = own_epoch(own->node, execution->range, vertex->core.fence);
     if (asked->what == OWN_ACQUIRE || asked->what == OWN_GIVE_UP) {
-        if (asked->what == OWN_ACQUIRE)
-            step_ask(step,
-                &(struct own_waiter){
-                    .id = asked->id, .until_ms = now_ms + WAITS_MS, .ttl_ms = asked->ttl_ms});
-        else
-            step_leave(step, asked->id);
         /* it has heard of its right only now: see step.c, UNCLAIMED_MS */
         bool claims = asked->what == OWN_ACQUIRE && has(own, vertex, asked->id);
         if (claims) vertex->until_ms = now_ms + asked->ttl_ms;
         if (has(own, vertex, asked->id))
-            answer(
-                execution, OWN_GRANTED, epoch_now(own, range, vertex), vertex->until_ms - now_ms);
+            answer(execution, OWN_GRANTED, epoch, vertex->until_ms - now_ms);
         else if (asked->what == OWN_GIVE_UP || execution->late)
             answer(execution, asked->what == OWN_GIVE_UP ? OWN_NOT_HELD : OWN_WAITS, 0, 0);
         else
             return false;
         return true;
     }
-    bool valid = vertex->holder != OWN_COMMANDS && has(own, vertex, vertex->holder) &&
-        epoch_now(own, range, vertex) == asked->id;
+    bool valid =
+        vertex->holder != OWN_COMMANDS && has(own, vertex, vertex->holder) && epoch == asked->id;
     if (valid && asked->what == OWN_RENEW) vertex->until_ms = now_ms + asked->ttl_ms;
     int64_t left_ms = vertex->until_ms - now_ms;
     if (valid && asked->what == OWN_RELEASE) step_release(step);
@@ -289,7 +260,6 @@ static bool run_change(struct own *own, const struct asked *asked, struct node_e
     if (execution->again && asked->what == OWN_ACQUIRE) return look_again(own, asked, execution);
     struct step *step;
     enum err err = step_begin(own, execution->range, 0, &step);
-    if (err == ERR_AGAIN) return false;
     bool done = true;
     if (err == OK) {
         step_turn_to(step, &asked->object);
@@ -307,11 +277,10 @@ static bool run_change(struct own *own, const struct asked *asked, struct node_e
     return done;
 }
 
-static bool check(struct own *own, const struct asked *asked, struct node_execution *execution)
+static void check(struct own *own, const struct asked *asked, struct node_execution *execution)
 {
     enum own_state state = own_look(own, NODE_PENDING, execution->range, &asked->object, asked->id);
     answer(execution, state == OWN_HERE ? OWN_GRANTED : OWN_NOT_HELD, asked->id, 0);
-    return true;
 }
 
 bool own_execute(struct own *own, struct forward_reader *reader, struct node_execution *execution)
@@ -332,9 +301,9 @@ bool own_execute(struct own *own, struct forward_reader *reader, struct node_exe
     if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_MAX)
         forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is no directory");
     else if (asked.what >= OWN_SHOW)
-        done = own_show(own, asked.what, &asked.object, execution);
+        own_show(own, asked.what, &asked.object, execution);
     else if (asked.what == OWN_CHECK)
-        done = check(own, &asked, execution);
+        check(own, &asked, execution);
     else
         done = run_change(own, &asked, execution);
     if (done && execution->ticket == 0)
@@ -393,6 +362,7 @@ struct own *own_new(struct node *node)
     struct own *own = calloc(1, sizeof *own);
     if (own == NULL) return NULL;
     own->node = node;
+    step_init(&own->step, own);
     own->cluster = hash64(0, bytes_of_text(node_cluster_id(node)));
     own->terms = calloc(node_ranges(node) + 1u, sizeof *own->terms);
     own->vertices = calloc(node_ranges(node) + 1u, sizeof *own->vertices);

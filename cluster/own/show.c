@@ -52,7 +52,7 @@ static bool find_held(void *ctx, struct bytes key, const struct value *value)
     return !search->any;
 }
 
-static bool search_held(
+static void search_held(
     struct own *own, const struct own_object *object, struct node_execution *execution)
 {
     enum { LOOKED_AT = 10000 };
@@ -71,13 +71,15 @@ static bool search_held(
         forward_put_u8(execution->reply, done);
         forward_put_text(execution->reply, bytes_of(position.key, position.key_size));
     }
-    return true;
 }
 
-bool own_show(struct own *own, enum own_ask what, const struct own_object *object,
+void own_show(struct own *own, enum own_ask what, const struct own_object *object,
     struct node_execution *execution)
 {
-    if (what == OWN_FIND_HELD) return search_held(own, object, execution);
+    if (what == OWN_FIND_HELD) {
+        search_held(own, object, execution);
+        return;
+    }
     struct value value;
     bool home = what == OWN_SHOW_HOME;
     uint16_t bucket = (uint16_t)((home ? NODE_HOME_BUCKETS : NODE_VERTEX_BUCKETS) + object->bucket);
@@ -85,10 +87,9 @@ bool own_show(struct own *own, enum own_ask what, const struct own_object *objec
         node_get_in(own->node, NODE_PENDING, execution->range, bucket, object->tag, &value);
     if (err != OK && err != ERR_NOT_FOUND) {
         forward_put_failure(execution->reply, ANSWER_DAMAGED, err_text(err));
-        return true;
+        return;
     }
     forward_put_u8(execution->reply, FORWARD_DONE);
     forward_put_text(execution->reply, err == OK ? value.bytes : bytes_of("", 0));
     if (!home) put_events(own, execution->range, object, execution->reply);
-    return true;
 }

@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "base/logger.h"
 #include "cluster/own/internal.h"
 
@@ -30,9 +29,29 @@ static uint16_t home_bucket(const struct step *step)
     return (uint16_t)(NODE_HOME_BUCKETS + step->object.bucket);
 }
 
-static void fail(struct step *step, enum err err)
+void step_fail(struct step *step, enum err err)
 {
     if (step->err == OK) step->err = err;
+}
+
+void step_put(
+    struct step *step, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    if (step->err != OK) return;
+    uint8_t *at = node_put_in(step->node, step->range, bucket, key, value.size, expires_ms);
+    if (at == NULL) step->err = ERR_NOMEM;
+    if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
+}
+
+static enum err get(
+    const struct step *step, uint16_t bucket, struct bytes key, struct value *value_out)
+{
+    return node_get_in(step->node, NODE_PENDING, step->range, bucket, key, value_out);
+}
+
+static void remove_key(struct step *step, uint16_t bucket, struct bytes key)
+{
+    if (!node_delete_in(step->node, step->range, bucket, key)) step_fail(step, ERR_NOMEM);
 }
 
 static void clear_vertex(struct own_vertex *vertex)
@@ -50,8 +69,7 @@ struct own_vertex *step_vertex(struct step *step)
     struct own_vertex *vertex = &step->vertex;
     if (step->has_vertex) return vertex;
     struct value value;
-    enum err err = node_get_in(
-        step->node, NODE_PENDING, step->range, vertex_bucket(step), step->object.tag, &value);
+    enum err err = get(step, vertex_bucket(step), step->object.tag, &value);
     step->stored = err == OK;
     if (err == OK) err = own_get_vertex(value.bytes, vertex);
     if (err == OK && vertex->cluster != step->own->cluster) vertex->until_ms = 0;
@@ -61,7 +79,7 @@ struct own_vertex *step_vertex(struct step *step)
         directory_vertex_init(&vertex->core, step->range, home);
         err = OK;
     }
-    if (err != OK) fail(step, err);
+    step_fail(step, err);
     step->has_vertex = err == OK;
     return step->has_vertex ? vertex : NULL;
 }
@@ -71,8 +89,7 @@ static struct own_home *home_of(struct step *step)
     struct own_home *home = &step->home;
     if (step->has_home) return home;
     struct value value;
-    enum err err = node_get_in(
-        step->node, NODE_PENDING, step->range, home_bucket(step), step->object.tag, &value);
+    enum err err = get(step, home_bucket(step), step->object.tag, &value);
     step->home_stored = err == OK;
     if (err == OK) err = own_get_home(value.bytes, home);
     if (err == ERR_NOT_FOUND) {
@@ -82,7 +99,7 @@ static struct own_home *home_of(struct step *step)
         home->repaired_ms = home->repairs = 0;
         err = OK;
     }
-    if (err != OK) fail(step, err);
+    step_fail(step, err);
     step->has_home = err == OK;
     return step->has_home ? home : NULL;
 }
@@ -90,8 +107,7 @@ static struct own_home *home_of(struct step *step)
 static int64_t later_end(struct step *step, struct bytes name, int64_t end_ms)
 {
     struct value value;
-    enum err err =
-        node_get_in(step->node, NODE_PENDING, step->range, step->object.bucket, name, &value);
+    enum err err = get(step, step->object.bucket, name, &value);
     if (err == ERR_NOT_FOUND) return end_ms;
     if (err != OK || value.expires_ms == 0) return INT64_MAX;
     return value.expires_ms > end_ms ? value.expires_ms : end_ms;
@@ -137,33 +153,22 @@ static int64_t vertex_due_ms(const struct step *step)
     return due_ms;
 }
 
-static void remove_record(struct step *step, uint16_t bucket)
-{
-    if (!node_delete_in(step->node, step->range, bucket, step->object.tag)) fail(step, ERR_NOMEM);
-}
-
 static void put_record(struct step *step, uint16_t bucket, int64_t due_ms)
 {
     struct bytes record = buffer_view(&step->record);
     struct value old;
-    bool same =
-        node_get_in(step->node, NODE_PENDING, step->range, bucket, step->object.tag, &old) == OK &&
-        old.expires_ms == due_ms && bytes_equal(old.bytes, record);
+    bool same = get(step, bucket, step->object.tag, &old) == OK && old.expires_ms == due_ms &&
+        bytes_equal(old.bytes, record);
     if (same) return;
-    uint8_t *at = step->record.failed
-        ? NULL
-        : node_put_in(step->node, step->range, bucket, step->object.tag, record.size, due_ms);
-    if (at == NULL)
-        fail(step, ERR_NOMEM);
-    else
-        memcpy(at, record.at, record.size);
+    if (step->record.failed) step_fail(step, ERR_NOMEM);
+    step_put(step, bucket, step->object.tag, record, due_ms);
 }
 
 static void store_vertex(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
     if (vertex->core.phase == DIRECTORY_OUT) {
-        if (step->stored) remove_record(step, vertex_bucket(step));
+        if (step->stored) remove_key(step, vertex_bucket(step), step->object.tag);
         return;
     }
     if (is_calm(vertex) && vertex->look_ms == 0 && values_end_ms(step) == 0)
@@ -177,7 +182,7 @@ static void store_home(struct step *step)
 {
     const struct directory_home *core = &step->home.core;
     if (core->count == 0) {
-        if (step->home_stored) remove_record(step, home_bucket(step));
+        if (step->home_stored) remove_key(step, home_bucket(step), step->object.tag);
         return;
     }
     bool waits = core->phase == DIRECTORY_FREEZING && !core->hurries;
@@ -201,13 +206,11 @@ static void send_value(struct step *step, uint16_t to, struct bytes name)
 {
     struct value value;
     uint16_t bucket = step->object.bucket;
-    enum err err = node_get_in(step->node, NODE_PENDING, step->range, bucket, name, &value);
+    enum err err = get(step, bucket, name, &value);
     if (err == ERR_NOT_FOUND) return;
     if (err == OK && value.bytes.size > ASKED_FOR) err = node_admit(step->node, value.bytes.size);
-    if (err != OK) {
-        fail(step, err);
-        return;
-    }
+    step_fail(step, err);
+    if (err != OK) return;
     channel_send(step, to,
         &(struct own_message){.kind = OWN_MESSAGE_VALUE,
             .bucket = bucket,
@@ -215,7 +218,7 @@ static void send_value(struct step *step, uint16_t to, struct bytes name)
             .name = name,
             .value = value.bytes,
             .expires_ms = value.expires_ms});
-    if (!node_delete_in(step->node, step->range, bucket, name)) fail(step, ERR_NOMEM);
+    remove_key(step, bucket, name);
 }
 
 static void send_values(struct step *step, uint16_t to)
@@ -246,7 +249,7 @@ static void note_name(struct step *step, struct bytes key)
     if (bytes_equal(key, step->object.tag) || has_name(vertex, key)) return;
     forward_put_text(&vertex->names, key);
     vertex->name_count++;
-    if (vertex->names.failed) fail(step, ERR_NOMEM);
+    if (vertex->names.failed) step_fail(step, ERR_NOMEM);
 }
 
 /* Of keys that are gone. */
@@ -266,36 +269,27 @@ static void forget_names(struct step *step)
     struct bytes left = buffer_view(&step->message);
     buffer_reset(&vertex->names, SIZE_MAX);
     if (step->message.failed || buffer_append(&vertex->names, left.at, left.size) != OK)
-        fail(step, ERR_NOMEM);
+        step_fail(step, ERR_NOMEM);
 }
 
+/* Returns the step, made ready for a transaction in the range, which somebody else may have begun. */
 static struct step *step_of(struct own *own, uint16_t range)
 {
     struct step *step = &own->step;
-    step->own = own;
-    step->node = own->node;
     step->range = range;
     step->err = OK;
-    step->has_vertex = step->has_home = false;
-    return step;
-}
-
-/* For a transaction that somebody else has begun. */
-static struct step *borrow(struct own *own, uint16_t range, const struct own_object *object)
-{
-    struct step *step = step_of(own, range);
-    step->object = *object;
     return step;
 }
 
 enum err own_note_key(
     struct own *own, uint16_t range, const struct own_object *object, struct bytes key)
 {
-    struct step *step = borrow(own, range, object);
+    struct step *step = step_of(own, range);
+    step_turn_to(step, object);
     if (step_vertex(step) == NULL) return step->err;
     bool known = has_name(&step->vertex, key);
     if (!known && step->vertex.name_count >= OWN_KEYS_MAX) forget_names(step);
-    if (!known && step->vertex.name_count >= OWN_KEYS_MAX) fail(step, ERR_FULL);
+    if (!known && step->vertex.name_count >= OWN_KEYS_MAX) step_fail(step, ERR_FULL);
     if (!known && step->err == OK) note_name(step, key);
     if (!known) store(step);
     step->has_vertex = false;
@@ -305,7 +299,8 @@ enum err own_note_key(
 enum err own_note_end(
     struct own *own, uint16_t range, const struct own_object *object, int64_t expires_ms)
 {
-    struct step *step = borrow(own, range, object);
+    struct step *step = step_of(own, range);
+    step_turn_to(step, object);
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return step->err;
     int64_t now_ms = node_now_ms(own->node);
@@ -323,15 +318,8 @@ static void take_value(struct step *step, const struct own_message *message)
 {
     struct bytes value = message->value;
     if (step_vertex(step) == NULL) return;
-    enum err err = value.size > ASKED_FOR ? node_admit(step->node, value.size) : OK;
-    uint8_t *at = err != OK ? NULL
-                            : node_put_in(step->node, step->range, message->bucket, message->name,
-                                  value.size, message->expires_ms);
-    if (at == NULL) {
-        fail(step, err != OK ? err : ERR_NOMEM);
-        return;
-    }
-    if (value.size > 0) memcpy(at, value.at, value.size);
+    if (value.size > ASKED_FOR) step_fail(step, node_admit(step->node, value.size));
+    step_put(step, message->bucket, message->name, value, message->expires_ms);
     note_name(step, message->name);
 }
 
@@ -344,7 +332,7 @@ static void on_send(void *ctx, const struct directory_message *message)
     if (to == step->range) {
         struct directory_message *place = RING_ADD(&step->here);
         if (place == NULL)
-            fail(step, ERR_NOMEM);
+            step_fail(step, ERR_NOMEM);
         else
             *place = *message;
         return;
@@ -366,6 +354,12 @@ static void wake(struct step *step, uint64_t awaits)
     if (place != NULL) *place = awaits; /* without memory it comes again when it is late */
 }
 
+static void remove_waiter(struct own_vertex *vertex, size_t place)
+{
+    memmove(vertex->waiters.at + place, vertex->waiters.at + place + 1,
+        (--vertex->waiters.count - place) * sizeof *vertex->waiters.at);
+}
+
 static void on_granted(void *ctx, uint32_t number, uint64_t fence)
 {
     struct step *step = ctx;
@@ -374,8 +368,7 @@ static void on_granted(void *ctx, uint32_t number, uint64_t fence)
     if (vertex->waiters.at[0].id != OWN_COMMANDS)
         own_note_event(step, OWN_EVENT_GRANTED, (uint16_t)number, fence);
     struct own_waiter first = vertex->waiters.at[0];
-    memmove(vertex->waiters.at, vertex->waiters.at + 1,
-        --vertex->waiters.count * sizeof *vertex->waiters.at);
+    remove_waiter(vertex, 0);
     vertex->cluster = step->own->cluster;
     vertex->holder = first.id;
     /* if it does not ask at this moment it may be gone; when it asks again it gets all of its time */
@@ -386,17 +379,11 @@ static void on_granted(void *ctx, uint32_t number, uint64_t fence)
     wake(step, own_awaits(step->range, &step->object) + first.id);
 }
 
-static struct directory_out out_of(struct step *step)
-{
-    return (struct directory_out){
-        .ctx = step, .send = on_send, .granted = on_granted, .entrance = near_entrance};
-}
-
 static uint64_t fence_now(struct step *step)
 {
     uint64_t lead = 0;
-    enum err err = own_lead(step->own, step->range, &lead);
-    if (err != OK) fail(step, err);
+    step_fail(
+        step, channel_get_number(step->node, step->range, bytes_of_text(OWN_LEAD_KEY), &lead));
     return own_fence_at(node_now_ms(step->node)) + lead;
 }
 
@@ -423,8 +410,7 @@ static bool has_lapsed(const struct step *step)
 static void leave(struct own_vertex *vertex, size_t place)
 {
     directory_leave(&vertex->core, (uint32_t)place);
-    memmove(vertex->waiters.at + place, vertex->waiters.at + place + 1,
-        (--vertex->waiters.count - place) * sizeof *vertex->waiters.at);
+    remove_waiter(vertex, place);
 }
 
 /* Who waits at this moment is believed again. All at once: each change writes the whole record. */
@@ -456,9 +442,8 @@ static void lapse(struct step *step)
         if (vertex->waiters.at[i].until_ms <= now_ms) leave(vertex, i);
     }
     struct directory_settings settings = settings_of(step);
-    struct directory_out out = out_of(step);
     while (vertex->core.held && has_lapsed(step))
-        directory_release(&vertex->core, &settings, &out);
+        directory_release(&vertex->core, &settings, &step->out);
     /* commands that are still at it */
     if (vertex->core.held && vertex->holder == OWN_COMMANDS && vertex->until_ms <= now_ms)
         vertex->until_ms = now_ms + COMMANDS_MS;
@@ -473,8 +458,7 @@ static void home_repair(struct step *step)
     if (home == NULL || now_ms - home->repaired_ms < REPAIR_PAUSE_MS) return;
     home->repaired_ms = now_ms;
     home->repairs++;
-    struct directory_out out = out_of(step);
-    directory_home_repair(&home->core, &out);
+    directory_home_repair(&home->core, &step->out);
 }
 
 /* Whether anybody needs the key any more is asked of all. Fences go by the time then: it must have caught up. */
@@ -483,8 +467,7 @@ static void home_retire(struct step *step)
     struct own_home *home = home_of(step);
     if (home == NULL || home->core.phase != DIRECTORY_ACTIVE) return;
     home->repaired_ms = node_now_ms(step->node);
-    struct directory_out out = out_of(step);
-    directory_home_retire(&home->core, &out);
+    directory_home_retire(&home->core, &step->out);
 }
 
 struct found_names {
@@ -509,8 +492,7 @@ static bool find_restored(struct step *step)
     uint8_t at[KEY_SIZE_MAX + 2];
     struct bytes tag = step->object.tag;
     struct found_names found = {.step = step};
-    enum err err =
-        node_get_in(step->node, NODE_PENDING, step->range, step->object.bucket, tag, &value);
+    enum err err = get(step, step->object.bucket, tag, &value);
     found.any = err != ERR_NOT_FOUND;
     if (tag.size + 2 > KEY_SIZE_MAX) return found.any;
     at[0] = '{';
@@ -519,7 +501,7 @@ static bool find_restored(struct step *step)
     bool more;
     err = node_page(step->node, step->range, step->object.bucket, bytes_of(at, tag.size + 2),
         (struct bytes){0}, UINT64_MAX, &more, find_name, &found);
-    if (err != OK) fail(step, err);
+    step_fail(step, err);
     return found.any;
 }
 
@@ -538,13 +520,12 @@ static void home_join(struct step *step, const struct directory_message *join)
 {
     struct own_home *home = home_of(step);
     if (home == NULL) return;
-    struct directory_out out = out_of(step);
     bool restored = home->core.count == 0 && join->from != step->range && find_restored(step);
-    if (!own_home_reserve(home)) fail(step, ERR_NOMEM);
+    if (!own_home_reserve(home)) step_fail(step, ERR_NOMEM);
     if (step->err != OK) return;
-    if (restored) directory_home_add(&home->core, step->range, &out);
-    if (!own_home_reserve(home)) fail(step, ERR_NOMEM);
-    if (step->err == OK) directory_home_step(&home->core, join, &out);
+    if (restored) directory_home_add(&home->core, step->range, &step->out);
+    if (!own_home_reserve(home)) step_fail(step, ERR_NOMEM);
+    if (step->err == OK) directory_home_step(&home->core, join, &step->out);
 }
 
 static void home_take(struct step *step, const struct directory_message *message)
@@ -554,9 +535,8 @@ static void home_take(struct step *step, const struct directory_message *message
         return;
     }
     struct own_home *home = home_of(step);
-    struct directory_out out = out_of(step);
     if (home != NULL && is_expected(directory_home_expects(&home->core, message), step, message))
-        directory_home_step(&home->core, message, &out);
+        directory_home_step(&home->core, message, &step->out);
 }
 
 /* ---- steps ---- */
@@ -566,13 +546,12 @@ static void vertex_take(struct step *step, const struct directory_message *messa
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return;
     struct directory_settings settings = settings_of(step);
-    struct directory_out out = out_of(step);
     bool first = message->type == DIRECTORY_ATTACH && message->parent == step->range;
     settings.needed =
         message->type == DIRECTORY_FREEZE && message->retires && values_end_ms(step) != 0;
     if (first && vertex->core.home == (HOME_BIT | step->range)) (void)find_restored(step);
     if (is_expected(directory_expects(&vertex->core, message), step, message))
-        directory_step(&vertex->core, &settings, message, &out);
+        directory_step(&vertex->core, &settings, message, &step->out);
     lapse(step);
 }
 
@@ -607,12 +586,21 @@ void step_take(struct step *step, const struct own_message *message)
     settle(step);
 }
 
+void step_tell_home(struct step *step, uint16_t home, enum own_message_kind kind)
+{
+    struct own_message message = {
+        .kind = kind, .bucket = step->object.bucket, .tag = step->object.tag};
+    if (home == step->range)
+        step_take(step, &message);
+    else
+        channel_send(step, home, &message);
+}
+
 void step_home_due(struct step *step)
 {
     struct own_home *home = home_of(step);
-    struct directory_out out = out_of(step);
     if (home != NULL && home->core.phase == DIRECTORY_FREEZING)
-        directory_home_hurry(&home->core, &out);
+        directory_home_hurry(&home->core, &step->out);
     settle(step);
 }
 
@@ -631,13 +619,12 @@ void step_ask(struct step *step, const struct own_waiter *waiter)
     if (vertex->core.held && vertex->holder == waiter->id) return;
     struct own_waiter *place = ARRAY_ADD(&vertex->waiters);
     if (place == NULL) {
-        fail(step, ERR_NOMEM);
+        step_fail(step, ERR_NOMEM);
         return;
     }
     *place = *waiter;
     struct directory_settings settings = settings_of(step);
-    struct directory_out out = out_of(step);
-    directory_ask(&vertex->core, &settings, &out);
+    directory_ask(&vertex->core, &settings, &step->out);
     lapse(step);
     settle(step);
 }
@@ -659,15 +646,9 @@ static void look_whether_needed(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
     int64_t now_ms = node_now_ms(step->node), end_ms = values_end_ms(step);
-    uint16_t home = (uint16_t)vertex->core.home;
     vertex->look_ms = end_ms == INT64_MAX ? 0 : (end_ms > now_ms ? end_ms : now_ms) + UNUSED_MS;
     if (end_ms != 0 || vertex->core.fence > fence_now(step)) return;
-    struct own_message message = {
-        .kind = OWN_MESSAGE_RETIRE, .bucket = step->object.bucket, .tag = step->object.tag};
-    if (home == step->range)
-        home_retire(step);
-    else
-        channel_send(step, home, &message);
+    step_tell_home(step, (uint16_t)vertex->core.home, OWN_MESSAGE_RETIRE);
 }
 
 void step_due(struct step *step)
@@ -689,8 +670,7 @@ void step_release(struct step *step)
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return;
     struct directory_settings settings = settings_of(step);
-    struct directory_out out = out_of(step);
-    if (vertex->core.held) directory_release(&vertex->core, &settings, &out);
+    if (vertex->core.held) directory_release(&vertex->core, &settings, &step->out);
     lapse(step);
     settle(step);
 }
@@ -722,12 +702,20 @@ enum err step_end(struct step *step, ticket_t *ticket_out)
         node_txn_abort(own->node);
         return step->err;
     }
-    *ticket_out = node_txn_commit(own->node);
+    ticket_t ticket = node_txn_commit(own->node);
+    if (ticket_out != NULL) *ticket_out = ticket;
     for (size_t i = 0; i < step->ends.count; i++)
         channel_note(own, step->range, &step->ends.at[i]);
     for (size_t i = 0; i < step->wakes.count; i++)
         node_wake(own->node, step->wakes.at[i]);
     return OK;
+}
+
+void step_init(struct step *step, struct own *own)
+{
+    *step = (struct step){.own = own,
+        .node = own->node,
+        .out = {.ctx = step, .send = on_send, .granted = on_granted, .entrance = near_entrance}};
 }
 
 void step_free(struct step *step)
