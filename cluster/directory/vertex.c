@@ -27,16 +27,18 @@ static uint32_t any_of(const struct directory_vertex *vertex, const struct direc
     return find->path[hash % find->count];
 }
 
+/* Returns the first of those that cost least: as the hub of all, or as the end of an edge from here. */
 static uint32_t cheapest_of(const struct directory_vertex *vertex,
     const struct directory_settings *settings, const struct directory_message *find)
 {
-    uint32_t best = find->path[0];
-    uint32_t best_cost = settings->cost(settings->ctx, vertex->self, best);
-    for (uint32_t i = 1; i < find->count; i++) {
-        uint32_t cost = settings->cost(settings->ctx, vertex->self, find->path[i]);
-        if (cost >= best_cost) continue;
+    uint32_t best = find->path[0], least = UINT32_MAX;
+    for (uint32_t i = 0; i < find->count; i++) {
+        uint32_t cost = settings->policy == DIRECTORY_DYNAMIC_STAR
+            ? settings->hub_cost(settings->ctx, find->path[i])
+            : settings->cost(settings->ctx, vertex->self, find->path[i]);
+        if (cost >= least) continue;
         best = find->path[i];
-        best_cost = cost;
+        least = cost;
     }
     return best;
 }
@@ -67,19 +69,6 @@ static uint32_t pair_min_of(const struct directory_vertex *vertex,
     }
 }
 
-static uint32_t best_hub_of(
-    const struct directory_settings *settings, const struct directory_message *find)
-{
-    uint32_t best = find->path[0];
-    uint32_t least = settings->hub_cost(settings->ctx, best);
-    for (uint32_t i = 1; i < find->count; i++) {
-        uint32_t cost = settings->hub_cost(settings->ctx, find->path[i]);
-        if (cost < least) best = find->path[i];
-        if (cost < least) least = cost;
-    }
-    return best;
-}
-
 /* Where the link turns when the request passes. */
 static uint32_t turned(const struct directory_vertex *vertex,
     const struct directory_settings *settings, const struct directory_message *find)
@@ -96,7 +85,6 @@ static uint32_t turned(const struct directory_vertex *vertex,
     case DIRECTORY_PAIR_MIN:
         return pair_min_of(vertex, settings, find);
     case DIRECTORY_DYNAMIC_STAR:
-        return best_hub_of(settings, find);
     case DIRECTORY_EDGE_MIN:
         break;
     }
