@@ -99,13 +99,6 @@ void record_end(struct buffer *out, const uint8_t *end)
     buffer_wrote(out, (size_t)(end - (out->at + out->size)));
 }
 
-void record_put(struct buffer *out, const struct record *record)
-{
-    if (!is_written(record) && record->items.size == 0) return;
-    uint8_t *to = record_begin(out, record, record->items.size);
-    if (to != NULL) record_end(out, put_bytes(to, record->items));
-}
-
 /* ---- merging ---- */
 
 /* Stamps differ if all goes well. Whatever a peer sends, the order must not depend on who asks. */

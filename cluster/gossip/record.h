@@ -43,9 +43,6 @@ struct record {
 /* Borrows from `stored`, and looks at all of it. ERR_CORRUPT. Empty bytes are the record of a key that was never
  * written. */
 enum err record_get(struct bytes stored, struct record *record_out) MUST_CHECK;
-/* Appends the stored form; a failed append is remembered by the buffer. This is no way to write to a key that has
- * items: see record_write(). */
-void record_put(struct buffer *out, const struct record *record);
 
 /* Appends what both say together, and nothing if that is what `a` says already. It may be larger than RECORD_MAX.
  * ERR_CORRUPT, ERR_NOMEM. */

@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+#include "cluster/gossip/items_internal.h"
 #include "cluster/gossip/record.h"
 #include "tests/cluster/gossip/laws.h"
 
@@ -108,6 +109,13 @@ static bool shows_value(const struct replica *replica, const char *value)
 }
 
 TestSuite(gossip_record, .init = begin, .fini = end);
+
+/* Appends the stored form of a register, whatever was there before. */
+static void record_put(struct buffer *out, const struct record *record)
+{
+    if (record->stamp.time == 0 && record->items.size == 0) return;
+    record_end(out, put_bytes(record_begin(out, record, record->items.size), record->items));
+}
 
 /* ---- bytes ---- */
 
