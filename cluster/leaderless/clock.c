@@ -103,32 +103,23 @@ static void stamps_from(struct leaderless *leaderless, uint64_t time)
 bool stamps_promise(struct leaderless *leaderless, uint64_t time)
 {
     uint64_t kept;
-    ticket_t ticket;
     /* whose clock says so will hear that it is wrong */
     if (time > clock_bound(leaderless)) return false;
     if (local_note(leaderless, 0, PROMISED, &kept) && kept >= time) return true;
     /* enough for those who ask next */
     leaderless->promised = time + ((uint64_t)leaderless->forget_after_ms / 2 << 16);
     stamps_from(leaderless, leaderless->promised);
-    (void)clock_keep(leaderless, &ticket);
+    (void)clock_keep(leaderless);
     return false;
 }
 
-bool clock_keep(struct leaderless *leaderless, ticket_t *ticket_out)
+ticket_t clock_keep(struct leaderless *leaderless)
 {
-    enum { RECORD_SIZE = 256 };
-    struct node *node = leaderless->node;
-    if (!node_serves(node, leaderless->local) || node_admit_removal(node, RECORD_SIZE) != OK)
-        return false;
-    node_txn_begin(node);
+    if (!local_begin(leaderless, NOTES_BYTES)) return 0;
     uint64_t correction = (uint64_t)leaderless->stats.clock_correction_ms;
-    if (!local_set_note(leaderless, 0, CORRECTION, correction) || !stamps_keep(leaderless) ||
-        !local_set_note(leaderless, 0, PROMISED, leaderless->promised)) {
-        node_txn_abort(node);
-        return false;
-    }
-    *ticket_out = node_txn_commit(node);
-    return true;
+    bool room = local_set_note(leaderless, 0, CORRECTION, correction) && stamps_keep(leaderless) &&
+        local_set_note(leaderless, 0, PROMISED, leaderless->promised);
+    return local_end(leaderless, room);
 }
 
 /* ---- what others' clocks say ---- */
@@ -151,10 +142,9 @@ static int64_t ahead_ns(const struct leaderless *leaderless, const struct acquai
 static void return_stamps(struct leaderless *leaderless)
 {
     uint64_t now = stamp_time(clock_ns(leaderless));
-    ticket_t ticket;
     if (leaderless->stamped <= clock_bound(leaderless)) return;
     leaderless->stamped = now > leaderless->promised ? now : leaderless->promised;
-    (void)clock_keep(leaderless, &ticket);
+    (void)clock_keep(leaderless);
 }
 
 static void note_correction(struct leaderless *leaderless, int64_t middle_ns)
@@ -165,8 +155,7 @@ static void note_correction(struct leaderless *leaderless, int64_t middle_ns)
     leaderless->stats.clock_correction_ms = correction;
     if (correction != 0)
         log_warn("this node's clock is off those of the others", "ms=%lld", (long long)-correction);
-    ticket_t ticket;
-    (void)clock_keep(leaderless, &ticket);
+    (void)clock_keep(leaderless);
 }
 
 /* Of an even number the lower one: to be behind loses a race, to be ahead wins those that come later. */
@@ -174,13 +163,11 @@ void clock_turn(struct leaderless *leaderless)
 {
     int64_t offsets[HEARD_MAX] = {0};
     uint32_t count = 1;
-    ticket_t ticket;
     (void)wall_ns(leaderless);
-    if (!leaderless->noted) leaderless->noted = clock_keep(leaderless, &ticket);
+    if (!leaderless->noted) leaderless->noted = clock_keep(leaderless) != 0;
     for (size_t i = 0; i < leaderless->acquaintances.count && count < HEARD_MAX; i++) {
         const struct acquaintance *at = &leaderless->acquaintances.at[i];
-        if (at->heard_ns != 0 &&
-            leaderless->now_ns - at->heard_ns < BELIEVED_MS * UINT64_C(1000000))
+        if (at->heard_ns != 0 && !has_passed(leaderless, at->heard_ns, BELIEVED_MS))
             offsets[count++] = ahead_ns(leaderless, at);
     }
     if (count == 1) return; /* nobody says anything: what was known before holds */
@@ -193,8 +180,7 @@ void clock_turn(struct leaderless *leaderless)
     note_correction(leaderless, middle_ns);
 }
 
-/* NULL: no memory. */
-static struct acquaintance *acquaintance_of(struct leaderless *leaderless, uint16_t node)
+struct acquaintance *acquaintance_of(struct leaderless *leaderless, uint16_t node)
 {
     for (size_t i = 0; i < leaderless->acquaintances.count; i++) {
         if (leaderless->acquaintances.at[i].node == node) return &leaderless->acquaintances.at[i];
@@ -281,27 +267,6 @@ bool clock_note_durable(struct leaderless *leaderless, uint16_t from, const stru
     at->durable = telling->durable;
     at->durable_start = telling->durable_start;
     return true;
-}
-
-bool clock_has_heard(const struct leaderless *leaderless, uint16_t from)
-{
-    for (size_t i = 0; i < leaderless->acquaintances.count; i++) {
-        const struct acquaintance *at = &leaderless->acquaintances.at[i];
-        if (at->node == from) return at->start != 0;
-    }
-    return false;
-}
-
-bool clock_is_silent(struct leaderless *leaderless, uint16_t member)
-{
-    const struct acquaintance *at = acquaintance_of(leaderless, member);
-    return at != NULL && at->silent;
-}
-
-void clock_note_silent(struct leaderless *leaderless, uint16_t member)
-{
-    struct acquaintance *at = acquaintance_of(leaderless, member);
-    if (at != NULL) at->silent = true;
 }
 
 bool clock_is_settled(const struct leaderless *leaderless)

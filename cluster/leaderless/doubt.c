@@ -21,15 +21,11 @@ bool doubt_is(struct leaderless *leaderless, uint16_t range)
 
 static bool set(struct leaderless *leaderless, uint16_t range, bool doubt)
 {
-    enum { RECORD_SIZE = 128 };
-    struct node *node = leaderless->node;
-    if (!node_serves(node, leaderless->local) || node_admit_removal(node, RECORD_SIZE) != OK)
-        return false;
-    node_txn_begin(node);
+    if (!local_begin(leaderless, NOTES_BYTES)) return false;
     /* below its floor a replica has all: this one may not */
     bool room = local_set_note(leaderless, range, DOUBT, doubt) &&
         (!doubt || local_set_note(leaderless, range, FLOOR, 0));
-    if (!local_end(leaderless, room)) return false;
+    if (local_end(leaderless, room) == 0) return false;
     leaderless->tended[range].doubt = doubt;
     leaderless->tended[range].doubt_known = true;
     if (doubt) leaderless->tended[range].floor = 0;
@@ -62,13 +58,12 @@ static void mend(struct leaderless *leaderless, const struct damage_place *place
     struct value value;
     bool damaged =
         node_get_in(node, NODE_PENDING, leaderless->local, range, key, &value) == ERR_CORRUPT;
-    if (alone || !damaged || node_admit_removal(node, RECORD_SIZE) != OK) return;
+    if (alone || !damaged || !local_begin(leaderless, RECORD_SIZE)) return;
     log_warn("a damaged record is fetched from the other replicas", "range=%u", range);
-    node_txn_begin(node);
     bool room = node_delete_in(node, leaderless->local, range, key) &&
         local_set_note(leaderless, range, DOUBT, 1) &&
         local_set_note(leaderless, range, FLOOR, 0) && local_set_note(leaderless, range, SUMMED, 0);
-    if (!local_end(leaderless, room)) return;
+    if (local_end(leaderless, room) == 0) return;
     leaderless->tended[range] = (struct tended){.doubt = true, .doubt_known = true};
 }
 

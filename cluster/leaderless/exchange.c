@@ -11,9 +11,8 @@
  *
  *   KEYS      behind `key`, those in such leaves, in order:
  *             the bits | u8 end | text last | n * {text key, u64 digest, stamp}
- *   *   RECORDS   up to `key`, in order:
+ *   RECORDS   up to `key`, in order:
  *             u8 end | n * {u8 EXCHANGE_GIVES, text key, text record} or {u8 EXCHANGE_WANTS or _GONE, text key}
- *
  *
  * until all keys were compared; and sends each record that is wanted (MERGE). Writes go on meanwhile: what is compared
  * was there at the latest when this began.
@@ -34,7 +33,7 @@ enum {
 enum { EXCHANGE_GIVES = 1, EXCHANGE_WANTS, EXCHANGE_GONE };
 
 struct exchange {
-    struct exchange *next;
+    struct list_link link;
     uint64_t id;
     uint16_t range, member;
     enum exchange_way way;
@@ -45,7 +44,7 @@ struct exchange {
     uint64_t floor; /* the higher one of both, as they were when this began */
     uint64_t asked_ns, heard_ns;
     uint8_t bits[BITS];
-    struct buffer after; /* keys up to this one were compared */
+    struct node_position after; /* keys up to this one were compared */
     void (*done)(void *ctx, uint16_t member, bool complete);
     void *ctx;
 };
@@ -56,29 +55,6 @@ static bool has_bit(const uint8_t *bits, struct bytes key)
     return (bits[leaf / 8] >> leaf % 8 & 1) != 0;
 }
 
-static void put_stamp(struct buffer *out, const struct stamp *stamp)
-{
-    forward_put_u64(out, stamp->time);
-    forward_put_u32(out, stamp->start);
-    forward_put_u16(out, stamp->node);
-}
-
-static struct stamp get_stamp(struct forward_reader *reader)
-{
-    struct stamp stamp = {.time = forward_get_u64(reader)};
-    stamp.start = forward_get_u32(reader);
-    stamp.node = forward_get_u16(reader);
-    return stamp;
-}
-
-static void tell_buffer(
-    struct leaderless *leaderless, uint16_t to, struct telling telling, struct buffer *record)
-{
-    telling.record = buffer_view(record);
-    if (!record->failed) tell(leaderless, to, &telling);
-    buffer_deinit(record);
-}
-
 /* ---- walking over this node's records ---- */
 
 struct visit {
@@ -87,7 +63,6 @@ struct visit {
     enum exchange_way way;
     const uint8_t *bits;
     struct buffer *out;
-    size_t bytes_max;
     struct bytes last; /* not beyond this key; none: to the end */
     bool passed; /* beyond it */
     /* of who answers: what the other has, in order */
@@ -101,14 +76,11 @@ struct visit {
 
 /* Visits the range's records behind *position until each() says no. *end_out: that was the end. False: some cannot be
  * read, and must not be taken for absent. */
-static bool walk(struct leaderless *leaderless, uint16_t range, struct node_position *position,
-    struct bytes after, bool (*each)(void *ctx, struct bytes key, const struct value *value),
-    struct visit *visit, bool *end_out)
+static bool walk(struct visit *visit, struct node_position *position,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), bool *end_out)
 {
-    *position = node_position_behind(leaderless->local, after);
-    visit->leaderless = leaderless;
-    enum err err = node_walk(
-        leaderless->node, NODE_COMMITTED, range, position, VISITS_MAX, end_out, each, visit);
+    enum err err = node_walk(visit->leaderless->node, NODE_COMMITTED, visit->range, position,
+        VISITS_MAX, end_out, each, visit);
     *end_out = *end_out || visit->passed;
     return err == OK;
 }
@@ -130,65 +102,61 @@ static bool list_key(void *ctx, struct bytes key, const struct value *value)
     struct stamp stamp = record_newest(value->bytes);
     forward_put_text(visit->out, key);
     forward_put_u64(visit->out, local_digest(key, value->bytes));
-    put_stamp(visit->out, &stamp);
-    return buffer_view(visit->out).size < visit->bytes_max;
+    forward_put_u64(visit->out, stamp.time);
+    forward_put_u32(visit->out, stamp.start);
+    forward_put_u16(visit->out, stamp.node);
+    return buffer_view(visit->out).size < KEYS_BYTES;
 }
 
-static void ask_keys(struct leaderless *leaderless, struct exchange *exchange)
+/* Appends the body of KEYS. False: some records cannot be read, or there is no memory. */
+static bool put_keys(struct leaderless *leaderless, struct exchange *exchange, struct buffer *out)
 {
-    struct buffer list = {0}, out = {0};
-    struct visit visit = {.bits = exchange->bits, .out = &list, .bytes_max = KEYS_BYTES};
-    struct node_position position;
-    struct bytes after = buffer_view(&exchange->after);
-    bool end;
-    if (!walk(leaderless, exchange->range, &position, after, list_key, &visit, &end))
-        out.failed = true;
-    if (buffer_append(&out, exchange->bits, BITS) != OK) out.failed = true;
-    forward_put_u8(&out, end);
-    forward_put_text(&out, end ? bytes_of(NULL, 0) : bytes_of(position.key, position.key_size));
-    struct bytes keys = buffer_view(&list);
-    if (list.failed || (keys.size > 0 && buffer_append(&out, keys.at, keys.size) != OK))
-        out.failed = true;
+    struct buffer list = {0};
+    struct visit visit = {
+        .leaderless = leaderless, .range = exchange->range, .bits = exchange->bits, .out = &list};
+    struct node_position position = exchange->after;
+    bool end, whole = walk(&visit, &position, list_key, &end) && !list.failed;
+    whole = whole && buffer_append(out, exchange->bits, BITS) == OK;
+    forward_put_u8(out, end);
+    forward_put_text(out, end ? bytes_of(NULL, 0) : position_key(&position));
+    whole = whole && (list.size == 0 || buffer_append(out, list.at, list.size) == OK);
     buffer_deinit(&list);
-    struct telling telling = {.kind = TELL_KEYS,
-        .way = (uint8_t)exchange->way,
-        .range = exchange->range,
-        .id = exchange->id,
-        .index = exchange->index,
-        .stamp = {.time = floor_of(leaderless, exchange->range)},
-        .key = after};
-    tell_buffer(leaderless, exchange->member, telling, &out);
+    return whole;
 }
 
-static void ask_tree(struct leaderless *leaderless, struct exchange *exchange)
+/* Appends the body of TREE. False: some leaves cannot be read. */
+static bool put_tree(struct leaderless *leaderless, struct exchange *exchange, struct buffer *out)
 {
     uint64_t leaves[LEAVES];
-    struct buffer out = {0};
     exchange->floor = floor_of(leaderless, exchange->range);
-    if (!local_leaves(leaderless, exchange->range, leaves)) return;
-    forward_put_u64(&out, exchange->least);
+    if (!local_leaves(leaderless, exchange->range, leaves)) return false;
+    forward_put_u64(out, exchange->least);
     for (uint32_t i = 0; i < LEAVES; i++) {
         if (leaves[i] == 0) continue;
-        forward_put_u16(&out, (uint16_t)i);
-        forward_put_u64(&out, leaves[i]);
+        forward_put_u16(out, (uint16_t)i);
+        forward_put_u64(out, leaves[i]);
     }
-    struct telling telling = {.kind = TELL_TREE,
-        .way = (uint8_t)exchange->way,
-        .range = exchange->range,
-        .id = exchange->id,
-        .index = exchange->index,
-        .stamp = {.time = exchange->floor}};
-    tell_buffer(leaderless, exchange->member, telling, &out);
+    return true;
 }
 
 static void ask(struct leaderless *leaderless, struct exchange *exchange)
 {
+    struct buffer out = {0};
     exchange->asked_ns = leaderless->now_ns;
     if (!generation_is_present(leaderless)) return;
-    if (exchange->compares)
-        ask_keys(leaderless, exchange);
-    else
-        ask_tree(leaderless, exchange);
+    bool whole = exchange->compares ? put_keys(leaderless, exchange, &out)
+                                    : put_tree(leaderless, exchange, &out);
+    if (whole && !out.failed)
+        tell(leaderless, exchange->member,
+            &(struct telling){.kind = exchange->compares ? TELL_KEYS : TELL_TREE,
+                .way = (uint8_t)exchange->way,
+                .range = exchange->range,
+                .id = exchange->id,
+                .index = exchange->index,
+                .stamp = {.time = floor_of(leaderless, exchange->range)},
+                .key = position_key(&exchange->after),
+                .record = buffer_view(&out)});
+    buffer_deinit(&out);
 }
 
 struct exchange *exchange_start(struct leaderless *leaderless, uint16_t range, uint16_t member,
@@ -197,35 +165,31 @@ struct exchange *exchange_start(struct leaderless *leaderless, uint16_t range, u
 {
     struct exchange *exchange = calloc(1, sizeof *exchange);
     if (exchange == NULL) return NULL;
-    *exchange = (struct exchange){.next = leaderless->exchanges,
-        .id = ++leaderless->next_id,
+    *exchange = (struct exchange){.id = ++leaderless->next_id,
         .range = range,
         .member = member,
         .way = way,
         .least = least,
         .index = index,
         .heard_ns = leaderless->now_ns,
+        .after = node_position_behind(leaderless->local, (struct bytes){0}),
         .done = done,
         .ctx = ctx};
-    leaderless->exchanges = exchange;
+    list_prepend(&leaderless->exchanges, &exchange->link);
     ask(leaderless, exchange);
     return exchange;
 }
 
-void exchange_cancel(struct leaderless *leaderless, struct exchange *exchange)
+void exchange_cancel(struct exchange *exchange)
 {
-    struct exchange **at = &leaderless->exchanges;
-    while (*at != exchange)
-        at = &(*at)->next;
-    *at = exchange->next;
-    buffer_deinit(&exchange->after);
+    list_remove(&exchange->link);
     free(exchange);
 }
 
 static void finish(struct leaderless *leaderless, struct exchange *exchange, bool complete)
 {
     struct exchange ended = *exchange;
-    exchange_cancel(leaderless, exchange);
+    exchange_cancel(exchange);
     if (complete && ended.way == EXCHANGE_BOTH)
         tend_met(leaderless, ended.range, ended.member, ended.floor);
     ended.done(ended.ctx, ended.member, complete);
@@ -233,10 +197,10 @@ static void finish(struct leaderless *leaderless, struct exchange *exchange, boo
 
 static struct exchange *find(const struct leaderless *leaderless, uint64_t id)
 {
-    struct exchange *exchange = leaderless->exchanges;
-    while (exchange != NULL && exchange->id != id)
-        exchange = exchange->next;
-    return exchange;
+    LIST_EACH (&leaderless->exchanges, struct exchange, link, exchange) {
+        if (exchange->id == id) return exchange;
+    }
+    return NULL;
 }
 
 /* The next keys, when all records so far are on disks. */
@@ -297,7 +261,7 @@ static void on_records(
     struct leaderless *leaderless, struct exchange *exchange, const struct telling *telling)
 {
     /* an answer to what was asked before, once more */
-    bool behind = bytes_compare(telling->key, buffer_view(&exchange->after)) <= 0;
+    bool behind = bytes_compare(telling->key, position_key(&exchange->after)) <= 0;
     struct forward_reader reader = {.rest = telling->record};
     bool end = forward_get_u8(&reader) != 0;
     if (!exchange->compares || exchange->merging > 0 || exchange->end || (behind && !end)) return;
@@ -321,9 +285,7 @@ static void on_records(
         }
     }
     exchange->end = end;
-    buffer_reset(&exchange->after, SIZE_MAX);
-    if (buffer_append(&exchange->after, telling->key.at, telling->key.size) != OK)
-        exchange->end = false; /* it begins anew when it is late */
+    exchange->after = node_position_behind(leaderless->local, telling->key);
     go_on(leaderless, exchange);
 }
 
@@ -365,19 +327,15 @@ static void next_of_theirs(struct visit *visit)
     if (!visit->has_theirs) return;
     visit->their_key = forward_get_text(&visit->theirs);
     visit->their_digest = forward_get_u64(&visit->theirs);
-    visit->their_stamp = get_stamp(&visit->theirs);
+    visit->their_stamp.time = forward_get_u64(&visit->theirs);
+    visit->their_stamp.start = forward_get_u32(&visit->theirs);
+    visit->their_stamp.node = forward_get_u16(&visit->theirs);
     visit->has_theirs = !visit->theirs.failed;
 }
 
-static void want(struct visit *visit, struct bytes key)
+static void put_verdict(struct visit *visit, uint8_t verdict, struct bytes key)
 {
-    forward_put_u8(visit->out, EXCHANGE_WANTS);
-    forward_put_text(visit->out, key);
-}
-
-static void say_gone(struct visit *visit, struct bytes key)
-{
-    forward_put_u8(visit->out, EXCHANGE_GONE);
+    forward_put_u8(visit->out, verdict);
     forward_put_text(visit->out, key);
 }
 
@@ -386,9 +344,9 @@ static void want_before(struct visit *visit, const struct bytes *key)
 {
     while (visit->has_theirs && (key == NULL || bytes_compare(visit->their_key, *key) < 0)) {
         if (visit->their_stamp.time <= visit->floor)
-            say_gone(visit, visit->their_key);
+            put_verdict(visit, EXCHANGE_GONE, visit->their_key);
         else if (visit->way != EXCHANGE_TAKES)
-            want(visit, visit->their_key);
+            put_verdict(visit, EXCHANGE_WANTS, visit->their_key);
         next_of_theirs(visit);
     }
 }
@@ -410,27 +368,26 @@ static bool compare_key(void *ctx, struct bytes key, const struct value *value)
         int newer = both ? stamp_compare(&stamp, &visit->their_stamp) : 1;
         /* of counters and sets each may have a part */
         bool parts = both && record.items.size > 0;
-        if (newer <= 0 || parts) want(visit, key);
+        if (newer <= 0 || parts) put_verdict(visit, EXCHANGE_WANTS, key);
         if ((newer >= 0 || parts) && visit->way != EXCHANGE_BRINGS) {
-            forward_put_u8(visit->out, EXCHANGE_GIVES);
-            forward_put_text(visit->out, key);
+            put_verdict(visit, EXCHANGE_GIVES, key);
             forward_put_text(visit->out, value->bytes);
         }
     }
     if (both) next_of_theirs(visit);
-    return buffer_view(visit->out).size < visit->bytes_max;
+    return buffer_view(visit->out).size < RECORDS_BYTES;
 }
 
 static void on_keys(struct leaderless *leaderless, uint16_t from, const struct telling *telling)
 {
     struct buffer out = {0};
-    struct visit visit = {.way = telling->way,
+    struct visit visit = {.leaderless = leaderless,
+        .way = telling->way,
         .out = &out,
-        .bytes_max = RECORDS_BYTES,
         .range = telling->range,
         .floor = floor_of(leaderless, telling->range),
         .their_floor = telling->stamp.time};
-    struct node_position position;
+    struct node_position position = node_position_behind(leaderless->local, telling->key);
     if (telling->record.size < BITS) return;
     visit.bits = telling->record.at;
     visit.theirs.rest = bytes_of(telling->record.at + BITS, telling->record.size - BITS);
@@ -439,20 +396,20 @@ static void on_keys(struct leaderless *leaderless, uint16_t from, const struct t
     if (visit.theirs.failed || visit.last.size > LOCAL_KEY_MAX) return;
     next_of_theirs(&visit);
     forward_put_u8(&out, 0);
-    bool end;
-    if (!walk(leaderless, telling->range, &position, telling->key, compare_key, &visit, &end)) {
-        buffer_deinit(&out);
-        return;
-    }
-    struct bytes covered = end ? visit.last : bytes_of(position.key, position.key_size);
+    bool end, whole = walk(&visit, &position, compare_key, &end);
+    struct bytes covered = end ? visit.last : position_key(&position);
     want_before(&visit, end ? NULL : &covered);
-    if (!out.failed) out.at[out.head] = end && their_end;
-    struct telling answer = {.kind = TELL_RECORDS,
-        .range = telling->range,
-        .id = telling->id,
-        .stamp = {.time = visit.floor},
-        .key = covered};
-    tell_buffer(leaderless, from, answer, &out);
+    if (whole && !out.failed) {
+        out.at[out.head] = end && their_end;
+        tell(leaderless, from,
+            &(struct telling){.kind = TELL_RECORDS,
+                .range = telling->range,
+                .id = telling->id,
+                .stamp = {.time = visit.floor},
+                .key = covered,
+                .record = buffer_view(&out)});
+    }
+    buffer_deinit(&out);
 }
 
 /* ---- */
@@ -472,22 +429,18 @@ void exchange_on_message(
 
 void exchanges_turn(struct leaderless *leaderless)
 {
-    for (struct exchange *exchange = leaderless->exchanges, *next; exchange != NULL;
-         exchange = next) {
-        next = exchange->next;
-        uint64_t silent_ms = (leaderless->now_ns - exchange->heard_ns) / 1000000;
-        if (silent_ms >= PATIENCE_MS) {
+    LIST_EACH (&leaderless->exchanges, struct exchange, link, exchange) {
+        if (has_passed(leaderless, exchange->heard_ns, PATIENCE_MS)) {
             finish(leaderless, exchange, false);
             return; /* whoever was told may have ended others */
         }
         bool asks = exchange->merging == 0 && !exchange->end;
-        if (asks && leaderless->now_ns - exchange->asked_ns >= AGAIN_MS * UINT64_C(1000000))
-            ask(leaderless, exchange);
+        if (asks && has_passed(leaderless, exchange->asked_ns, AGAIN_MS)) ask(leaderless, exchange);
     }
 }
 
 void exchanges_free(struct leaderless *leaderless)
 {
-    while (leaderless->exchanges != NULL)
-        exchange_cancel(leaderless, leaderless->exchanges);
+    LIST_EACH (&leaderless->exchanges, struct exchange, link, exchange)
+        exchange_cancel(exchange);
 }

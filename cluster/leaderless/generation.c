@@ -81,23 +81,13 @@ static bool look_at(void *ctx, struct bytes key, const struct value *value)
 static bool walk_on(struct leaderless *leaderless, struct renewal *renewal)
 {
     struct look look = {.leaderless = leaderless, .range = renewal->range};
-    struct node_position position =
-        node_position_behind(leaderless->local, buffer_view(&renewal->after));
     bool done = false;
-    enum err err = node_walk(
-        leaderless->node, NODE_PENDING, look.range, &position, VISITS, &done, look_at, &look);
+    enum err err = node_walk(leaderless->node, NODE_PENDING, look.range, &renewal->position, VISITS,
+        &done, look_at, &look);
     renewal->found = renewal->found || look.found > 0 || (err != OK && err != ERR_CORRUPT);
     if (look.found > 0) (void)sums_ready(leaderless, look.range);
     if (done || look.ended || (err != OK && err != ERR_CORRUPT)) return true;
-    uint8_t last[LOCAL_KEY_MAX]; /* of the bucket that stays */
-    struct bytes after = bytes_of(position.key, position.key_size);
-    if (look.kept != 0) {
-        memset(last, 0xff, sizeof last);
-        store_u16_be(last, look.kept);
-        after = bytes_of(last, sizeof last);
-    }
-    buffer_reset(&renewal->after, SIZE_MAX);
-    if (buffer_append(&renewal->after, after.at, after.size) != OK) renewal->found = true;
+    if (look.kept != 0) renewal->position = local_behind(leaderless, look.kept);
     return false;
 }
 
@@ -106,25 +96,19 @@ static bool walk_on(struct leaderless *leaderless, struct renewal *renewal)
 /* Writes the note, and waits until it is there: then all that was written before is. False: not now. */
 static bool note(struct leaderless *leaderless, uint32_t generation)
 {
-    enum { RECORD_SIZE = 64 };
-    struct node *node = leaderless->node;
-    if (node_admit_removal(node, RECORD_SIZE) != OK) return false;
-    node_txn_begin(node);
-    if (!local_set_note(leaderless, 0, GENERATION, generation + UINT64_C(1))) {
-        node_txn_abort(node);
-        return false;
-    }
-    leaderless->renewal.ticket = node_txn_commit(node);
+    ticket_t ticket = local_write_note(leaderless, 0, GENERATION, generation + UINT64_C(1));
+    if (ticket == 0) return false;
+    leaderless->renewal.ticket = ticket;
     leaderless->renewal.noted = true;
     return true;
 }
 
-static void begin_walk(struct renewal *renewal)
+static void begin_walk(const struct leaderless *leaderless, struct renewal *renewal)
 {
     renewal->step = RENEWAL_WALKS;
     renewal->range = 1;
     renewal->found = false;
-    buffer_reset(&renewal->after, SIZE_MAX);
+    renewal->position = node_position_behind(leaderless->local, (struct bytes){0});
 }
 
 static void walk(struct leaderless *leaderless)
@@ -135,11 +119,11 @@ static void walk(struct leaderless *leaderless)
         if (buffer_view(&leaderless->drops).size > TURN_DROPS) return;
         if (!walk_on(leaderless, renewal)) continue;
         renewal->range++;
-        buffer_reset(&renewal->after, SIZE_MAX);
+        renewal->position = node_position_behind(leaderless->local, (struct bytes){0});
     }
     if (renewal->range <= ranges) return;
     if (renewal->found) {
-        begin_walk(renewal);
+        begin_walk(leaderless, renewal);
     } else if (note(leaderless, renewal->wanted)) {
         renewal->step = RENEWAL_ENDS;
     }
@@ -167,7 +151,7 @@ void generation_turn(struct leaderless *leaderless)
         leaderless->generation = renewal->wanted;
         renewal->step = RENEWAL_NONE;
     } else {
-        if (renewal->step == RENEWAL_BEGINS) begin_walk(renewal);
+        if (renewal->step == RENEWAL_BEGINS) begin_walk(leaderless, renewal);
         walk(leaderless);
     }
 }
@@ -193,9 +177,4 @@ void generation_open(struct leaderless *leaderless)
     } else if (known && !has_sums(leaderless)) {
         leaderless->generation = node_bucket_generation(leaderless->node);
     }
-}
-
-void generation_free(struct leaderless *leaderless)
-{
-    buffer_deinit(&leaderless->renewal.after);
 }

@@ -31,39 +31,25 @@ static void add_listener(
     if (!known) operation->listeners[operation->listener_count++] = (struct listener){.node = node};
 }
 
-/* All members: each may have taken a write that no replica has heard of. */
-static void add_members(struct leaderless *leaderless, struct operation *operation)
+/* For NEEDS_ALL they are all members: each may have taken a write that no replica has heard of. Without memory there
+ * are none, and it is tried again. */
+static void find_listeners(struct leaderless *leaderless, struct operation *operation)
 {
-    uint32_t count = node_members(leaderless->node, NULL, 0);
-    struct node_member *members = calloc(count, sizeof *members);
-    struct listener *listeners = calloc(count + 2 * QUORUM_VOTERS_MAX, sizeof *listeners);
-    if (members != NULL && listeners != NULL) {
-        (void)node_members(leaderless->node, members, count);
-        operation->listeners = listeners;
-        listeners = NULL;
-    }
+    struct replica_set set = replica_set_of(leaderless, operation->range);
+    if (!set.known) return;
+    uint32_t count = operation->needs == NEEDS_ALL ? node_members(leaderless->node, NULL, 0) : 0;
+    struct node_member *members = count == 0 ? NULL : calloc(count, sizeof *members);
+    if (count > 0 && members == NULL) return;
+    if (count > 0) (void)node_members(leaderless->node, members, count);
+    operation->listeners = calloc(count + 2 * QUORUM_VOTERS_MAX, sizeof *operation->listeners);
     for (uint32_t i = 0; i < count && operation->listeners != NULL; i++) {
         if (members[i].state != NODE_STATE_LEFT)
             add_listener(leaderless, operation, members[i].number);
     }
     free(members);
-    free(listeners);
-}
-
-static void find_listeners(struct leaderless *leaderless, struct operation *operation)
-{
-    struct quorum_config config;
-    bool votes;
-    if (!operation_config(leaderless, operation->range, &config, &votes)) return;
-    if (operation->needs == NEEDS_ALL)
-        add_members(leaderless, operation);
-    else
-        operation->listeners = calloc(2 * QUORUM_VOTERS_MAX, sizeof *operation->listeners);
-    if (operation->listeners == NULL) return; /* it is tried again */
-    for (uint8_t i = 0; i < config.count; i++)
-        add_listener(leaderless, operation, config.voters[i]);
-    for (uint8_t i = 0; i < config.before_count; i++)
-        add_listener(leaderless, operation, config.before[i]);
+    if (operation->listeners == NULL) return;
+    for (int i = 0; i < set.config.count + set.config.before_count; i++)
+        add_listener(leaderless, operation, quorum_node(&set.config, i));
 }
 
 static void look_at(struct leaderless *leaderless, struct operation *operation, uint16_t member)
@@ -106,9 +92,10 @@ static bool knows_here(struct leaderless *leaderless, const struct operation *op
         record.size > 0;
 }
 
-static bool is_late(const struct leaderless *leaderless, const struct operation *operation)
+static bool is_silent(struct leaderless *leaderless, uint16_t member)
 {
-    return leaderless->now_ns - operation->started_ns >= PATIENCE_MS * UINT64_C(1000000);
+    const struct acquaintance *at = acquaintance_of(leaderless, member);
+    return at != NULL && at->silent;
 }
 
 static bool is_enough(struct leaderless *leaderless, const struct operation *operation)
@@ -119,10 +106,11 @@ static bool is_enough(struct leaderless *leaderless, const struct operation *ope
     if (operation->needs == NEEDS_ALL)
         return operation->listeners != NULL && heard == operation->listener_count;
     /* who speaks and does not answer may not hear this node */
-    for (uint32_t i = 0; i < operation->listener_count && !is_late(leaderless, operation); i++) {
+    bool late = has_passed(leaderless, operation->started_ns, PATIENCE_MS);
+    for (uint32_t i = 0; i < operation->listener_count && !late; i++) {
         const struct listener *at = &operation->listeners[i];
         bool reached = heard == 0 || node_reaches(leaderless->node, at->node);
-        awaited += !at->heard && reached && !clock_is_silent(leaderless, at->node);
+        awaited += !at->heard && reached && !is_silent(leaderless, at->node);
     }
     return awaited == 0 && (heard > 0 || knows_here(leaderless, operation));
 }
@@ -131,7 +119,7 @@ static void go_on_here(struct leaderless *leaderless, struct operation *operatio
 {
     operation->decided = true;
     if (operation->writes) {
-        local_change(leaderless, operation);
+        list_append(&leaderless->changes, &operation->in_changes);
         return;
     }
     struct bytes record;
@@ -144,9 +132,8 @@ static void go_on_here(struct leaderless *leaderless, struct operation *operatio
 
 void gossip_start(struct leaderless *leaderless, struct operation *operation)
 {
-    struct quorum_config config;
-    bool known = operation_config(leaderless, operation->range, &config, &operation->votes);
-    operation->votes = known && operation->votes;
+    struct replica_set set = replica_set_of(leaderless, operation->range);
+    operation->votes = set.known && set.votes;
     /* who was left out is told of nothing any more, and may not know it yet */
     operation->member = operation->votes && node_has(leaderless->node, operation->range) &&
         leaderless_has_met(leaderless, operation->range);
@@ -185,11 +172,11 @@ void gossip_on_record(
 static bool has_told(struct leaderless *leaderless, const struct operation *operation)
 {
     uint32_t awaited = 0;
-    if (leaderless->now_ns - operation->stored_ns >= PATIENCE_MS * UINT64_C(1000000)) return true;
+    if (has_passed(leaderless, operation->stored_ns, PATIENCE_MS)) return true;
     for (uint32_t i = 0; i < operation->listener_count; i++) {
         uint16_t node = operation->listeners[i].node;
         if (!hint_waits(leaderless, node, operation_key(operation))) return true;
-        awaited += node_reaches(leaderless->node, node) && !clock_is_silent(leaderless, node);
+        awaited += node_reaches(leaderless->node, node) && !is_silent(leaderless, node);
     }
     return awaited == 0;
 }
@@ -206,23 +193,23 @@ void gossip_stored(struct leaderless *leaderless, struct operation *operation)
 
 void gossip_turn(struct leaderless *leaderless, struct operation *operation)
 {
-    uint64_t passed_ms = (leaderless->now_ns - operation->started_ns) / 1000000;
     if (operation->stored_ns != 0) {
         if (has_told(leaderless, operation)) operation_finish(leaderless, operation, NODE_REPLIED);
         return;
     }
-    if (passed_ms >= LATE_MS) {
+    if (has_passed(leaderless, operation->started_ns, LATE_MS)) {
         /* its disk takes so long: what is not given to it yet never will be */
-        bool written = operation->decided && !operation->changes;
+        bool written = operation->decided && !list_is_linked(&operation->in_changes);
         operation_finish(leaderless, operation, written ? NODE_UNKNOWN : NODE_UNAVAILABLE);
         return;
     }
     if (operation->decided) return;
-    if (is_late(leaderless, operation)) {
+    if (has_passed(leaderless, operation->started_ns, PATIENCE_MS)) {
         clock_settle(leaderless);
         for (uint32_t i = 0; i < operation->listener_count; i++) {
-            if (!operation->listeners[i].heard)
-                clock_note_silent(leaderless, operation->listeners[i].node);
+            if (operation->listeners[i].heard) continue;
+            struct acquaintance *at = acquaintance_of(leaderless, operation->listeners[i].node);
+            if (at != NULL) at->silent = true;
         }
     }
     if ((!operation->writes || clock_is_settled(leaderless)) && is_enough(leaderless, operation))

@@ -26,29 +26,24 @@ enum { SENT_BITS = 8 };
 
 struct hint {
     struct table_link by_key;
-    struct hint *next, *previous; /* in neighbour.waiting or .flying */
+    struct list_link link; /* in neighbour.waiting or .flying */
     uint64_t id;
-    uint64_t sent_ns; /* 0: it waits */
+    uint64_t sent_ns; /* of one that flies */
     bool again; /* it was written since */
     uint64_t index; /* all voters of this configuration have the same hint, or have confirmed it */
     uint16_t range, key_size;
     uint8_t key[];
 };
 
-struct hint_list {
-    struct hint *first, *last;
-    uint32_t count;
-};
-
 struct neighbour {
-    struct neighbour *next;
+    struct list_link link;
     struct leaderless *leaderless;
     uint16_t number;
     bool reached;
     uint64_t heard_ns; /* its newest hint came */
     struct buffer merged; /* ids that it is to be told of */
     struct table by_key;
-    struct hint_list waiting, flying; /* oldest first */
+    struct list waiting, flying; /* oldest first */
     size_t bytes;
     uint64_t shared, shared_before; /* stand for the configurations in which both have a vote */
     /* comparing all ranges */
@@ -62,25 +57,21 @@ struct neighbour {
 
 /* ---- lists ---- */
 
-static void enter(struct hint_list *list, struct hint *hint)
+/* Returns the oldest hint of the list; NULL: there is none. */
+static struct hint *oldest_of(const struct list *list)
 {
-    hint->next = NULL;
-    hint->previous = list->last;
-    *(list->last == NULL ? &list->first : &list->last->next) = hint;
-    list->last = hint;
-    list->count++;
+    return LIST_HEAD_OF(list, struct hint, link);
 }
 
-static void take(struct hint_list *list, struct hint *hint)
+static void move_to(struct list *list, struct hint *hint)
 {
-    *(hint->previous == NULL ? &list->first : &hint->previous->next) = hint->next;
-    *(hint->next == NULL ? &list->last : &hint->next->previous) = hint->previous;
-    list->count--;
+    list_remove(&hint->link);
+    list_append(list, &hint->link);
 }
 
 static void drop(struct neighbour *neighbour, struct hint *hint)
 {
-    take(hint->sent_ns == 0 ? &neighbour->waiting : &neighbour->flying, hint);
+    list_remove(&hint->link);
     table_remove(&neighbour->by_key, &hint->by_key);
     neighbour->bytes -= sizeof *hint + hint->key_size;
     free(hint);
@@ -88,25 +79,23 @@ static void drop(struct neighbour *neighbour, struct hint *hint)
 
 static void drop_all(struct neighbour *neighbour)
 {
-    while (neighbour->waiting.first != NULL)
-        drop(neighbour, neighbour->waiting.first);
-    while (neighbour->flying.first != NULL)
-        drop(neighbour, neighbour->flying.first);
+    LIST_EACH (&neighbour->waiting, struct hint, link, hint)
+        drop(neighbour, hint);
+    LIST_EACH (&neighbour->flying, struct hint, link, hint)
+        drop(neighbour, hint);
 }
 
 static struct neighbour *neighbour_of(struct leaderless *leaderless, uint16_t number)
 {
-    struct neighbour *neighbour = leaderless->neighbours;
-    while (neighbour != NULL && neighbour->number != number)
-        neighbour = neighbour->next;
-    if (neighbour != NULL) return neighbour;
-    neighbour = calloc(1, sizeof *neighbour);
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, known) {
+        if (known->number == number) return known;
+    }
+    struct neighbour *neighbour = calloc(1, sizeof *neighbour);
     if (neighbour == NULL) return NULL;
-    *neighbour = (struct neighbour){.next = leaderless->neighbours,
-        .leaderless = leaderless,
+    *neighbour = (struct neighbour){.leaderless = leaderless,
         .number = number,
         .round_ns = leaderless->now_ns + FIRST_ROUND_MS * UINT64_C(1000000)};
-    leaderless->neighbours = neighbour;
+    list_prepend(&leaderless->neighbours, &neighbour->link);
     return neighbour;
 }
 
@@ -119,9 +108,7 @@ static uint64_t id_of(struct bytes key)
 
 static struct hint *find(const struct neighbour *neighbour, uint64_t id)
 {
-    struct table_link *link = table_find(&neighbour->by_key, id >> SENT_BITS);
-    return link == NULL ? NULL
-                        : (struct hint *)(void *)((char *)link - offsetof(struct hint, by_key));
+    return CONTAINER_OR_NULL(table_find(&neighbour->by_key, id >> SENT_BITS), struct hint, by_key);
 }
 
 static void hint_all(struct leaderless *leaderless, uint16_t range, struct bytes key,
@@ -131,18 +118,16 @@ static void send(struct neighbour *neighbour, struct hint *hint)
 {
     struct leaderless *leaderless = neighbour->leaderless;
     struct bytes key = bytes_of(hint->key, hint->key_size), record;
-    struct quorum_config config = {0};
-    bool member;
-    if (operation_config(leaderless, hint->range, &config, &member) && config.index > hint->index) {
+    struct quorum_config config = replica_set_of(leaderless, hint->range).config;
+    if (config.index > hint->index) {
         hint->index = config.index;
         hint_all(leaderless, hint->range, key, &config, false);
     }
-    take(hint->sent_ns == 0 ? &neighbour->waiting : &neighbour->flying, hint);
-    hint->sent_ns = leaderless->now_ns == 0 ? 1 : leaderless->now_ns;
+    move_to(&neighbour->flying, hint);
+    hint->sent_ns = leaderless->now_ns;
     hint->again = false;
     uint64_t count = (hint->id + 1) & ((1u << SENT_BITS) - 1);
     hint->id = hint->id >> SENT_BITS << SENT_BITS | count;
-    enter(&neighbour->flying, hint);
     /* one that cannot be read is not told of: the others have it, or this node hears of it from them */
     if (local_get(leaderless, hint->range, key, &record) != OK || record.size == 0) {
         drop(neighbour, hint);
@@ -171,7 +156,7 @@ static void hint_add(struct leaderless *leaderless, uint16_t member, uint16_t ra
         hint->again = hint->again || written;
         return;
     }
-    hint = malloc(sizeof *hint + key.size);
+    hint = calloc(1, sizeof *hint + key.size);
     if (hint == NULL || neighbour->bytes > HINTS_BYTES ||
         !table_insert(&neighbour->by_key, &hint->by_key, id >> SENT_BITS)) {
         free(hint);
@@ -180,14 +165,12 @@ static void hint_add(struct leaderless *leaderless, uint16_t member, uint16_t ra
         return;
     }
     hint->id = id;
-    hint->sent_ns = 0;
-    hint->again = false;
     hint->index = index;
     hint->range = range;
     hint->key_size = (uint16_t)key.size;
     memcpy(hint->key, key.at, key.size);
     neighbour->bytes += sizeof *hint + key.size;
-    enter(&neighbour->waiting, hint);
+    list_append(&neighbour->waiting, &hint->link);
     if (neighbour->flying.count == 0 && node_reaches(leaderless->node, member))
         send(neighbour, hint);
 }
@@ -195,18 +178,14 @@ static void hint_add(struct leaderless *leaderless, uint16_t member, uint16_t ra
 static void hint_all(struct leaderless *leaderless, uint16_t range, struct bytes key,
     const struct quorum_config *config, bool written)
 {
-    for (uint8_t i = 0; i < config->count; i++)
-        hint_add(leaderless, config->voters[i], range, key, config->index, written);
-    for (uint8_t i = 0; i < config->before_count; i++)
-        hint_add(leaderless, config->before[i], range, key, config->index, written);
+    for (int i = 0; i < config->count + config->before_count; i++)
+        hint_add(leaderless, quorum_node(config, i), range, key, config->index, written);
 }
 
 void hint_written(struct leaderless *leaderless, uint16_t range, struct bytes key)
 {
-    struct quorum_config config;
-    bool member;
-    if (operation_config(leaderless, range, &config, &member))
-        hint_all(leaderless, range, key, &config, true);
+    struct replica_set set = replica_set_of(leaderless, range);
+    hint_all(leaderless, range, key, &set.config, true);
 }
 
 bool hint_waits(struct leaderless *leaderless, uint16_t member, struct bytes key)
@@ -220,7 +199,7 @@ bool hint_waits(struct leaderless *leaderless, uint16_t member, struct bytes key
 static void send_waiting(struct neighbour *neighbour)
 {
     while (neighbour->waiting.first != NULL && neighbour->flying.count < FLIGHT_MAX)
-        send(neighbour, neighbour->waiting.first);
+        send(neighbour, oldest_of(&neighbour->waiting));
 }
 
 void hint_merged(struct leaderless *leaderless, uint16_t member, uint64_t id)
@@ -235,7 +214,7 @@ void hint_merged(struct leaderless *leaderless, uint16_t member, uint64_t id)
 void hints_confirm(struct leaderless *leaderless)
 {
     enum { KEPT = 32 << 10 };
-    for (struct neighbour *at = leaderless->neighbours; at != NULL; at = at->next) {
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at) {
         struct bytes ids = buffer_view(&at->merged);
         if (ids.size == 0) continue;
         tell(leaderless, at->number, &(struct telling){.kind = TELL_MERGED, .record = ids});
@@ -273,13 +252,12 @@ void hint_heard(struct leaderless *leaderless, uint16_t member)
 
 static void send_due(struct neighbour *neighbour)
 {
-    uint64_t now_ns = neighbour->leaderless->now_ns;
-    const struct hint *oldest = neighbour->flying.first;
-    if (oldest == NULL || now_ns - oldest->sent_ns >= GATHER_MS * UINT64_C(1000000))
-        send_waiting(neighbour);
-    for (uint32_t left = neighbour->flying.count; left > 0; left--) {
-        struct hint *hint = neighbour->flying.first;
-        if (hint == NULL || now_ns - hint->sent_ns < AGAIN_MS * UINT64_C(1000000)) return;
+    const struct leaderless *leaderless = neighbour->leaderless;
+    struct hint *hint = oldest_of(&neighbour->flying);
+    if (hint == NULL || has_passed(leaderless, hint->sent_ns, GATHER_MS)) send_waiting(neighbour);
+    for (size_t left = neighbour->flying.count; left > 0; left--) {
+        hint = oldest_of(&neighbour->flying);
+        if (hint == NULL || !has_passed(leaderless, hint->sent_ns, AGAIN_MS)) return;
         send(neighbour, hint);
     }
 }
@@ -300,17 +278,14 @@ static void go_round(struct neighbour *neighbour)
     struct leaderless *leaderless = neighbour->leaderless;
     uint16_t self = node_number(leaderless->node);
     while (neighbour->range != 0 && neighbour->running < EXCHANGES_MAX) {
-        struct quorum_config config;
-        bool member;
         uint16_t range = (uint16_t)neighbour->range++;
         if (range > node_ranges(leaderless->node)) {
             neighbour->range = 0;
             break;
         }
-        bool begins = neighbour->all || self < neighbour->number;
-        if (!begins || !operation_config(leaderless, range, &config, &member) || !member ||
-            !quorum_votes(&config, neighbour->number))
-            continue;
+        if (!neighbour->all && self >= neighbour->number) continue;
+        struct replica_set set = replica_set_of(leaderless, range);
+        if (!set.votes || !quorum_votes(&set.config, neighbour->number)) continue;
         if (exchange_start(leaderless, range, neighbour->number, EXCHANGE_BOTH, 0, 0, on_exchanged,
                 neighbour) != NULL)
             neighbour->running++;
@@ -324,10 +299,10 @@ static void go_round(struct neighbour *neighbour)
 
 static bool is_due(const struct neighbour *neighbour)
 {
-    uint64_t now_ns = neighbour->leaderless->now_ns;
-    if (now_ns < neighbour->round_ns || neighbour->by_key.count > 0) return false;
-    return now_ns - neighbour->heard_ns >= QUIET_MS * UINT64_C(1000000) ||
-        now_ns - neighbour->round_ns >= QUIET_MAX_MS * UINT64_C(1000000);
+    const struct leaderless *leaderless = neighbour->leaderless;
+    if (leaderless->now_ns < neighbour->round_ns || neighbour->by_key.count > 0) return false;
+    return has_passed(leaderless, neighbour->heard_ns, QUIET_MS) ||
+        has_passed(leaderless, neighbour->round_ns, QUIET_MAX_MS);
 }
 
 static bool is_told(const struct quorum_config *config, uint16_t member)
@@ -343,26 +318,17 @@ static void pass_on(struct neighbour *neighbour)
 {
     enum { MOST = 10000 };
     struct leaderless *leaderless = neighbour->leaderless;
-    struct quorum_config config;
-    bool member;
-    struct hint *hint;
-    while ((hint = neighbour->flying.first) != NULL) {
-        take(&neighbour->flying, hint);
-        hint->sent_ns = 0;
-        enter(&neighbour->waiting, hint);
-    }
-    for (uint32_t left = neighbour->waiting.count < MOST ? neighbour->waiting.count : MOST;
-         left > 0; left--) {
-        hint = neighbour->waiting.first;
-        take(&neighbour->waiting, hint);
-        enter(&neighbour->waiting, hint);
+    LIST_EACH (&neighbour->flying, struct hint, link, flying)
+        move_to(&neighbour->waiting, flying);
+    for (size_t left = neighbour->waiting.count < MOST ? neighbour->waiting.count : MOST; left > 0;
+         left--) {
+        struct hint *hint = oldest_of(&neighbour->waiting);
+        move_to(&neighbour->waiting, hint);
         bool there = generation_has(leaderless, load_u16_be(hint->key));
-        if (there &&
-            (!operation_config(leaderless, hint->range, &config, &member) ||
-                is_told(&config, neighbour->number)))
-            continue;
+        struct replica_set set = replica_set_of(leaderless, hint->range);
+        if (there && (!set.known || is_told(&set.config, neighbour->number))) continue;
         struct bytes key = bytes_of(hint->key, hint->key_size);
-        if (there) hint_all(leaderless, hint->range, key, &config, false);
+        if (there) hint_all(leaderless, hint->range, key, &set.config, false);
         drop(neighbour, hint);
     }
 }
@@ -397,7 +363,7 @@ static void compare_in(struct neighbour *neighbour, uint64_t pause_ms)
 
 void hints_miss(struct leaderless *leaderless)
 {
-    for (struct neighbour *at = leaderless->neighbours; at != NULL; at = at->next)
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at)
         compare_in(at, FIRST_ROUND_MS);
 }
 
@@ -412,9 +378,7 @@ static void look_at_shared(struct neighbour *neighbour)
 /* Somebody has to tell it what time it is. */
 static void find_some(struct leaderless *leaderless)
 {
-    struct quorum_config config;
-    bool votes;
-    if (!operation_config(leaderless, 1, &config, &votes)) return;
+    struct quorum_config config = replica_set_of(leaderless, 1).config;
     for (uint8_t i = 0; i < config.count; i++)
         (void)neighbour_of(leaderless, config.voters[i]);
 }
@@ -435,28 +399,26 @@ static void find_neighbours(struct leaderless *leaderless)
         }
     }
     if (!shares) find_some(leaderless);
-    for (struct neighbour *at = leaderless->neighbours; at != NULL; at = at->next)
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at)
         look_at_shared(at);
 }
 
 void hints_turn(struct leaderless *leaderless)
 {
     enum { EVERY_MS = 1000 };
-    if (leaderless->looked_ns == 0 ||
-        leaderless->now_ns - leaderless->looked_ns >= EVERY_MS * UINT64_C(1000000)) {
+    if (leaderless->looked_ns == 0 || has_passed(leaderless, leaderless->looked_ns, EVERY_MS)) {
         leaderless->looked_ns = leaderless->now_ns;
         find_neighbours(leaderless);
         clock_turn(leaderless);
         if (leaderless->late && local_await(leaderless)) leaderless->late = false;
     }
-    for (struct neighbour *neighbour = leaderless->neighbours; neighbour != NULL;
-         neighbour = neighbour->next)
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, neighbour)
         tend(neighbour);
 }
 
 bool leaderless_has_spread(const struct leaderless *leaderless)
 {
-    for (const struct neighbour *at = leaderless->neighbours; at != NULL; at = at->next) {
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at) {
         if (at->by_key.count > 0 && node_reaches(leaderless->node, at->number)) return false;
     }
     return leaderless->written.count == 0;
@@ -465,16 +427,15 @@ bool leaderless_has_spread(const struct leaderless *leaderless)
 uint64_t hints_count(const struct leaderless *leaderless)
 {
     uint64_t count = 0;
-    for (const struct neighbour *at = leaderless->neighbours; at != NULL; at = at->next)
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at)
         count += at->by_key.count;
     return count;
 }
 
 void hints_free(struct leaderless *leaderless)
 {
-    while (leaderless->neighbours != NULL) {
-        struct neighbour *neighbour = leaderless->neighbours;
-        leaderless->neighbours = neighbour->next;
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, neighbour) {
+        list_remove(&neighbour->link);
         drop_all(neighbour);
         table_deinit(&neighbour->by_key);
         buffer_deinit(&neighbour->merged);

@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "base/check.h"
+#include "base/list.h"
 #include "base/ring.h"
 #include "base/table.h"
 #include "cluster/leaderless/leaderless.h"
@@ -41,8 +42,7 @@ struct listener;
 /* What a client wants of a key, while it is under way. */
 struct operation {
     struct table_link by_id;
-    struct operation *newer, *older;
-    struct operation *next_ended, *next_change;
+    struct list_link by_age, in_ended, in_changes; /* the lists of struct leaderless */
     enum node_outcome outcome; /* of one that ended */
     struct leaderless_request *request;
     uint64_t id;
@@ -50,9 +50,9 @@ struct operation {
     uint16_t range;
     uint32_t generation; /* there was when it began: node_bucket_state() */
     bool held; /* it begins when the records here are of the present one */
-    bool member; /* this node is one of the voters */
     bool writes;
     bool gossips; /* gossip.c has it: */
+    bool member; /* this node is one of the voters, and has what they had */
     bool votes; /* as this node knows, which may have been left out */
     bool removes; /* it removes what it finds, or is to find that */
     bool decided; /* it has heard enough of others */
@@ -60,7 +60,6 @@ struct operation {
     enum gossip_needs needs;
     struct listener *listeners; /* whom it asks */
     uint32_t listener_count;
-    bool changes; /* it is in leaderless.changes */
     bool starting; /* it is over when the turn ends, not before */
     uint32_t offers; /* of its record to replicas, without those that this one has refused */
     struct quorum core;
@@ -77,7 +76,7 @@ struct renewal {
     uint32_t wanted;
     ticket_t ticket; /* it waits for */
     uint16_t range; /* the walk has come so far: */
-    struct buffer after;
+    struct node_position position;
     bool found; /* something that goes */
 };
 
@@ -98,7 +97,8 @@ struct tended {
 struct acquaintance {
     uint16_t node;
     bool silent; /* it was asked and has not answered, and has said nothing since */
-    uint64_t start; /* of its folder, as it last said */
+    uint64_t
+        start; /* of its folder, as it last said; 0: it has not said in this process what it knows of this node */
     int64_t least_ns, most_ns; /* so far is its clock ahead of this node's */
     uint64_t heard_ns; /* when it last said what its clock says; 0: never */
     /* How far it has said that its own log is durable: an entry of its local range, and in which start. */
@@ -109,6 +109,20 @@ struct acquaintance {
 struct written {
     ticket_t ticket;
     size_t receipts;
+};
+
+/* The slow walk over this node's records, within one range: tend.c. */
+struct tending {
+    uint16_t range; /* 0: it has not begun */
+    struct node_position position;
+    bool any, dead, parts; /* seen so far: records; deletions to forget; additions of this node */
+};
+
+/* The newest configuration of a range that is known here. */
+struct replica_set {
+    struct quorum_config config;
+    bool known;
+    bool votes; /* this node does, by the configuration that it has applied */
 };
 
 struct telling;
@@ -130,7 +144,7 @@ struct leaderless {
     uint64_t next_id;
     /* records.c: what is written at the end of this turn, and who waits for that */
     struct buffer puts;
-    struct operation *changes, *last_change; /* those whose records are written then, too */
+    struct list changes; /* operations whose records are written then, too */
     struct buffer drops; /* records that go then */
     struct buffer merged; /* room for one record */
     size_t open_bytes; /* of them in the open transaction */
@@ -144,30 +158,40 @@ struct leaderless {
     int64_t written_expiry_ms;
     /* operation.c */
     struct table operations; /* by id */
-    struct operation *oldest, *newest;
-    struct operation *ended; /* those that were over at once: told of at the end of the turn */
+    struct list by_age; /* the oldest first */
+    struct list ended; /* those that were over at once: told of at the end of the turn */
     struct quorum_config *configs; /* by range, as other replicas have told; index 0: not known */
     uint32_t generation; /* of the numbers of buckets that all records here are of */
     struct renewal renewal;
     struct tended *tended; /* by range: tend.c */
-    uint16_t tends; /* the range that is looked at, */
-    bool tends_any, tends_dead, tends_parts; /* what was seen there, */
-    struct buffer tended_key; /* and how far */
+    struct tending tending;
     uint64_t tended_ns;
     int64_t forget_after_ms;
     uint64_t joined; /* most that anybody knows to have joined, as they said in exchanges */
     struct errand *errand; /* NULL: none is under way */
-    struct exchange *exchanges;
-    struct neighbour *neighbours; /* hints.c */
+    struct list exchanges;
+    struct list neighbours; /* hints.c */
     uint64_t looked_ns; /* when they were last looked for */
-    struct sweep *sweeps;
+    struct list sweeps;
     struct leaderless_stats stats;
 };
+
+static inline bool has_passed(const struct leaderless *leaderless, uint64_t since_ns, uint64_t ms)
+{
+    return leaderless->now_ns - since_ns >= ms * 1000000;
+}
+
+static inline struct bytes position_key(const struct node_position *position)
+{
+    return bytes_of(position->key, position->key_size);
+}
 
 /* ---- records.c: this node's replica ---- */
 
 /* Writes the key's name in the local range to `at`, and returns it. */
 struct bytes local_key(uint8_t at[LOCAL_KEY_MAX], uint16_t bucket, struct bytes key);
+/* Returns the position behind all keys of the bucket. */
+struct node_position local_behind(const struct leaderless *leaderless, uint16_t bucket);
 /* The record as it is durable here; empty: there is none. Borrows until the turn ends. ERR_CORRUPT, ...: it cannot be
  * read, which is not "none". */
 enum err local_get(struct leaderless *leaderless, uint16_t range, struct bytes key,
@@ -187,21 +211,25 @@ bool local_leaves(struct leaderless *leaderless, uint16_t range, uint64_t leaves
  * never if there is no room for it: then it is dropped, and holds up nothing else. */
 void local_put(struct leaderless *leaderless, struct bytes key, struct bytes record,
     const struct receipt *receipt);
-/* The operation's record follows from what is here, and is written with this turn's. Then operation_stored(). */
-void local_change(struct leaderless *leaderless, struct operation *operation);
-void local_forget_change(struct leaderless *leaderless, struct operation *operation);
+/* Writes what was put in this turn, and the records of leaderless.changes; then comes operation_stored(). */
 void local_ending(struct leaderless *leaderless);
 
 /* Sees to it that hints_miss() comes when everything that is written now is on the disk. False: not now. */
 bool local_await(struct leaderless *leaderless);
 /* Gives the receipts that are due. */
 void local_turn(struct leaderless *leaderless);
-void local_free(struct leaderless *leaderless);
 
+/* Begins a transaction for which a full disk has room too: of removals, or of a few notes. False: not now. */
+enum { NOTES_BYTES = 256 };
+bool local_begin(struct leaderless *leaderless, size_t size);
 /* In the open transaction. False: no room. */
 bool local_set_note(struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note);
-/* Ends the open transaction: what it has written counts only if there was room for all of it. Returns `room`. */
-bool local_end(struct leaderless *leaderless, bool room);
+/* Ends the open transaction: what it has written counts only if there was room for all of it. Returns its ticket,
+ * or 0. */
+ticket_t local_end(struct leaderless *leaderless, bool room);
+/* Writes one note in a transaction of its own, and returns as local_end(). */
+ticket_t local_write_note(
+    struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note);
 /* With this turn's writes the record goes, if it is still the one with this digest. It may be left out. */
 void local_forget(struct leaderless *leaderless, uint16_t range, struct bytes key, uint64_t digest);
 
@@ -220,10 +248,7 @@ uint64_t tend_forgotten(struct leaderless *leaderless, uint16_t range);
 /* Whether a record may be taken from a member without a vote: it may be of a time before this replica was one, and have
  * been deleted since. */
 bool tend_takes(struct leaderless *leaderless, uint16_t range, uint16_t from, struct bytes record);
-/* Something was written here in the range. */
-void tend_note(struct leaderless *leaderless, uint16_t range);
 void tend_turn(struct leaderless *leaderless);
-void tend_free(struct leaderless *leaderless);
 
 /* ---- clock.c: the time in stamps ---- */
 
@@ -244,8 +269,8 @@ void clock_open(struct leaderless *leaderless);
 bool clock_is_settled(const struct leaderless *leaderless);
 /* Nobody has said so for long enough. */
 void clock_settle(struct leaderless *leaderless);
-/* Writes down what is known of this node's clock; *ticket_out: when that is on the disk. False: not now. */
-bool clock_keep(struct leaderless *leaderless, ticket_t *ticket_out);
+/* Writes down what is known of this node's clock, and returns as local_end(). */
+ticket_t clock_keep(struct leaderless *leaderless);
 /* Some time a second: compares with what others have told. */
 void clock_turn(struct leaderless *leaderless);
 /* asks: it is to say the same of itself. */
@@ -254,18 +279,14 @@ void clock_on_told(struct leaderless *leaderless, uint16_t from, const struct te
 /* The member has told how far it is: what it has lost since, it will hear of. False: an earlier start of it said so. */
 bool clock_note_durable(
     struct leaderless *leaderless, uint16_t from, const struct telling *telling);
-/* It has said in this process what it knows of this node. */
-bool clock_has_heard(const struct leaderless *leaderless, uint16_t from);
-/* Until it says something. */
-void clock_note_silent(struct leaderless *leaderless, uint16_t member);
-bool clock_is_silent(struct leaderless *leaderless, uint16_t member);
+/* Returns the entry of a member, which is made if there is none; NULL: no memory. */
+struct acquaintance *acquaintance_of(struct leaderless *leaderless, uint16_t node);
 
 /* ---- listing.c ---- */
 
 /* The record is written here. */
 void listing_note(
     struct leaderless *leaderless, uint16_t range, uint16_t bucket, struct bytes record);
-void listing_free(struct leaderless *leaderless);
 
 /* ---- sums.c ---- */
 
@@ -285,11 +306,11 @@ struct bytes operation_key(const struct operation *operation);
 /* Tells its owner, now or at the end of the turn, and frees it. */
 void operation_finish(
     struct leaderless *leaderless, struct operation *operation, enum node_outcome outcome);
-/* The range's newest configuration that is known here; false: none. */
-bool operation_config(struct leaderless *leaderless, uint16_t range,
-    struct quorum_config *config_out, bool *member_out);
-/* index: the configuration that the member had applied when its disk had the record. */
-/* False: nobody waits for it any more. */
+/* Returns the configuration that this node has applied. False: it has no vote there. */
+bool applied_config(
+    const struct leaderless *leaderless, uint16_t range, struct quorum_config *config_out);
+struct replica_set replica_set_of(const struct leaderless *leaderless, uint16_t range);
+/* index: the configuration that the member had applied when its disk had the record. False: nobody waits for it. */
 bool operation_stored(struct leaderless *leaderless, uint64_t id, uint16_t node, uint64_t index);
 /* This node's disk has no room for its record. If nobody else may have that, it is over when the turn ends. */
 void operation_refused(struct leaderless *leaderless, uint64_t id);
@@ -333,7 +354,6 @@ void hints_free(struct leaderless *leaderless);
 
 /* ---- exchange.c: two replicas of a range tell each other what they lack ---- */
 
-struct exchange;
 enum exchange_way {
     EXCHANGE_BOTH,
     EXCHANGE_TAKES, /* and gives only what concerns keys that the other one has */
@@ -345,15 +365,13 @@ enum exchange_way {
 struct exchange *exchange_start(struct leaderless *leaderless, uint16_t range, uint16_t member,
     enum exchange_way way, uint64_t least, uint64_t index,
     void (*done)(void *ctx, uint16_t member, bool complete), void *ctx);
-void exchange_cancel(struct leaderless *leaderless, struct exchange *exchange);
-void exchanges_turn(struct leaderless *leaderless);
+void exchange_cancel(struct exchange *exchange);
 void exchanges_free(struct leaderless *leaderless);
+void exchanges_turn(struct leaderless *leaderless);
 void exchange_on_merged(struct leaderless *leaderless, uint64_t id);
 
 /* ---- sweep.c: new voters get what the old ones have ---- */
 
-/* As leaderless_settled(). */
-bool sweep_is_done(struct leaderless *leaderless, uint16_t range);
 void sweeps_turn(struct leaderless *leaderless);
 void sweeps_free(struct leaderless *leaderless);
 
@@ -366,12 +384,10 @@ bool generation_is_present(const struct leaderless *leaderless);
 /* False: the node has started and knows fewer generations than its records have seen. What it takes for a bucket may be
  * another one here. */
 bool generation_is_heard(const struct leaderless *leaderless);
-struct telling;
 /* The message means the same buckets as this node. */
 bool generation_takes(const struct leaderless *leaderless, const struct telling *telling);
 void generation_open(struct leaderless *leaderless);
 void generation_turn(struct leaderless *leaderless);
-void generation_free(struct leaderless *leaderless);
 
 /* ---- message.c ---- */
 
@@ -418,8 +434,7 @@ bool telling_read(struct bytes message, struct telling *telling_out);
 
 void operation_on_stamp(
     struct leaderless *leaderless, uint16_t from, const struct telling *telling);
-void operation_on_config(
-    struct leaderless *leaderless, uint16_t from, const struct telling *telling);
+void operation_on_config(struct leaderless *leaderless, const struct telling *telling);
 /* The configuration that this replica goes by, and no other one; 0: none. */
 uint64_t replica_index(struct leaderless *leaderless, uint16_t range);
 /* This replica has applied the configuration that the other goes by. If it has a newer one, it says so. */

@@ -30,29 +30,33 @@ struct leaderless *leaderless_new(struct node *node, uint32_t forget_after_ms)
     leaderless->next_id = node_starts(node) << 40;
     leaderless->configs = calloc(node_ranges(node) + 1, sizeof *leaderless->configs);
     leaderless->tended = calloc(node_ranges(node) + 1, sizeof *leaderless->tended);
-    if (leaderless->configs != NULL && leaderless->tended != NULL) {
-        clock_open(leaderless);
-        generation_open(leaderless);
-        return leaderless;
+    if (leaderless->configs == NULL || leaderless->tended == NULL) {
+        leaderless_free(leaderless);
+        return NULL;
     }
-    free(leaderless->configs);
-    free(leaderless->tended);
-    free(leaderless);
-    return NULL;
+    clock_open(leaderless);
+    generation_open(leaderless);
+    return leaderless;
 }
 
 void leaderless_free(struct leaderless *leaderless)
 {
     if (leaderless == NULL) return;
     operations_free(leaderless);
-    tend_free(leaderless);
-    generation_free(leaderless);
-    free(leaderless->acquaintances.at);
     hints_free(leaderless);
     sweeps_free(leaderless);
     exchanges_free(leaderless);
-    listing_free(leaderless);
-    local_free(leaderless);
+    for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
+        free(leaderless->expiries_ms[i]);
+    buffer_deinit(&leaderless->puts);
+    buffer_deinit(&leaderless->drops);
+    buffer_deinit(&leaderless->merged);
+    free(leaderless->receipts.at);
+    free(leaderless->written.at);
+    free(leaderless->acquaintances.at);
+    free(leaderless->errand);
+    free(leaderless->configs);
+    free(leaderless->tended);
     free(leaderless);
 }
 
@@ -87,7 +91,7 @@ void leaderless_told(struct leaderless *leaderless, uint16_t from, struct bytes 
         operation_stored(leaderless, telling.id, from, telling.index);
         break;
     case TELL_CONFIG:
-        operation_on_config(leaderless, from, &telling);
+        operation_on_config(leaderless, &telling);
         break;
     case TELL_MERGED:
         hints_on_merged(leaderless, from, telling.record);
@@ -113,7 +117,7 @@ void leaderless_told(struct leaderless *leaderless, uint16_t from, struct bytes 
 bool leaderless_tickets(struct leaderless *leaderless)
 {
     local_turn(leaderless);
-    return buffer_view(&leaderless->puts).size > 0 || leaderless->changes != NULL;
+    return buffer_view(&leaderless->puts).size > 0 || leaderless->changes.count > 0;
 }
 
 void leaderless_ending(struct leaderless *leaderless)
@@ -122,11 +126,6 @@ void leaderless_ending(struct leaderless *leaderless)
     do {
         local_ending(leaderless);
     } while (operations_ending(leaderless));
-}
-
-bool leaderless_settled(struct leaderless *leaderless, uint16_t range)
-{
-    return range == 0 || sweep_is_done(leaderless, range); /* the system's range has no such keys */
 }
 
 void leaderless_turn(struct leaderless *leaderless, uint64_t now_ns)

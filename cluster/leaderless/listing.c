@@ -56,15 +56,6 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
     return !listing->stopped;
 }
 
-/* Right before its first key: behind the longest one of the bucket before. */
-static struct node_position before_bucket(const struct leaderless *leaderless, uint16_t bucket)
-{
-    uint8_t at[LOCAL_KEY_MAX];
-    store_u16_be(at, (uint16_t)(bucket - 1));
-    memset(at + 2, 0xff, sizeof at - 2);
-    return node_position_behind(leaderless->local, bytes_of(at, sizeof at));
-}
-
 enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
     struct node_position *position, uint64_t limit, bool *done_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
@@ -77,9 +68,8 @@ enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
     uint8_t at[LOCAL_KEY_MAX];
     bool resumes = position->range != 0, end = false;
     struct node_position local = resumes
-        ? node_position_behind(
-              leaderless->local, local_key(at, bucket, bytes_of(position->key, position->key_size)))
-        : before_bucket(leaderless, bucket);
+        ? node_position_behind(leaderless->local, local_key(at, bucket, position_key(position)))
+        : local_behind(leaderless, (uint16_t)(bucket - 1));
     position->range = range;
     enum err err =
         node_walk(leaderless->node, NODE_COMMITTED, range, &local, limit, &end, visit, &listing);
@@ -113,12 +103,6 @@ void listing_note(
         lower(&leaderless->expiries_ms[bucket][range], record);
 }
 
-void listing_free(struct leaderless *leaderless)
-{
-    for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
-        free(leaderless->expiries_ms[i]);
-}
-
 static bool count_one(void *ctx, struct bytes key, const struct value *value)
 {
     struct census *census = ctx;
@@ -139,7 +123,7 @@ static struct census take_census(
     struct census census = {.bucket = bucket,
         .now_ms = node_now_ms(node),
         .earliest_ms = leaderless->written_expiry_ms};
-    struct node_position position = before_bucket(leaderless, bucket);
+    struct node_position position = local_behind(leaderless, (uint16_t)(bucket - 1));
     bool done = false;
     /* it goes on behind damage, which is others' to find */
     (void)!node_walk(node, NODE_COMMITTED, range, &position, limit, &done, count_one, &census);

@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "base/hash.h"
 #include "cluster/leaderless/internal.h"
 
 /* Reads and writes by quorum, coordinated here: cluster/quorum/quorum.h decides, this file tells the members and hears
@@ -16,22 +15,16 @@ struct bytes operation_key(const struct operation *operation)
 
 static struct operation *find(const struct leaderless *leaderless, uint64_t id)
 {
-    struct table_link *link = table_find(&leaderless->operations, id);
-    return link == NULL
-        ? NULL
-        : (struct operation *)(void *)((char *)link - offsetof(struct operation, by_id));
+    return CONTAINER_OR_NULL(table_find(&leaderless->operations, id), struct operation, by_id);
 }
 
 static void leave(struct leaderless *leaderless, struct operation *operation)
 {
-    if (operation->changes) local_forget_change(leaderless, operation);
-    struct operation **at = &leaderless->ended;
-    while (*at != NULL && *at != operation)
-        at = &(*at)->next_ended;
-    if (*at != NULL) *at = operation->next_ended;
+    operation->request->operation = NULL;
+    list_remove(&operation->in_changes);
+    list_remove(&operation->in_ended);
+    list_remove(&operation->by_age);
     table_remove(&leaderless->operations, &operation->by_id);
-    *(operation->older == NULL ? &leaderless->oldest : &operation->older->newer) = operation->newer;
-    *(operation->newer == NULL ? &leaderless->newest : &operation->newer->older) = operation->older;
     buffer_deinit(&operation->record);
     free(operation->listeners);
     free(operation);
@@ -43,8 +36,7 @@ void operation_finish(
     struct leaderless_request *request = operation->request;
     operation->outcome = outcome;
     if (operation->starting) {
-        operation->next_ended = leaderless->ended;
-        leaderless->ended = operation;
+        list_prepend(&leaderless->ended, &operation->in_ended);
         return;
     }
     if (outcome == NODE_REPLIED && !operation->writes) {
@@ -55,48 +47,42 @@ void operation_finish(
     leaderless->stats.unknown += outcome == NODE_UNKNOWN;
     leaderless->stats.failed += outcome == NODE_UNAVAILABLE;
     leave(leaderless, operation);
-    request->operation = NULL;
     request->done(request, outcome);
 }
 
 /* ---- configurations ---- */
 
-/* The newest one that is known here; false: none. */
-bool operation_config(struct leaderless *leaderless, uint16_t range,
-    struct quorum_config *config_out, bool *member_out)
+bool applied_config(
+    const struct leaderless *leaderless, uint16_t range, struct quorum_config *config_out)
 {
+    _Static_assert((int)QUORUM_VOTERS_MAX == (int)NODE_VOTERS_MAX, "all voters fit");
     struct node_voters voters;
-    *member_out = node_voters(leaderless->node, range, &voters);
-    const struct quorum_config *told = &leaderless->configs[range];
-    if (*member_out && voters.index >= told->index) {
-        _Static_assert((int)QUORUM_VOTERS_MAX == (int)NODE_VOTERS_MAX, "all voters fit");
-        *config_out = (struct quorum_config){
-            .index = voters.index, .count = voters.count, .before_count = voters.before_count};
-        memcpy(config_out->voters, voters.at, sizeof voters.at);
-        memcpy(config_out->before, voters.before, sizeof voters.before);
-        return true;
-    }
-    struct node_range status;
-    node_range_status(leaderless->node, range, &status);
-    *config_out = *told;
-    if (told->index > 0 && told->index >= status.config_index) return true;
-    /* whoever has a vote says who the others are */
-    *config_out = (struct quorum_config){0};
-    for (uint32_t i = 0; i < status.replica_count; i++) {
-        if (status.replicas[i].voter && config_out->count < QUORUM_VOTERS_MAX)
-            config_out->voters[config_out->count++] = status.replicas[i].number;
-    }
-    return config_out->count > 0;
+    if (!node_voters(leaderless->node, range, &voters)) return false;
+    *config_out = (struct quorum_config){
+        .index = voters.index, .count = voters.count, .before_count = voters.before_count};
+    memcpy(config_out->voters, voters.at, sizeof voters.at);
+    memcpy(config_out->before, voters.before, sizeof voters.before);
+    return true;
 }
 
-static void put_config(uint8_t at[2 + 4 * QUORUM_VOTERS_MAX], const struct node_voters *voters)
+struct replica_set replica_set_of(const struct leaderless *leaderless, uint16_t range)
 {
-    at[0] = voters->count;
-    at[1] = voters->before_count;
-    for (int i = 0; i < QUORUM_VOTERS_MAX; i++) {
-        store_u16(at + 2 + 2 * i, voters->at[i]);
-        store_u16(at + 2 + 2 * (QUORUM_VOTERS_MAX + i), voters->before[i]);
+    const struct quorum_config *told = &leaderless->configs[range];
+    struct replica_set set = {.known = true};
+    set.votes = applied_config(leaderless, range, &set.config);
+    if (set.votes && set.config.index >= told->index) return set;
+    struct node_range status;
+    node_range_status(leaderless->node, range, &status);
+    set.config = *told;
+    if (told->index > 0 && told->index >= status.config_index) return set;
+    /* whoever has a vote says who the others are */
+    set.config = (struct quorum_config){0};
+    for (uint32_t i = 0; i < status.replica_count; i++) {
+        if (status.replicas[i].voter && set.config.count < QUORUM_VOTERS_MAX)
+            set.config.voters[set.config.count++] = status.replicas[i].number;
     }
+    set.known = set.config.count > 0;
+    return set;
 }
 
 static bool get_config(const struct telling *telling, struct quorum_config *config_out)
@@ -116,8 +102,11 @@ static bool get_config(const struct telling *telling, struct quorum_config *conf
 static void tell_config(struct leaderless *leaderless, uint16_t to, const struct telling *telling,
     const struct node_voters *voters)
 {
-    uint8_t config[2 + 4 * QUORUM_VOTERS_MAX];
-    put_config(config, voters);
+    uint8_t config[2 + 4 * QUORUM_VOTERS_MAX] = {voters->count, voters->before_count};
+    for (int i = 0; i < QUORUM_VOTERS_MAX; i++) {
+        store_u16(config + 2 + 2 * i, voters->at[i]);
+        store_u16(config + 2 + 2 * (QUORUM_VOTERS_MAX + i), voters->before[i]);
+    }
     tell(leaderless, to,
         &(struct telling){.kind = TELL_CONFIG,
             .range = telling->range,
@@ -132,7 +121,8 @@ bool replica_is_current(struct leaderless *leaderless, uint16_t from, const stru
     struct node_voters voters;
     if (!node_voters(leaderless->node, telling->range, &voters) || !voters.last) return false;
     /* it may have told that member of more than it has now */
-    if (!clock_has_heard(leaderless, from)) {
+    const struct acquaintance *sender = acquaintance_of(leaderless, from);
+    if (sender == NULL || sender->start == 0) {
         clock_tell(leaderless, from, true);
         return false;
     }
@@ -158,9 +148,6 @@ static bool takes_part(struct leaderless *leaderless, const struct operation *op
 }
 
 /* ---- asking ---- */
-
-static void on_stamp(struct leaderless *leaderless, struct operation *operation, uint16_t node,
-    const struct stamp *stamp, struct bytes record);
 
 static void ask_member(struct leaderless *leaderless, struct operation *operation, uint16_t node)
 {
@@ -258,7 +245,6 @@ static void ask_here(struct leaderless *leaderless, struct operation *operation)
 
 static void begin(struct leaderless *leaderless, struct operation *operation)
 {
-    struct quorum_config config;
     uint16_t bucket = load_u16_be(operation->key);
     operation->held = !generation_is_heard(leaderless) ||
         (!generation_has(leaderless, bucket) && node_bucket_name(leaderless->node, bucket) != NULL);
@@ -268,9 +254,9 @@ static void begin(struct leaderless *leaderless, struct operation *operation)
         return;
     }
     operation->core.writes = operation->writes;
-    if (!operation_config(leaderless, operation->range, &config, &operation->member))
-        return; /* it waits until somebody is known */
-    quorum_begin(&operation->core, &config, operation->writes);
+    struct replica_set set = replica_set_of(leaderless, operation->range);
+    if (!set.known) return; /* it waits until somebody is known */
+    quorum_begin(&operation->core, &set.config, operation->writes);
     ask(leaderless, operation);
     operation->starting = true;
     ask_here(leaderless, operation);
@@ -318,9 +304,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     }
     request->operation = operation;
     request->disk_full = false;
-    operation->older = leaderless->newest;
-    *(leaderless->newest == NULL ? &leaderless->oldest : &leaderless->newest->newer) = operation;
-    leaderless->newest = operation;
+    list_append(&leaderless->by_age, &operation->by_age);
     operation->request = request;
     operation->writes = kind == LEADERLESS_WRITE || kind == LEADERLESS_REMOVE;
     *(operation->writes ? &leaderless->stats.writes : &leaderless->stats.reads) += 1;
@@ -334,7 +318,6 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
 void leaderless_cancel(struct leaderless *leaderless, struct leaderless_request *request)
 {
     if (request->operation != NULL) leave(leaderless, request->operation);
-    request->operation = NULL;
 }
 
 /* ---- what members say ---- */
@@ -376,21 +359,18 @@ void operation_on_stamp(struct leaderless *leaderless, uint16_t from, const stru
 
 void operations_on_start(struct leaderless *leaderless, uint16_t from)
 {
-    for (struct operation *at = leaderless->oldest; at != NULL; at = at->newer) {
-        if (!at->gossips) quorum_on_start(&at->core, from);
+    LIST_EACH (&leaderless->by_age, struct operation, by_age, at) {
+        if (!at->gossips) quorum_set_heard(&at->core, from, false);
     }
 }
 
 static void reconfigure(struct leaderless *leaderless, struct operation *operation)
 {
-    struct quorum_config config;
-    bool known = operation_config(leaderless, operation->range, &config, &operation->member);
-    bool first = operation->core.count == 0;
-    if (!known || (!first && config.index <= operation->core.config.index)) return;
-    if (first)
-        quorum_begin(&operation->core, &config, operation->core.writes);
-    else
-        quorum_reconfigure(&operation->core, &config);
+    struct replica_set set = replica_set_of(leaderless, operation->range);
+    if (set.known && operation->core.count == 0)
+        quorum_begin(&operation->core, &set.config, operation->core.writes);
+    else if (set.config.index > operation->core.config.index)
+        quorum_reconfigure(&operation->core, &set.config);
 }
 
 /* Who has left the range answers nobody. If that is all that this node was told of, others have to say who votes now:
@@ -418,11 +398,9 @@ static void ask_again(struct leaderless *leaderless, struct operation *operation
         ask_here(leaderless, operation);
 }
 
-void operation_on_config(
-    struct leaderless *leaderless, uint16_t from, const struct telling *telling)
+void operation_on_config(struct leaderless *leaderless, const struct telling *telling)
 {
     struct quorum_config config;
-    (void)from;
     if (telling->range > node_ranges(leaderless->node) || !get_config(telling, &config)) return;
     if (config.index > leaderless->configs[telling->range].index)
         leaderless->configs[telling->range] = config;
@@ -440,35 +418,29 @@ static bool is_gone(const struct leaderless *leaderless, const struct operation 
 /* Whatever a change of this node's own has done to a dropped bucket goes with it. */
 void operations_renew(struct leaderless *leaderless)
 {
-    struct operation *operation = leaderless->oldest;
-    while (operation != NULL) {
+    struct list_link *link = leaderless->by_age.first;
+    while (link != NULL) {
+        struct operation *operation = CONTAINER_OF(link, struct operation, by_age);
         bool gone = is_gone(leaderless, operation);
         if (gone)
             operation_finish(
                 leaderless, operation, operation->writes ? NODE_UNKNOWN : NODE_UNAVAILABLE);
-        operation = gone ? leaderless->oldest : operation->newer; /* others may have ended, too */
+        link = gone ? leaderless->by_age.first : link->next; /* others may have ended, too */
     }
 }
 
 void operations_turn(struct leaderless *leaderless)
 {
-    for (struct operation *operation = leaderless->oldest, *next; operation != NULL;
-         operation = next) {
-        next = operation->newer;
+    LIST_EACH (&leaderless->by_age, struct operation, by_age, operation) {
+        bool late = has_passed(leaderless, operation->started_ns, DEADLINE_MS);
         if (operation->held) {
             bool gone = is_gone(leaderless, operation);
-            bool late =
-                leaderless->now_ns - operation->started_ns >= DEADLINE_MS * UINT64_C(1000000);
             if (!gone) begin(leaderless, operation);
             if (operation->held && (gone || late))
                 operation_finish(leaderless, operation, NODE_UNAVAILABLE);
-            continue;
-        }
-        if (operation->gossips) {
+        } else if (operation->gossips) {
             gossip_turn(leaderless, operation);
-            continue;
-        }
-        if (leaderless->now_ns - operation->started_ns >= DEADLINE_MS * UINT64_C(1000000)) {
+        } else if (late) {
             bool unsure = operation->core.writes && operation->core.phase == QUORUM_STORES;
             operation_finish(leaderless, operation, unsure ? NODE_UNKNOWN : NODE_UNAVAILABLE);
         } else if (leaderless->now_ns >= operation->again_ns) {
@@ -479,9 +451,9 @@ void operations_turn(struct leaderless *leaderless)
 
 bool operations_ending(struct leaderless *leaderless)
 {
-    bool any = leaderless->ended != NULL;
-    while (leaderless->ended != NULL) {
-        struct operation *operation = leaderless->ended;
+    bool any = leaderless->ended.count > 0;
+    while (leaderless->ended.count > 0) {
+        struct operation *operation = LIST_HEAD_OF(&leaderless->ended, struct operation, in_ended);
         operation_finish(leaderless, operation, operation->outcome);
     }
     return any;
@@ -489,12 +461,9 @@ bool operations_ending(struct leaderless *leaderless)
 
 void operations_free(struct leaderless *leaderless)
 {
-    while (leaderless->oldest != NULL) {
-        leaderless->oldest->request->operation = NULL;
-        leave(leaderless, leaderless->oldest);
-    }
+    LIST_EACH (&leaderless->by_age, struct operation, by_age, operation)
+        leave(leaderless, operation);
     table_deinit(&leaderless->operations);
-    free(leaderless->configs);
 }
 
 /* ---- a member's part ---- */

@@ -14,7 +14,13 @@
  * A full disk takes what removes something, and nothing else. What it refuses is dropped, since deletions wait behind
  * it; whoever has sent it hears nothing, and tries again. */
 
-enum { PUTS_MAX = 32 << 20, PUT_HEAD = 24, TRANSACTION_BYTES = 8 << 20 };
+/* The head of an entry of leaderless.puts; key and record follow it. */
+struct put_head {
+    struct receipt receipt;
+    uint32_t key_size, record_size;
+};
+
+enum { PUTS_MAX = 32 << 20, PUT_HEAD = sizeof(struct put_head), TRANSACTION_BYTES = 8 << 20 };
 
 struct bytes local_key(uint8_t at[LOCAL_KEY_MAX], uint16_t bucket, struct bytes key)
 {
@@ -24,11 +30,20 @@ struct bytes local_key(uint8_t at[LOCAL_KEY_MAX], uint16_t bucket, struct bytes 
     return bytes_of(at, key.size + 2);
 }
 
+struct node_position local_behind(const struct leaderless *leaderless, uint16_t bucket)
+{
+    uint8_t longest[LOCAL_KEY_MAX];
+    memset(longest, 0xff, sizeof longest);
+    store_u16_be(longest, bucket);
+    return node_position_behind(leaderless->local, bytes_of(longest, sizeof longest));
+}
+
 static uint16_t range_of(const struct leaderless *leaderless, struct bytes key)
 {
     return node_range_of(leaderless->node, bytes_of(key.at + 2, key.size - 2));
 }
 
+/* Another error than ERR_NOMEM: it cannot be read, so nobody knows whether something else is newer. */
 static enum err get(struct leaderless *leaderless, enum node_view view, uint16_t range,
     struct bytes key, struct bytes *stored_out)
 {
@@ -44,14 +59,6 @@ enum err local_get(
     *record_out = bytes_of(NULL, 0);
     if (!generation_has(leaderless, load_u16_be(key.at))) return OK;
     return get(leaderless, NODE_COMMITTED, range, key, record_out);
-}
-
-/* What is here with all that is written but not durable yet. Another error than ERR_NOMEM: it cannot be read, so nobody
- * knows whether something else is newer. */
-static enum err get_pending(
-    struct leaderless *leaderless, uint16_t range, struct bytes key, struct bytes *record_out)
-{
-    return get(leaderless, NODE_PENDING, range, key, record_out);
 }
 
 /* ---- digests ---- */
@@ -97,7 +104,7 @@ uint64_t local_pending_note(struct leaderless *leaderless, uint16_t range, uint3
 {
     uint8_t name[4];
     struct bytes note;
-    (void)!get_pending(leaderless, range, note_name(name, number), &note);
+    (void)!get(leaderless, NODE_PENDING, range, note_name(name, number), &note);
     return note_of(note);
 }
 
@@ -137,13 +144,26 @@ bool local_set_note(struct leaderless *leaderless, uint16_t range, uint32_t numb
     return room != NULL;
 }
 
-bool local_end(struct leaderless *leaderless, bool room)
+bool local_begin(struct leaderless *leaderless, size_t size)
 {
-    if (room)
-        (void)node_txn_commit(leaderless->node);
-    else
-        node_txn_abort(leaderless->node);
-    return room;
+    struct node *node = leaderless->node;
+    if (!node_serves(node, leaderless->local) || node_admit_removal(node, size) != OK) return false;
+    node_txn_begin(node);
+    return true;
+}
+
+ticket_t local_end(struct leaderless *leaderless, bool room)
+{
+    if (room) return node_txn_commit(leaderless->node);
+    node_txn_abort(leaderless->node);
+    return 0;
+}
+
+ticket_t local_write_note(
+    struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note)
+{
+    if (!local_begin(leaderless, NOTES_BYTES)) return 0;
+    return local_end(leaderless, local_set_note(leaderless, range, number, note));
 }
 
 /* In the open transaction: `toggled` is added to the note without carry, or `added` with it. */
@@ -152,7 +172,7 @@ static enum err change_note(struct leaderless *leaderless, uint16_t range, uint3
 {
     uint8_t name[4];
     struct bytes stored;
-    TRY(get_pending(leaderless, range, note_name(name, number), &stored));
+    TRY(get(leaderless, NODE_PENDING, range, note_name(name, number), &stored));
     uint64_t note = (note_of(stored) ^ toggled) + added;
     return local_set_note(leaderless, range, number, note) ? OK : ERR_NOMEM;
 }
@@ -179,12 +199,8 @@ void local_put(struct leaderless *leaderless, struct bytes key, struct bytes rec
         return;
     uint8_t *at = buffer_reserve(puts, size);
     if (at == NULL) return;
-    store_u32(at, (uint32_t)key.size);
-    store_u32(at + 4, (uint32_t)record.size);
-    store_u64(at + 8, receipt->id);
-    store_u16(at + 16, receipt->node);
-    store_u16(at + 18, receipt->range);
-    store_u16(at + 20, receipt->kind);
+    struct put_head head = {*receipt, (uint32_t)key.size, (uint32_t)record.size};
+    memcpy(at, &head, PUT_HEAD);
     memcpy(at + PUT_HEAD, key.at, key.size);
     if (record.size > 0) memcpy(at + PUT_HEAD + key.size, record.at, record.size);
     buffer_wrote(puts, size);
@@ -193,13 +209,11 @@ void local_put(struct leaderless *leaderless, struct bytes key, struct bytes rec
 static struct put first_put(const struct buffer *puts)
 {
     const uint8_t *at = puts->at + puts->head;
-    size_t key_size = load_u32(at);
-    return (struct put){.receipt = {.id = load_u64(at + 8),
-                            .node = load_u16(at + 16),
-                            .range = load_u16(at + 18),
-                            .kind = load_u16(at + 20)},
-        .key = bytes_of(at + PUT_HEAD, key_size),
-        .record = bytes_of(at + PUT_HEAD + key_size, load_u32(at + 4))};
+    struct put_head head;
+    memcpy(&head, at, PUT_HEAD);
+    return (struct put){.receipt = head.receipt,
+        .key = bytes_of(at + PUT_HEAD, head.key_size),
+        .record = bytes_of(at + PUT_HEAD + head.key_size, head.record_size)};
 }
 
 /* Whether the store may grow by the record, besides what the open transaction has. ERR_AGAIN: it is to be asked again
@@ -225,7 +239,7 @@ static enum err store(struct leaderless *leaderless, uint16_t range, struct byte
     uint8_t *at = node_put_in(leaderless->node, leaderless->local, range, key, record.size, 0);
     if (at == NULL) return ERR_FULL;
     memcpy(at, record.at, record.size);
-    tend_note(leaderless, range);
+    leaderless->tended[range].written = true;
     listing_note(leaderless, range, load_u16_be(key.at), record);
     if (more != 0) TRY(change_note(leaderless, range, COUNTS + load_u16_be(key.at), 0, more));
     return change_note(leaderless, range, local_leaf(key), change, 0);
@@ -235,12 +249,11 @@ static enum err store(struct leaderless *leaderless, uint16_t range, struct byte
 static enum err drop(
     struct leaderless *leaderless, uint16_t range, struct bytes key, uint64_t digest)
 {
-    struct value value;
-    struct node *node = leaderless->node;
-    enum err err = node_get_in(node, NODE_PENDING, leaderless->local, range, key, &value);
-    if (err != OK || local_digest(key, value.bytes) != digest) return OK;
-    uint64_t fewer = local_shows(value.bytes);
-    if (!node_delete_in(node, leaderless->local, range, key)) return ERR_NOMEM;
+    struct bytes stored;
+    enum err err = get(leaderless, NODE_PENDING, range, key, &stored);
+    if (err != OK || stored.size == 0 || local_digest(key, stored) != digest) return OK;
+    uint64_t fewer = local_shows(stored);
+    if (!node_delete_in(leaderless->node, leaderless->local, range, key)) return ERR_NOMEM;
     if (fewer != 0) TRY(change_note(leaderless, range, COUNTS + load_u16_be(key.at), 0, -fewer));
     return change_note(leaderless, range, local_leaf(key), digest, 0);
 }
@@ -262,11 +275,9 @@ void local_forget(struct leaderless *leaderless, uint16_t range, struct bytes ke
 
 static void drop_all(struct leaderless *leaderless)
 {
-    struct node *node = leaderless->node;
     struct bytes rest = buffer_view(&leaderless->drops);
     enum err err = OK;
-    if (rest.size == 0 || node_admit_removal(node, 4 * rest.size) != OK) return;
-    node_txn_begin(node);
+    if (rest.size == 0 || !local_begin(leaderless, 4 * rest.size)) return;
     while (rest.size > 0 && err == OK) {
         size_t size = load_u16(rest.at + 10);
         uint16_t range = load_u16(rest.at + 8);
@@ -312,7 +323,7 @@ static enum err merge_put(struct leaderless *leaderless, const struct put *put)
     if (!generation_has(leaderless, bucket)) /* of a bucket that was dropped nothing is kept */
         return node_bucket_name(leaderless->node, bucket) == NULL ? OK : ERR_CLOSED;
     leaderless->stats.stamps_ahead += record_newest(put->record).time > clock_bound(leaderless);
-    TRY(get_pending(leaderless, range, put->key, &before));
+    TRY(get(leaderless, NODE_PENDING, range, put->key, &before));
     if (before.size == 0 && is_below_floor(leaderless, range, put->record)) {
         /* a write that comes so late has not taken effect, and its client must not hear that it has; what has expired
          * comes from a read, of a replica that still has it */
@@ -335,7 +346,7 @@ static enum err make_change(struct leaderless *leaderless, struct operation *ope
     struct buffer *changed = &leaderless->merged;
     struct leaderless_request *request = operation->request;
     struct bytes key = operation_key(operation), stored;
-    TRY(get_pending(leaderless, operation->range, key, &stored));
+    TRY(get(leaderless, NODE_PENDING, operation->range, key, &stored));
     struct bytes before = remembered(leaderless, operation->range, stored);
     if (buffer_view(&operation->record).size > 0) { /* others have said what they have */
         TRY(operation_learn(operation, before));
@@ -360,25 +371,6 @@ static void keep_receipt(
     if (kept == NULL) return; /* who waits for it asks again */
     *kept = *receipt;
     (*count)++;
-}
-
-void local_change(struct leaderless *leaderless, struct operation *operation)
-{
-    *(leaderless->changes == NULL ? &leaderless->changes : &leaderless->last_change->next_change) =
-        operation;
-    leaderless->last_change = operation;
-    operation->next_change = NULL;
-    operation->changes = true;
-}
-
-void local_forget_change(struct leaderless *leaderless, struct operation *operation)
-{
-    struct operation *before = NULL;
-    for (struct operation *at = leaderless->changes; at != operation; at = at->next_change)
-        before = at;
-    *(before == NULL ? &leaderless->changes : &before->next_change) = operation->next_change;
-    if (leaderless->last_change == operation) leaderless->last_change = before;
-    operation->changes = false;
 }
 
 static size_t next_size(const struct buffer *puts)
@@ -407,7 +399,7 @@ static enum err write_next(
         if (!stays(err)) buffer_consume(puts, *size_out);
         return err;
     }
-    struct operation *operation = leaderless->changes;
+    struct operation *operation = LIST_HEAD_OF(&leaderless->changes, struct operation, in_changes);
     /* the first of the next turn sees to that */
     if (operation == NULL || !leaderless->tended[operation->range].summed) return ERR_NOT_FOUND;
     enum err err = make_change(leaderless, operation);
@@ -417,7 +409,7 @@ static enum err write_next(
         .gossips = true,
         .id = operation->id};
     *size_out = leaderless->merged.size;
-    if (!stays(err)) local_forget_change(leaderless, operation);
+    if (!stays(err)) list_remove(&operation->in_changes);
     return err;
 }
 
@@ -428,7 +420,7 @@ static bool write_some(struct leaderless *leaderless)
     size_t receipts = 0, size = 0;
     enum err err = OK, room = OK;
     bool wrote = false;
-    const struct operation *changes = leaderless->changes;
+    size_t changes = leaderless->changes.count;
     node_txn_begin(node);
     leaderless->open_bytes = 0;
     while (leaderless->open_bytes < TRANSACTION_BYTES) {
@@ -449,7 +441,7 @@ static bool write_some(struct leaderless *leaderless)
         leaderless->open_bytes += size;
         wrote = true;
     }
-    if (wrote && changes != leaderless->changes && !stamps_keep(leaderless)) err = ERR_NOMEM;
+    if (wrote && changes != leaderless->changes.count && !stamps_keep(leaderless)) err = ERR_NOMEM;
     if (err == ERR_NOMEM || (err == ERR_FULL && !wrote)) {
         node_txn_abort(node);
         leaderless->receipts.count -= receipts;
@@ -466,13 +458,14 @@ static bool write_some(struct leaderless *leaderless)
 
 void local_ending(struct leaderless *leaderless)
 {
-    struct node *node = leaderless->node;
     struct buffer *puts = &leaderless->puts;
-    size_t waiting = buffer_view(puts).size;
-    size_t all = waiting + buffer_view(&leaderless->drops).size;
-    if ((all == 0 && leaderless->changes == NULL) || !node_serves(node, leaderless->local)) return;
+    const struct operation *change =
+        LIST_HEAD_OF(&leaderless->changes, struct operation, in_changes);
+    size_t waiting = buffer_view(puts).size + buffer_view(&leaderless->drops).size;
+    if ((waiting == 0 && change == NULL) || !node_serves(leaderless->node, leaderless->local))
+        return;
     drop_all(leaderless);
-    if (leaderless->changes != NULL) (void)sums_ready(leaderless, leaderless->changes->range);
+    if (change != NULL) (void)sums_ready(leaderless, change->range);
     while (write_some(leaderless)) {
     }
     if (buffer_view(puts).size == 0) buffer_reset(puts, 256 << 10);
@@ -481,19 +474,14 @@ void local_ending(struct leaderless *leaderless)
 
 bool local_await(struct leaderless *leaderless)
 {
-    struct written *written = RING_ADD(&leaderless->written);
-    struct receipt *receipt = written == NULL ? NULL : RING_ADD(&leaderless->receipts);
-    ticket_t ticket;
+    if (!RING_ROOM(&leaderless->written, 1) || !RING_ROOM(&leaderless->receipts, 1)) return false;
     /* any entry will do: those before it are there when it is */
-    if (receipt != NULL && clock_keep(leaderless, &ticket)) {
-        *written = (struct written){ticket, 1};
-        *receipt = (struct receipt){
-            .node = node_number(leaderless->node), .kind = TELL_STORED, .gossips = true};
-        return true;
-    }
-    leaderless->written.count -= written != NULL;
-    leaderless->receipts.count -= receipt != NULL;
-    return false;
+    ticket_t ticket = clock_keep(leaderless);
+    if (ticket == 0) return false;
+    *RING_AT(&leaderless->written, leaderless->written.count++) = (struct written){ticket, 1};
+    *RING_AT(&leaderless->receipts, leaderless->receipts.count++) = (struct receipt){
+        .node = node_number(leaderless->node), .kind = TELL_STORED, .gossips = true};
+    return true;
 }
 
 /* Gives the receipts of what is durable by now. */
@@ -538,13 +526,4 @@ void local_turn(struct leaderless *leaderless)
     give_receipts(leaderless);
     if (leaderless->written.count == 0) leaderless->written_expiry_ms = INT64_MAX;
     hints_confirm(leaderless);
-}
-
-void local_free(struct leaderless *leaderless)
-{
-    buffer_deinit(&leaderless->puts);
-    buffer_deinit(&leaderless->drops);
-    buffer_deinit(&leaderless->merged);
-    free(leaderless->receipts.at);
-    free(leaderless->written.at);
 }

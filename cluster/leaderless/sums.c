@@ -23,12 +23,8 @@ static bool add(void *ctx, struct bytes key, const struct value *value)
  * Also on a full disk: without sums nothing can be removed. */
 static bool write_note(struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t sum)
 {
-    enum { RECORD_SIZE = 128 };
-    struct node *node = leaderless->node;
     if (local_pending_note(leaderless, range, number) == sum) return true;
-    if (node_admit_removal(node, RECORD_SIZE) != OK) return false;
-    node_txn_begin(node);
-    return local_end(leaderless, local_set_note(leaderless, range, number, sum));
+    return local_write_note(leaderless, range, number, sum) != 0;
 }
 
 static bool write(struct leaderless *leaderless, uint16_t range, const struct sums *sums)

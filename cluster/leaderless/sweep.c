@@ -11,192 +11,163 @@
  * voters alone. */
 
 struct sweep {
-    struct sweep *next;
+    struct list_link link;
     struct leaderless *leaderless;
     uint16_t range;
-    /* It only fetches what the voters have, for whoever awaits this, or for the backup with this id; 0: it does not. */
-    uint64_t awaits;
+    bool fetches; /* only what the voters have, */
+    uint64_t awaits; /* for whoever awaits this, or for the backup with this id */
     bool backup;
     bool any; /* it takes what it gets, if there is no majority */
-    struct node_voters voters;
+    struct quorum_config voters;
     bool gives; /* it has all, and brings it to the new voters */
     bool done;
     uint64_t began_ns;
     uint64_t wanted_ns; /* when the range's leader last asked */
-    uint32_t count;
-    struct sweep_member {
-        uint16_t node;
-        bool complete;
-        struct exchange *exchange;
-    } members[2 * NODE_VOTERS_MAX];
+    struct quorum quorum; /* of this step; a member is heard when its exchange is complete */
+    struct exchange *exchanges[2 * QUORUM_VOTERS_MAX]; /* by member; NULL: none is under way */
 };
 
 enum { FORGOTTEN_MS = 3000, PATIENCE_MS = 3000, SOON_MS = 250 };
 
-static struct sweep_member *member_of(struct sweep *sweep, uint16_t node)
+/* NULL: no memory. */
+static struct sweep *sweep_new(struct leaderless *leaderless, uint16_t range)
 {
-    for (uint32_t i = 0; i < sweep->count; i++) {
-        if (sweep->members[i].node == node) return &sweep->members[i];
-    }
-    return NULL;
-}
-
-static void add_members(struct sweep *sweep, const uint16_t *nodes, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (member_of(sweep, nodes[i]) != NULL) continue;
-        sweep->members[sweep->count++] = (struct sweep_member){
-            .node = nodes[i], .complete = nodes[i] == node_number(sweep->leaderless->node)};
-    }
-}
-
-static void set_members(struct sweep *sweep, const uint16_t *nodes, uint32_t count)
-{
-    sweep->count = 0;
-    add_members(sweep, nodes, count);
+    struct sweep *sweep = calloc(1, sizeof *sweep);
+    if (sweep == NULL) return NULL;
+    sweep->leaderless = leaderless;
+    sweep->range = range;
+    sweep->began_ns = sweep->wanted_ns = leaderless->now_ns;
+    list_prepend(&leaderless->sweeps, &sweep->link);
+    return sweep;
 }
 
 static void stop(struct sweep *sweep)
 {
-    for (uint32_t i = 0; i < sweep->count; i++) {
-        if (sweep->members[i].exchange != NULL)
-            exchange_cancel(sweep->leaderless, sweep->members[i].exchange);
-        sweep->members[i].exchange = NULL;
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        if (sweep->exchanges[i] != NULL) exchange_cancel(sweep->exchanges[i]);
+        sweep->exchanges[i] = NULL;
     }
 }
 
-/* While they change, old and new ones. */
-static void set_voters(struct sweep *sweep, const struct node_voters *voters)
+static void sweep_free(struct sweep *sweep)
+{
+    stop(sweep);
+    list_remove(&sweep->link);
+    free(sweep);
+}
+
+/* Begins a step. What was written before voters began to change may be with a majority of the old ones alone: so a
+ * sweep that fetches needs both majorities, and another one first that of the old voters, then that of the new. */
+static void begin_step(struct sweep *sweep)
+{
+    struct quorum_config config = sweep->voters;
+    if (!sweep->fetches && !sweep->gives) {
+        memcpy(config.voters, config.before, sizeof config.voters);
+        config.count = config.before_count;
+    }
+    if (!sweep->fetches) config.before_count = 0;
+    stop(sweep);
+    quorum_begin(&sweep->quorum, &config, false);
+    quorum_set_heard(&sweep->quorum, node_number(sweep->leaderless->node), true);
+}
+
+static void begin(struct sweep *sweep, const struct quorum_config *voters)
 {
     sweep->voters = *voters;
-    set_members(sweep, voters->at, voters->count);
-    add_members(sweep, voters->before, voters->before_count);
-}
-
-static bool has_most(struct sweep *sweep, const uint16_t *nodes, uint32_t count)
-{
-    uint32_t has = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct sweep_member *member = member_of(sweep, nodes[i]);
-        has += member != NULL && member->complete;
-    }
-    return has > count / 2;
-}
-
-/* What was written before voters began to change may be with a majority of the old ones alone. */
-static bool has_majority(struct sweep *sweep)
-{
-    const struct node_voters *voters = &sweep->voters;
-    bool fetches = sweep->awaits != 0;
-    bool new = fetches || sweep->gives;
-    bool old = fetches ? voters->before_count > 0 : !sweep->gives;
-    return (!new || has_most(sweep, voters->at, voters->count)) &&
-        (!old || has_most(sweep, voters->before, voters->before_count));
+    sweep->gives = sweep->done = false;
+    begin_step(sweep);
 }
 
 /* A backup has what a single replica knows of buckets of mode gossip, too, unless that one does not answer. */
 static bool has_enough(struct sweep *sweep)
 {
     uint32_t lacks = 0;
-    for (uint32_t i = 0; i < sweep->count; i++) {
-        const struct sweep_member *at = &sweep->members[i];
-        lacks += !at->complete && node_reaches(sweep->leaderless->node, at->node);
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        const struct quorum_member *at = &sweep->quorum.members[i];
+        lacks += !at->heard && node_reaches(sweep->leaderless->node, at->node);
     }
     uint64_t passed_ms = (sweep->leaderless->now_ns - sweep->began_ns) / 1000000;
     if (sweep->any) return lacks == 0 || passed_ms > SOON_MS;
-    return has_majority(sweep) && (!sweep->backup || lacks == 0 || passed_ms > PATIENCE_MS);
+    return quorum_has_majority(&sweep->quorum) &&
+        (!sweep->backup || lacks == 0 || passed_ms > PATIENCE_MS);
 }
 
 static void look_at(struct sweep *sweep)
 {
     if (sweep->done || !has_enough(sweep)) return;
-    stop(sweep);
-    if (sweep->gives || sweep->awaits != 0) {
+    if (sweep->gives || sweep->fetches) {
+        stop(sweep);
         sweep->done = true;
-        if (sweep->awaits != 0) node_wake(sweep->leaderless->node, sweep->awaits);
+        if (sweep->fetches) node_wake(sweep->leaderless->node, sweep->awaits);
         return;
     }
     sweep->gives = true;
-    set_members(sweep, sweep->voters.at, sweep->voters.count);
+    begin_step(sweep);
 }
 
 static void on_exchanged(void *ctx, uint16_t member, bool complete)
 {
     struct sweep *sweep = ctx;
-    for (uint32_t i = 0; i < sweep->count; i++) {
-        if (sweep->members[i].node != member) continue;
-        sweep->members[i].exchange = NULL; /* if it failed, the next turn begins another */
-        sweep->members[i].complete = complete;
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        /* if it failed, the next turn begins another */
+        if (sweep->quorum.members[i].node == member) sweep->exchanges[i] = NULL;
     }
+    quorum_set_heard(&sweep->quorum, member, complete);
     look_at(sweep);
 }
 
-static void begin(
-    struct leaderless *leaderless, struct sweep *sweep, const struct node_voters *voters)
+/* Returns the range's sweep for this backup or, with NULL, for its change of voters; NULL: there is none. */
+static struct sweep *find(
+    const struct leaderless *leaderless, uint16_t range, const uint64_t *backup)
 {
-    stop(sweep);
-    sweep->leaderless = leaderless;
-    sweep->voters = *voters;
-    sweep->gives = sweep->done = false;
-    set_members(sweep, voters->before, voters->before_count);
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        bool serves = backup == NULL ? !sweep->fetches : sweep->backup && sweep->awaits == *backup;
+        if (serves && sweep->range == range) return sweep;
+    }
+    return NULL;
 }
 
-bool sweep_is_done(struct leaderless *leaderless, uint16_t range)
+bool leaderless_settled(struct leaderless *leaderless, uint16_t range)
 {
-    struct node_voters voters;
+    struct quorum_config voters;
+    if (range == 0) return true; /* the system's range has no such keys */
     /* this node leads by a configuration that it has not applied yet */
-    if (!node_voters(leaderless->node, range, &voters) || voters.before_count == 0) return false;
-    struct sweep *sweep = leaderless->sweeps;
-    while (sweep != NULL && (sweep->range != range || sweep->awaits != 0))
-        sweep = sweep->next;
-    if (sweep == NULL) {
-        sweep = calloc(1, sizeof *sweep);
-        if (sweep == NULL) return false;
-        sweep->range = range;
-        sweep->next = leaderless->sweeps;
-        leaderless->sweeps = sweep;
-    }
+    if (!applied_config(leaderless, range, &voters) || voters.before_count == 0) return false;
+    struct sweep *sweep = find(leaderless, range, NULL);
+    if (sweep == NULL) sweep = sweep_new(leaderless, range);
+    if (sweep == NULL) return false;
     sweep->wanted_ns = leaderless->now_ns;
-    if (sweep->voters.index != voters.index) begin(leaderless, sweep, &voters);
+    if (sweep->voters.index != voters.index) begin(sweep, &voters);
     return sweep->done;
 }
 
 uint64_t leaderless_gather(struct leaderless *leaderless, uint16_t range, bool majority)
 {
-    struct sweep *sweep = calloc(1, sizeof *sweep);
+    struct quorum_config voters;
+    struct sweep *sweep = sweep_new(leaderless, range);
     if (sweep == NULL) return 0;
-    *sweep = (struct sweep){.next = leaderless->sweeps,
-        .leaderless = leaderless,
-        .range = range,
-        .any = !majority,
-        .awaits = ++leaderless->next_id,
-        .began_ns = leaderless->now_ns,
-        .wanted_ns = leaderless->now_ns};
-    leaderless->sweeps = sweep;
+    sweep->fetches = true;
+    sweep->any = !majority;
+    sweep->awaits = ++leaderless->next_id;
     /* without a vote it knows nobody: who awaits this is told that it is late */
-    struct node_voters voters;
-    if (node_voters(leaderless->node, range, &voters)) set_voters(sweep, &voters);
+    if (applied_config(leaderless, range, &voters)) begin(sweep, &voters);
     return sweep->awaits;
 }
 
 bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
 {
+    struct quorum_config voters;
     if (!leaderless_is_used(leaderless->node)) return true;
-    struct sweep *sweep = leaderless->sweeps;
-    while (sweep != NULL && (sweep->range != range || sweep->awaits != backup || !sweep->backup))
-        sweep = sweep->next;
+    struct sweep *sweep = find(leaderless, range, &backup);
     if (sweep == NULL) {
         if (leaderless_gather(leaderless, range, true) == 0) return false;
-        sweep = leaderless->sweeps;
+        sweep = LIST_HEAD_OF(&leaderless->sweeps, struct sweep, link);
         sweep->awaits = backup;
         sweep->backup = true;
     }
-    struct node_voters voters;
-    if (!sweep->done && node_voters(leaderless->node, range, &voters) &&
-        voters.index != sweep->voters.index) {
-        stop(sweep);
-        set_voters(sweep, &voters);
-    }
+    if (!sweep->done && applied_config(leaderless, range, &voters) &&
+        voters.index != sweep->voters.index)
+        begin(sweep, &voters);
     sweep->wanted_ns = leaderless->now_ns;
     /* a majority with this replica may lack what it has lost itself */
     return sweep->done && !doubt_is(leaderless, range) && generation_is_present(leaderless);
@@ -204,32 +175,24 @@ bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t
 
 void sweeps_turn(struct leaderless *leaderless)
 {
-    for (struct sweep **at = &leaderless->sweeps; *at != NULL;) {
-        struct sweep *sweep = *at;
-        bool over = sweep->done && sweep->awaits != 0 && !sweep->backup;
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        bool over = sweep->done && sweep->fetches && !sweep->backup;
         if (over || leaderless->now_ns - sweep->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
-            stop(sweep);
-            *at = sweep->next;
-            free(sweep);
+            sweep_free(sweep);
             continue;
         }
         look_at(sweep);
-        for (uint32_t i = 0; i < sweep->count && !sweep->done; i++) {
-            struct sweep_member *member = &sweep->members[i];
-            if (!member->complete && member->exchange == NULL)
-                member->exchange = exchange_start(leaderless, sweep->range, member->node,
+        for (uint32_t i = 0; i < sweep->quorum.count && !sweep->done; i++) {
+            const struct quorum_member *member = &sweep->quorum.members[i];
+            if (!member->heard && sweep->exchanges[i] == NULL)
+                sweep->exchanges[i] = exchange_start(leaderless, sweep->range, member->node,
                     EXCHANGE_BOTH, 0, sweep->voters.index, on_exchanged, sweep);
         }
-        at = &sweep->next;
     }
 }
 
 void sweeps_free(struct leaderless *leaderless)
 {
-    while (leaderless->sweeps != NULL) {
-        struct sweep *next = leaderless->sweeps->next;
-        stop(leaderless->sweeps);
-        free(leaderless->sweeps);
-        leaderless->sweeps = next;
-    }
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep)
+        sweep_free(sweep);
 }

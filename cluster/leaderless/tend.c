@@ -46,12 +46,7 @@ bool leaderless_has_met(struct leaderless *leaderless, uint16_t range)
 
 static bool set_floor(struct leaderless *leaderless, uint16_t range, uint64_t time)
 {
-    enum { RECORD_SIZE = 256 };
-    struct node *node = leaderless->node;
-    if (node_admit_removal(node, RECORD_SIZE) != OK || !node_serves(node, leaderless->local))
-        return false;
-    node_txn_begin(node);
-    if (!local_end(leaderless, local_set_note(leaderless, range, FLOOR, time))) return false;
+    if (local_write_note(leaderless, range, FLOOR, time) == 0) return false;
     leaderless->tended[range].floor = time;
     return true;
 }
@@ -61,26 +56,27 @@ void floor_raise(struct leaderless *leaderless, uint16_t range, uint64_t time)
     if (floor_of(leaderless, range) < time) (void)set_floor(leaderless, range, time);
 }
 
+static void tell_floor(
+    struct leaderless *leaderless, uint16_t to, uint16_t range, uint64_t index, uint64_t floor)
+{
+    tell(leaderless, to,
+        &(struct telling){.kind = TELL_FLOOR, .range = range, .index = index, .stamp.time = floor});
+}
+
 void tend_met(struct leaderless *leaderless, uint16_t range, uint16_t member, uint64_t floor)
 {
     struct tended *tended = &leaderless->tended[range];
-    struct quorum_config config;
-    bool votes;
-    if (!operation_config(leaderless, range, &config, &votes) || !votes) return;
-    if (tended->met_index != config.index) tended->met = 0;
-    tended->met_index = config.index;
-    for (uint8_t i = 0; i < config.count; i++) {
-        if (config.voters[i] == member || config.voters[i] == node_number(leaderless->node))
+    struct replica_set set = replica_set_of(leaderless, range);
+    if (!set.known || !set.votes) return;
+    if (tended->met_index != set.config.index) tended->met = 0;
+    tended->met_index = set.config.index;
+    for (uint8_t i = 0; i < set.config.count; i++) {
+        if (set.config.voters[i] == member || set.config.voters[i] == node_number(leaderless->node))
             tended->met |= 1u << i;
     }
-    if (floor == 0) floor = __builtin_popcount(tended->met) > config.count / 2;
+    if (floor == 0) floor = __builtin_popcount(tended->met) > set.config.count / 2;
     floor_raise(leaderless, range, floor);
-    if (floor != 0)
-        tell(leaderless, member,
-            &(struct telling){.kind = TELL_FLOOR,
-                .range = range,
-                .index = config.index,
-                .stamp = {.time = floor}});
+    if (floor != 0) tell_floor(leaderless, member, range, set.config.index, floor);
 }
 
 uint64_t tend_forgettable(struct leaderless *leaderless)
@@ -96,17 +92,11 @@ uint64_t tend_forgotten(struct leaderless *leaderless, uint16_t range)
 
 bool tend_takes(struct leaderless *leaderless, uint16_t range, uint16_t from, struct bytes record)
 {
-    struct quorum_config config;
-    bool votes;
-    bool known = operation_config(leaderless, range, &config, &votes) && votes;
-    if (!known || config.count == 1 || quorum_votes(&config, from)) return true;
+    struct replica_set set = replica_set_of(leaderless, range);
+    if (!set.known || !set.votes || set.config.count == 1 || quorum_votes(&set.config, from))
+        return true;
     return floor_of(leaderless, range) > 0 ||
         record_newest(record).time > tend_forgettable(leaderless);
-}
-
-void tend_note(struct leaderless *leaderless, uint16_t range)
-{
-    leaderless->tended[range].written = true;
 }
 
 /* ---- errands: exchanges with several members, one after the other ---- */
@@ -130,15 +120,12 @@ struct errand {
     struct leaderless *leaderless;
     uint16_t range;
     enum errand_aim aim;
-    uint64_t index; /* of the configuration that it began with */
+    struct quorum_config config; /* that it began with */
     uint64_t joined; /* and how many nodes had ever joined, as this one knew */
     uint64_t floor; /* that is to be raised; 0: none */
     bool parts; /* of this node were seen in the range */
     uint32_t round, needed, done, next, running, count;
-    struct errand_member {
-        uint16_t node;
-        bool votes;
-    } members[];
+    uint16_t members[];
 };
 
 static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, enum errand_aim aim,
@@ -157,15 +144,13 @@ static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, 
     *errand = (struct errand){.leaderless = leaderless,
         .range = range,
         .aim = aim,
-        .index = config->index,
+        .config = *config,
         .joined = node_joined(node),
         .floor = floor ? tend_forgettable(leaderless) : 0};
     if (floor) (void)node_members(node, members, all);
     for (uint32_t i = 0; i < all; i++) {
         uint16_t number = floor ? members[i].number : config->voters[i];
-        if (number == node_number(node)) continue;
-        errand->members[errand->count++] =
-            (struct errand_member){.node = number, .votes = quorum_votes(config, number)};
+        if (number != node_number(node)) errand->members[errand->count++] = number;
     }
     errand->needed = errand->count;
     /* of any majority with this node in it there is one among so many others */
@@ -176,11 +161,9 @@ static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, 
 
 static void drop_range(struct leaderless *leaderless, uint16_t range)
 {
-    enum { RECORD_SIZE = 256 };
-    struct node *node = leaderless->node;
-    if (node_admit_removal(node, RECORD_SIZE) != OK) return;
-    node_txn_begin(node);
-    if (!local_end(leaderless, node_clear(node, range, leaderless->local))) return;
+    if (!local_begin(leaderless, NOTES_BYTES) ||
+        local_end(leaderless, node_clear(leaderless->node, range, leaderless->local)) == 0)
+        return;
     /* not to be read again: the notes are there until this is durable, and with a floor but without records it would
      * say that everything was deleted */
     leaderless->tended[range] = (struct tended){.floor_known = true, .doubt_known = true};
@@ -189,11 +172,9 @@ static void drop_range(struct leaderless *leaderless, uint16_t range)
 /* The configuration is the one that this began with, and nobody takes over from somebody. */
 static bool is_settled(const struct errand *errand)
 {
-    struct quorum_config config;
-    bool member;
-    return operation_config(errand->leaderless, errand->range, &config, &member) &&
-        config.index == errand->index && config.before_count == 0 &&
-        member == (errand->aim != AIM_BRING) &&
+    struct replica_set set = replica_set_of(errand->leaderless, errand->range);
+    return set.known && set.config.index == errand->config.index && set.config.before_count == 0 &&
+        set.votes == (errand->aim != AIM_BRING) &&
         (errand->aim != AIM_FLOOR || errand->joined >= errand->leaderless->joined);
 }
 
@@ -211,12 +192,9 @@ static void succeed(struct errand *errand)
     if (errand->aim != AIM_FLOOR) return;
     floor_raise(leaderless, errand->range, errand->floor);
     for (uint32_t i = 0; i < errand->count; i++) {
-        if (errand->members[i].votes)
-            tell(leaderless, errand->members[i].node,
-                &(struct telling){.kind = TELL_FLOOR,
-                    .range = errand->range,
-                    .index = errand->index,
-                    .stamp = {.time = errand->floor}});
+        if (quorum_votes(&errand->config, errand->members[i]))
+            tell_floor(
+                leaderless, errand->members[i], errand->range, errand->config.index, errand->floor);
     }
 }
 
@@ -232,11 +210,11 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
 static bool errand_go_on(struct errand *errand)
 {
     while (errand->next < errand->count && errand->running < AT_ONCE) {
-        const struct errand_member *member = &errand->members[errand->next++];
+        uint16_t member = errand->members[errand->next++];
         enum exchange_way way = errand->aim == AIM_BRING ? EXCHANGE_BRINGS
-            : member->votes                              ? EXCHANGE_BOTH
+            : quorum_votes(&errand->config, member)      ? EXCHANGE_BOTH
                                                          : EXCHANGE_TAKES;
-        if (exchange_start(errand->leaderless, errand->range, member->node, way, errand->floor, 0,
+        if (exchange_start(errand->leaderless, errand->range, member, way, errand->floor, 0,
                 on_exchanged, errand) != NULL)
             errand->running++;
     }
@@ -256,8 +234,7 @@ struct look {
     struct leaderless *leaderless;
     uint16_t range;
     bool handed; /* as tended.handed, and nothing was written since */
-    bool any, dead, parts, expired;
-    bool ended;
+    bool expired, ended;
     uint32_t count; /* of those that go */
     uint32_t visits;
 };
@@ -282,18 +259,19 @@ static bool look_at(void *ctx, struct bytes key, const struct value *value)
 {
     struct look *look = ctx;
     struct leaderless *leaderless = look->leaderless;
+    struct tending *seen = &leaderless->tending;
     look->ended = load_u16_be(key.at) == LOCAL_NOTES;
     if (look->ended) return false;
-    look->any = true;
+    seen->any = true;
     look->visits++;
     if (expire(leaderless, look->range, key, value->bytes)) look->expired = true;
     int64_t now_ms = node_now_ms(leaderless->node);
     uint64_t newest = record_newest(value->bytes).time;
     bool dead = record_type(value->bytes, now_ms) == RECORD_NOTHING;
     bool forgotten = dead && newest <= floor_of(leaderless, look->range);
-    look->dead = look->dead || (dead && newest <= tend_forgettable(leaderless));
+    seen->dead = seen->dead || (dead && newest <= tend_forgettable(leaderless));
     bool part = !dead && record_has_part(value->bytes, node_number(leaderless->node));
-    look->parts = look->parts || part;
+    seen->parts = seen->parts || part;
     if (!forgotten && !(look->handed && !part) && generation_has(leaderless, load_u16_be(key.at)))
         return true;
     local_forget(leaderless, look->range, key, local_digest(key, value->bytes));
@@ -310,68 +288,62 @@ static void ask_who_votes(struct leaderless *leaderless, uint16_t range, uint64_
 /* The end of a range: what was seen there may be worth an errand. */
 static void begin_errand(struct leaderless *leaderless, uint16_t range)
 {
-    bool any = leaderless->tends_any, dead = leaderless->tends_dead;
-    struct quorum_config config;
+    const struct tending *seen = &leaderless->tending;
     struct tended *tended = &leaderless->tended[range];
-    bool member;
     bool doubt = doubt_is(leaderless, range);
-    if ((!any && !doubt) || leaderless->errand != NULL ||
-        !operation_config(leaderless, range, &config, &member))
-        return;
-    if (!member && tended->handed && !tended->written) {
-        if (!leaderless->tends_parts) drop_range(leaderless, range);
+    if ((!seen->any && !doubt) || leaderless->errand != NULL) return;
+    struct replica_set set = replica_set_of(leaderless, range);
+    if (!set.known) return;
+    if (!set.votes && tended->handed && !tended->written) {
+        if (!seen->parts) drop_range(leaderless, range);
         return;
     }
-    if (!member) ask_who_votes(leaderless, range, config.index);
-    if (config.index == 0 || config.before_count > 0) return;
+    if (!set.votes) ask_who_votes(leaderless, range, set.config.index);
+    if (set.config.index == 0 || set.config.before_count > 0) return;
     uint64_t pause_ns = (uint64_t)leaderless->forget_after_ms * 1000000;
-    bool keeper = member && config.voters[0] == node_number(leaderless->node);
-    bool purges = keeper && dead &&
+    bool keeper = set.votes && set.config.voters[0] == node_number(leaderless->node);
+    bool purges = keeper && seen->dead &&
         (tended->purged_ns == 0 || leaderless->now_ns - tended->purged_ns >= pause_ns);
-    if (member && !purges && !doubt) return;
-    enum errand_aim aim = !member ? AIM_BRING : doubt ? AIM_DOUBT : AIM_FLOOR;
-    if (aim == AIM_FLOOR && !knows_voters(leaderless, &config)) return;
+    if (set.votes && !purges && !doubt) return;
+    enum errand_aim aim = !set.votes ? AIM_BRING : doubt ? AIM_DOUBT : AIM_FLOOR;
+    if (aim == AIM_FLOOR && !knows_voters(leaderless, &set.config)) return;
     /* what is not on the disk yet would not be handed over, and then dropped */
     if (aim == AIM_BRING && leaderless->written.count > 0) return;
     if (aim == AIM_FLOOR) tended->purged_ns = leaderless->now_ns;
     tended->written = tended->handed = false;
-    leaderless->errand = errand_new(leaderless, range, aim, &config);
-    if (leaderless->errand != NULL) leaderless->errand->parts = leaderless->tends_parts;
+    leaderless->errand = errand_new(leaderless, range, aim, &set.config);
+    if (leaderless->errand != NULL) leaderless->errand->parts = seen->parts;
+}
+
+static void begin_walk(struct leaderless *leaderless, uint16_t range)
+{
+    leaderless->tending = (struct tending){
+        .range = range, .position = node_position_behind(leaderless->local, (struct bytes){0})};
 }
 
 /* Returns how many records it has visited; VISITS: there may be more in the range. */
 static uint32_t walk_on(struct leaderless *leaderless)
 {
-    struct look look = {.leaderless = leaderless, .range = leaderless->tends};
-    struct bytes after = buffer_view(&leaderless->tended_key);
-    struct node_position position = node_position_behind(leaderless->local, after);
+    struct look look = {.leaderless = leaderless, .range = leaderless->tending.range};
     bool done = false;
-    struct quorum_config config;
-    bool member;
     const struct tended *tended = &leaderless->tended[look.range];
-    look.handed = tended->handed && !tended->written &&
-        operation_config(leaderless, look.range, &config, &member) && !member;
-    (void)!node_walk(leaderless->node, NODE_COMMITTED, look.range, &position, VISITS, &done,
-        look_at, &look); /* damage is others' to find */
+    if (tended->handed && !tended->written) {
+        struct replica_set set = replica_set_of(leaderless, look.range);
+        look.handed = set.known && !set.votes;
+    }
+    (void)!node_walk(leaderless->node, NODE_COMMITTED, look.range, &leaderless->tending.position,
+        VISITS, &done, look_at, &look); /* damage is others' to find */
     /* nothing goes without them, and nobody else may ask */
     if (look.count > 0 || look.expired) (void)sums_ready(leaderless, look.range);
-
-    leaderless->tends_any = leaderless->tends_any || look.any;
-    leaderless->tends_dead = leaderless->tends_dead || look.dead;
-    leaderless->tends_parts = leaderless->tends_parts || look.parts;
-    buffer_reset(&leaderless->tended_key, SIZE_MAX);
-    bool more = !done && !look.ended &&
-        buffer_append(&leaderless->tended_key, position.key, position.key_size) == OK;
-    if (more) return VISITS;
+    if (!done && !look.ended) return VISITS;
     begin_errand(leaderless, look.range);
-    leaderless->tends_any = leaderless->tends_dead = leaderless->tends_parts = false;
-    leaderless->tends = (uint16_t)(look.range % node_ranges(leaderless->node) + 1);
+    begin_walk(leaderless, (uint16_t)(look.range % node_ranges(leaderless->node) + 1));
     return look.visits;
 }
 
 void tend_turn(struct leaderless *leaderless)
 {
-    if (leaderless->now_ns - leaderless->tended_ns < STEP_MS * UINT64_C(1000000)) return;
+    if (!has_passed(leaderless, leaderless->tended_ns, STEP_MS)) return;
     leaderless->tended_ns = leaderless->now_ns;
     if (!node_serves(leaderless->node, leaderless->local)) return;
     if (leaderless->errand != NULL && errand_go_on(leaderless->errand)) {
@@ -379,15 +351,8 @@ void tend_turn(struct leaderless *leaderless)
         leaderless->errand = NULL;
     }
     doubt_turn(leaderless);
-    if (leaderless->tends == 0) leaderless->tends = 1;
+    if (leaderless->tending.range == 0) begin_walk(leaderless, 1);
     uint32_t visits = 0;
     for (uint32_t i = 0; i < RANGES && i < node_ranges(leaderless->node) && visits < VISITS; i++)
         visits += walk_on(leaderless);
-}
-
-void tend_free(struct leaderless *leaderless)
-{
-    free(leaderless->errand);
-    free(leaderless->tended);
-    buffer_deinit(&leaderless->tended_key);
 }

@@ -1,6 +1,6 @@
 #include "cluster/quorum/quorum.h"
 
-#include <string.h>
+#include <stddef.h>
 
 #include "base/check.h"
 
@@ -12,66 +12,48 @@ bool quorum_votes(const struct quorum_config *config, uint16_t node)
     return false;
 }
 
-static struct quorum_member *member_of(struct quorum *quorum, uint16_t node)
+static struct quorum_member *member_of(const struct quorum *quorum, uint16_t node)
 {
     for (uint32_t i = 0; i < quorum->count; i++) {
-        if (quorum->members[i].node == node) return &quorum->members[i];
+        if (quorum->members[i].node == node) return (struct quorum_member *)&quorum->members[i];
     }
     return NULL;
 }
 
-static void add_members(struct quorum *quorum, const uint16_t *nodes, uint8_t count)
-{
-    ASSERT(count <= QUORUM_VOTERS_MAX);
-    for (uint8_t i = 0; i < count; i++) {
-        if (member_of(quorum, nodes[i]) == NULL)
-            quorum->members[quorum->count++] = (struct quorum_member){.node = nodes[i]};
-    }
-}
-
-static void ask_anew(struct quorum *quorum)
-{
-    for (uint32_t i = 0; i < quorum->count; i++)
-        quorum->members[i].heard = false;
-}
-
-static bool has_newest(const struct quorum *quorum, const struct quorum_member *member)
-{
-    return member->heard && stamp_compare(&member->stamp, &quorum->newest) == 0;
-}
-
-static bool is_heard(const struct quorum *quorum, const struct quorum_member *member)
-{
-    (void)quorum;
-    return member->heard;
-}
-
-static bool majority_in(const struct quorum *quorum, const uint16_t *nodes, uint8_t count,
-    bool (*counts)(const struct quorum *quorum, const struct quorum_member *member))
+/* Counts those of `nodes` that were heard; with a stamp, only those that have said this one. */
+static bool majority_in(
+    const struct quorum *quorum, const uint16_t *nodes, uint8_t count, const struct stamp *stamp)
 {
     uint32_t yes = 0;
-    for (uint32_t i = 0; i < quorum->count; i++) {
-        for (uint8_t k = 0; k < count; k++)
-            yes += quorum->members[i].node == nodes[k] && counts(quorum, &quorum->members[i]);
+    for (uint8_t i = 0; i < count; i++) {
+        const struct quorum_member *member = member_of(quorum, nodes[i]);
+        yes += member->heard && (stamp == NULL || stamp_compare(&member->stamp, stamp) == 0);
     }
     return yes > count / 2u;
 }
 
-static bool majority(const struct quorum *quorum,
-    bool (*counts)(const struct quorum *quorum, const struct quorum_member *member))
+static bool majority(const struct quorum *quorum, const struct stamp *stamp)
 {
     const struct quorum_config *config = &quorum->config;
-    if (!majority_in(quorum, config->voters, config->count, counts)) return false;
+    if (!majority_in(quorum, config->voters, config->count, stamp)) return false;
     return config->before_count == 0 ||
-        majority_in(quorum, config->before, config->before_count, counts);
+        majority_in(quorum, config->before, config->before_count, stamp);
+}
+
+bool quorum_has_majority(const struct quorum *quorum)
+{
+    return majority(quorum, NULL);
 }
 
 void quorum_begin(struct quorum *quorum, const struct quorum_config *config, bool writes)
 {
     ASSERT(config->count > 0);
+    ASSERT(config->count <= QUORUM_VOTERS_MAX && config->before_count <= QUORUM_VOTERS_MAX);
     *quorum = (struct quorum){.config = *config, .writes = writes};
-    add_members(quorum, config->voters, config->count);
-    add_members(quorum, config->before, config->before_count);
+    for (int i = 0; i < config->count + config->before_count; i++) {
+        uint16_t node = quorum_node(config, i);
+        if (member_of(quorum, node) == NULL) quorum->members[quorum->count++].node = node;
+    }
 }
 
 bool quorum_on_stamp(struct quorum *quorum, uint16_t node, const struct stamp *stamp)
@@ -81,9 +63,9 @@ bool quorum_on_stamp(struct quorum *quorum, uint16_t node, const struct stamp *s
     member->heard = true;
     member->stamp = *stamp;
     if (stamp_compare(stamp, &quorum->newest) > 0) quorum->newest = *stamp;
-    if (!majority(quorum, is_heard)) return false;
+    if (!quorum_has_majority(quorum)) return false;
     /* else a later read could still miss what this one has shown (Attiya and others, section 3) */
-    bool enough = !quorum->writes && majority(quorum, has_newest);
+    bool enough = !quorum->writes && majority(quorum, &quorum->newest);
     if (enough) quorum->phase = QUORUM_DONE;
     return true;
 }
@@ -94,7 +76,8 @@ void quorum_store(struct quorum *quorum, const struct stamp *stamp)
     ASSERT(stamp_compare(stamp, &quorum->newest) >= quorum->writes);
     quorum->phase = QUORUM_STORES;
     quorum->newest = *stamp;
-    ask_anew(quorum);
+    for (uint32_t i = 0; i < quorum->count; i++)
+        quorum->members[i].heard = false;
 }
 
 bool quorum_on_stored(struct quorum *quorum, uint16_t node)
@@ -102,15 +85,15 @@ bool quorum_on_stored(struct quorum *quorum, uint16_t node)
     struct quorum_member *member = member_of(quorum, node);
     if (quorum->phase != QUORUM_STORES || member == NULL) return false;
     member->heard = true;
-    if (!majority(quorum, is_heard)) return false;
+    if (!quorum_has_majority(quorum)) return false;
     quorum->phase = QUORUM_DONE;
     return true;
 }
 
-void quorum_on_start(struct quorum *quorum, uint16_t node)
+void quorum_set_heard(struct quorum *quorum, uint16_t node, bool heard)
 {
     struct quorum_member *member = member_of(quorum, node);
-    if (member != NULL) member->heard = false;
+    if (member != NULL) member->heard = heard;
 }
 
 void quorum_reconfigure(struct quorum *quorum, const struct quorum_config *config)
@@ -124,8 +107,6 @@ void quorum_reconfigure(struct quorum *quorum, const struct quorum_config *confi
 
 bool quorum_awaits(const struct quorum *quorum, uint16_t node)
 {
-    for (uint32_t i = 0; i < quorum->count; i++) {
-        if (quorum->members[i].node == node) return !quorum->members[i].heard;
-    }
-    return false;
+    const struct quorum_member *member = member_of(quorum, node);
+    return member != NULL && !member->heard;
 }

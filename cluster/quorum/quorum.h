@@ -18,6 +18,11 @@ struct quorum_config {
     uint16_t voters[QUORUM_VOTERS_MAX], before[QUORUM_VOTERS_MAX];
     uint8_t count, before_count; /* before_count 0: it takes over from nobody */
 };
+/* Returns a node of either set: the voters, then those before. One that is in both comes twice. */
+static inline uint16_t quorum_node(const struct quorum_config *config, int index)
+{
+    return index < config->count ? config->voters[index] : config->before[index - config->count];
+}
 /* The node is one of the voters; those before a change do not count. */
 bool quorum_votes(const struct quorum_config *config, uint16_t node);
 
@@ -47,8 +52,10 @@ bool quorum_on_stamp(struct quorum *quorum, uint16_t node, const struct stamp *s
 void quorum_store(struct quorum *quorum, const struct stamp *stamp);
 /* A member has it, or a newer one, on its disk. True: so has a majority, and the operation is done. */
 bool quorum_on_stored(struct quorum *quorum, uint16_t node);
-/* The member has started anew, perhaps without what it had: it is to answer once more. */
-void quorum_on_start(struct quorum *quorum, uint16_t node);
+/* Counts the member as heard in this phase, or no longer: one that has started anew may lack what it had. */
+void quorum_set_heard(struct quorum *quorum, uint16_t node, bool heard);
+/* A majority was heard in this phase. */
+bool quorum_has_majority(const struct quorum *quorum);
 /* The range has a newer configuration: the phase begins anew, with the newest stamp that was heard of or is stored. */
 void quorum_reconfigure(struct quorum *quorum, const struct quorum_config *config);
 /* The member has not answered in this phase: it is asked again after a while. */

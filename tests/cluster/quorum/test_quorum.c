@@ -79,13 +79,13 @@ Test(quorum, who_has_started_anew_answers_once_more)
 {
     quorum_begin(&quorum, &three, false);
     cr_assert_not(says(1, 7));
-    quorum_on_start(&quorum, 1);
+    quorum_set_heard(&quorum, 1, false);
     cr_assert_not(says(2, 7), "one has it for sure");
     cr_assert(says(1, 0));
     cr_assert_eq(quorum.phase, QUORUM_ASKS);
     store(7);
     cr_assert_not(quorum_on_stored(&quorum, 1));
-    quorum_on_start(&quorum, 1);
+    quorum_set_heard(&quorum, 1, false);
     cr_assert_not(quorum_on_stored(&quorum, 2));
     cr_assert(quorum_awaits(&quorum, 1));
     cr_assert(quorum_on_stored(&quorum, 3));
