@@ -4,7 +4,7 @@
 
 void inbox_deinit(struct inbox *inbox)
 {
-    ASSERT(inbox->ended == NULL);
+    ASSERT(inbox->ended.count == 0);
     for (int i = 0; i < NET_LANES; i++) {
         ASSERT(inbox->rings[i].count == 0);
         free(inbox->rings[i].at);
@@ -50,23 +50,15 @@ void inbox_note_end(struct inbox *inbox, struct link *link)
 {
     if (link->ended || link->closed) return;
     link->ended = true;
-    link->next = inbox->ended;
-    inbox->ended = link;
-}
-
-void inbox_forget_end(struct inbox *inbox, struct link *link)
-{
-    struct link **at = &inbox->ended;
-    while (*at != NULL && *at != link)
-        at = &(*at)->next;
-    if (*at != NULL) *at = link->next;
+    list_prepend(&inbox->ended, &link->in_ended);
 }
 
 struct link *inbox_next_end(struct inbox *inbox)
 {
-    struct link *link = inbox->ended;
-    while (link != NULL && link->packets > 0)
-        link = link->next;
-    if (link != NULL) inbox_forget_end(inbox, link);
-    return link;
+    LIST_EACH (&inbox->ended, struct link, in_ended, link) {
+        if (link->packets > 0) continue;
+        list_remove(&link->in_ended);
+        return link;
+    }
+    return NULL;
 }

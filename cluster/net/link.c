@@ -217,11 +217,8 @@ struct link *link_open(struct transport *transport, struct lane *lane, nng_strea
 
 void link_close(struct link *link)
 {
-    if (link->ended) {
-        inbox_forget_end(&link->transport->inbox, link);
-    } else {
-        (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
-    }
+    list_remove(&link->in_ended);
+    if (!link->ended) (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
     link->closed = true;
     stream_drop(link->stream);
     buffer_deinit(&link->in);

@@ -203,11 +203,7 @@ static struct peer *peer_new(struct transport *transport, uint16_t node, const c
 
 static void peer_forget(struct transport *transport, struct peer *peer)
 {
-    struct peer **link = &transport->first;
-    while (*link != peer) {
-        link = &(*link)->next;
-    }
-    *link = peer->next;
+    list_remove(&peer->link);
     transport->peers[peer->node] = NULL;
     peer_free(peer);
 }
@@ -252,8 +248,8 @@ static enum err transport_set_peer(void *ctx, uint16_t node, const char *address
     struct peer *fresh = peer_new(transport, node, address);
     if (fresh == NULL) return ERR_NOMEM;
     if (peer != NULL) peer_forget(transport, peer);
-    fresh->next = transport->first;
-    transport->first = transport->peers[node] = fresh;
+    list_prepend(&transport->all_peers, &fresh->link);
+    transport->peers[node] = fresh;
     lane_open(fresh->lanes[NET_CONTROL]);
     lane_open(fresh->lanes[NET_DATA]);
     return OK;
@@ -315,7 +311,7 @@ static void transport_set_identity(void *ctx, const struct net_identity *self)
     struct transport *transport = ctx;
     ASSERT(self->node < NET_BY_ADDRESS);
     trust_set_identity(&transport->trust, self);
-    for (struct peer *peer = transport->first; peer != NULL; peer = peer->next) {
+    LIST_EACH (&transport->all_peers, struct peer, link, peer) {
         for (int i = 0; i < NET_LANES; i++) {
             lane_stamp(peer->lanes[i]);
             lane_pump(peer->lanes[i]);
@@ -532,7 +528,7 @@ static void tick(struct transport *transport)
 {
     transport->due_ms = UINT64_MAX;
     tick_by(transport, now_ms() + TICK_MS);
-    for (struct peer *peer = transport->first; peer != NULL; peer = peer->next) {
+    LIST_EACH (&transport->all_peers, struct peer, link, peer) {
         for (int i = 0; i < NET_LANES; i++) {
             lane_watch(peer->lanes[i]);
         }
@@ -587,7 +583,7 @@ static int transport_poll_frames(void *ctx, int limit)
         }
         if (transport->current.memory != NULL) delivered += deliver(transport, limit - delivered);
     }
-    if (transport->current.memory != NULL || inbox->packets > 0 || inbox->ended != NULL)
+    if (transport->current.memory != NULL || inbox->packets > 0 || inbox->ended.count > 0)
         notices_call(notices);
     transport->polling = false;
     return delivered;
@@ -672,8 +668,8 @@ static void transport_free(struct transport *transport)
     if (transport->listener != NULL) nng_stream_listener_free(transport->listener);
     while ((stream = notices_next_stream(&transport->notices)) != NULL)
         stream_drop(stream);
-    while (transport->first != NULL)
-        peer_forget(transport, transport->first);
+    LIST_EACH (&transport->all_peers, struct peer, link, peer)
+        peer_forget(transport, peer);
     while (transport->inbound_count > 0)
         inbound_close(transport, transport->inbound[0]);
     while (inbox_pop(&transport->inbox, 0, &item)) {

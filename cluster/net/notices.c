@@ -13,7 +13,7 @@ bool notices_init(struct notices *notices)
 
 void notices_deinit(struct notices *notices)
 {
-    ASSERT(notices->lanes == NULL && notices->streams.count == 0);
+    ASSERT(notices->lanes.count == 0 && notices->streams.count == 0);
     free(notices->streams.at);
     if (notices->file >= 0) close(notices->file);
     pthread_mutex_destroy(&notices->lock);
@@ -35,37 +35,24 @@ void notices_answer(struct notices *notices)
 void notices_add_lane(struct notices *notices, struct lane *lane)
 {
     pthread_mutex_lock(&notices->lock);
-    ASSERT(!lane->noted); /* it waits for one thing at a time */
-    lane->noted = true;
-    lane->next = notices->lanes;
-    notices->lanes = lane;
+    ASSERT(!list_is_linked(&lane->noted)); /* it waits for one thing at a time */
+    list_prepend(&notices->lanes, &lane->noted);
     pthread_mutex_unlock(&notices->lock);
     notices_call(notices);
-}
-
-/* Under the lock. */
-static void forget_lane(struct notices *notices, struct lane *lane)
-{
-    if (!lane->noted) return;
-    struct lane **at = &notices->lanes;
-    while (*at != lane)
-        at = &(*at)->next;
-    *at = lane->next;
-    lane->noted = false;
 }
 
 void notices_forget_lane(struct notices *notices, struct lane *lane)
 {
     pthread_mutex_lock(&notices->lock);
-    forget_lane(notices, lane);
+    list_remove(&lane->noted);
     pthread_mutex_unlock(&notices->lock);
 }
 
 struct lane *notices_next_lane(struct notices *notices)
 {
     pthread_mutex_lock(&notices->lock);
-    struct lane *lane = notices->lanes;
-    if (lane != NULL) forget_lane(notices, lane);
+    struct lane *lane = LIST_HEAD_OF(&notices->lanes, struct lane, noted);
+    if (lane != NULL) list_remove(&lane->noted);
     pthread_mutex_unlock(&notices->lock);
     return lane;
 }

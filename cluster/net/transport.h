@@ -9,6 +9,7 @@
 
 #include "base/buffer.h"
 #include "base/check.h"
+#include "base/list.h"
 #include "base/ring.h"
 #include "cluster/net/envelope.h"
 #include "cluster/net/nng.h"
@@ -80,7 +81,7 @@ struct link {
     bool believed; /* an authentic packet came from it */
     bool ended; /* nothing comes any more */
     bool closed; /* by us */
-    struct link *next; /* in inbox.ended */
+    struct list_link in_ended; /* of the inbox */
 };
 
 /* Ends a connection that nobody has taken over. */
@@ -121,9 +122,7 @@ struct lane {
     nng_stream_dialer *dialer;
     nng_aio *aio; /* what it waits for, if it does */
     enum lane_wait waits;
-    /* under notices.lock */
-    bool noted; /* in notices.lanes: that has ended */
-    struct lane *next;
+    struct list_link noted; /* in notices.lanes, under notices.lock: that has ended */
 };
 
 /* `name` must live as long as it does. NULL: no memory. */
@@ -159,7 +158,7 @@ struct item {
 struct inbox {
     RING(struct item) rings[NET_LANES]; /* by lane; the first has hellos and answers too */
     size_t packets, bytes;
-    struct link *ended; /* links */
+    struct list ended; /* links */
 };
 
 /* No packets may be left. */
@@ -171,7 +170,6 @@ bool inbox_push(struct inbox *inbox, const struct item *item);
  * waits behind data; in a quarter of the turns it comes last, so that nothing waits for ever. */
 bool inbox_pop(struct inbox *inbox, unsigned turn, struct item *out);
 void inbox_note_end(struct inbox *inbox, struct link *link);
-void inbox_forget_end(struct inbox *inbox, struct link *link);
 /* A link that has ended and whose packets are all taken; NULL: none. It is forgotten. */
 struct link *inbox_next_end(struct inbox *inbox);
 
@@ -180,7 +178,7 @@ struct link *inbox_next_end(struct inbox *inbox);
 struct notices {
     int file; /* an eventfd: there are some */
     pthread_mutex_t lock;
-    struct lane *lanes; /* what they waited for has ended */
+    struct list lanes; /* what they waited for has ended */
     RING(nng_stream *) streams; /* new connections to us */
     /* without the lock */
     atomic_bool deaf; /* no more of them are accepted until the next tick */
@@ -208,7 +206,7 @@ struct peer {
     uint64_t boot;
     struct name *name;
     struct lane *lanes[NET_LANES];
-    struct peer *next;
+    struct list_link link;
 };
 
 struct transport {
@@ -230,7 +228,7 @@ struct transport {
     struct trust trust;
     struct seal seal;
     struct peer **peers; /* by node */
-    struct peer *first;
+    struct list all_peers;
     struct link *inbound[INBOUND_MAX];
     size_t inbound_count;
     uint32_t links; /* the id of the newest */

@@ -617,7 +617,7 @@ bool node_hand_over(struct node *node)
     }
     node->handing_over = true;
     if (!busy) routing_say_stopping(node);
-    return !busy && node->requests.executions == NULL && node->requests.replies == NULL;
+    return !busy && node->requests.executions.count == 0 && node->requests.replies.count == 0;
 }
 
 struct engine *node_engine(struct node *node)

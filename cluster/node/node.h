@@ -3,6 +3,7 @@
 
 #include "base/buffer.h"
 #include "base/io.h"
+#include "base/list.h"
 #include "base/start_history.h"
 #include "base/table.h"
 #include "cluster/map/move_settings.h"
@@ -108,7 +109,7 @@ struct node_request {
     uint32_t generations_old;
     bool copy; /* it is evaluated here, if this node has a copy and a vote, whoever leads */
     /* the node's */
-    struct node_request *next, **at;
+    struct list_link link;
     struct table_link by_id;
     uint64_t id;
     uint64_t deadline_ns;

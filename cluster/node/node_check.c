@@ -8,8 +8,8 @@ static void check_turn(const struct node *node)
 {
     ASSERT(!node->txn.open);
     ASSERT(node->turn.reading_count == 0 && node->turn.dirty_count == 0);
-    const struct node_requests *requests = &node->requests;
-    ASSERT((requests->executions == NULL) == (requests->executions_last == NULL));
+    const struct list *executions = &node->requests.executions;
+    ASSERT((executions->first == NULL) == (executions->last == NULL));
 }
 
 /* What is durable waits for nothing any more. */

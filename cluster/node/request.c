@@ -25,9 +25,9 @@ enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
 enum reply_how { REPLY_DONE = 1, REPLY_NOT_LEADER, REPLY_UNKNOWN, REPLY_REFUSED };
 
 struct execution_item {
-    struct execution_item *next, *previous; /* the latter: of `awaiting` */
+    struct list_link link; /* in executions, replies or awaiting */
     struct table_link by_awaits;
-    bool awaits, woken, again;
+    bool awaits, again;
     bool copy; /* this node need not lead the range */
     uint64_t id;
     uint16_t origin; /* 0: here */
@@ -44,50 +44,18 @@ struct execution_item {
 
 /* ---- where a request started ---- */
 
-static void link_request(struct node_request **list, struct node_request *request)
-{
-    request->next = *list;
-    request->at = list;
-    if (request->next != NULL) request->next->at = &request->next;
-    *list = request;
-}
-
-static void unlink_request(struct node_request *request)
-{
-    ASSERT(request->at != NULL && *request->at == request);
-    *request->at = request->next;
-    if (request->next != NULL) request->next->at = request->at;
-    request->at = NULL;
-    request->next = NULL;
-}
-
-static void forget(struct node *node, struct node_request *request)
-{
-    if (request->at == NULL) return;
-    unlink_request(request);
-    table_remove(&node->requests.by_id, &request->by_id);
-}
-
 static void finish(
     struct node *node, struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
-    ASSERT(request->state != 0 && request->at != NULL);
-    forget(node, request);
-    buffer_deinit(&request->body);
-    request->state = 0;
+    ASSERT(request->state != 0 && list_is_linked(&request->link));
+    node_request_cancel(node, request);
     request->done(request, outcome, reply);
 }
 
 static void enqueue_execution(struct node *node, struct execution_item *item)
 {
     ASSERT(item->ticket == 0); /* evaluated once */
-    item->next = NULL;
-    if (node->requests.executions == NULL) {
-        node->requests.executions = item;
-    } else {
-        node->requests.executions_last->next = item;
-    }
-    node->requests.executions_last = item;
+    list_append(&node->requests.executions, &item->link);
 }
 
 static struct execution_item *execution_new(struct node *node, uint16_t origin, uint16_t range,
@@ -191,14 +159,16 @@ enum err node_request_adopt(
     request->passed_ns = 0;
     request->state = REQUEST_WAITING;
     request->deadline_ns = node->now_ns + (uint64_t)node->config.deadline_ms * 1000000;
-    link_request(&node->requests.all, request);
+    request->link = (struct list_link){0};
+    list_prepend(&node->requests.all, &request->link);
     route(node, request);
     return OK;
 }
 
 void node_request_cancel(struct node *node, struct node_request *request)
 {
-    forget(node, request);
+    if (list_is_linked(&request->link)) table_remove(&node->requests.by_id, &request->by_id);
+    list_remove(&request->link);
     buffer_deinit(&request->body);
     request->state = 0;
 }
@@ -206,48 +176,38 @@ void node_request_cancel(struct node *node, struct node_request *request)
 static struct node_request *find_request(struct node *node, uint64_t id)
 {
     struct table_link *link = table_find(&node->requests.by_id, id); /* no two have the same */
-    if (link == NULL) return NULL;
-    return (struct node_request *)(void *)((char *)link - offsetof(struct node_request, by_id));
+    return CONTAINER_OR_NULL(link, struct node_request, by_id);
 }
 
-/* what became of a request that was sent or evaluated */
+/* Takes the outcome of a request that was sent or evaluated. */
 static void settle(
     struct node *node, struct node_request *request, enum reply_how how, struct bytes reply)
 {
     ASSERT(request->state == REQUEST_SENT || request->state == REQUEST_HERE);
-    switch (how) {
-    case REPLY_DONE:
+    if (how == REPLY_DONE) {
         finish(node, request, NODE_REPLIED, reply);
-        break;
-    case REPLY_NOT_LEADER:
-    case REPLY_REFUSED:
-        /* certainly not applied: the next tick looks for the leader anew */
+    } else if (how == REPLY_UNKNOWN && !request->read_only) {
+        node->stats.unknown++;
+        finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
+    } else {
+        /* certainly nothing was changed: the next tick looks for the leader anew */
         request->state = REQUEST_WAITING;
         request->sent_to = 0;
-        break;
-    default:
-        if (request->read_only) {
-            request->state = REQUEST_WAITING;
-            request->sent_to = 0;
-        } else {
-            node->stats.unknown++;
-            finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
-        }
-        break;
     }
 }
 
-static void move_request(struct node_request **list, struct node_request *request)
+/* Lists are newest first: moving all requests to another one turns their order round. */
+static void move_request(struct list *list, struct node_request *request)
 {
-    unlink_request(request);
-    link_request(list, request);
+    list_remove(&request->link);
+    list_prepend(list, &request->link);
 }
 
 /* Nobody knows what became of those in the list. done() may cancel others, also of these, and start new ones. */
-static void settle_lost(struct node *node, struct node_request **list)
+static void settle_lost(struct node *node, struct list *list)
 {
-    while (*list != NULL) {
-        struct node_request *request = *list;
+    while (list->count > 0) {
+        struct node_request *request = LIST_HEAD_OF(list, struct node_request, link);
         move_request(&node->requests.all, request);
         settle(node, request, REPLY_UNKNOWN, bytes_of(NULL, 0));
     }
@@ -255,16 +215,12 @@ static void settle_lost(struct node *node, struct node_request **list)
 
 void requests_route_again(struct node *node, uint16_t range)
 {
-    struct node_request *waiting = NULL;
-    for (struct node_request *request = node->requests.all, *next; request != NULL;
-         request = next) {
-        next = request->next;
+    struct list waiting = {0};
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (request->state != REQUEST_WAITING || request->range != range) continue;
         move_request(&waiting, request);
     }
-    /* lists are newest first: moving them has turned the order round, and does so again */
-    while (waiting != NULL) {
-        struct node_request *request = waiting;
+    LIST_EACH (&waiting, struct node_request, link, request) {
         move_request(&node->requests.all, request);
         route(node, request);
     }
@@ -274,6 +230,7 @@ void requests_route_again(struct node *node, uint16_t range)
 
 static void item_free(struct execution_item *item)
 {
+    list_remove(&item->link);
     buffer_deinit(&item->reply);
     free(item);
 }
@@ -308,27 +265,13 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
 {
     if (!table_insert(&node->requests.by_awaits, &item->by_awaits, awaits)) return false;
     item->awaits = item->again = true;
-    item->woken = false;
-    item->previous = NULL;
-    item->next = node->requests.awaiting;
-    if (item->next != NULL) item->next->previous = item;
-    node->requests.awaiting = item;
+    list_prepend(&node->requests.awaiting, &item->link);
     return true;
-}
-
-static void unlink_awaiting(struct node *node, struct execution_item *item)
-{
-    if (item->previous != NULL)
-        item->previous->next = item->next;
-    else
-        node->requests.awaiting = item->next;
-    if (item->next != NULL) item->next->previous = item->previous;
 }
 
 static void wake(struct node *node, struct execution_item *item)
 {
-    unlink_awaiting(node, item);
-    item->woken = true;
+    list_remove(&item->link);
     enqueue_execution(node, item);
 }
 
@@ -338,32 +281,15 @@ static void stop_awaiting(struct node *node, struct execution_item *item)
     item->awaits = false;
 }
 
-/* A reply would not arrive: if the member lives it asks again. */
-static void awaiting_peer_down(struct node *node, uint16_t number)
-{
-    for (struct execution_item *item = node->requests.awaiting, *next; item != NULL; item = next) {
-        next = item->next;
-        if (item->origin != number) continue;
-        unlink_awaiting(node, item);
-        stop_awaiting(node, item);
-        item_free(item);
-    }
-}
-
-static struct execution_item *awaiting_item(struct table_link *link)
-{
-    return (
-        struct execution_item *)(void *)((char *)link - offsetof(struct execution_item, by_awaits));
-}
-
 void node_wake(struct node *node, uint64_t awaits)
 {
     /* the table has the newest first */
     ARRAY(struct execution_item *) found = {0};
     struct table_link *link = table_find(&node->requests.by_awaits, awaits);
     for (; link != NULL; link = table_next(link)) {
-        struct execution_item *item = awaiting_item(link);
-        struct execution_item **place = item->woken ? NULL : ARRAY_ADD(&found);
+        struct execution_item *item = CONTAINER_OF(link, struct execution_item, by_awaits);
+        bool woken = item->link.list != &node->requests.awaiting;
+        struct execution_item **place = woken ? NULL : ARRAY_ADD(&found);
         if (place != NULL) *place = item; /* without memory it comes again when it is late */
     }
     node->requests.woken = node->requests.woken || found.count > 0;
@@ -380,8 +306,7 @@ bool node_awaited(const struct node *node, uint64_t awaits)
 /* Whose time is nearly over is answered; who waits for a range that is led elsewhere now is sent there. */
 static void awaiting_tick(struct node *node)
 {
-    for (struct execution_item *item = node->requests.awaiting, *next; item != NULL; item = next) {
-        next = item->next;
+    LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
         if (node->now_ns >= late_ns(node, item) || (!item->copy && !node_serves(node, item->range)))
             wake(node, item);
     }
@@ -389,15 +314,18 @@ static void awaiting_tick(struct node *node)
 
 void requests_peer_down(struct node *node, uint16_t number)
 {
-    struct node_request *lost = NULL;
-    for (struct node_request *request = node->requests.all, *next; request != NULL;
-         request = next) {
-        next = request->next;
+    struct list lost = {0};
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (request->state == REQUEST_SENT && request->sent_to == number)
             move_request(&lost, request);
     }
     settle_lost(node, &lost);
-    awaiting_peer_down(node, number);
+    /* a reply would not arrive: if the member lives it asks again */
+    LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
+        if (item->origin != number) continue;
+        stop_awaiting(node, item);
+        item_free(item);
+    }
 }
 
 /* ---- */
@@ -439,12 +367,12 @@ static bool blocked(const uint16_t *origins, uint32_t count, uint16_t origin)
 
 static void run_executions(struct node *node)
 {
-    struct execution_item *item = node->requests.executions;
-    node->requests.executions = node->requests.executions_last = NULL;
+    struct list *queue = &node->requests.executions;
     uint16_t origins[NODE_MEMBERS_MAX]; /* whose earlier request found no room */
     uint32_t origin_count = 0;
-    while (item != NULL) {
-        struct execution_item *next = item->next;
+    for (size_t left = queue->count; left > 0; left--) {
+        struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
+        list_remove(&item->link);
         uint64_t awaits = 0;
         stop_awaiting(node, item);
         if (blocked(origins, origin_count, item->origin)) {
@@ -457,8 +385,7 @@ static void run_executions(struct node *node)
             answer(node, item, REPLY_NOT_LEADER);
         } else if (evaluate(node, item, &awaits)) {
             node->stats.executed++;
-            item->next = node->requests.replies;
-            node->requests.replies = item;
+            list_prepend(&node->requests.replies, &item->link);
         } else if (awaits != 0 && await(node, item, awaits)) {
             buffer_reset(&item->reply, 0);
         } else {
@@ -468,21 +395,14 @@ static void run_executions(struct node *node)
                 origins[origin_count++] = item->origin;
             enqueue_execution(node, item);
         }
-        item = next;
     }
 }
 
 static void send_replies(struct node *node)
 {
-    struct execution_item **at = &node->requests.replies;
-    while (*at != NULL) {
-        struct execution_item *item = *at;
+    LIST_EACH (&node->requests.replies, struct execution_item, link, item) {
         enum ticket_state state = item->ticket == 0 ? TICKET_DONE : node_ticket(node, item->ticket);
-        if (state == TICKET_WAITING) {
-            at = &item->next;
-            continue;
-        }
-        *at = item->next;
+        if (state == TICKET_WAITING) continue;
         answer(node, item,
             state == TICKET_DONE          ? REPLY_DONE
                 : state == TICKET_UNKNOWN ? REPLY_UNKNOWN
@@ -496,9 +416,9 @@ void requests_turn(struct node *node)
     node->requests.woken = true;
     for (int round = 0; round < ROUNDS && node->requests.woken; round++) {
         node->requests.woken = false;
-        if (node->requests.executions != NULL) run_executions(node);
+        if (node->requests.executions.count > 0) run_executions(node);
     }
-    if (node->requests.replies != NULL) send_replies(node);
+    send_replies(node);
 }
 
 /* One that speaks will answer, too, if only that it does not know: what is said of another leader may be old. */
@@ -526,22 +446,19 @@ static bool passed_over(struct node *node, struct node_request *request)
 void requests_tick(struct node *node)
 {
     awaiting_tick(node);
-    struct node_request *late = NULL;
-    for (struct node_request *request = node->requests.all, *next; request != NULL;
-         request = next) {
-        next = request->next;
+    struct list late = {0};
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (node->now_ns >= request->deadline_ns) move_request(&late, request);
     }
     /* done() may cancel others, also of these, and start new ones */
-    while (late != NULL) {
-        bool sure = late->state == REQUEST_WAITING || late->read_only;
+    while (late.count > 0) {
+        struct node_request *request = LIST_HEAD_OF(&late, struct node_request, link);
+        bool sure = request->state == REQUEST_WAITING || request->read_only;
         if (!sure) node->stats.unknown++;
-        finish(node, late, sure ? NODE_UNAVAILABLE : NODE_UNKNOWN, bytes_of(NULL, 0));
+        finish(node, request, sure ? NODE_UNAVAILABLE : NODE_UNKNOWN, bytes_of(NULL, 0));
     }
-    struct node_request *lost = NULL;
-    for (struct node_request *request = node->requests.all, *next; request != NULL;
-         request = next) {
-        next = request->next;
+    struct list lost = {0};
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (request->state == REQUEST_WAITING) {
             route(node, request);
         } else if (request->state == REQUEST_SENT && passed_over(node, request)) {
@@ -591,18 +508,14 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
 
 void requests_free(struct node *node)
 {
-    struct execution_item *lists[] = {
-        node->requests.executions, node->requests.replies, node->requests.awaiting};
+    struct node_requests *requests = &node->requests;
+    struct list *lists[] = {&requests->executions, &requests->replies, &requests->awaiting};
     for (int i = 0; i < 3; i++) {
-        while (lists[i] != NULL) {
-            struct execution_item *next = lists[i]->next;
-            item_free(lists[i]);
-            lists[i] = next;
-        }
+        LIST_EACH (lists[i], struct execution_item, link, item)
+            item_free(item);
     }
-    node->requests.executions = node->requests.replies = node->requests.awaiting = NULL;
-    table_deinit(&node->requests.by_awaits);
-    while (node->requests.all != NULL)
-        node_request_cancel(node, node->requests.all);
-    table_deinit(&node->requests.by_id);
+    LIST_EACH (&requests->all, struct node_request, link, request)
+        node_request_cancel(node, request);
+    table_deinit(&requests->by_awaits);
+    table_deinit(&requests->by_id);
 }

@@ -23,7 +23,7 @@ struct run {
 };
 
 struct feed {
-    struct feed *next;
+    struct list_link link;
     uint16_t peer;
     struct wal_reader *reader;
     lsn_t after;
@@ -50,10 +50,7 @@ static void feed_close_reader(struct feed *feed)
 
 static void feed_free(struct node *node, struct feed *feed)
 {
-    struct feed **at = &node->catchup.feeds;
-    while (*at != feed)
-        at = &(*at)->next;
-    *at = feed->next;
+    list_remove(&feed->link);
     feed_close_reader(feed);
     for (uint32_t i = 0; feed->runs != NULL && i < node->group_slots; i++) {
         if (feed->runs[i] != NULL) run_clear(feed->runs[i]);
@@ -67,15 +64,14 @@ static void feed_free(struct node *node, struct feed *feed)
 
 static struct feed *feed_of(struct node *node, uint16_t peer)
 {
-    for (struct feed *feed = node->catchup.feeds; feed != NULL; feed = feed->next) {
+    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
         if (feed->peer == peer) return feed;
     }
     ASSERT(peer != node->config.number);
     struct feed *feed = calloc(1, sizeof *feed);
     if (feed == NULL) return NULL;
     feed->peer = peer;
-    feed->next = node->catchup.feeds;
-    node->catchup.feeds = feed;
+    list_prepend(&node->catchup.feeds, &feed->link);
     feed->needs = calloc(node->group_slots, 1);
     feed->missed = calloc(node->group_slots, 1);
     feed->runs = calloc(node->group_slots, sizeof(struct run *));
@@ -277,8 +273,7 @@ static bool feed_turn(struct node *node, struct feed *feed)
 
 void feeds_turn(struct node *node)
 {
-    for (struct feed *feed = node->catchup.feeds, *next; feed != NULL; feed = next) {
-        next = feed->next;
+    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
         lsn_t before = feed->after;
         if (!feed_turn(node, feed)) {
             feed_free(node, feed);
@@ -290,8 +285,7 @@ void feeds_turn(struct node *node)
 
 void catchup_peer_down(struct node *node, uint16_t number)
 {
-    for (struct feed *feed = node->catchup.feeds, *next; feed != NULL; feed = next) {
-        next = feed->next;
+    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
         if (feed->peer == number) feed_free(node, feed);
     }
 }
@@ -299,7 +293,7 @@ void catchup_peer_down(struct node *node, uint16_t number)
 lsn_t feeds_keep_after(const struct node *node)
 {
     lsn_t keep = UINT64_MAX;
-    for (const struct feed *feed = node->catchup.feeds; feed != NULL; feed = feed->next) {
+    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
         if (feed->reader != NULL && feed->after < keep) keep = feed->after;
     }
     return keep;
@@ -307,8 +301,8 @@ lsn_t feeds_keep_after(const struct node *node)
 
 void feeds_free(struct node *node)
 {
-    while (node->catchup.feeds != NULL)
-        feed_free(node, node->catchup.feeds);
+    LIST_EACH (&node->catchup.feeds, struct feed, link, feed)
+        feed_free(node, feed);
 }
 
 /* ---- own entries that are on disk only ---- */

@@ -18,7 +18,7 @@ enum {
 };
 
 struct move {
-    struct move *next;
+    struct list_link link;
     uint16_t to;
     uint64_t goal; /* the last entry when it began */
     uint64_t asked; /* the first question was about this entry; 0: that was answered */
@@ -46,16 +46,16 @@ static bool is_voter(const struct group *group, uint16_t node)
 static struct move *find(const struct moves *moves, uint16_t range, uint16_t to)
 {
     if (moves->ranges == NULL) return NULL;
-    struct move *move = moves->ranges[range].first;
-    while (move != NULL && move->to != to)
-        move = move->next;
-    return move;
+    LIST_EACH (&moves->ranges[range].all, struct move, link, move) {
+        if (move->to == to) return move;
+    }
+    return NULL;
 }
 
 static void restart(struct group *group, struct move *move)
 {
     const struct raft_progress *progress = raft_progress_of(&group->raft, move->to);
-    *move = (struct move){.next = move->next,
+    *move = (struct move){.link = move->link,
         .to = move->to,
         .goal = group->raft.last,
         .asked = progress != NULL && progress->next > 1 ? progress->next : 0,
@@ -74,8 +74,7 @@ static struct move *begin(struct group *group, uint16_t to)
         move = calloc(1, sizeof *move);
         if (move == NULL) return NULL;
         move->to = to;
-        move->next = moves->ranges[group->id].first;
-        moves->ranges[group->id].first = move;
+        list_prepend(&moves->ranges[group->id].all, &move->link);
     }
     restart(group, move);
     return move;
@@ -117,7 +116,7 @@ static void look_for_losses(struct group *group, struct range_moves *range)
 {
     const struct node *node = group->node;
     uint32_t wanted = node->membership.placement[group->id].count;
-    bool matters = range->first != NULL || moves_of(group)->settings.paused;
+    bool matters = range->all.count > 0 || moves_of(group)->settings.paused;
     if (!matters || voters_that_answer(group) >= wanted) {
         range->thin_ns = 0;
     } else if (range->thin_ns == 0) {
@@ -341,8 +340,7 @@ static void look_at(struct group *group, struct range_moves *range)
     struct moves *moves = moves_of(group);
     bool leads = group->raft.role == RAFT_LEADER;
     if (leads) look_for_losses(group, range);
-    for (struct move **at = &range->first; *at != NULL;) {
-        struct move *move = *at;
+    LIST_EACH (&range->all, struct move, link, move) {
         const struct raft_progress *progress =
             leads ? raft_progress_of(&group->raft, move->to) : NULL;
         bool there =
@@ -352,7 +350,7 @@ static void look_at(struct group *group, struct range_moves *range)
             moves->finished += move->done > 0;
         }
         if (!is_move(group, progress)) {
-            *at = move->next;
+            list_remove(&move->link);
             free(move);
             continue;
         }
@@ -361,7 +359,6 @@ static void look_at(struct group *group, struct range_moves *range)
             if (note_stopped(group, move)) move->goal = group->raft.last;
             measure(group, progress, move);
         }
-        at = &move->next;
     }
 }
 
@@ -384,7 +381,7 @@ static void let_go(struct node *node)
     for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
         struct group *group = node->groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
-        for (struct move *move = moves->ranges[i].first; move != NULL; move = move->next) {
+        LIST_EACH (&moves->ranges[i].all, struct move, link, move) {
             if (move->held && may_go(group, move)) group_mark_dirty(group);
         }
     }
@@ -411,11 +408,8 @@ void moves_free(struct node *node)
 {
     struct moves *moves = &node->catchup.moves;
     for (uint32_t i = 0; moves->ranges != NULL && i < node->group_slots; i++) {
-        while (moves->ranges[i].first != NULL) {
-            struct move *move = moves->ranges[i].first;
-            moves->ranges[i].first = move->next;
+        LIST_EACH (&moves->ranges[i].all, struct move, link, move)
             free(move);
-        }
     }
     free(moves->ranges);
     moves->ranges = NULL;
@@ -443,8 +437,7 @@ uint32_t moves_list(const struct node *node, struct node_move *out, uint32_t max
     for (int pass = 0; moves->ranges != NULL && pass < 2; pass++) {
         for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
             if (node->groups[i] == NULL) continue;
-            for (const struct move *move = moves->ranges[i].first; move != NULL;
-                 move = move->next) {
+            LIST_EACH (&moves->ranges[i].all, struct move, link, move) {
                 if (move->ended || move->asked != 0 || (move->done > 0) != (pass == 0)) continue;
                 if (count < max) out[count] = describe(node, (uint16_t)i, move);
                 count++;

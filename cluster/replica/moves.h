@@ -1,6 +1,7 @@
 #ifndef CLUSTER_REPLICA_MOVES_H
 #define CLUSTER_REPLICA_MOVES_H
 
+#include "base/list.h"
 #include "cluster/map/move_settings.h"
 #include "cluster/replica/pace.h"
 #include "cluster/replica/types.h"
@@ -13,11 +14,10 @@
 struct group;
 struct raft_append;
 struct raft_progress;
-struct move;
 
 /* What the moves of a range have in common. */
 struct range_moves {
-    struct move *first;
+    struct list all;
     uint64_t thin_ns; /* fewer voters answer than the range should have, since; 0: enough do */
 };
 

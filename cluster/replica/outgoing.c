@@ -10,7 +10,7 @@ enum { OUTGOING_MAX = 4, RESEND_MS = 1000, BUSY_MS = 200, MUCH_LOG = 4000 };
 /* One that cannot be taken now gives its place to others and is only remembered, until it is time to try anew: a peer
  * whose disk is full does not hold all places. */
 struct outgoing {
-    struct outgoing *next;
+    struct list_link link;
     uint16_t group, to;
     uint64_t id;
     struct snapshot *source; /* NULL: taken, or not before retry_ns */
@@ -38,20 +38,17 @@ static void outgoing_close(struct node *node, struct outgoing *out)
 
 static void outgoing_free(struct node *node, struct outgoing *out)
 {
-    struct outgoing **at = &node->catchup.outgoing;
-    while (*at != out)
-        at = &(*at)->next;
-    *at = out->next;
+    list_remove(&out->link);
     outgoing_close(node, out);
     free(out);
 }
 
 static struct outgoing *outgoing_find(const struct node *node, uint16_t group, uint16_t to)
 {
-    struct outgoing *out = node->catchup.outgoing;
-    while (out != NULL && (out->group != group || out->to != to))
-        out = out->next;
-    return out;
+    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
+        if (out->group == group && out->to == to) return out;
+    }
+    return NULL;
 }
 
 static void send_begin(struct node *node, struct outgoing *out)
@@ -99,8 +96,7 @@ bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
     out->to = to;
     out->id = ++node->catchup.next_id ^ (node->config.starts.count << 40);
     out->moved_ns = out->resent_ns = node->now_ns;
-    out->next = node->catchup.outgoing;
-    node->catchup.outgoing = out;
+    list_prepend(&node->catchup.outgoing, &out->link);
     node->catchup.outgoing_count++;
     node->stats.snapshots_sent++;
     group_snapshot_begun(group, to, out->meta.index);
@@ -319,22 +315,20 @@ void outgoing_on_wanted(struct group *group, uint16_t from, const struct message
 
 void outgoing_turn(struct node *node)
 {
-    for (struct outgoing *out = node->catchup.outgoing, *next; out != NULL; out = next) {
-        next = out->next;
+    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
         (void)outgoing_go_on(node, out);
     }
 }
 
 void outgoing_tick(struct node *node)
 {
-    for (struct outgoing *out = node->catchup.outgoing, *next; out != NULL; out = next) {
-        next = out->next;
+    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
         outgoing_look(node, out);
     }
 }
 
 void outgoing_free_all(struct node *node)
 {
-    while (node->catchup.outgoing != NULL)
-        outgoing_free(node, node->catchup.outgoing);
+    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out)
+        outgoing_free(node, out);
 }

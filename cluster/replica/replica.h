@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/hybrid_clock.h"
+#include "base/list.h"
 #include "base/logger.h"
 #include "base/ring.h"
 #include "base/table.h"
@@ -271,12 +272,7 @@ struct peer {
     uint64_t part_id;
 };
 
-struct execution_item; /* a request from some node, waiting for its turn or its ticket: request.c */
-
 struct routing; /* which node is asked for a range: cluster/node/routing.c */
-
-struct outgoing; /* a snapshot being sent: outgoing.c */
-struct feed; /* catch-up by log: feed.c */
 
 /* What is done with the data of range 0, whose entries tell of members and buckets. */
 struct meta_hooks {
@@ -331,8 +327,8 @@ struct node_wire {
 
 /* catchup.c and its neighbours: followers that are behind, and replicas that are */
 struct node_catchup {
-    struct outgoing *outgoing;
-    struct feed *feeds;
+    struct list outgoing; /* snapshots being sent: outgoing.c */
+    struct list feeds; /* catch-up by log: feed.c */
     uint32_t outgoing_count, incoming_count;
     uint64_t next_id;
     bool checkpointing;
@@ -376,12 +372,12 @@ struct node_buckets {
 
 /* request.c */
 struct node_requests {
-    struct node_request *all; /* newest first */
+    struct list all; /* newest first */
     struct table by_id;
     uint64_t next_id;
-    struct execution_item *executions, *executions_last; /* to be evaluated, in order of arrival */
-    struct execution_item *replies; /* evaluated, wait for their tickets */
-    struct execution_item *awaiting; /* something else than room */
+    struct list executions; /* to be evaluated, in order of arrival */
+    struct list replies; /* evaluated, wait for their tickets */
+    struct list awaiting; /* something else than room */
     struct table by_awaits; /* these, and those that were woken since */
     bool woken; /* some were, in this turn */
     bool vouched; /* of the one being evaluated: reads in its range need no round */

@@ -78,7 +78,7 @@ static void list_add(struct session *session, enum session_list list)
     if (list == SESSION_LIST_HELD) session->server->held_count++;
 }
 
-static void list_remove(struct session *session, enum session_list list)
+static void list_leave(struct session *session, enum session_list list)
 {
     struct session_link *link = &session->links[list];
     if (link->at == NULL) return;
@@ -109,7 +109,7 @@ static void account(struct session *session)
         if (stranger) {
             list_add(session, SESSION_LIST_STRANGERS);
         } else {
-            list_remove(session, SESSION_LIST_STRANGERS);
+            list_leave(session, SESSION_LIST_STRANGERS);
         }
     }
     uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
@@ -268,7 +268,7 @@ void session_release(struct session *session)
     if (session->held.count == before) return;
     if (session->held.count == 0) {
         ASSERT(session->out_released == session->out_total);
-        list_remove(session, SESSION_LIST_HELD);
+        list_leave(session, SESSION_LIST_HELD);
         /* its next command may have waited for that */
         if ((session->flags & SESSION_PAUSED) != 0) loop_wake(session->server->loop);
     }
@@ -378,7 +378,7 @@ void sessions_turn_end(struct server *server)
     if (server->session_lists[SESSION_LIST_DIRTY] == NULL) return;
     uint64_t now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     while ((session = server->session_lists[SESSION_LIST_DIRTY]) != NULL) {
-        list_remove(session, SESSION_LIST_DIRTY);
+        list_leave(session, SESSION_LIST_DIRTY);
         if ((session->flags & SESSION_CLOSING) != 0) continue;
         give_output(session);
         note_answered(session, now_ns);
@@ -546,7 +546,7 @@ void session_continue(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
     session->flags &= ~(uint32_t)SESSION_PAUSED;
-    list_remove(session, SESSION_LIST_PAUSED);
+    list_leave(session, SESSION_LIST_PAUSED);
     if (!stopped(session)) parse_kept(session);
     settle(session);
 }
@@ -560,7 +560,7 @@ void sessions_retry(struct server *server)
     list->links[SESSION_LIST_PAUSED].at = &list;
     while (list != NULL) {
         struct session *session = list;
-        list_remove(session, SESSION_LIST_PAUSED);
+        list_leave(session, SESSION_LIST_PAUSED);
         session_continue(session);
     }
 }
@@ -595,7 +595,7 @@ static void on_closed(struct loop_stream *stream)
     struct server *server = session->server;
     session->flags |= SESSION_CLOSING;
     for (int list = 0; list < SESSION_LISTS; list++)
-        list_remove(session, (enum session_list)list);
+        list_leave(session, (enum session_list)list);
     if (server->session_cursor == session) server->session_cursor = session->next_all;
     if (session->previous_all != NULL) {
         session->previous_all->next_all = session->next_all;

@@ -120,13 +120,13 @@ Test(catchup, a_new_replica_far_behind_gets_no_history)
     peer->active = false;
     struct raft_append append = {.to = 2, .first = 1, .last = group()->raft.last};
     catchup_start(group(), &append);
-    cr_assert_null(world.node->catchup.feeds);
+    cr_assert_null(world.node->catchup.feeds.first);
     checkpoint();
     peer->active = true;
     catchup_start(group(), &append);
     turn();
     cr_assert_neq(offered(2, 1), 0);
-    cr_assert_null(world.node->catchup.feeds);
+    cr_assert_null(world.node->catchup.feeds.first);
 }
 
 static const char *key_of(uint16_t range)
