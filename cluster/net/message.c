@@ -37,6 +37,16 @@ bool message_put(
     return true;
 }
 
+void message_send(const struct net *net, uint16_t to, const struct message *message)
+{
+    struct buffer frame = {0};
+    if (!message_put(&frame, message->type, message->group, message->body, bytes_of(NULL, 0)))
+        return;
+    store_u16(frame.at + FLAGS, message->flags);
+    (void)net->send(net->ctx, to, NET_CONTROL, buffer_view(&frame));
+    buffer_deinit(&frame);
+}
+
 enum err message_next(struct bytes *rest, struct message *out)
 {
     if (rest->size == 0) return ERR_NOT_FOUND;

@@ -3,9 +3,10 @@
 
 #include "base/buffer.h"
 #include "base/bytes.h"
+#include "base/io.h"
 
 /* Messages between nodes, packed into frames: what the cores and the driver of one node say to those of another.
- * Sender, sequence number and encryption belong to the packet around the frames (cluster/net/envelope.h). Pure.
+ * Sender, sequence number and encryption belong to the packet around the frames (cluster/net/envelope.h).
  *
  * A message, little-endian, all of it a multiple of 8 bytes long:
  *
@@ -40,6 +41,9 @@ uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t s
 /* Appends a message whose body is `head`, then `tail`. False: no memory, as above. */
 bool message_put(struct buffer *out, uint16_t type, uint32_t group, struct bytes head,
     struct bytes tail) MUST_CHECK;
+
+/* Sends a frame of this one message on the control lane, at once; it may get lost. */
+void message_send(const struct net *net, uint16_t to, const struct message *message);
 
 /* Reads the next message and advances *rest. ERR_NOT_FOUND: there are no more; ERR_CORRUPT: not a message. After an
  * error *rest and *out are as they were. */

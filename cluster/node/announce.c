@@ -14,6 +14,7 @@ enum {
     ANSWER_NUMBER = 0xff40, /* addresses of nodes that ask to join */
     HINT_NUMBER = 0xff80, /* addresses where members may be */
     HINTS_MAX = 16,
+    ANNOUNCE_REFUSAL = 1, /* message.flags */
 };
 
 static struct members_identity own_identity(const struct node *node)
@@ -54,12 +55,11 @@ static bool announced(const struct node *node)
 }
 
 /* to a node that the transport does not know by number: it has none yet, or none any more */
-static void send_to_address(struct node *node, const char *address, const struct buffer *frame)
+static void send_to_address(struct node *node, const char *address, struct message message)
 {
     const struct net *net = &node->config.io->net;
     uint16_t slot = (uint16_t)(ANSWER_NUMBER + node->membership.joiner_slot++ % ANSWER_SLOTS);
-    if (frame->size > 0 && net->set_peer(net->ctx, slot, address) == OK)
-        (void)net->send(net->ctx, slot, NET_CONTROL, buffer_view(frame));
+    if (net->set_peer(net->ctx, slot, address) == OK) message_send(net, slot, &message);
 }
 
 /* no word of the meta group's leader for a while: perhaps the others go on without this node and cannot tell it */
@@ -90,17 +90,12 @@ static size_t own_question(const struct node *node, uint8_t *at)
     return join_question_encode(at, &question);
 }
 
-static void announce_to(struct node *node, uint16_t number, struct bytes question)
-{
-    wire_send(
-        node, number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number, question, bytes_of(NULL, 0));
-}
-
 void announce_to_peer(struct node *node, const struct peer *peer)
 {
     uint8_t bytes[JOIN_MESSAGE_MAX];
     if (peer->confirms && program_is_told(node)) return;
-    announce_to(node, peer->number, bytes_of(bytes, own_question(node, bytes)));
+    wire_send(node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
+        bytes_of(bytes, own_question(node, bytes)));
 }
 
 /* Asks at the addresses of --join, too, as long as the others are not found: all may have moved. */
@@ -110,15 +105,13 @@ static void ask_hints(struct node *node, bool wanted, struct bytes question)
     const char *const *hints = node->config.hints;
     if (hints == NULL || (!wanted && !node->membership.hinted)) return;
     node->membership.hinted = wanted;
-    struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, WIRE_ANNOUNCE, node->config.number, question.size);
-    if (at != NULL) memcpy(at, question.at, question.size);
-    for (uint16_t i = 0; at != NULL && i < HINTS_MAX && hints[i] != NULL; i++) {
+    struct message message = {
+        .type = WIRE_ANNOUNCE, .group = node->config.number, .body = question};
+    for (uint16_t i = 0; i < HINTS_MAX && hints[i] != NULL; i++) {
         uint16_t number = HINT_NUMBER + i;
         if (net->set_peer(net->ctx, number, wanted ? hints[i] : NULL) == OK && wanted)
-            (void)net->send(net->ctx, number, NET_CONTROL, buffer_view(&frame));
+            message_send(net, number, &message);
     }
-    buffer_deinit(&frame);
 }
 
 static void decide_self(struct node *node)
@@ -153,7 +146,8 @@ void announce_tick(struct node *node)
         if (peer == NULL || !peer->addressed) continue;
         bool leads = peer->number == membership_leader(node);
         if (!told || lost || !peer->confirms || (!known && leads))
-            announce_to(node, peer->number, question);
+            wire_send(
+                node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number, question);
     }
     ask_hints(node, !told || lost, question);
 }
@@ -184,16 +178,12 @@ static void refuse_restart(
     bool again = peer != NULL && boot != 0 && peer->refused_boot == boot;
     if (!again) log_warn("a node is refused", "number=%u why=\"%s\"", number, why);
     if (peer != NULL) peer->refused_boot = boot;
-    struct buffer frame = {0};
-    struct bytes text = bytes_of_text(why);
-    uint8_t *at = message_add(&frame, WIRE_ANNOUNCE, number, 8 + text.size);
-    if (at != NULL) {
-        store_u64(at, boot);
-        memcpy(at + 8, text.at, text.size);
-        store_u16(at - MESSAGE_HEADER_SIZE + 2, 1);
-        send_to_address(node, address, &frame);
-    }
-    buffer_deinit(&frame);
+    uint8_t bytes[8 + MEMBERS_DETAIL_MAX];
+    struct bytes text = bytes_of_text(why), body = bytes_of(bytes, 8 + text.size);
+    ASSERT(body.size <= sizeof bytes);
+    store_u64(bytes, boot);
+    memcpy(bytes + 8, text.at, text.size);
+    send_to_address(node, address, (struct message){WIRE_ANNOUNCE, ANNOUNCE_REFUSAL, number, body});
 }
 
 void announce_refuse_self(struct node *node, const char *format, ...)
@@ -223,8 +213,7 @@ static void pass_on(struct node *node, uint16_t number, struct bytes question)
     for (uint32_t i = 0; i < node->wire.peers_end; i++) {
         const struct peer *peer = node->wire.peers[i];
         if (peer == NULL || !peer->addressed || peer->number == number) continue;
-        wire_send(
-            node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, number, question, bytes_of(NULL, 0));
+        wire_send(node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, number, question);
     }
 }
 
@@ -278,8 +267,7 @@ void announce_starts(struct node *node)
         if (leader == node->config.number) {
             on_hearsay(node, peer->number, &question);
         } else if (leader != 0) {
-            wire_send(
-                node, leader, NET_CONTROL, WIRE_ANNOUNCE, peer->number, body, bytes_of(NULL, 0));
+            wire_send(node, leader, NET_CONTROL, WIRE_ANNOUNCE, peer->number, body);
         }
     }
 }
@@ -310,7 +298,7 @@ static void note_program(struct node *node, uint16_t number, const struct releas
 void announce_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct join_question question;
-    if (message->flags == 1) {
+    if (message->flags == ANNOUNCE_REFUSAL) {
         /* the answer: this process must not go on */
         if (message->group != node->config.number || message->body.size < 8) return;
         uint64_t boot = load_u64(message->body.at);
@@ -380,14 +368,8 @@ static void answer_join(struct node *node, const struct join_question *question,
         snprintf(peer->address, sizeof peer->address, "%s", known->peer);
     }
     uint8_t bytes[JOIN_MESSAGE_MAX];
-    size_t size = join_answer_encode(bytes, !decision->accepted, &result);
-    struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, WIRE_JOIN_REPLY, 0, size);
-    if (at != NULL) {
-        memcpy(at, bytes, size);
-        send_to_address(node, question->peer, &frame);
-    }
-    buffer_deinit(&frame);
+    struct bytes body = bytes_of(bytes, join_answer_encode(bytes, !decision->accepted, &result));
+    send_to_address(node, question->peer, (struct message){.type = WIRE_JOIN_REPLY, .body = body});
 }
 
 /* Who asks for a new number has no process under the old one. If there is one, the folder that asks is a copy. */
@@ -429,7 +411,7 @@ void announce_on_join(struct node *node, const struct message *message)
     if (!node_serves(node, META_RANGE)) {
         uint16_t leader = membership_leader(node);
         if (leader != 0 && leader != node->config.number)
-            wire_send(node, leader, NET_CONTROL, WIRE_JOIN, 0, message->body, bytes_of(NULL, 0));
+            wire_send(node, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
         return;
     }
     if (members_by_number(&node->membership.table, node->config.number) == NULL) return;

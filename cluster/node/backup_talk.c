@@ -13,7 +13,8 @@ void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step s
     store_u32(head + 12, attempt);
     if (to != node->config.number) {
         enum net_lane lane = content.size > SHORT ? NET_DATA : NET_CONTROL;
-        (void)wire_send(node, to, lane, WIRE_BACKUP, 0, bytes_of(head, sizeof head), content);
+        (void)wire_send_pieces(
+            node, to, lane, WIRE_BACKUP, 0, bytes_of(head, sizeof head), content);
         return;
     }
     uint8_t *at = message_add(&node->backups.own, WIRE_BACKUP, 0, sizeof head + content.size);

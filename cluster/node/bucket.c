@@ -73,17 +73,13 @@ static void load_name(struct node *node, struct bytes name, struct bytes record)
         bucket->settings = (struct bucket_settings){record.at[2], record.at[3], record.at[4]};
 }
 
-bool bucket_load(void *ctx, struct bytes key, const struct value *value)
+void bucket_load(struct node *node, struct bytes key, struct bytes value)
 {
-    struct node *node = ctx;
-    struct bytes user_key = bytes_of(key.at + 2, key.size - 2);
     size_t dropped = sizeof dropped_prefix - 1, named = sizeof bucket_prefix - 1;
-    if (load_u16_be(key.at) != META_BUCKET) return true;
-    if (bytes_have_prefix(user_key, bytes_of(dropped_prefix, dropped)))
-        load_dropped(node, bytes_of(user_key.at + dropped, user_key.size - dropped), value->bytes);
-    if (bytes_have_prefix(user_key, bytes_of(bucket_prefix, named)))
-        load_name(node, bytes_of(user_key.at + named, user_key.size - named), value->bytes);
-    return true;
+    if (bytes_have_prefix(key, bytes_of(dropped_prefix, dropped)))
+        load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
+    if (bytes_have_prefix(key, bytes_of(bucket_prefix, named)))
+        load_name(node, bytes_of(key.at + named, key.size - named), value);
 }
 
 /* ---- buckets ---- */
@@ -243,8 +239,7 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
     if (bucket < NODE_BUCKETS_NUMBERED || name == NULL) return ERR_NOT_FOUND;
     if (!is_settled(node)) return ERR_AGAIN;
     uint8_t key[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX], at[NUMBER_KEY_MAX];
-    int size = snprintf((char *)key, sizeof key, "%s%s", bucket_prefix, name);
-    bool room = node_delete_in(node, META_RANGE, META_BUCKET, bytes_of(key, (size_t)size));
+    bool room = node_delete_in(node, META_RANGE, META_BUCKET, name_key(key, bytes_of_text(name)));
     uint8_t *when = !room ? NULL
                           : node_put_in(node, META_RANGE, META_BUCKET,
                                 number_key(at, dropped_prefix, bucket), sizeof(uint64_t), 0);

@@ -8,8 +8,8 @@ void detector_send(struct node *node)
 {
     for (uint32_t i = 0; i < node->membership.swim.message_count; i++) {
         const struct swim_message *message = &node->membership.swim.messages[i];
-        wire_send(node, message->to, NET_CONTROL, WIRE_SWIM, table_copy_hint(node),
-            bytes_of(message->bytes, message->size), bytes_of(NULL, 0));
+        wire_send(node, message->to, NET_CONTROL, WIRE_SWIM, (uint32_t)node->membership.version,
+            bytes_of(message->bytes, message->size));
     }
     for (uint32_t i = 0; i < node->membership.swim.event_count; i++) {
         const struct swim_event *event = &node->membership.swim.events[i];

@@ -23,8 +23,7 @@ void digest_tick(struct node *node)
         uint16_t number = membership->informed[(membership->ask_at + i) % count];
         if (!membership_looks_alive(node, number)) continue;
         membership->ask_at = (membership->ask_at + i + 1) % count;
-        (void)wire_send(
-            node, number, NET_CONTROL, WIRE_DIGEST_WANTED, 0, bytes_of(NULL, 0), bytes_of(NULL, 0));
+        wire_send(node, number, NET_CONTROL, WIRE_DIGEST_WANTED, 0, bytes_of(NULL, 0));
         return;
     }
 }
@@ -38,9 +37,7 @@ void digest_on_wanted(struct node *node, uint16_t from)
         loads_copy(node, node->membership.table.at[i].number, &digest);
     for (uint32_t i = 0; i < node->membership.table.count; i++)
         moving_copy(node, node->membership.table.at[i].number, &digest);
-    if (!digest.failed)
-        (void)wire_send(
-            node, from, NET_DATA, WIRE_DIGEST, 0, bytes_of(NULL, 0), buffer_view(&digest));
+    if (!digest.failed) wire_send(node, from, NET_DATA, WIRE_DIGEST, 0, buffer_view(&digest));
     buffer_deinit(&digest);
 }
 

@@ -223,20 +223,14 @@ static void ask(struct join *join)
     snprintf(question.resp, sizeof question.resp, "%s", request->resp);
     snprintf(question.http, sizeof question.http, "%s", request->http);
     uint8_t bytes[JOIN_MESSAGE_MAX];
-    size_t size = join_question_encode(bytes, &question);
-    struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, WIRE_JOIN, 0, size);
-    const struct net *net = &join->io->net;
+    struct bytes body = bytes_of(bytes, join_question_encode(bytes, &question));
     /* one seed a time; a lost question is asked again */
     uint16_t count = 0;
     while (request->seeds[count] != NULL && count < SEEDS_MAX)
         count++;
-    if (at != NULL && count > 0) {
-        memcpy(at, bytes, size);
-        uint16_t seed = (uint16_t)(SEED_NUMBER + join->attempts++ % count);
-        (void)net->send(net->ctx, seed, NET_CONTROL, buffer_view(&frame));
-    }
-    buffer_deinit(&frame);
+    if (count == 0) return;
+    uint16_t seed = (uint16_t)(SEED_NUMBER + join->attempts++ % count);
+    message_send(&join->io->net, seed, &(struct message){.type = WIRE_JOIN, .body = body});
 }
 
 /* The first question has the new member logged, and the next one is answered when that is committed: mostly soon. */

@@ -77,11 +77,6 @@ void loads_copy(struct node *node, uint16_t number, struct buffer *out)
     if (at != NULL) encode(&load, busy, count, at);
 }
 
-void loads_on_message(struct node *node, uint16_t from, struct bytes body)
-{
-    if (!loads_take(node, from, body)) wire_dropped(node, NODE_DROP_MALFORMED);
-}
-
 static void take_busy(struct peer *peer, struct bytes body)
 {
     size_t count = body.size / BUSY_SIZE;

@@ -19,19 +19,26 @@ void membership_open(struct node *node)
         &settings, node->config.io->seed, node->now_ns / 1000000);
 }
 
+/* A record of MEMBER_BUCKET as of entry `index`; value: NULL if it was deleted. */
+static void take_record(
+    struct node *node, uint64_t index, struct bytes key, const struct bytes *value)
+{
+    if (placement_applied(node, key, value)) return;
+    enum err err = members_apply(&node->membership.table, index, key, value);
+    if (err == ERR_NOT_FOUND) moving_apply(node, key, value);
+    if (err != OK && err != ERR_NOT_FOUND)
+        log_warn("a record of the member table cannot be read", "error=%s", err_name(err));
+}
+
 static bool load_one(void *ctx, struct bytes key, const struct value *value)
 {
     struct node *node = ctx;
     uint16_t bucket = load_u16_be(key.at);
     if (bucket != META_BUCKET && bucket != MEMBER_BUCKET) return true;
     if (value->version > node->membership.version) node->membership.version = value->version;
-    if (bucket == META_BUCKET) return bucket_load(node, key, value);
     struct bytes name = bytes_of(key.at + 2, key.size - 2);
-    if (placement_applied(node, name, &value->bytes)) return true;
-    enum err err = members_apply(&node->membership.table, value->version, name, &value->bytes);
-    if (err == ERR_NOT_FOUND) moving_apply(node, name, &value->bytes);
-    if (err != OK && err != ERR_NOT_FOUND)
-        log_warn("a record of the member table cannot be read", "error=%s", err_name(err));
+    if (bucket == META_BUCKET) bucket_load(node, name, value->bytes);
+    if (bucket == MEMBER_BUCKET) take_record(node, value->version, name, &value->bytes);
     return true;
 }
 
@@ -48,19 +55,11 @@ void membership_take(struct node *node, uint64_t index, struct bytes effects)
     while (effect_next(&effects, &effect) == OK) {
         if (effect.bucket == META_BUCKET || effect.bucket == MEMBER_BUCKET)
             node->membership.version = index;
-        if (effect.bucket == META_BUCKET && effect.kind == EFFECT_PUT) {
-            uint8_t stored[KEY_SIZE_MAX_STORED];
-            struct value value = {.bytes = effect.value};
-            (void)bucket_load(node, effect_stored_key(stored, effect.bucket, effect.key), &value);
-        }
+        if (effect.bucket == META_BUCKET && effect.kind == EFFECT_PUT)
+            bucket_load(node, effect.key, effect.value);
         if (effect.bucket != MEMBER_BUCKET) continue;
-        const struct bytes *value = effect.kind == EFFECT_PUT ? &effect.value : NULL;
         node->membership.epoch++;
-        if (placement_applied(node, effect.key, value)) continue;
-        enum err err = members_apply(&node->membership.table, index, effect.key, value);
-        if (err == ERR_NOT_FOUND) moving_apply(node, effect.key, value);
-        if (err != OK && err != ERR_NOT_FOUND)
-            log_warn("a record of the member table cannot be read", "error=%s", err_name(err));
+        take_record(node, index, effect.key, effect.kind == EFFECT_PUT ? &effect.value : NULL);
     }
 }
 
@@ -151,10 +150,8 @@ void membership_table_changed(struct node *node)
 static bool put_record(struct node *node, const char *key, const uint8_t *value, size_t size)
 {
     ASSERT(size > 0 && size <= MEMBERS_VALUE_MAX);
-    uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(key), size, 0);
-    if (at == NULL) return false;
-    memcpy(at, value, size);
-    return true;
+    struct value record = {.bytes = bytes_of(value, size)};
+    return txn_put(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(key), record);
 }
 
 bool membership_is_changed(const struct members_decision *decision)
@@ -166,11 +163,7 @@ bool membership_is_changed(const struct members_decision *decision)
 
 static bool erase_record(struct node *node, const char *key)
 {
-    struct effect effect = {.kind = EFFECT_DELETE,
-        .range = META_RANGE,
-        .bucket = MEMBER_BUCKET,
-        .key = bytes_of_text(key)};
-    return txn_add_effect(node, &effect, 0) != NULL;
+    return node_delete_in(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(key));
 }
 
 /* Behind the member's own record, which says which start it is. */
@@ -225,10 +218,5 @@ ticket_t membership_propose(struct node *node, const struct members_decision *de
         done = put_record(node, key, value, member_encode(&decision->changed[i], value)) &&
             put_program(node, &decision->changed[i]);
     }
-    done = done && put_cluster(node, decision) && placement_follow(node, decision);
-    if (!done) {
-        node_txn_abort(node);
-        return 0;
-    }
-    return node_txn_commit(node);
+    return txn_end(node, done && put_cluster(node, decision) && placement_follow(node, decision));
 }

@@ -46,8 +46,7 @@ void level_tick(struct node *node);
 /* table_copy.c: members without a replica of range 0 */
 /* Chooses the members that shall have one, after the table has changed. */
 void table_copy_inform(struct node *node);
-/* What messages of the failure detector tell of this node's version of the table; and one has come. */
-uint32_t table_copy_hint(const struct node *node);
+/* A message of the failure detector has told its sender's version of the table. */
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version);
 /* Something is missed that a newer copy may have. */
 void table_copy_want(struct node *node);
@@ -112,7 +111,6 @@ void reports_spare_copies(struct node *node, struct members_decision *decision);
 /* loads.c */
 /* Tells the members that know of everything how this node is doing. */
 void loads_send(struct node *node);
-void loads_on_message(struct node *node, uint16_t from, struct bytes body);
 /* Appends what a member last said to a digest, if anything; and takes it from one. False: it is no load. */
 void loads_copy(struct node *node, uint16_t number, struct buffer *out);
 bool loads_take(struct node *node, uint16_t number, struct bytes body);
@@ -132,7 +130,6 @@ bool placement_tend(struct node *node);
 /* Once a second: tells all members what this node sends to replicas that lack their range, and slows down if clients
  * suffer. */
 void moving_tick(struct node *node);
-void moving_on_message(struct node *node, uint16_t from, struct bytes body);
 /* Appends what a member last said of that to a digest, also that there is nothing any more; and takes it from one.
  * False: it is nothing like that. */
 void moving_copy(struct node *node, uint16_t number, struct buffer *out);

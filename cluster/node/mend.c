@@ -98,13 +98,7 @@ static void write_again(struct group *group, uint16_t bucket, struct bytes key, 
     if (node->mend.bytes > WRITE_BYTES) return;
     if (node_admit(node, key.size + value.bytes.size) != OK) return;
     node_txn_begin(node);
-    uint8_t *at = node_put_in(node, group->id, bucket, key, value.bytes.size, value.expires_ms);
-    if (at == NULL) {
-        node_txn_abort(node);
-        return;
-    }
-    if (value.bytes.size > 0) memcpy(at, value.bytes.at, value.bytes.size);
-    (void)node_txn_commit(node);
+    if (txn_end(node, txn_put(node, group->id, bucket, key, value)) == 0) return;
     node->mend.bytes += key.size + value.bytes.size;
     group->repair.wrote_ms = node->now_mono_ms;
 }

@@ -40,13 +40,9 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
     if (accepted) {
         node_txn_begin(node);
         uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, MOVE_SETTINGS_SIZE, 0);
-        if (at != NULL) {
-            move_settings_encode(&settings, at);
-            ticket = node_txn_commit(node);
-        } else {
-            node_txn_abort(node);
-            accepted = false;
-        }
+        accepted = at != NULL;
+        if (accepted) move_settings_encode(&settings, at);
+        ticket = txn_end(node, accepted);
     }
     (void)buffer_printf(reply, "%c%s", accepted ? '+' : '-', detail);
     return ticket;
@@ -84,14 +80,8 @@ static void tell(struct node *node, const struct node_move *moves, uint32_t coun
         const struct member *member = &node->membership.table.at[i];
         if (member->state == MEMBER_REMOVED || member->number == node->config.number) continue;
         if (!membership_informed(node, member->number)) continue;
-        wire_send(node, member->number, NET_CONTROL, WIRE_MOVES, 0, bytes_of(bytes, size),
-            bytes_of(NULL, 0));
+        wire_send(node, member->number, NET_CONTROL, WIRE_MOVES, 0, bytes_of(bytes, size));
     }
-}
-
-void moving_on_message(struct node *node, uint16_t from, struct bytes body)
-{
-    if (!moving_take(node, from, body)) wire_dropped(node, NODE_DROP_MALFORMED);
 }
 
 bool moving_take(struct node *node, uint16_t from, struct bytes body)

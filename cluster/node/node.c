@@ -54,17 +54,20 @@ static enum err on_range(void *ctx, uint16_t range, const struct range_meta *met
     return OK;
 }
 
+/* Returns the range's group, an empty one if there was none; NULL: no memory. */
+static struct group *restored(struct node *node, uint16_t id)
+{
+    struct group *group = node->groups[id];
+    return group != NULL ? group : group_create(node, id, &(struct raft_restore){.first = 1});
+}
+
 static enum err replay_entry(
     struct node *node, uint16_t id, lsn_t lsn, const struct entry_record *record)
 {
     ASSERT(node->opening); /* the core takes entries of the log before its first step only */
     if (id > node->group_slots) return ERR_CORRUPT;
-    struct group *group = node->groups[id];
-    if (group == NULL) {
-        struct raft_restore restore = {.first = 1};
-        group = group_create(node, id, &restore);
-        if (group == NULL) return ERR_NOMEM;
-    }
+    struct group *group = restored(node, id);
+    if (group == NULL) return ERR_NOMEM;
     struct raft *raft = &group->raft;
     group->log_lsn = lsn;
     entries_logged(&group->entries, record->index, lsn);
@@ -76,9 +79,8 @@ static enum err replay_entry(
     if (is_config) TRY(raft_config_decode(record->data, &config));
     raft_restore_entry(raft, record->index, record->term, is_config ? &config : NULL);
     group_truncate(group, record->index);
-    struct entry *entry = entry_new(record->index, record->term, record->kind, record->data.size);
+    struct entry *entry = entry_copy(record->index, record->term, record->kind, record->data);
     if (entry == NULL) return ERR_NOMEM;
-    if (entry->size > 0) memcpy(entry->data, record->data.at, entry->size);
     entry->lsn = lsn;
     group_keep(group, entry);
     raft_restore_commit(raft, record->commit < raft->last ? record->commit : raft->last);
@@ -98,55 +100,41 @@ static enum err replay_commits(struct group *group)
     return OK;
 }
 
+static enum err replay_hard(struct node *node, const struct wal_record *record)
+{
+    uint64_t term;
+    uint16_t vote;
+    TRY(hard_record_decode(record->payload, &term, &vote));
+    if (record->group > node->group_slots) return ERR_CORRUPT;
+    struct group *group = restored(node, (uint16_t)record->group);
+    if (group == NULL) return ERR_NOMEM;
+    group->log_lsn = record->lsn;
+    /* the store may know a newer one: its metadata can be younger than this part of the log */
+    if (term < group->raft.term || (term == group->raft.term && vote == 0)) return OK;
+    group->raft.term = term;
+    group->raft.vote = vote;
+    return OK;
+}
+
 static enum err replay_record(struct node *node, const struct wal_record *record)
 {
+    struct wal_record rest = *record;
     struct entry_record entry;
-    enum err err = OK;
-    switch (record->type) {
-    case WAL_RECORD_ENTRY:
-        err = entry_record_decode(record->payload, &entry);
-        if (err != OK || record->group > UINT16_MAX) return ERR_CORRUPT;
-        TRY(replay_entry(node, (uint16_t)record->group, record->lsn, &entry));
-        if (node->groups[record->group] != NULL) return replay_commits(node->groups[record->group]);
-        return OK;
-    case WAL_RECORD_ENTRIES: {
-        struct bytes rest = record->payload;
-        uint16_t id;
-        while ((err = entry_part_next(&rest, &id, &entry)) == OK) {
-            TRY(replay_entry(node, id, record->lsn, &entry));
-            TRY(replay_commits(node->groups[id]));
-        }
-        return err == ERR_NOT_FOUND ? OK : err;
+    uint16_t id;
+    enum err err;
+    if (record->type == WAL_RECORD_HARD) return replay_hard(node, record);
+    while ((err = entry_record_next(&rest, &id, &entry)) == OK) {
+        TRY(replay_entry(node, id, record->lsn, &entry));
+        TRY(replay_commits(node->groups[id]));
     }
-    case WAL_RECORD_HARD: {
-        uint64_t term;
-        uint16_t vote;
-        TRY(hard_record_decode(record->payload, &term, &vote));
-        if (record->group > node->group_slots) return ERR_CORRUPT;
-        struct group *group = node->groups[record->group];
-        if (group == NULL) {
-            struct raft_restore restore = {.first = 1};
-            group = group_create(node, (uint16_t)record->group, &restore);
-            if (group == NULL) return ERR_NOMEM;
-        }
-        group->log_lsn = record->lsn;
-        /* the store may know a newer one: its metadata can be younger than this part of the log */
-        if (term < group->raft.term || (term == group->raft.term && vote == 0)) return OK;
-        group->raft.term = term;
-        group->raft.vote = vote;
-        return OK;
-    }
-    case WAL_RECORD_START:
-        return starts_replayed(node, record->payload);
-    default:
-        return OK;
-    }
+    return err == ERR_NOT_FOUND ? OK : err;
 }
 
 static enum err on_replay(void *ctx, struct engine *engine, const struct wal_record *record)
 {
     struct node *node = ctx;
     node->engine = engine;
+    if (record->type == WAL_RECORD_START) TRY(starts_replayed(node, record->payload));
     TRY(replay_record(node, record));
     /* only now: a memtable sealed meanwhile does not hold all of this record */
     node->log.durable = record->lsn;
@@ -248,16 +236,14 @@ static enum err open_engine(struct node *node, struct engine_report *report)
 /* The founding configuration is the first entry of every range's log: what a restart finds there is all it needs. */
 static enum err found_group(struct node *node, uint16_t id)
 {
-    struct raft_restore restore = {.first = 1};
-    struct group *group = group_create(node, id, &restore);
+    struct group *group = group_create(node, id, &(struct raft_restore){.first = 1});
     if (group == NULL) return ERR_NOMEM;
     struct raft_config config = {.voter_count = 1};
     config.voters[0] = node->config.number;
     uint8_t bytes[RAFT_CONFIG_BYTES_MAX];
     size_t size = raft_config_encode(bytes, &config);
-    struct entry *entry = entry_new(1, 1, ENTRY_CONFIG, size);
+    struct entry *entry = entry_copy(1, 1, ENTRY_CONFIG, bytes_of(bytes, size));
     if (entry == NULL) return ERR_NOMEM;
-    memcpy(entry->data, bytes, size);
     raft_restore_entry(&group->raft, 1, 1, &config);
     raft_restore_commit(&group->raft, 1);
     return group_log(group, entry) ? OK : ERR_NOMEM;

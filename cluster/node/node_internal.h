@@ -13,15 +13,19 @@ void node_check(const struct node *node);
 void receive_start(struct node *node);
 
 /* txn.c, read.c, bucket.c */
-uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size);
+/* Puts a copy of the value into the open transaction. False: no room. */
+bool txn_put(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, struct value value);
+/* Commits the open transaction if it is complete; else aborts it and returns 0. */
+ticket_t txn_end(struct node *node, bool complete);
 void txn_remove_expired(struct node *node);
 /* After a restart an entry is known to be committed by a later one: puts one behind the last change of the range, which
  * this node leads, if there is none. */
 void txn_seal(struct node *node, uint16_t range);
 /* Something about the key is proposed and not yet applied. */
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
-/* A stored key and value of range 0: takes note of a bucket's name. */
-bool bucket_load(void *ctx, struct bytes key, const struct value *value);
+/* Takes note of a record of META_BUCKET. */
+void bucket_load(struct node *node, struct bytes key, struct bytes value);
 
 /* numbers.c: numbers of buckets are given out again */
 /* OK: what the range has under this number is that bucket's. ERR_NOT_FOUND: it is an older one's, or this node has not
@@ -101,7 +105,6 @@ void routing_on_message(struct node *node, uint16_t from, const struct message *
 void routing_peer_down(struct node *node, uint16_t number);
 /* This node has handed its ranges over: peers are to send it no more requests, whatever they believe it leads. */
 void routing_say_stopping(struct node *node);
-void routing_on_stopping(struct node *node, uint16_t from);
 void routing_free(struct node *node);
 /* Whom to ask; 0: nobody is known. routing_leader() asks for one then, and requests_route_again() follows. */
 uint16_t routing_known(const struct node *node, uint16_t range);

@@ -122,12 +122,11 @@ static bool put(struct node *node, const struct place_range *ranges)
     size_t most = place_encoded_max(node->config.ranges);
     uint8_t *bytes = malloc(most);
     if (bytes == NULL) return false;
-    size_t size = place_encode(ranges, node->config.ranges, bytes);
-    uint8_t *at =
-        node_put_in(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(placement_key), size, 0);
-    if (at != NULL) memcpy(at, bytes, size);
+    struct value record = {
+        .bytes = bytes_of(bytes, place_encode(ranges, node->config.ranges, bytes))};
+    bool done = txn_put(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(placement_key), record);
     free(bytes);
-    return at != NULL;
+    return done;
 }
 
 static bool asks_for_another(const struct members *before, const struct members *after)
@@ -169,11 +168,7 @@ bool placement_tend(struct node *node)
     ticket_t ticket = 0;
     if (!fits) {
         node_txn_begin(node);
-        if (put(node, draft.ranges)) {
-            ticket = node_txn_commit(node);
-        } else {
-            node_txn_abort(node);
-        }
+        ticket = txn_end(node, put(node, draft.ranges));
     }
     if (fits || ticket != 0) node->membership.tended_epoch = table->epoch;
     draft_free(&draft);

@@ -5,54 +5,6 @@
 static void dispatch(struct node *node, const struct net_peer *from, enum net_lane lane,
     const struct message *message);
 
-static void on_membership(
-    struct node *node, const struct net_peer *from, const struct message *message)
-{
-    switch (message->type) {
-    case WIRE_SWIM:
-        /* the message is padded to 8; the failure detector's codec knows its own end */
-        table_copy_on_hint(node, from->node, message->group);
-        swim_step(&node->membership.swim, from->node, message->body, node->now_ns / 1000000);
-        detector_send(node);
-        break;
-    case WIRE_JOIN:
-        announce_on_join(node, message);
-        break;
-    case WIRE_ANNOUNCE:
-        announce_on_message(node, from->node, message);
-        break;
-    case WIRE_CONFIRMED:
-        starts_on_confirmed(node, from->node, message->body, own_boot(node));
-        break;
-    case WIRE_REPORT:
-        reports_on_message(node, from->node, message);
-        break;
-    case WIRE_ADDRESS:
-        reports_on_address(node, from->node, message->body);
-        break;
-    case WIRE_LOAD:
-        loads_on_message(node, from->node, message->body);
-        break;
-    case WIRE_TABLE_WANTED:
-        table_copy_on_wanted(node, from->node, message->body);
-        break;
-    case WIRE_TABLE:
-        table_copy_on_table(node, message->body);
-        break;
-    case WIRE_DIGEST_WANTED:
-        digest_on_wanted(node, from->node);
-        break;
-    case WIRE_DIGEST:
-        digest_on_message(node, message->body);
-        break;
-    case WIRE_MOVES:
-        moving_on_message(node, from->node, message->body);
-        break;
-    default:
-        break;
-    }
-}
-
 /* Of a message in parts, all that still comes is of no use, and it counts once. */
 static void drop_parts(
     struct node *node, struct assembly *assembly, uint64_t id, enum node_drop reason)
@@ -109,7 +61,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
 {
     ASSERT(from->node != 0 &&
         from->node != node->config.number); /* on_frame() took care of strangers */
-    const struct peer *peer = peer_of(node, from->node);
+    struct peer *peer = peer_of(node, from->node);
     bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
     if (raft && (peer == NULL || !peer->confirms)) {
         wire_dropped(node, NODE_DROP_UNCONFIRMED);
@@ -134,24 +86,49 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
         requests_on_message(node, from->node, message);
         break;
     case WIRE_SWIM:
+        /* the message is padded to 8; the failure detector's codec knows its own end */
+        table_copy_on_hint(node, from->node, message->group);
+        swim_step(&node->membership.swim, from->node, message->body, node->now_ns / 1000000);
+        detector_send(node);
+        break;
     case WIRE_JOIN:
+        announce_on_join(node, message);
+        break;
     case WIRE_ANNOUNCE:
-    case WIRE_REPORT:
-    case WIRE_ADDRESS:
+        announce_on_message(node, from->node, message);
+        break;
     case WIRE_CONFIRMED:
+        starts_on_confirmed(node, from->node, message->body, own_boot(node));
+        break;
+    case WIRE_REPORT:
+        reports_on_message(node, from->node, message);
+        break;
+    case WIRE_ADDRESS:
+        reports_on_address(node, from->node, message->body);
+        break;
     case WIRE_LOAD:
+        if (!loads_take(node, from->node, message->body)) wire_dropped(node, NODE_DROP_MALFORMED);
+        break;
     case WIRE_TABLE_WANTED:
+        table_copy_on_wanted(node, from->node, message->body);
+        break;
     case WIRE_TABLE:
+        table_copy_on_table(node, message->body);
+        break;
     case WIRE_DIGEST_WANTED:
+        digest_on_wanted(node, from->node);
+        break;
     case WIRE_DIGEST:
+        digest_on_message(node, message->body);
+        break;
     case WIRE_MOVES:
-        on_membership(node, from, message);
+        if (!moving_take(node, from->node, message->body)) wire_dropped(node, NODE_DROP_MALFORMED);
         break;
     case WIRE_RING:
         routing_on_message(node, from->node, message);
         break;
     case WIRE_STOPPING:
-        routing_on_stopping(node, from->node);
+        if (peer != NULL) peer->stopping = true;
         break;
     case WIRE_JOIN_REPLY:
         wire_dropped(node, NODE_DROP_LATE); /* an answer to an earlier question */
@@ -170,7 +147,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
             mend_on_message(node->groups[message->group], from->node, message);
         break;
     default:
-        catchup_on_message(node, from->node, lane, message);
+        catchup_on_message(node, from->node, message);
         break;
     }
 }
@@ -185,7 +162,7 @@ static void on_frame(
     if (from->node == 0) {
         /* a stranger may ask to join and nothing else */
         if (message_next(&frame, &message) == OK && message.type == WIRE_JOIN)
-            on_membership(node, from, &message);
+            announce_on_join(node, &message);
         else
             wire_dropped(node, NODE_DROP_STRANGER);
         return;

@@ -157,15 +157,13 @@ void reports_send(struct node *node)
             if (member->state == MEMBER_REMOVED || member->number == node->config.number) continue;
             if (!concerns(group, member->number)) continue;
             told[m] = true;
-            wire_send(node, member->number, NET_CONTROL, WIRE_REPORT, i, bytes_of(bytes, size),
-                bytes_of(NULL, 0));
+            wire_send(node, member->number, NET_CONTROL, WIRE_REPORT, i, bytes_of(bytes, size));
         }
     }
     /* A node that was down while members came has a table without them, and could not answer a leader among them. */
     for (uint32_t m = 0; m < node->membership.table.count; m++) {
         if (!told[m]) continue;
-        wire_send(node, node->membership.table.at[m].number, NET_CONTROL, WIRE_ADDRESS, 0, address,
-            bytes_of(NULL, 0));
+        wire_send(node, node->membership.table.at[m].number, NET_CONTROL, WIRE_ADDRESS, 0, address);
     }
 }
 

@@ -125,7 +125,7 @@ static void route(struct node *node, struct node_request *request)
     store_u64(head, request->id);
     store_u32(head + 8, flags_of(request) | request->generation << GENERATION_SHIFT);
     store_u32(head + 12, vouch(group, request, leader));
-    if (!wire_send(node, leader, NET_DATA, WIRE_REQUEST, request->range,
+    if (!wire_send_pieces(node, leader, NET_DATA, WIRE_REQUEST, request->range,
             bytes_of(head, sizeof head), body))
         return;
     request->state = REQUEST_SENT;
@@ -247,7 +247,7 @@ static void answer(struct node *node, struct execution_item *item, enum reply_ho
         store_u64(head, item->id);
         store_u32(head + 8, how);
         store_u16(head + 12, node_range_leader(node, item->range));
-        wire_send(node, item->origin, NET_DATA, WIRE_REPLY, item->range,
+        wire_send_pieces(node, item->origin, NET_DATA, WIRE_REPLY, item->range,
             bytes_of(head, sizeof head), reply);
     }
     item_free(item);

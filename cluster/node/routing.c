@@ -272,12 +272,6 @@ void routing_say_stopping(struct node *node)
     }
 }
 
-void routing_on_stopping(struct node *node, uint16_t from)
-{
-    struct peer *peer = peer_of(node, from);
-    if (peer != NULL) peer->stopping = true;
-}
-
 /* ---- telling the way ---- */
 
 static void add_step(struct node_path *path, uint16_t number)

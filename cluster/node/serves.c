@@ -72,7 +72,7 @@ bool node_voters(const struct node *node, uint16_t range, struct node_voters *ou
 
 void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes body)
 {
-    (void)wire_send(node, to, NET_DATA, WIRE_TOLD, 0, head, body);
+    (void)wire_send_pieces(node, to, NET_DATA, WIRE_TOLD, 0, head, body);
 }
 
 uint32_t node_replicas(const struct node *node)

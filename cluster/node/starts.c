@@ -159,8 +159,8 @@ static void confirm(struct node *node, struct peer *peer)
     if (peer->confirmed_boot != peer->started_boot && !take_stock(node, peer)) return;
     uint8_t head[8];
     store_u64(head, peer->started_boot);
-    (void)wire_send(node, peer->number, NET_CONTROL, WIRE_CONFIRMED, 0, bytes_of(head, sizeof head),
-        buffer_view(&peer->acknowledged));
+    (void)wire_send_pieces(node, peer->number, NET_CONTROL, WIRE_CONFIRMED, 0,
+        bytes_of(head, sizeof head), buffer_view(&peer->acknowledged));
 }
 
 void starts_confirm(struct node *node, uint16_t number)

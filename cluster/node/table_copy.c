@@ -49,11 +49,6 @@ static bool is_replicating(const struct node *node)
     return meta->raft.leader != 0 && meta->raft.now_ms - meta->raft.heard_ms < MISSED_MS;
 }
 
-uint32_t table_copy_hint(const struct node *node)
-{
-    return (uint32_t)node->membership.version;
-}
-
 uint64_t node_table_version(const struct node *node)
 {
     return node->membership.version;
@@ -70,8 +65,7 @@ static void ask(struct node *node, uint16_t number)
     node->membership.asked_ns = node->now_ns;
     uint8_t version[8];
     store_u64(version, node->membership.version);
-    (void)wire_send(node, number, NET_CONTROL, WIRE_TABLE_WANTED, 0,
-        bytes_of(version, sizeof version), bytes_of(NULL, 0));
+    wire_send(node, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, bytes_of(version, sizeof version));
 }
 
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
@@ -103,14 +97,9 @@ void table_copy_tick(struct node *node)
 
 /* ---- giving ---- */
 
-struct copying {
-    struct buffer *out;
-    bool failed;
-};
-
 static bool copy_one(void *ctx, struct bytes key, const struct value *value)
 {
-    struct copying *copying = ctx;
+    struct buffer *out = ctx;
     uint16_t bucket = load_u16_be(key.at);
     if (bucket != META_BUCKET && bucket != MEMBER_BUCKET) return true;
     struct effect effect = {.kind = EFFECT_PUT,
@@ -118,11 +107,10 @@ static bool copy_one(void *ctx, struct bytes key, const struct value *value)
         .bucket = bucket,
         .key = bytes_of(key.at + 2, key.size - 2)};
     size_t size = effect_size(effect.key.size, value->bytes.size);
-    uint8_t *at = buffer_reserve(copying->out, size);
-    copying->failed = at == NULL;
+    uint8_t *at = buffer_reserve(out, size);
     if (at == NULL) return false;
     memcpy(effect_encode(at, &effect, value->bytes.size), value->bytes.at, value->bytes.size);
-    buffer_wrote(copying->out, size);
+    buffer_wrote(out, size);
     return true;
 }
 
@@ -133,11 +121,9 @@ static bool copy_replica(struct node *node, struct buffer *out)
     uint8_t index[8];
     store_u64(index, meta->applied);
     if (buffer_append(out, index, sizeof index) != OK) return false;
-    struct copying copying = {.out = out};
-    enum err err =
-        engine_scan(node->engine, META_RANGE, bytes_of(NULL, 0), false, copy_one, &copying);
+    enum err err = engine_scan(node->engine, META_RANGE, bytes_of(NULL, 0), false, copy_one, out);
     engine_read_done(node->engine);
-    return err == OK && !copying.failed;
+    return err == OK && !out->failed;
 }
 
 void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body)
@@ -149,7 +135,7 @@ void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body)
     bool own = is_replicating(node) && group_readable(node->groups[META_RANGE]);
     if (own && copy_replica(node, &made)) copy = buffer_view(&made);
     if (copy.size > 0 && load_u64(copy.at) > has)
-        (void)wire_send(node, from, NET_DATA, WIRE_TABLE, 0, bytes_of(NULL, 0), copy);
+        wire_send(node, from, NET_DATA, WIRE_TABLE, 0, copy);
     buffer_deinit(&made);
 }
 

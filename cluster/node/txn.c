@@ -115,7 +115,7 @@ static void touch(struct node *node, uint16_t range)
     node->txn.touched[node->txn.touched_count++] = range;
 }
 
-uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
+static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
 {
     ASSERT(node->txn.open);
     struct group *group = group_of(node, effect->range);
@@ -303,6 +303,21 @@ void node_txn_abort(struct node *node)
     if (node->txn.bucket_reused != 0)
         node->buckets.named[node->txn.bucket_reused - 1] = node->txn.bucket_before;
     scratch_reset(node);
+}
+
+bool txn_put(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, struct value value)
+{
+    uint8_t *at = node_put_in(node, range, bucket, key, value.bytes.size, value.expires_ms);
+    if (at != NULL && value.bytes.size > 0) memcpy(at, value.bytes.at, value.bytes.size);
+    return at != NULL;
+}
+
+ticket_t txn_end(struct node *node, bool complete)
+{
+    if (complete) return node_txn_commit(node);
+    node_txn_abort(node);
+    return 0;
 }
 
 /* An entry that changes nothing but the time. */

@@ -34,17 +34,8 @@ static void log_again(struct group *group)
     lsn_t lsn;
     uint8_t *at = wal_append(wal, WAL_RECORD_ENTRIES, WAL_GROUP_MANY, size, &lsn);
     if (at == NULL) return;
-    for (uint64_t index = group->applied + 1; index <= group->raft.last; index++) {
-        const struct entry *entry = entries_get(&group->entries, index);
-        struct entry_record record = {.index = index,
-            .term = entry->term,
-            .commit = group->raft.commit,
-            .kind = entry->kind,
-            .data = bytes_of(entry->data, entry->size)};
-        uint8_t *data = entry_part_encode(at, group->id, &record);
-        if (entry->size > 0) memcpy(data, entry->data, entry->size);
-        at += entry_part_size(entry->size);
-    }
+    for (uint64_t index = group->applied + 1; index <= group->raft.last; index++)
+        at = group_put_part(group, entries_get(&group->entries, index), at);
     group->log_lsn = group->carried_lsn = lsn;
     group->carried_last = group->raft.last;
 }

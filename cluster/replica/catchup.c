@@ -22,8 +22,7 @@ void catchup_start(struct group *group, const struct raft_append *append)
     if (behind > most && progress != NULL) {
         /* whoever has not answered in this window of check-quorum yet will ask again when it does */
         if (!progress->active) return;
-        if (progress->active && outgoing_start(group, append->to, append->first + behind / 2))
-            return;
+        if (outgoing_start(group, append->to, append->first + behind / 2)) return;
     }
     bool on_disk = !append->snapshot && append->first >= group->raft.first &&
         entries_lsn(&group->entries, append->first) > node->log.trimmed;
@@ -76,10 +75,8 @@ static size_t body_min(uint16_t type)
     }
 }
 
-void catchup_on_message(
-    struct node *node, uint16_t from, enum net_lane lane, const struct message *message)
+void catchup_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    (void)lane;
     if (message->group >= node->group_slots || message->body.size < body_min(message->type)) {
         bool known = message->group < node->group_slots;
         wire_dropped(node, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);

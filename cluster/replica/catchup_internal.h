@@ -23,7 +23,6 @@ struct chunk {
     uint64_t number;
     struct buffer bytes;
 };
-;
 
 /* outgoing.c: snapshots that are sent */
 /* A snapshot that reaches at least `index`, and to where the log still continues it; if none does, a checkpoint is

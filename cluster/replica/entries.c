@@ -43,6 +43,13 @@ struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size
     return entry;
 }
 
+struct entry *entry_copy(uint64_t index, uint64_t term, uint8_t kind, struct bytes data)
+{
+    struct entry *entry = entry_new(index, term, kind, data.size);
+    if (entry != NULL && data.size > 0) memcpy(entry->data, data.at, data.size);
+    return entry;
+}
+
 enum err entries_add(struct entries *entries, struct entry *entry)
 {
     ASSERT(entry->index == entries->first + entries->ring.count);

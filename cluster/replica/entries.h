@@ -36,6 +36,8 @@ void entries_deinit(struct entries *entries);
 void entries_reset(struct entries *entries, uint64_t next);
 /* A new entry with room for `size` bytes, to be filled and given to entries_add(). NULL: no memory. */
 struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size);
+/* The same, with a copy of `data`. */
+struct entry *entry_copy(uint64_t index, uint64_t term, uint8_t kind, struct bytes data);
 /* Takes ownership; index must be the next to come. ERR_NOMEM: the caller keeps it. */
 enum err entries_add(struct entries *entries, struct entry *entry) MUST_CHECK;
 /* NULL if not in memory. */

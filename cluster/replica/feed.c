@@ -192,31 +192,24 @@ static void feed_entry(
     if (run == NULL) run = feed->runs[id] = calloc(1, sizeof *run);
     struct entry *entry = NULL;
     if (run != NULL && run->sent == 0 && !run_is_full(run))
-        entry = entry_new(record->index, record->term, record->kind, record->data.size);
+        entry = entry_copy(record->index, record->term, record->kind, record->data);
     if (entry == NULL) {
         feed->missed[id] = 1;
         return;
     }
-    if (entry->size > 0) memcpy(entry->data, record->data.at, entry->size);
     entry->lsn = lsn;
     run->entries[run->count++] = entry;
     run->bytes += entry->size + sizeof *entry;
     if (run_is_full(run)) run_send(node, feed, id);
 }
 
-static void feed_record(struct node *node, struct feed *feed, const struct wal_record *record)
+static void feed_record(struct node *node, struct feed *feed, struct wal_record record)
 {
     struct entry_record entry;
-    feed->after = record->lsn;
-    if (record->type == WAL_RECORD_ENTRY) {
-        if (entry_record_decode(record->payload, &entry) == OK && record->group <= UINT16_MAX)
-            feed_entry(node, feed, (uint16_t)record->group, record->lsn, &entry);
-    } else if (record->type == WAL_RECORD_ENTRIES) {
-        struct bytes rest = record->payload;
-        uint16_t id;
-        while (entry_part_next(&rest, &id, &entry) == OK)
-            feed_entry(node, feed, id, record->lsn, &entry);
-    }
+    uint16_t id;
+    feed->after = record.lsn;
+    while (entry_record_next(&record, &id, &entry) == OK)
+        feed_entry(node, feed, id, feed->after, &entry);
 }
 
 /* Some range takes what comes next. */
@@ -264,7 +257,7 @@ static bool feed_turn(struct node *node, struct feed *feed)
             return true; /* opened again from where it is still needed */
         }
         bytes += record.payload.size + 32;
-        feed_record(node, feed, &record);
+        feed_record(node, feed, record);
         if (node_clock_ns(node) - started_ns > FEED_NS) break;
     }
     runs_send(node, feed);
@@ -307,6 +300,21 @@ void feeds_free(struct node *node)
 
 /* ---- own entries that are on disk only ---- */
 
+/* Applies the entries in a record of the log that are the group's next ones, and committed. */
+static enum err apply_record(struct group *group, struct wal_record record)
+{
+    struct entry_record entry;
+    uint16_t id;
+    enum err err;
+    while ((err = entry_record_next(&record, &id, &entry)) == OK) {
+        bool next = id == group->id && entry.index == group->applied + 1 &&
+            entry.index <= group->raft.commit &&
+            entry.term == raft_term_at(&group->raft, entry.index);
+        if (next) TRY(group_apply_one(group, entry.index, entry.term, entry.kind, entry.data));
+    }
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 enum err catchup_apply_from_log(struct group *group)
 {
     struct node *node = group->node;
@@ -323,20 +331,7 @@ enum err catchup_apply_from_log(struct group *group)
         entries_get(&group->entries, group->applied + 1) == NULL) {
         struct wal_record record;
         err = wal_reader_next(reader, &record);
-        if (err != OK) break;
-        struct entry_record entry;
-        uint16_t id = (uint16_t)record.group;
-        struct bytes rest = record.payload;
-        bool many = record.type == WAL_RECORD_ENTRIES;
-        bool one = record.type == WAL_RECORD_ENTRY && record.group == group->id;
-        if (one) err = entry_record_decode(record.payload, &entry);
-        while (err == OK && (one || (many && entry_part_next(&rest, &id, &entry) == OK))) {
-            one = false;
-            bool next = id == group->id && entry.index == group->applied + 1 &&
-                entry.index <= group->raft.commit &&
-                entry.term == raft_term_at(&group->raft, entry.index);
-            if (next) err = group_apply_one(group, entry.index, entry.term, entry.kind, entry.data);
-        }
+        if (err == OK) err = apply_record(group, record);
     }
     wal_reader_close(reader);
     return err == ERR_NOT_FOUND ? OK : err;

@@ -111,6 +111,22 @@ static bool keep_logged(struct group *group, struct entry *entry)
     return !node->failed;
 }
 
+static struct entry_record record_of(const struct group *group, const struct entry *entry)
+{
+    return (struct entry_record){.index = entry->index,
+        .term = entry->term,
+        .commit = group->raft.commit,
+        .kind = entry->kind,
+        .data = bytes_of(entry->data, entry->size)};
+}
+
+uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at)
+{
+    struct entry_record record = record_of(group, entry);
+    memcpy(entry_part_encode(at, group->id, &record), entry->data, entry->size);
+    return at + entry_part_size(entry->size);
+}
+
 bool group_log(struct group *group, struct entry *entry)
 {
     struct node *node = group->node;
@@ -121,10 +137,7 @@ bool group_log(struct group *group, struct entry *entry)
         node_fail(node, "no memory for a log record");
         return false;
     }
-    struct entry_record record = {.index = entry->index,
-        .term = entry->term,
-        .commit = group->raft.commit,
-        .kind = entry->kind};
+    struct entry_record record = record_of(group, entry);
     entry_record_encode(at, &record);
     if (entry->size > 0) memcpy(at + ENTRY_RECORD_HEADER, entry->data, entry->size);
     return keep_logged(group, entry);
@@ -346,7 +359,7 @@ bool group_propose_config(struct group *group, const struct raft_config *config)
     if (group->raft.config.old_count > 0 && !may_leave(group)) return false;
     uint8_t bytes[RAFT_CONFIG_BYTES_MAX];
     size_t size = raft_config_encode(bytes, config);
-    struct entry *entry = entry_new(0, group->raft.term, ENTRY_CONFIG, size);
+    struct entry *entry = entry_copy(0, group->raft.term, ENTRY_CONFIG, bytes_of(bytes, size));
     if (entry == NULL) return false;
     refresh_clock(group);
     entry->index = raft_propose_config(&group->raft, config);
@@ -354,7 +367,6 @@ bool group_propose_config(struct group *group, const struct raft_config *config)
         free(entry);
         return false;
     }
-    memcpy(entry->data, bytes, size);
     ASSERT(entry->index == group->raft.last && entry->term == group->raft.term);
     group->node->stats.config_changes++;
     bool done = group_log(group, entry);
@@ -458,13 +470,7 @@ bool groups_propose(
         entry->index = raft_propose(&group->raft);
         ASSERT(entry->index != 0);
         entry->lsn = lsn;
-        struct entry_record record = {.index = entry->index,
-            .term = entry->term,
-            .commit = group->raft.commit,
-            .kind = entry->kind,
-            .data = bytes_of(entry->data, entry->size)};
-        memcpy(entry_part_encode(at, group->id, &record), entry->data, entry->size);
-        at += entry_part_size(entry->size);
+        at = group_put_part(group, entry, at);
         if (!keep_logged(group, entry)) return false;
     }
     for (uint32_t i = 0; i < count; i++)
@@ -689,12 +695,11 @@ static void log_accepted(struct group *group, const struct raft_accept *accept, 
     for (uint64_t index = accept->first; index <= accept->last; index++) {
         uint64_t i = index - previous - 1;
         ASSERT(i < run->count);
-        struct entry *entry = entry_new(index, run->terms[i], run->kinds[i], run->data[i].size);
+        struct entry *entry = entry_copy(index, run->terms[i], run->kinds[i], run->data[i]);
         if (entry == NULL) {
             node_fail(group->node, "no memory for an entry");
             return;
         }
-        if (entry->size > 0) memcpy(entry->data, run->data[i].at, entry->size);
         if (!group_log(group, entry)) return;
     }
 }
@@ -790,27 +795,20 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     uint8_t head[WIRE_RAFT_SIZE + 8];
     wire_encode_raft(head, &message);
     store_u64(head + WIRE_RAFT_SIZE, count);
-    if (sizeof head + size <= APPEND_BYTES + 8192) {
-        uint8_t *at =
-            wire_add(node, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size);
-        if (at != NULL) {
-            memcpy(at, head, sizeof head);
-            at += sizeof head;
-            for (uint32_t i = 0; i < count; i++) {
-                at = encode_entry(at, entries[i]);
-            }
-        }
-    } else {
-        uint8_t *body = malloc(size);
-        if (body != NULL) {
-            uint8_t *at = body;
-            for (uint32_t i = 0; i < count; i++) {
-                at = encode_entry(at, entries[i]);
-            }
-            wire_send(node, append->to, NET_DATA, WIRE_APPEND, group->id,
-                bytes_of(head, sizeof head), bytes_of(body, size));
-            free(body);
-        }
+    bool fits = sizeof head + size <= APPEND_BYTES + 8192;
+    uint8_t *body = fits
+        ? wire_add(node, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
+        : malloc(sizeof head + size);
+    if (body != NULL) {
+        memcpy(body, head, sizeof head);
+        uint8_t *at = body + sizeof head;
+        for (uint32_t i = 0; i < count; i++)
+            at = encode_entry(at, entries[i]);
+    }
+    if (body != NULL && !fits) {
+        wire_send(
+            node, append->to, NET_DATA, WIRE_APPEND, group->id, bytes_of(body, sizeof head + size));
+        free(body);
     }
     /* what was not sent for lack of memory is as lost as anything else */
     raft_append_sent(&group->raft, append->to, last, size);

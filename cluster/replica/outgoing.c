@@ -57,8 +57,7 @@ static void send_begin(struct node *node, struct outgoing *out)
     uint8_t bytes[8 + RANGE_META_BYTES_MAX];
     store_u64(bytes, out->id);
     size_t size = range_meta_encode(bytes + 8, &out->meta);
-    wire_send(node, out->to, NET_BULK, WIRE_SNAPSHOT_BEGIN, out->group, bytes_of(bytes, 8 + size),
-        bytes_of(NULL, 0));
+    wire_send(node, out->to, NET_BULK, WIRE_SNAPSHOT_BEGIN, out->group, bytes_of(bytes, 8 + size));
 }
 
 static void send_end(struct node *node, struct outgoing *out)

@@ -63,6 +63,19 @@ enum err entry_part_next(struct bytes *rest, uint16_t *group_out, struct entry_r
     return OK;
 }
 
+enum err entry_record_next(
+    struct wal_record *rest, uint16_t *group_out, struct entry_record *entry_out)
+{
+    if (rest->type == WAL_RECORD_ENTRIES)
+        return entry_part_next(&rest->payload, group_out, entry_out);
+    if (rest->type != WAL_RECORD_ENTRY) return ERR_NOT_FOUND;
+    if (rest->group > UINT16_MAX) return ERR_CORRUPT;
+    TRY(entry_record_decode(rest->payload, entry_out));
+    *group_out = (uint16_t)rest->group;
+    *rest = (struct wal_record){.type = WAL_RECORD_ENTRIES}; /* with no parts left */
+    return OK;
+}
+
 size_t entry_wire_size(size_t data)
 {
     return ENTRY_WIRE_HEADER + round_up(data, 8);

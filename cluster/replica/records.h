@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "cluster/raft/raft.h"
+#include "wal/wal.h"
 
 /* The payloads of replication's log records (docs/formats/wal.md) and of entries on the wire. Pure codec.
  *
@@ -43,6 +44,10 @@ uint8_t *entry_part_encode(uint8_t *at, uint16_t group, const struct entry_recor
 /* Takes the first part off *rest: ERR_NOT_FOUND at the end, ERR_CORRUPT. */
 enum err entry_part_next(
     struct bytes *rest, uint16_t *group_out, struct entry_record *entry_out) MUST_CHECK;
+
+/* Takes the next entry off a record of the log, of whichever type: ERR_NOT_FOUND at the end, ERR_CORRUPT. */
+enum err entry_record_next(
+    struct wal_record *rest, uint16_t *group_out, struct entry_record *entry_out) MUST_CHECK;
 
 /* Entries on the wire, behind the message that appends them. Each: u64 term | u32 size | u8 kind | 3 zero | data |
  * zeros to 8. */

@@ -510,6 +510,8 @@ struct raft_settings group_settings(const struct node *node);
 void group_check(struct group *group);
 /* Logs an entry that the core has indexed already, and keeps it. false: no memory (the node fails). */
 bool group_log(struct group *group, struct entry *entry);
+/* Writes an entry as a part of a WAL_RECORD_ENTRIES; returns where the next one goes. */
+uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at);
 
 /* Steps of the range's core. Each has done what the core wants when it returns: logged, sent, applied. */
 
@@ -595,9 +597,11 @@ uint8_t *wire_add(struct node *node, uint16_t to, enum net_lane lane, enum wire_
 /* The same, but it may wait for something that is urgent, or for a moment; control lane. */
 uint8_t *wire_add_lazy(
     struct node *node, uint16_t to, enum wire_type type, uint32_t group, size_t size);
-/* The same for any size: a body that does not fit is sent in parts. */
-bool wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+/* Sends a message of any size, `head` and then `body`; in parts if it does not fit. False: it was not sent. */
+bool wire_send_pieces(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, struct bytes head, struct bytes body);
+void wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+    uint32_t group, struct bytes body);
 /* Sends a frame of the caller's at once: a large message that is kept to be sent again is not copied for that. */
 void wire_send_frame(struct node *node, uint16_t to, enum net_lane lane, struct bytes frame);
 void wire_send_raft(struct node *node, uint16_t group, const struct raft_message *message);
@@ -622,8 +626,7 @@ bool copy_of_peer_is_whole(const struct group *group, const struct raft_progress
 uint16_t copy_elsewhere(const struct group *group);
 
 /* catchup.c */
-void catchup_on_message(
-    struct node *node, uint16_t from, enum net_lane lane, const struct message *message);
+void catchup_on_message(struct node *node, uint16_t from, const struct message *message);
 /* The peer needs entries from `index` that are not in memory. */
 void catchup_start(struct group *group, const struct raft_append *append);
 /* Leader: sends what followers lack; at the end of a turn. */

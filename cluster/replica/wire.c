@@ -154,6 +154,7 @@ static bool send_parts(struct node *node, uint16_t to, enum net_lane lane, enum 
 {
     struct peer *peer = peer_of(node, to);
     if (peer == NULL) return false;
+    ASSERT(head.size <= PART_BYTES);
     uint64_t id = ++peer->part_id;
     size_t total = head.size + body.size;
     for (size_t offset = 0; offset < total;) {
@@ -164,20 +165,16 @@ static bool send_parts(struct node *node, uint16_t to, enum net_lane lane, enum 
         store_u64(at + 8, total);
         store_u32(at + 16, (uint32_t)offset);
         store_u32(at + 20, type);
-        for (size_t i = 0; i < size;) {
-            bool in_head = offset + i < head.size;
-            const uint8_t *from = in_head ? head.at + offset + i : body.at + offset + i - head.size;
-            size_t run = in_head ? head.size - offset - i : size - i;
-            if (run > size - i) run = size - i;
-            memcpy(at + WIRE_PART_HEADER + i, from, run);
-            i += run;
-        }
+        size_t of_head = offset == 0 ? head.size : 0;
+        if (of_head > 0) memcpy(at + WIRE_PART_HEADER, head.at, of_head);
+        memcpy(at + WIRE_PART_HEADER + of_head, body.at + (offset + of_head - head.size),
+            size - of_head);
         offset += size;
     }
     return true;
 }
 
-bool wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+bool wire_send_pieces(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, struct bytes head, struct bytes body)
 {
     if (head.size + body.size > PART_BYTES)
@@ -186,6 +183,12 @@ bool wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_typ
     bool put = frame != NULL && message_put(frame, (uint16_t)type, group, head, body);
     if (frame != NULL && !put) wire_dropped(node, NODE_DROP_NO_MEMORY);
     return put;
+}
+
+void wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+    uint32_t group, struct bytes body)
+{
+    (void)wire_send_pieces(node, to, lane, type, group, bytes_of(NULL, 0), body);
 }
 
 void wire_encode_raft(uint8_t *at, const struct raft_message *message)
