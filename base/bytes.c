@@ -1,5 +1,19 @@
 #include "base/bytes.h"
 
+static uint8_t lower(uint8_t byte)
+{
+    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
+}
+
+bool bytes_equal_nocase(struct bytes a, struct bytes b)
+{
+    if (a.size != b.size) return false;
+    for (size_t i = 0; i < a.size; i++) {
+        if (lower(a.at[i]) != lower(b.at[i])) return false;
+    }
+    return true;
+}
+
 struct bytes bytes_trim(struct bytes text)
 {
     while (text.size > 0 && (text.at[0] == ' ' || text.at[0] == '\t')) {

@@ -23,6 +23,12 @@ static inline struct bytes bytes_of_text(const char *text)
     return (struct bytes){.at = (const uint8_t *)text, .size = strlen(text)};
 }
 
+/* The bytes behind the first `count`; there must be as many. */
+static inline struct bytes bytes_skip(struct bytes bytes, size_t count)
+{
+    return bytes_of(bytes.at + count, bytes.size - count);
+}
+
 /* Below 0, 0 or above 0, as memcmp(); a prefix sorts first. This is the order of keys everywhere in the program. */
 static inline int bytes_compare(struct bytes a, struct bytes b)
 {
@@ -41,6 +47,14 @@ static inline bool bytes_equal(struct bytes a, struct bytes b)
 static inline bool bytes_have_prefix(struct bytes a, struct bytes prefix)
 {
     return a.size >= prefix.size && (prefix.size == 0 || memcmp(a.at, prefix.at, prefix.size) == 0);
+}
+
+/* Comparisons that ignore the case of ASCII letters. */
+bool bytes_equal_nocase(struct bytes a, struct bytes b);
+
+static inline bool bytes_is_word(struct bytes text, const char *word)
+{
+    return text.size == strlen(word) && bytes_equal_nocase(text, bytes_of_text(word));
 }
 
 /* Without blanks and tabs at either end. */

@@ -3,13 +3,14 @@ layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c USES base PkgCon
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/moves.c ops/info.c ops/auth.c ops/clients.c
           ops/buckets.c
-  USES server_http_parse server_loop cluster_op PkgConfig::JANSSON PkgConfig::SODIUM)
+  USES server_loop cluster_op PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
   SOURCES redis/session.c redis/operations.c redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
   USES server_ops)
-layer(server_http SOURCES http/http.c http/head.c http/data.c http/txn.c http/way.c http/gate.c http/restore.c
+layer(server_http SOURCES http/http.c http/connection.c http/head.c http/request.c http/commands.c http/outcome.c
+  http/response.c http/data.c http/txn.c http/way.c http/reports.c http/backup.c http/restore.c
   http/own.c http/live.c http/news.c http/changes.c ../web/assets.c
-  USES server_ops storage_archive PkgConfig::MHD PkgConfig::JANSSON)
+  USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
 set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")

@@ -22,7 +22,6 @@
 #include "cluster/op/execute.h"
 #include "cluster/op/scatter.h"
 #include "server/address.h"
-#include "server/http/gate.h"
 #include "server/http/http.h"
 #include "server/jobs/errand.h"
 #include "server/opening.h"
@@ -198,7 +197,7 @@ static void end_process(struct server *server)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
-    if (server->http != NULL) http_turn(server);
+    http_turn(server);
     node_turn_end(server->node, is_alone(server));
     sessions_turn_end(server);
     if (server->stopping) {
@@ -206,10 +205,11 @@ static bool on_turn_end(void *ctx)
         sessions_turn_end(server);
         bool late = server->now_ns >= server->stop_by_ns;
         bool done = !http_busy(server) && op_has_spread(&server->op);
-        if (server->session_count == 0 && (late || done)) end_process(server);
+        if (server->session_count == 0 && (late || done) && http_disconnect(server))
+            end_process(server);
         if (late) sessions_close_all(server);
     }
-    return false;
+    return http_has_work(server);
 }
 
 static void stop_listening(struct server *server, int *fd)
@@ -351,13 +351,13 @@ static int share_descriptors(struct server *server)
     }
     uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN);
     uint64_t wanted = server->config.connections_max;
-    uint64_t http = left > wanted ? (left - wanted) / GATE_DESCRIPTORS : 0;
+    uint64_t http = left > wanted ? left - wanted : 0;
     if (http < left / HTTP_PART) http = left / HTTP_PART;
     if (http < HTTP_LEAST) http = HTTP_LEAST;
-    if (http > GATES_MAX) http = GATES_MAX;
+    if (http > HTTP_CONNECTIONS_MAX) http = HTTP_CONNECTIONS_MAX;
     server->http_connections_max = (uint32_t)http;
-    if (wanted > left - http * GATE_DESCRIPTORS) {
-        server->config.connections_max = (uint32_t)(left - http * GATE_DESCRIPTORS);
+    if (wanted > left - http) {
+        server->config.connections_max = (uint32_t)(left - http);
         log_warn("fewer connections than configured: the limit of open files is too low",
             "connections=%u http_connections=%u files=%llu", server->config.connections_max,
             server->http_connections_max, (unsigned long long)files.rlim_cur);

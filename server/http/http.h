@@ -5,15 +5,22 @@
 
 /* The HTTP door (docs/HTTP.md). */
 
-/* Serves on listen_fd inside the loop. */
+enum { HTTP_CONNECTIONS_MAX = 1024 }; /* if there are descriptors; half of them from one address */
+
+/* Serves on listen_fd, which is server.http_fd, inside the loop. */
 enum err http_open(struct server *server, int listen_fd) MUST_CHECK;
+/* There must be no connections. */
 void http_close(struct server *server);
 /* The server stops: no new connection, no new request; what is being answered still is. */
 void http_stop(struct server *server);
 /* Something is being answered. */
 bool http_busy(const struct server *server);
-/* Gives libmicrohttpd its turn; from on_turn_end, before node_turn_end(), so that what it proposes leaves
+/* Closes all connections, which takes a turn of the loop. True: none is left. */
+bool http_disconnect(struct server *server);
+/* Moves on the requests whose wait is over; from on_turn_end, before node_turn_end(), so that what they propose leaves
  * with the turn's batch. Cheap when there is nothing to do. */
 void http_turn(struct server *server);
+/* The loop must not sleep before the next http_turn(). */
+bool http_has_work(const struct server *server);
 
 #endif

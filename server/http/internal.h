@@ -1,8 +1,8 @@
 #ifndef SERVER_HTTP_INTERNAL_H
 #define SERVER_HTTP_INTERNAL_H
 
-#include <microhttpd.h>
-
+#include "base/list.h"
+#include "cluster/codec/json_quote.h"
 #include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/entry.h"
@@ -10,52 +10,35 @@
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/page.h"
-#include "server/http/gate.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
-#include "server/redis/session.h"
 #include "web/assets.h"
 
-/* What server/http/http.c and server/http/data.c share. */
+/* The parts of the HTTP door (server/http/http.c has the map). All of it belongs to the loop's thread. */
 
 enum { ADMISSION_MS = 2000 }; /* the request deadline */
+enum { TURN_MS = 2 }; /* of a turn of the loop, for all requests together */
 #define MILLISECOND UINT64_C(1000000)
 
-enum route {
-    ROUTE_NONE,
-    ROUTE_KEY,
-    ROUTE_KEYS,
-    ROUTE_WAY,
-    ROUTE_TXN,
-    ROUTE_BUCKETS,
-    ROUTE_BUCKET,
-    ROUTE_OWN,
-    ROUTE_DIRECTORY,
-    ROUTE_STATUS,
-    ROUTE_STATUS_STREAM,
-    ROUTE_METRICS,
-    ROUTE_LIVE,
-    ROUTE_READY,
-    ROUTE_BACKUP,
-    ROUTE_RESTORE,
-    ROUTE_ADMIN,
-    ROUTE_COMPACT,
-    ROUTE_PAGE,
+struct request;
+
+enum route_flags {
+    ROUTE_PUTS = 1, /* the body of a PUT is used */
+    ROUTE_POSTS = 2, /* the body of a POST is used, and there is nothing to be read */
+    ROUTE_COUNTED = 4, /* as a read or write of its bucket */
+    ROUTE_PUBLIC = 8, /* needs no password */
 };
 
-enum step {
-    STEP_NEW, /* nothing decided yet */
-    STEP_AUTH, /* auth_check() will tell; suspended as soon as there is nothing else to do */
-    STEP_BODY, /* body is arriving, or all is there */
-    STEP_ADMISSION, /* suspended: no room for the write yet */
-    STEP_COMMIT, /* suspended: `outcome` is decided and waits for its ticket */
-    STEP_REMOTE, /* suspended: other nodes are asked */
-    STEP_ANSWER, /* `outcome` may be told */
-    STEP_BACKUP, /* suspended: a backup looks for its moment */
-    STEP_STREAM, /* a backup is being sent, or the status as it changes */
+/* A row of the table in server/http/head.c. */
+struct route {
+    const char *path;
+    unsigned places; /* at the root, below /buckets/{bucket}, or both */
+    unsigned tail; /* the kind of text that follows `path` */
+    const char *allow; /* its methods */
+    void (*run)(struct request *request);
+    unsigned flags;
+    enum node_admin admin;
 };
-
-enum method { METHOD_GET, METHOD_HEAD, METHOD_PUT, METHOD_DELETE, METHOD_POST, METHOD_OTHER };
 
 /* What will be answered. */
 struct outcome {
@@ -69,34 +52,35 @@ struct outcome {
     uint64_t size; /* 304: of the value that is not sent */
     unsigned retry_s;
     bool value; /* request.value is the body */
-    bool page; /* and it is JSON */
+    bool page; /* likewise, and it is a document: JSON, unless there is a */
+    const char *type;
     bool whatever_it_takes; /* in memory: what was changed is told */
 };
 
-/* Between the gate and a connection of the library; outlives either. */
-struct link {
-    struct http *http;
-    struct gate *gate; /* NULL: the client is gone */
-    struct MHD_Connection *connection;
-    struct request *request;
-    int fd;
-    bool known; /* the library has reported the connection */
-    struct link *next, *previous;
+/* The next bytes of a streamed body. ERR_AGAIN: none until connection_wake(); ERR_NOT_FOUND: that was all. */
+typedef enum err stream_read_fn(
+    struct request *request, void *at, size_t capacity, size_t *size_out);
+
+/* server/http/commands.c's */
+struct commands {
+    struct op_client client; /* open if it has a host */
+    struct buffer reply; /* to the last command, in RESP; `failed`: it is lost for want of memory */
+    ticket_t ticket;
+    bool submitting, submitted, answered, writes;
 };
 
 struct request {
-    struct http *http;
-    struct link *link;
-    enum step step;
-    enum method method;
-    bool suspended;
-    bool answered;
+    struct http *http; /* NULL: ended */
+    const struct http_head *head;
+    enum http_method method;
+    const struct route *route; /* NULL: there is none, and the outcome says so */
+    struct list_link link; /* among the deferred, or the followers of the status */
+    bool uses_body;
+    bool runnable;
+    bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;
-    bool has_only_read; /* whatever becomes of the ticket, nothing was changed */
+    bool writes; /* something may have changed if the ticket's fate is unknown */
     enum auth_result auth;
-    struct buffer target_text;
-    struct http_target target;
-    enum route route;
     struct web_asset asset;
     bool has_bucket; /* named; bucket_known: `bucket` is its id */
     bool bucket_known;
@@ -113,6 +97,7 @@ struct request {
     struct entry_request entry;
     struct bucket_request bucket_request;
     struct page *page; /* keys that are asked for */
+    struct commands commands;
     struct txn *txn; /* server/http/txn.c's */
     struct fill *fill; /* server/http/restore.c's */
     bool compares; /* bucket_request.settings with those of the bucket that is found; likewise */
@@ -121,47 +106,65 @@ struct request {
     bool own_acquires; /* it waits for the right */
     struct own_view_request *own_view;
     struct bucket_change *bucket_change;
-    enum node_admin admin;
     uint32_t admin_range, admin_last; /* still to be asked: these */
     uint32_t admin_done;
     struct outcome outcome;
     struct ticket_waiter waiter;
     uint64_t began_ns;
-    struct request *next_admission;
-    bool in_admission;
-    bool overdue; /* has waited for its turn for longest: runs now */
     struct node_backup *backup;
     struct news_reader *reader; /* of the status as it changes */
-    uint64_t backup_by_ns, backup_tried_ns; /* waits for its turn until then; looked last then */
-    struct request *next_stream;
-    /* header fields, as the library holds them */
-    struct bytes host, origin, if_match, if_none_match, authorization, client, sequence;
-    struct buffer lists[2]; /* if_match, if_none_match, if they came on several lines */
-    bool repeated; /* another one of these came twice */
-    bool partial; /* there is a Content-Range */
-    bool encoded; /* Content-Encoding names something else than identity */
+    stream_read_fn *read; /* of a streamed response; else NULL */
+};
+
+enum phase {
+    PHASE_HEAD, /* waits for a request, or for the rest of its head */
+    PHASE_BODY,
+    PHASE_RUN, /* the request is whole, and has no response yet */
+    PHASE_SEND,
+    PHASE_LINGER, /* half closed: waits for the client to close, so that it reads the last response */
+    PHASE_CLOSED, /* on_closed is due */
+};
+
+struct connection {
+    struct loop_stream stream;
+    struct http *http;
+    struct list_link link, ready; /* in http.connections and http.ready */
+    enum phase phase;
+    bool served; /* it has had a response */
+    bool last; /* it ends behind this response */
+    bool streamed; /* nothing more is to be pulled for this response */
+    bool ended; /* the client sends no more */
+    bool ends_with_client; /* the request is given up then */
+    uint32_t source; /* server_source() of the client */
+    struct sockaddr_storage local; /* the address that the client has reached */
+    struct buffer in, out;
+    struct bytes body; /* follows `out`; borrowed until the request ends */
+    size_t counted; /* of server.http_bytes */
+    size_t discarded; /* while lingering */
+    size_t unsent; /* bytes that the loop had left to send at sent_ns */
+    uint64_t sent_ns;
+    uint64_t since_ns; /* start of the pause, the head, the body, or the lingering */
+    struct http_parser parser;
+    struct request request;
 };
 
 struct http {
     struct server *server;
-    struct gates *gates;
-    struct MHD_Daemon *daemon;
-    int daemon_fd;
-    bool library; /* MHD_run() has something to do */
-    bool running; /* inside turn(): no recursion */
-    struct link *links;
-    struct request *admission; /* wait for room, or (STEP_BODY) for their turn */
-    uint64_t turn_ns; /* when turn() began */
-    uint64_t ran_ns; /* what requests have used of the loop's turn */
+    struct list connections;
+    struct list ready; /* connections that can go on */
+    struct list deferred; /* requests that run again in the next turn */
+    uint64_t ran_ns; /* time that requests have used of the loop's turn */
     struct request *backup; /* the one that is being made; NULL: none */
-    struct request *backups_waiting; /* for their turn, the newest first */
     struct live *live; /* server/http/live.c's; NULL: nobody follows the status */
     bool stopping;
-    uint64_t swept_ns;
+    uint64_t swept_ns, dated_ns;
+    int64_t date_s;
+    char date[32]; /* of date_s, for the field Date */
     struct http_stats stats;
+    struct histogram latency_ns;
 };
 
-/* The value of a query parameter, decoded; a parameter that comes twice is refused. */
+/* The value of a query parameter, decoded. */
 struct parameter {
     const char *name;
     bool found;
@@ -169,113 +172,200 @@ struct parameter {
     size_t size;
 };
 
-/* ---- server/http/http.c ---- */
+static inline struct bytes parameter_value(const struct parameter *parameter)
+{
+    return bytes_of(parameter->at, parameter->size);
+}
+
+static inline bool parameter_is(const struct parameter *parameter, const char *text)
+{
+    return bytes_equal(parameter_value(parameter), bytes_of_text(text));
+}
+
+/* Leaves *number alone if the parameter is absent; false: it is no number within the bounds. */
+static inline bool parameter_number(
+    const struct parameter *parameter, uint64_t least, uint64_t most, uint64_t *number)
+{
+    return !parameter->found ||
+        (bytes_decimal(parameter_value(parameter), most, number) && *number >= least);
+}
 
 /* Monotonic, of this very moment. */
-uint64_t http_now_ns(const struct http *http);
-/* By its method: all but GET and HEAD. */
-bool request_changes_state(const struct request *request);
-/* Its body is stored or read. */
-bool request_uses_body(const struct request *request);
-/* The library leaves the request alone until it is resumed; then handle() goes on at `step`. */
-void request_suspend(struct request *request);
-void request_resume(struct request *request);
-/* Suspended until retry_admissions() finds that it may go on. */
-void request_enter_admission(struct request *request);
-void request_leave_admission(struct request *request);
-/* Keeps server.client_bytes in step with the buffers. */
-void request_count_bytes(struct request *request);
+static inline uint64_t http_now_ns(const struct http *http)
+{
+    return http->server->io.clock.monotonic_ns(http->server->io.clock.ctx);
+}
+
+static inline bool http_has_time(const struct http *http)
+{
+    return http->ran_ns <= TURN_MS * MILLISECOND;
+}
+
+static inline struct connection *connection_of(struct request *request)
+{
+    return CONTAINER_OF(request, struct connection, request);
+}
+
+/* It owes a response. */
+static inline bool connection_is_busy(const struct connection *connection)
+{
+    return connection->phase >= PHASE_BODY && connection->phase <= PHASE_SEND;
+}
+
+static inline bool request_changes_state(const struct request *request)
+{
+    return request->method != METHOD_GET && request->method != METHOD_HEAD;
+}
+
+static inline bool request_is_older(const struct request *request, uint64_t age_ms)
+{
+    return request->http->server->now_ns - request->began_ns > age_ms * MILLISECOND;
+}
+
+/* ---- server/http/connection.c ---- */
+
+void connection_accept(void *http, int fd);
+/* Parses, runs and sends as far as it can; from the loop's own calls only. */
+void connection_advance(struct connection *connection);
+/* It advances at the end of the turn. */
+void connection_wake(struct connection *connection);
+/* The response is in `out` and `body`. */
+void connection_respond(struct connection *connection);
+void connection_on_verdict(void *ctx, enum auth_result result);
+void connection_check_time(struct connection *connection);
+void connection_close(struct connection *connection);
+
+/* ---- server/http/head.c ---- */
+
+/* Finds the route, and decides the outcome if the request is refused. */
+void request_check_head(struct request *request);
+/* The password was checked, or is being checked. */
+void request_take_auth(struct request *request, enum auth_result result);
 /* Each parameter at most once, and no other. */
 enum err request_query(struct request *request, struct parameter *parameters, size_t count);
-struct bytes parameter_value(const struct parameter *parameter);
-/* An error to be told. */
-struct outcome outcome_of(unsigned status, const char *code, const char *message);
-struct outcome outcome_err(enum err err);
-struct outcome outcome_no_bucket(void);
-struct outcome outcome_bad_bucket(void);
-/* What an error of a command means here. The message is copied. */
-struct outcome outcome_of_answer(
-    struct request *request, enum answer_error error, struct bytes message);
-struct MHD_Response *response_of(struct bytes body);
-void response_header(struct MHD_Response *response, const char *name, const char *value);
-enum MHD_Result request_queue(
-    struct request *request, unsigned status, const char *type, struct MHD_Response *response);
-enum MHD_Result request_answer_buffer(
-    struct request *request, unsigned status, const char *type, struct buffer *body);
-/* Tells request->outcome. */
-enum MHD_Result request_answer(struct request *request);
-enum MHD_Result request_answer_error(
-    struct request *request, unsigned status, const char *code, const char *message);
-enum MHD_Result request_answer_err(struct request *request, enum err err);
+
+/* ---- server/http/request.c ---- */
+
+void request_begin(struct request *request, struct http *http, const struct http_head *head);
+void request_take_body(struct request *request, struct bytes data);
+void request_run(struct request *request);
+/* Takes back all that is under way, and frees all; harmless if it has ended. */
+void request_end(struct request *request);
+/* For callbacks: the request runs again, soon. */
+void request_retry(struct request *request);
+/* For handlers: it runs again in the next turn; or when there is room for writes, until its deadline. */
+void request_defer(struct request *request);
+void request_wait_for_room(struct request *request);
+/* For handlers: no outcome is told before the ticket is done, and one that comes to nothing replaces the outcome. The
+ * request runs again if it has had to wait (`waits_for_ticket`). */
+void request_await(struct request *request, ticket_t ticket, bool writes);
+/* Keeps server.client_bytes in step with the buffers. */
+void request_count_bytes(struct request *request);
 /* May the request hold `all`, `more` of which is new? False: the memory of clients is used up, and the outcome says so.
  * A little may everybody. */
 bool request_has_room(struct request *request, size_t all, size_t more);
 /* The body of the answer to come; over the memory of clients the outcome becomes an error. */
 void request_take_value(struct request *request, struct bytes value);
 
-/* ---- server/http/head.c ---- */
+/* ---- server/http/commands.c ----
+ *
+ *     if (!request->commands.submitted && !request_submit(request, argc, argv, writes)) return;
+ *     if (!request_has_reply(request)) return;
+ *     request->outcome = ...; // of request->commands.reply
+ */
 
-/* The head is complete: fills in what it says, and decides the outcome if the request is refused. */
-enum MHD_Result request_start(struct request *request, const char *method);
-/* The outcome, unless there is one. */
-void request_refuse(struct request *request, struct outcome outcome);
-/* The password was checked, or is being checked. */
-void request_take_auth(struct request *request, enum auth_result result);
+/* The request's client, opened in request->bucket at the first call. */
+struct op_client *request_client(struct request *request);
+/* `writes`: an unknown fate is 504, not 503. False: no room; the handler runs again, or the outcome is decided. */
+bool request_submit(struct request *request, uint32_t argc, const struct bytes *argv, bool writes);
+/* True, once for each command: its reply may be told. False: the handler runs again, or the outcome is decided. */
+bool request_has_reply(struct request *request);
+void request_close_client(struct request *request);
 
-/* ---- server/http/data.c: keys, pages of them, and what changes the cluster ---- */
+/* ---- server/http/outcome.c ---- */
 
-enum MHD_Result request_run_key(struct request *request);
-enum MHD_Result request_list_keys(struct request *request);
-enum MHD_Result request_start_admin(struct request *request);
-enum MHD_Result request_compact(struct request *request);
-/* A request that waits is suspended, and goes on at `step`. */
-void request_go_on(struct request *request, enum step step);
-/* Somebody else will let it go on. */
-enum MHD_Result request_wait(struct request *request);
-/* It is tried again for a while. */
-enum MHD_Result request_wait_for_room(struct request *request);
-/* What waits for the ticket may be told. False: not yet, the request goes on at STEP_BODY. If it comes to nothing, the
- * outcome says so. */
-bool request_confirm(struct request *request, ticket_t ticket, bool writes);
-/* request->bucket is known; *make_out: a node alone is to make it. False: it is answered, or waits for other nodes and
- * comes back; return *result_out. */
-bool request_has_bucket(
-    struct request *request, bool make, bool *make_out, enum MHD_Result *result_out);
-/* Nobody waits for what other nodes were asked. */
-void request_cancel_remote(struct request *request);
+static inline struct outcome outcome_of(unsigned status, const char *code, const char *message)
+{
+    return (struct outcome){.status = status, .code = code, .message = message};
+}
 
-/* ---- server/http/live.c: the status as it changes ---- */
+static inline struct outcome outcome_busy(const char *message, unsigned retry_s)
+{
+    return (struct outcome){.status = 503, .code = "busy", .message = message, .retry_s = retry_s};
+}
 
-enum MHD_Result request_follow_status(struct request *request);
-/* It is over: nothing more is sent to the request. */
+static inline void request_fail(
+    struct request *request, unsigned status, const char *code, const char *message)
+{
+    request->outcome = outcome_of(status, code, message);
+}
+
+/* 200 with the JSON in request->value, unless writing that has failed. */
+struct outcome outcome_page(const struct request *request);
+struct outcome outcome_err(enum err err);
+struct outcome outcome_error(enum node_outcome outcome, bool writes);
+struct outcome outcome_no_bucket(void);
+struct outcome outcome_bad_bucket(void);
+/* The error of a command, taken apart or as the text of its reply. The message is copied. */
+struct outcome outcome_of_answer(
+    struct request *request, enum answer_error error, struct bytes message);
+struct outcome outcome_of_reply(struct request *request, struct bytes text);
+/* Copies as much as fits, and ends it with NUL. */
+void copy_text(char *target, size_t size, struct bytes text);
+
+/* ---- server/http/response.c; `fields` are whole lines ---- */
+
+/* Tells request->outcome. */
+void request_answer(struct request *request);
+/* Likewise a 200 or 304 that caches may keep; `body` outlives the request. */
+void request_answer_cached(
+    struct request *request, const char *fields, const char *type, struct bytes body);
+/* 200, with a body that is pulled as the client takes it. */
+void request_stream(
+    struct request *request, const char *fields, const char *type, stream_read_fn *read);
+/* The last response of a connection whose framing or pace is refused. */
+void response_refusal(struct buffer *out, unsigned status, const char *reason);
+
+/* ---- handlers ---- */
+
+/* server/http/data.c */
+void request_run_key(struct request *request);
+void request_list_keys(struct request *request);
+void request_run_admin(struct request *request);
+void request_change_moves(struct request *request);
+void request_compact(struct request *request);
+/* True: request->bucket is known, or a node alone is to make it (sets *make_out; NULL: none is made). False: the
+ * outcome is decided, or other nodes are asked and the request runs again. */
+bool request_has_bucket(struct request *request, bool *make_out);
+
+/* server/http/reports.c, backup.c, restore.c, way.c */
+void request_show_asset(struct request *request);
+void request_show_status(struct request *request);
+void request_show_metrics(struct request *request);
+void request_show_live(struct request *request);
+void request_show_ready(struct request *request);
+void request_run_backup(struct request *request);
+void request_run_restore(struct request *request);
+void request_tell_way(struct request *request);
+
+/* server/http/live.c */
+void request_follow_status(struct request *request);
 void request_unfollow(struct request *request);
-/* Tells who follows what is new, once a second. */
+/* Tells the followers what is new, once a second. */
 void live_turn(struct http *http);
-/* The server stops: all that follow come to their end. */
-void live_stop(struct http *http);
 
-/* ---- server/http/restore.c: a step of filling the cluster from a backup ---- */
-
-enum MHD_Result request_run_restore(struct request *request);
-/* ---- server/http/way.c ---- */
-
-enum MHD_Result request_tell_way(struct request *request);
-
-/* ---- server/http/own.c: buckets of a kind, and the right to the keys of directories ---- */
-
-enum MHD_Result request_list_buckets(struct request *request);
-enum MHD_Result request_run_bucket(struct request *request);
-enum MHD_Result request_run_own(struct request *request);
-enum MHD_Result request_show_directory(struct request *request);
+/* server/http/own.c */
+void request_list_buckets(struct request *request);
+void request_run_bucket(struct request *request);
+void request_run_own(struct request *request);
+void request_show_directory(struct request *request);
 /* Nobody waits for what these have begun: a place in a queue is given up. */
 void request_cancel_own(struct request *request);
 /* The server stops: who waits for a right hears that it will not get it here. */
 void request_stop_waiting(struct request *request);
 
-/* ---- server/http/txn.c ---- */
-
-/* Comes again whenever something it waited for is there. */
-enum MHD_Result request_run_txn(struct request *request);
+/* server/http/txn.c */
+void request_run_txn(struct request *request);
 /* Memory that it takes; NULL: none. */
 size_t txn_bytes(const struct txn *txn);
 void txn_free(struct txn *txn);

@@ -12,8 +12,7 @@ enum { FOLLOWERS_MAX = 128, TELL_MS = 1000 };
 
 struct live {
     struct news *news;
-    struct request *first; /* linked by next_stream */
-    uint32_t count;
+    struct list followers;
     uint64_t told_ns;
     struct histogram syncs, recent; /* of the log: all until then, and those of the last second */
 };
@@ -36,7 +35,7 @@ static uint64_t sync_p99_us(struct http *http)
 static enum err tell(struct http *http)
 {
     struct buffer report = {0};
-    http->live->told_ns = http->turn_ns;
+    http->live->told_ns = http->server->now_ns;
     enum err err = report_status(http->server, &report);
     if (err == OK) {
         while (report.at[report.size - 1] != '}') /* a line break */
@@ -50,19 +49,10 @@ static enum err tell(struct http *http)
     return err;
 }
 
-static ssize_t read_news(void *ctx, uint64_t position, char *at, size_t capacity)
+static enum err read_news(struct request *request, void *at, size_t capacity, size_t *size_out)
 {
-    struct request *request = ctx;
-    size_t size = 0;
-    (void)position;
-    if (request->http->stopping) return MHD_CONTENT_READER_END_OF_STREAM;
-    /* whoever ends the wait of a client that is gone must not make it wait again */
-    if (request->link->gate == NULL) return MHD_CONTENT_READER_END_WITH_ERROR;
-    enum err err = news_read(request->reader, at, capacity, &size);
-    if (err == OK) return (ssize_t)size;
-    if (err != ERR_AGAIN) return MHD_CONTENT_READER_END_WITH_ERROR;
-    request_suspend(request);
-    return 0;
+    if (request->http->stopping) return ERR_NOT_FOUND;
+    return news_read(request->reader, at, capacity, size_out);
 }
 
 static void close_live(struct http *http)
@@ -89,65 +79,42 @@ static enum err open_live(struct http *http)
     return err;
 }
 
-static enum MHD_Result refuse_busy(struct request *request, const char *why)
-{
-    request->outcome = outcome_of(503, "busy", why);
-    request->outcome.retry_s = 5;
-    return request_answer(request);
-}
-
-enum MHD_Result request_follow_status(struct request *request)
+void request_follow_status(struct request *request)
 {
     struct http *http = request->http;
-    if (http->live != NULL && http->live->count >= FOLLOWERS_MAX)
-        return refuse_busy(request, "too many follow the status already; try again later");
-    if (clients_over_budget(http->server))
-        return refuse_busy(request, "the memory for clients is used up; try again later");
+    if (http->live != NULL && http->live->followers.count >= FOLLOWERS_MAX)
+        request->outcome = outcome_busy("too many follow the status already; try again later", 5);
+    else if (clients_over_budget(http->server))
+        request->outcome = outcome_busy("the memory for clients is used up; try again later", 5);
+    if (request->outcome.status != 0) return;
     enum err err = open_live(http);
     if (err == OK) err = news_join(http->live->news, &request->reader);
     if (err != OK) {
-        if (http->live != NULL && http->live->count == 0) close_live(http);
-        return request_answer_err(request, err);
+        if (http->live != NULL && http->live->followers.count == 0) close_live(http);
+        request->outcome = outcome_err(err);
+        return;
     }
-    request->next_stream = http->live->first;
-    http->live->first = request;
-    http->live->count++;
-    request->step = STEP_STREAM;
-    struct MHD_Response *response =
-        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, 32 << 10, read_news, request, NULL);
-    if (response == NULL) return MHD_NO;
-    response_header(response, "Cache-Control", "no-store");
+    list_append(&http->live->followers, &request->link);
     /* proxies that collect answers before they pass them on leave this one alone */
-    response_header(response, "X-Accel-Buffering", "no");
-    return request_queue(request, 200, "text/event-stream", response);
+    request_stream(request, "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n",
+        "text/event-stream", read_news);
 }
 
 void request_unfollow(struct request *request)
 {
-    struct http *http = request->http;
     if (request->reader == NULL) return;
-    struct request **at = &http->live->first;
-    while (*at != request)
-        at = &(*at)->next_stream;
-    *at = request->next_stream;
+    list_remove(&request->link);
     news_leave(request->reader);
-    request->reader = NULL;
-    if (--http->live->count == 0) close_live(http);
+    if (request->http->live->followers.count == 0) close_live(request->http);
 }
 
 void live_turn(struct http *http)
 {
-    struct live *live = http->live;
-    if (http->turn_ns - live->told_ns < TELL_MS * MILLISECOND) return;
+    if (http->live == NULL || http->server->now_ns - http->live->told_ns < TELL_MS * MILLISECOND)
+        return;
     enum err err = tell(http);
     if (err != OK) log_debug("status not told", "error=%s", err_name(err));
-    for (struct request *request = live->first; request != NULL; request = request->next_stream)
-        request_resume(request);
-}
-
-void live_stop(struct http *http)
-{
-    for (struct request *request = http->live->first; request != NULL;
-         request = request->next_stream)
-        request_resume(request);
+    LIST_EACH (&http->live->followers, struct request, link, request) {
+        connection_wake(connection_of(request));
+    }
 }

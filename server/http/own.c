@@ -21,20 +21,13 @@ void request_cancel_own(struct request *request)
 static void finish(struct request *request)
 {
     request_cancel_own(request);
-    request_go_on(request, STEP_ANSWER);
+    request_answer(request);
 }
 
 static struct outcome outcome_of_failure(
     struct request *request, const struct answer_failure *failure)
 {
     return outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
-}
-
-/* The page is written into request->value. */
-static struct outcome outcome_page(const struct request *request)
-{
-    return request->value.failed ? outcome_err(ERR_NOMEM)
-                                 : (struct outcome){.status = 200, .page = true};
 }
 
 /* ---- buckets ---- */
@@ -45,7 +38,7 @@ static void put_string(struct buffer *out, const char *text)
     if (text == NULL)
         buffer_printf(out, "null");
     else
-        (void)!http_json_string(out, bytes_of_text(text)); /* out->failed */
+        (void)!json_quote(out, bytes_of_text(text)); /* out->failed */
 }
 
 static void put_text(struct buffer *out, const char *name, const char *text)
@@ -86,15 +79,15 @@ static void on_all_heard(void *ctx, const struct answer_failure *failure)
     (void)failure; /* what is known here is told anyway */
     request->bucket_known = true;
     request_cancel_own(request);
-    request_go_on(request, STEP_BODY);
+    request_retry(request);
 }
 
-enum MHD_Result request_list_buckets(struct request *request)
+void request_list_buckets(struct request *request)
 {
     struct op_host *host = &request->http->server->op;
     if (!request->bucket_known && !node_alone(host->node)) {
         request->bucket_change = bucket_find_all(host, on_all_heard, request);
-        if (request->bucket_change != NULL) return request_wait(request);
+        if (request->bucket_change != NULL) return;
     }
     struct server *server = request->http->server;
     const struct node *node = server->node;
@@ -109,7 +102,6 @@ enum MHD_Result request_list_buckets(struct request *request)
     }
     buffer_printf(out, "]}\n");
     request->outcome = outcome_page(request);
-    return request_answer(request);
 }
 
 static struct outcome bad_settings(const char *message)
@@ -164,7 +156,7 @@ static void on_bucket_changed(void *ctx, const struct answer_failure *failure)
     finish(request);
 }
 
-static enum MHD_Result make_bucket(struct request *request)
+static void make_bucket(struct request *request)
 {
     struct server *server = request->http->server;
     struct bytes name = bytes_of_text(request->bucket_name);
@@ -172,58 +164,59 @@ static enum MHD_Result make_bucket(struct request *request)
     uint16_t bucket;
     enum err err = node_bucket_find(server->node, name, &bucket);
     if (err == ERR_INVALID) request->outcome = outcome_bad_bucket();
-    if (err == ERR_INVALID || !read_wish(request, &wish)) return request_answer(request);
-    if (err == OK) return request_answer_error(request, 409, "bucket_exists", BUCKET_EXISTS);
+    if (err == ERR_INVALID || !read_wish(request, &wish)) return;
+    if (err == OK) {
+        request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
+        return;
+    }
     request->bucket_change =
         bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
-    return request->bucket_change == NULL ? request_answer_err(request, ERR_NOMEM)
-                                          : request_wait(request);
+    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
-static enum MHD_Result drop_bucket(struct request *request)
+static void drop_bucket(struct request *request)
 {
     struct server *server = request->http->server;
-    if (!request->has_bucket)
-        return request_answer_error(
+    if (!request->has_bucket) {
+        request_fail(
             request, 400, "bad_bucket", "numbered buckets are always there; FLUSHDB empties one");
+        return;
+    }
     request->bucket_change =
         bucket_drop(&server->op, bytes_of_text(request->bucket_name), on_bucket_changed, request);
-    return request->bucket_change == NULL ? request_answer_err(request, ERR_NOMEM)
-                                          : request_wait(request);
+    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
-enum MHD_Result request_run_bucket(struct request *request)
+void request_run_bucket(struct request *request)
 {
-    bool make;
-    enum MHD_Result result;
-    if (request->target.query.size > 0)
-        return request_answer_error(request, 400, "bad_query", "a bucket takes no parameters");
-    if (request->method == METHOD_PUT) return make_bucket(request);
-    if (!request_has_bucket(request, false, &make, &result)) return result;
-    if (request->method == METHOD_DELETE) return drop_bucket(request);
-    put_bucket(&request->value, request->http->server, request->bucket);
-    buffer_printf(&request->value, "\n");
-    request->outcome = outcome_page(request);
-    return request_answer(request);
+    if (request->head->target.query.size > 0) {
+        request_fail(request, 400, "bad_query", "a bucket takes no parameters");
+    } else if (request->method == METHOD_PUT) {
+        make_bucket(request);
+    } else if (!request_has_bucket(request, NULL)) {
+        return;
+    } else if (request->method == METHOD_DELETE) {
+        drop_bucket(request);
+    } else {
+        put_bucket(&request->value, request->http->server, request->bucket);
+        buffer_printf(&request->value, "\n");
+        request->outcome = outcome_page(request);
+    }
 }
 
 /* ---- the right to a key ---- */
 
-/* What the request is about; false: it is answered, or comes back; return *result_out. */
-static bool find_object(
-    struct request *request, struct own_object *object_out, enum MHD_Result *result_out)
+/* False: the outcome is decided, or the request runs again. */
+static bool find_object(struct request *request, struct own_object *object_out)
 {
-    bool make;
-    if (!request_has_bucket(request, false, &make, result_out)) return false;
+    if (!request_has_bucket(request, NULL)) return false;
     if (!own_concerns(request->http->server->node, request->bucket))
         request->outcome = outcome_of(400, "not_in_mode",
             "there is a right to the keys of a bucket only if it was made with the mode directory");
     else if (!own_object_of(request->bucket, bytes_of(request->key, request->key_size), object_out))
         request->outcome = outcome_of(
             400, "bad_key", "in a directory bucket a hash tag stands at the beginning of the key");
-    if (request->outcome.status == 0) return true;
-    *result_out = request_answer(request);
-    return false;
+    return request->outcome.status == 0;
 }
 
 static void on_own_done(
@@ -255,9 +248,7 @@ static void on_own_done(
 static bool take_number(struct request *request, const struct parameter *parameter, uint64_t least,
     uint64_t most, const char *code, const char *message, uint64_t *number)
 {
-    if (!parameter->found ||
-        (bytes_decimal(parameter_value(parameter), most, number) && *number >= least))
-        return true;
+    if (parameter_number(parameter, least, most, number)) return true;
     request->outcome = outcome_of(400, code, message);
     return false;
 }
@@ -298,21 +289,21 @@ static bool start_own(struct request *request, const struct own_wish *wish)
     if (request->method != METHOD_POST) return own_check(own, wish->epoch);
     if (wish->epoch != 0) return own_renew(own, wish->epoch, (uint32_t)wish->ttl_ms);
     request->own_acquires = true;
-    gate_end_with_client(request->link->gate);
+    connection_of(request)->ends_with_client = true;
+    connection_wake(connection_of(request)); /* it may have closed its side already */
     return own_acquire(own, (uint32_t)wish->ttl_ms, (uint32_t)wish->wait_ms);
 }
 
-enum MHD_Result request_run_own(struct request *request)
+void request_run_own(struct request *request)
 {
     struct own_object object;
     struct own_wish wish;
-    enum MHD_Result result;
-    if (!read_own_wish(request, &wish)) return request_answer(request);
-    if (!find_object(request, &object, &result)) return result;
+    if (!read_own_wish(request, &wish)) return;
+    if (!find_object(request, &object)) return;
     request->own = own_request_new(&request->http->server->op, &object, on_own_done, request);
-    if (request->own != NULL && start_own(request, &wish)) return request_wait(request);
+    if (request->own != NULL && start_own(request, &wish)) return;
     request_cancel_own(request);
-    return request_answer_err(request, ERR_NOMEM);
+    request->outcome = outcome_err(ERR_NOMEM);
 }
 
 void request_stop_waiting(struct request *request)
@@ -403,7 +394,7 @@ static void put_view(struct request *request, const struct own_view *view)
     const struct node *node = request->http->server->node;
     struct buffer *out = &request->value;
     buffer_printf(out, "{\"key\":");
-    (void)!http_json_string(out, bytes_of(request->key, request->key_size)); /* out->failed */
+    (void)!json_quote(out, bytes_of(request->key, request->key_size)); /* out->failed */
     buffer_printf(out, ",");
     put_text(out, "bucket", node_bucket_name(node, request->bucket));
     buffer_printf(out, ",");
@@ -435,14 +426,14 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
     finish(request);
 }
 
-enum MHD_Result request_show_directory(struct request *request)
+void request_show_directory(struct request *request)
 {
     struct own_object object;
-    enum MHD_Result result;
-    if (request->target.query.size > 0)
-        return request_answer_error(request, 400, "bad_query", "a directory takes no parameters");
-    if (!find_object(request, &object, &result)) return result;
+    if (request->head->target.query.size > 0) {
+        request_fail(request, 400, "bad_query", "a directory takes no parameters");
+        return;
+    }
+    if (!find_object(request, &object)) return;
     request->own_view = own_view_start(&request->http->server->op, &object, on_viewed, request);
-    return request->own_view == NULL ? request_answer_err(request, ERR_NOMEM)
-                                     : request_wait(request);
+    if (request->own_view == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }

@@ -6,10 +6,8 @@
  * Transfer-Encoding that is not exactly "chunked", both of these together. The refusal is final: the caller
  * answers, closes, and never looks at what follows.
  *
- * The checker is a gate before the HTTP library and not a second parser of it: it decides on framing
- * alone and passes the very bytes on that it has judged (blanks behind a field's value, which the library takes for a
- * part of it, are moved before it). A head passes as a whole, so that the library
- * never holds half a request line of somebody who sends one byte a second.
+ * Input is consumed line by line. The target and the fields that the server heeds are copied into buffers that a
+ * connection uses again for each request; all other fields are checked and dropped.
  *
  * Work is linear: `searched` remembers how far a line end was looked for, so a line that arrives byte by
  * byte is not scanned again for each of them. */
@@ -17,7 +15,6 @@
 #include "server/http/parse.h"
 
 #include "base/check.h"
-#include "base/text.h"
 
 static bool is_digit(uint8_t byte)
 {
@@ -32,11 +29,15 @@ static int hex_value(uint8_t byte)
     return -1;
 }
 
-/* RFC 9110 5.6.2: what methods and field names are made of */
+static bool is_alphanumeric(uint8_t byte)
+{
+    return is_digit(byte) || (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+}
+
+/* RFC 9110 5.6.2: the bytes of methods and field names */
 static bool is_token(uint8_t byte)
 {
-    if (is_digit(byte) || (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z')) return true;
-    return byte != 0 && strchr("!#$%&'*+-.^_`|~", byte) != NULL;
+    return is_alphanumeric(byte) || (byte != 0 && strchr("-!#$%&'*+.^_`|~", byte) != NULL);
 }
 
 static bool is_control(uint8_t byte)
@@ -44,325 +45,332 @@ static bool is_control(uint8_t byte)
     return byte < 0x20 || byte == 0x7f;
 }
 
-static uint8_t lower(uint8_t byte)
+/* Takes the next element off a list that commas or blanks separate; false at the end. */
+static bool list_next(struct bytes *rest, struct bytes *element_out)
 {
-    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
-}
-
-bool http_names_equal(struct bytes a, struct bytes b)
-{
-    if (a.size != b.size) return false;
-    for (size_t i = 0; i < a.size; i++) {
-        if (lower(a.at[i]) != lower(b.at[i])) return false;
+    size_t start = 0;
+    for (size_t at = 0; at <= rest->size; at++) {
+        if (at < rest->size && rest->at[at] != ',' && rest->at[at] != ' ' && rest->at[at] != '\t')
+            continue;
+        if (at > start) {
+            *element_out = bytes_of(rest->at + start, at - start);
+            *rest = bytes_skip(*rest, at);
+            return true;
+        }
+        start = at + 1;
     }
-    return true;
+    return false;
 }
 
-bool http_text_equal(struct bytes text, const char *word)
+bool http_list_has(struct bytes list, struct bytes wanted)
 {
-    return http_names_equal(text, bytes_of_text(word));
+    struct bytes element;
+    while (list_next(&list, &element)) {
+        if (bytes_equal_nocase(element, wanted)) return true;
+    }
+    return false;
 }
 
-/* ---- framing ---- */
+/* ---- requests ---- */
 
-void http_framing_init(struct http_framing *framing, uint64_t body_max)
+static const char too_large[] = "the body is larger than the limit of 16777216 bytes";
+
+void http_parser_reset(struct http_parser *parser, uint64_t body_max)
 {
-    *framing = (struct http_framing){.state = HTTP_REQUEST_LINE, .body_max = body_max};
+    enum { KEEP = 512 };
+    memset(parser, 0, offsetof(struct http_parser, kept));
+    parser->body_max = body_max;
+    for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
+        buffer_reset(&parser->kept[i], KEEP);
 }
 
-static enum http_feed refuse(struct http_framing *framing, int status, const char *reason)
+void http_parser_deinit(struct http_parser *parser)
 {
-    framing->state = HTTP_REFUSED;
-    framing->status = status;
-    framing->reason = reason;
-    return HTTP_FEED_ERROR;
+    for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
+        buffer_deinit(&parser->kept[i]);
 }
 
-static enum http_feed check_request_line(struct http_framing *framing, struct bytes line)
+static enum http_event refuse(struct http_parser *parser, unsigned status, const char *reason)
+{
+    parser->state = HTTP_REFUSED;
+    parser->status = status;
+    parser->reason = reason;
+    return HTTP_ERROR;
+}
+
+/* RFC 9110 5.3: lines of the same name are one list. Each is followed by a comma, so that an empty one counts. */
+static enum http_event keep(struct http_parser *parser, enum http_kept which, struct bytes value)
+{
+    struct buffer *kept = &parser->kept[which];
+    if (kept->size > 0 && which != HTTP_KEPT_IF_MATCH && which != HTTP_KEPT_IF_NONE_MATCH) {
+        parser->head.repeated = true;
+    } else if (buffer_append(kept, value.at, value.size) != OK ||
+        buffer_append(kept, ",", 1) != OK) {
+        return refuse(parser, 503, "no room for another connection; try again later");
+    }
+    return HTTP_MORE;
+}
+
+static struct bytes kept_value(const struct http_parser *parser, enum http_kept which)
+{
+    const struct buffer *kept = &parser->kept[which];
+    return kept->size == 0 ? (struct bytes){0} : bytes_of(kept->at, kept->size - 1);
+}
+
+const char *const http_method_names[] = {"GET", "HEAD", "PUT", "DELETE", "POST", "OTHER"};
+
+static enum http_method method_of(struct bytes name)
+{
+    enum http_method method = METHOD_GET;
+    while (method < METHOD_OTHER && !bytes_equal(name, bytes_of_text(http_method_names[method])))
+        method++;
+    return method;
+}
+
+static enum http_event check_request_line(struct http_parser *parser, struct bytes line)
 {
     size_t at = 0;
+    /* RFC 9112 2.2: one empty line before a request is forgiven */
+    if (line.size == 0 && !parser->blank) {
+        parser->blank = true;
+        return HTTP_MORE;
+    }
     while (at < line.size && is_token(line.at[at]))
         at++;
     if (at == 0 || at > 32 || at == line.size || line.at[at] != ' ')
-        return refuse(framing, 400, "the request line does not begin with a method and a space");
+        return refuse(parser, 400, "the request line does not begin with a method and a space");
     struct bytes method = bytes_of(line.at, at);
     size_t start = ++at;
     while (at < line.size && line.at[at] != ' ') {
         if (is_control(line.at[at]) || line.at[at] == '#')
-            return refuse(framing, 400, "the request target holds a control byte or a fragment");
+            return refuse(parser, 400, "the request target holds a control byte or a fragment");
         at++;
     }
     struct bytes target = bytes_of(line.at + start, at - start);
     if (target.size == 0 || at == line.size)
-        return refuse(framing, 400, "the request line has no target or no version");
+        return refuse(parser, 400, "the request line has no target or no version");
     struct bytes version = bytes_of(line.at + at + 1, line.size - at - 1);
     if (version.size != 8 || memcmp(version.at, "HTTP/", 5) != 0 || !is_digit(version.at[5]) ||
         version.at[6] != '.' || !is_digit(version.at[7]))
-        return refuse(framing, 400, "the request line does not end in an HTTP version");
+        return refuse(parser, 400, "the request line does not end in an HTTP version");
     if (version.at[5] != '1' || version.at[7] > '1')
-        return refuse(framing, 505, "only HTTP/1.0 and HTTP/1.1 are spoken here");
-    framing->minor = version.at[7] - '0';
-    struct http_target parts;
-    if (http_target_parse(target, &parts) == OK) {
-        framing->host_of_target = parts.authority.size > 0;
-    } else if (!(target.size == 1 && target.at[0] == '*' &&
-                   bytes_equal(method, bytes_of_text("OPTIONS")))) {
-        return refuse(framing, 400, "the request target must begin with '/'");
-    }
-    return HTTP_FEED_MORE;
+        return refuse(parser, 505, "only HTTP/1.0 and HTTP/1.1 are spoken here");
+    parser->head.minor = version.at[7] - '0';
+    parser->head.method = method_of(method);
+    parser->state = HTTP_FIELDS;
+    if (bytes_is_word(target, "*") && bytes_equal(method, bytes_of_text("OPTIONS")))
+        return HTTP_MORE;
+    if (keep(parser, HTTP_KEPT_TARGET, target) != HTTP_MORE) return HTTP_ERROR;
+    if (http_target_parse(kept_value(parser, HTTP_KEPT_TARGET), &parser->head.target) != OK)
+        return refuse(parser, 400, "the request target must begin with '/'");
+    return HTTP_MORE;
 }
 
-static enum http_feed check_field(struct http_framing *framing, struct bytes line, bool trailer)
+/* Notes a field of the head that has no part in framing. */
+static enum http_event take_field(struct http_parser *parser, struct bytes name, struct bytes value)
 {
-    if (++framing->fields > HTTP_FIELDS_MAX)
-        return refuse(framing, 431, "more than 100 header fields");
+    struct http_head *head = &parser->head;
+    struct bytes coding;
+    if (bytes_is_word(name, "origin")) return keep(parser, HTTP_KEPT_ORIGIN, value);
+    if (bytes_is_word(name, "authorization")) return keep(parser, HTTP_KEPT_AUTHORIZATION, value);
+    if (bytes_is_word(name, "if-match")) return keep(parser, HTTP_KEPT_IF_MATCH, value);
+    if (bytes_is_word(name, "if-none-match")) return keep(parser, HTTP_KEPT_IF_NONE_MATCH, value);
+    if (bytes_is_word(name, "duramen-client")) return keep(parser, HTTP_KEPT_CLIENT, value);
+    if (bytes_is_word(name, "duramen-sequence")) return keep(parser, HTTP_KEPT_SEQUENCE, value);
+    if (bytes_is_word(name, "connection")) {
+        head->close |= http_list_has(value, bytes_of_text("close"));
+        parser->keep_alive |= http_list_has(value, bytes_of_text("keep-alive"));
+    } else if (bytes_is_word(name, "expect")) {
+        head->expects_continue |= head->minor > 0 && bytes_is_word(value, "100-continue");
+    } else if (bytes_is_word(name, "content-range")) {
+        head->partial = true;
+    } else if (bytes_is_word(name, "content-encoding")) {
+        while (list_next(&value, &coding))
+            head->encoded |= !bytes_is_word(coding, "identity");
+    }
+    return HTTP_MORE;
+}
+
+static enum http_event check_field(struct http_parser *parser, struct bytes line, bool trailer)
+{
+    if (++parser->fields > HTTP_FIELDS_MAX)
+        return refuse(parser, 431, "more than 100 header fields");
     if (line.at[0] == ' ' || line.at[0] == '\t')
-        return refuse(framing, 400, "a header field is folded over several lines");
+        return refuse(parser, 400, "a header field is folded over several lines");
     size_t at = 0;
     while (at < line.size && is_token(line.at[at]))
         at++;
     if (at == 0 || at == line.size || line.at[at] != ':')
-        return refuse(framing, 400, "a header field is not 'name: value'");
+        return refuse(parser, 400, "a header field is not 'name: value'");
     struct bytes name = bytes_of(line.at, at);
     struct bytes value = bytes_trim(bytes_of(line.at + at + 1, line.size - at - 1));
     for (size_t i = 0; i < value.size; i++) {
         if (is_control(value.at[i]) && value.at[i] != '\t')
-            return refuse(framing, 400, "a header field holds a control byte");
+            return refuse(parser, 400, "a header field holds a control byte");
     }
-    bool length = http_text_equal(name, "content-length");
-    bool encoding = http_text_equal(name, "transfer-encoding");
-    bool host = http_text_equal(name, "host");
-    if (!length && !encoding && !host) return HTTP_FEED_MORE;
-    if (trailer) return refuse(framing, 400, "a trailer holds a field that belongs into the head");
+    bool length = bytes_is_word(name, "content-length");
+    bool encoding = bytes_is_word(name, "transfer-encoding");
+    bool host = bytes_is_word(name, "host");
+    if (!length && !encoding && !host) return trailer ? HTTP_MORE : take_field(parser, name, value);
+    if (trailer) return refuse(parser, 400, "a trailer holds a field that belongs into the head");
     if (host) {
         struct bytes host_name;
         uint16_t port;
-        if (framing->host) return refuse(framing, 400, "more than one Host");
+        if (parser->kept[HTTP_KEPT_HOST].size > 0) return refuse(parser, 400, "more than one Host");
         if (http_host_parse(value, &host_name, &port) != OK)
-            return refuse(framing, 400, "Host is not a host name");
-        framing->host = true;
-        return HTTP_FEED_MORE;
+            return refuse(parser, 400, "Host is not a host name");
+        return keep(parser, HTTP_KEPT_HOST, value);
     }
     if (length) {
-        if (framing->length) return refuse(framing, 400, "more than one Content-Length");
-        if (!bytes_decimal(value, UINT64_MAX / 2, &framing->left))
-            return refuse(framing, 400, "Content-Length is not a number");
-        framing->length = true;
+        if (parser->length) return refuse(parser, 400, "more than one Content-Length");
+        if (!bytes_decimal(value, UINT64_MAX / 2, &parser->left))
+            return refuse(parser, 400, "Content-Length is not a number");
+        parser->length = true;
     } else {
-        if (framing->chunked) return refuse(framing, 400, "more than one Transfer-Encoding");
-        if (!http_text_equal(value, "chunked"))
-            return refuse(framing, 400, "Transfer-Encoding is not exactly 'chunked'");
-        framing->chunked = true;
+        if (parser->chunked) return refuse(parser, 400, "more than one Transfer-Encoding");
+        if (!bytes_is_word(value, "chunked"))
+            return refuse(parser, 400, "Transfer-Encoding is not exactly 'chunked'");
+        parser->chunked = true;
     }
-    if (framing->length && framing->chunked)
-        return refuse(framing, 400, "Content-Length together with Transfer-Encoding");
-    return HTTP_FEED_MORE;
+    if (parser->length && parser->chunked)
+        return refuse(parser, 400, "Content-Length together with Transfer-Encoding");
+    return HTTP_MORE;
 }
 
-static enum http_feed end_of_head(struct http_framing *framing)
+static enum http_event end_of_head(struct http_parser *parser)
 {
-    if (framing->minor >= 1 && !framing->host)
-        return refuse(framing, 400, "an HTTP/1.1 request needs a Host");
-    if (framing->minor == 0 && framing->chunked)
-        return refuse(framing, 400, "Transfer-Encoding in an HTTP/1.0 request");
-    if (framing->chunked) {
-        framing->state = HTTP_CHUNK_SIZE;
-        return HTTP_FEED_MORE;
-    }
-    if (framing->left > framing->body_max)
-        return refuse(framing, 413, "the body is larger than the limit of 16777216 bytes");
-    framing->body = framing->left;
-    framing->state = framing->left > 0 ? HTTP_BODY : HTTP_DONE;
-    return HTTP_FEED_MORE;
+    struct http_head *head = &parser->head;
+    head->host = kept_value(parser, HTTP_KEPT_HOST);
+    head->origin = kept_value(parser, HTTP_KEPT_ORIGIN);
+    head->authorization = kept_value(parser, HTTP_KEPT_AUTHORIZATION);
+    head->if_match = kept_value(parser, HTTP_KEPT_IF_MATCH);
+    head->if_none_match = kept_value(parser, HTTP_KEPT_IF_NONE_MATCH);
+    head->client = kept_value(parser, HTTP_KEPT_CLIENT);
+    head->sequence = kept_value(parser, HTTP_KEPT_SEQUENCE);
+    head->close |= head->minor == 0 && !parser->keep_alive;
+    if (head->minor > 0 && head->host.at == NULL)
+        return refuse(parser, 400, "an HTTP/1.1 request needs a Host");
+    if (head->minor == 0 && parser->chunked)
+        return refuse(parser, 400, "Transfer-Encoding in an HTTP/1.0 request");
+    if (parser->left > parser->body_max) return refuse(parser, 413, too_large);
+    parser->body = parser->left;
+    parser->state = parser->chunked ? HTTP_CHUNK_SIZE : parser->left > 0 ? HTTP_BODY : HTTP_DONE;
+    return HTTP_HEAD;
 }
 
 /* Size line of a chunk, without its CRLF. */
-static enum http_feed check_chunk_size(struct http_framing *framing, struct bytes line)
+static enum http_event check_chunk_size(struct http_parser *parser, struct bytes line)
 {
     uint64_t size = 0;
     size_t at = 0;
     for (; at < line.size && hex_value(line.at[at]) >= 0; at++) {
-        if (at == 15) return refuse(framing, 400, "a chunk size has more than 15 digits");
+        if (at == 15) return refuse(parser, 400, "a chunk size has more than 15 digits");
         size = size << 4 | (uint64_t)hex_value(line.at[at]);
     }
     if (at == 0 || (at < line.size && line.at[at] != ';'))
-        return refuse(framing, 400, "a chunk does not begin with its size in hexadecimal");
+        return refuse(parser, 400, "a chunk does not begin with its size in hexadecimal");
     if (line.size - at > HTTP_CHUNK_EXTENSION_MAX)
-        return refuse(framing, 400, "a chunk extension is longer than 256 bytes");
+        return refuse(parser, 400, "a chunk extension is longer than 256 bytes");
     for (size_t i = at; i < line.size; i++) {
         if (is_control(line.at[i]) && line.at[i] != '\t')
-            return refuse(framing, 400, "a chunk extension holds a control byte");
+            return refuse(parser, 400, "a chunk extension holds a control byte");
     }
-    if (size > framing->body_max - framing->body)
-        return refuse(framing, 413, "the body is larger than the limit of 16777216 bytes");
-    framing->body += size;
-    framing->left = size;
-    framing->fields = 0;
-    framing->fields_size = 0;
-    framing->state = size > 0 ? HTTP_CHUNK_DATA : HTTP_TRAILER;
-    return HTTP_FEED_MORE;
+    if (size > parser->body_max - parser->body) return refuse(parser, 413, too_large);
+    parser->body += size;
+    parser->left = size;
+    parser->fields = 0;
+    parser->fields_size = 0;
+    parser->state = size > 0 ? HTTP_BODY : HTTP_TRAILER;
+    return HTTP_MORE;
 }
 
-/* Finds a whole line at *at. True: *line_out is it without CRLF, and *at is behind it. False: not there yet
- * (*at as it was) or refused. */
-static bool next_line(struct http_framing *framing, struct bytes input, size_t *at,
-    struct bytes *line_out, size_t limit, int status, const char *reason)
+/* Takes a whole line off the input, without its CRLF. False: it is not all there, or was refused. */
+static bool next_line(struct http_parser *parser, struct bytes *input, size_t limit,
+    unsigned status, const char *reason, struct bytes *line_out)
 {
-    size_t from = framing->searched > *at ? framing->searched : *at;
-    const uint8_t *end =
-        from < input.size ? memchr(input.at + from, '\n', input.size - from) : NULL;
-    size_t size = (end == NULL ? input.size : (size_t)(end - input.at)) - *at;
+    ASSERT(parser->searched <= input->size);
+    const uint8_t *end = memchr(input->at + parser->searched, '\n', input->size - parser->searched);
+    size_t size = end == NULL ? input->size : (size_t)(end - input->at);
+    parser->searched = end == NULL ? size : 0;
     if (size > limit + 1) { /* the CR is not counted */
-        refuse(framing, status, reason);
-        return false;
+        refuse(parser, status, reason);
+    } else if (end != NULL && (size == 0 || end[-1] != '\r')) {
+        refuse(parser, 400, "a line does not end in CRLF");
+    } else if (end != NULL) {
+        *line_out = bytes_of(input->at, size - 1);
+        *input = bytes_skip(*input, size + 1);
+        return true;
     }
-    if (end == NULL) {
-        framing->searched = input.size;
-        return false;
-    }
-    if (size == 0 || end[-1] != '\r') {
-        refuse(framing, 400, "a line does not end in CRLF");
-        return false;
-    }
-    *line_out = bytes_of(input.at + *at, size - 1);
-    *at += size + 1;
-    framing->searched = *at;
-    return true;
+    return false;
 }
 
-enum http_feed http_framing_feed(
-    struct http_framing *framing, struct bytes input, size_t *skip_out, size_t *pass_out)
+/* A line of the head or of the trailer. */
+static enum http_event next_field(struct http_parser *parser, struct bytes *input)
 {
-    size_t passed = 0; /* of input, may go on */
+    bool trailer = parser->state == HTTP_TRAILER;
+    const char *reason = trailer ? "the trailer is longer than 16384 bytes"
+                                 : "the header fields are longer than 16384 bytes";
     struct bytes line;
-    *skip_out = 0;
-    *pass_out = 0;
-    for (;;) {
-        switch (framing->state) {
-        case HTTP_REQUEST_LINE: {
-            size_t at = framing->line;
-            /* another protocol's greeting need not wait for a line end that never comes */
-            if (input.size > 0 && !is_token(input.at[0]) && input.at[0] != '\r' &&
-                input.at[0] != '\n') {
-                (void)refuse(framing, 400, "the request line does not begin with a method");
-                break;
-            }
-            if (!next_line(framing, input, &at, &line, HTTP_REQUEST_LINE_MAX, 414,
-                    "the request line is longer than 8192 bytes"))
-                goto wait;
-            if (line.size == 0 && !framing->blank) {
-                /* RFC 9112 2.2: one empty line before a request is forgiven */
-                framing->blank = true;
-                framing->searched = 0;
-                *skip_out = *pass_out = at;
-                return HTTP_FEED_MORE;
-            }
-            framing->line = at;
-            framing->state = HTTP_FIELDS;
-            (void)check_request_line(framing, line);
-            break;
-        }
-        case HTTP_FIELDS: {
-            size_t at = framing->line;
-            if (!next_line(framing, input, &at, &line, HTTP_HEADERS_MAX - framing->fields_size, 431,
-                    "the header fields are longer than 16384 bytes"))
-                goto wait;
-            framing->fields_size += at - framing->line;
-            framing->line = at;
-            if (framing->fields_size > HTTP_HEADERS_MAX) {
-                (void)refuse(framing, 431, "the header fields are longer than 16384 bytes");
-            } else if (line.size > 0) {
-                (void)check_field(framing, line, false);
-            } else if (end_of_head(framing) == HTTP_FEED_MORE) {
-                passed = at;
-            }
-            break;
-        }
-        case HTTP_BODY:
-        case HTTP_CHUNK_DATA: {
-            size_t take =
-                input.size - passed < framing->left ? input.size - passed : (size_t)framing->left;
-            passed += take;
-            framing->left -= take;
-            if (framing->left > 0) goto wait;
-            framing->state = framing->state == HTTP_BODY ? HTTP_DONE : HTTP_CHUNK_END;
-            break;
-        }
-        case HTTP_CHUNK_END:
-            if (input.size - passed >= 1 && input.at[passed] != '\r') {
-                (void)refuse(framing, 400, "a chunk is longer than its size says");
-                break;
-            }
-            if (input.size - passed < 2) goto wait;
-            if (input.at[passed + 1] != '\n') {
-                (void)refuse(framing, 400, "a chunk is longer than its size says");
-                break;
-            }
-            passed += 2;
-            framing->state = HTTP_CHUNK_SIZE;
-            break;
-        case HTTP_CHUNK_SIZE: {
-            size_t at = passed;
-            if (!next_line(framing, input, &at, &line, 16 + HTTP_CHUNK_EXTENSION_MAX, 400,
-                    "a chunk extension is longer than 256 bytes"))
-                goto wait;
-            if (check_chunk_size(framing, line) == HTTP_FEED_MORE) passed = at;
-            break;
-        }
-        case HTTP_TRAILER: {
-            size_t at = passed;
-            if (!next_line(framing, input, &at, &line, HTTP_HEADERS_MAX - framing->fields_size, 431,
-                    "the trailer is longer than 16384 bytes"))
-                goto wait;
-            framing->fields_size += at - passed;
-            if (framing->fields_size > HTTP_HEADERS_MAX) {
-                (void)refuse(framing, 431, "the trailer is longer than 16384 bytes");
-            } else if (line.size == 0) {
-                passed = at;
-                framing->state = HTTP_DONE;
-            } else if (check_field(framing, line, true) == HTTP_FEED_MORE) {
-                passed = at;
-            }
-            break;
-        }
-        case HTTP_DONE:
-            *pass_out = passed;
-            framing->searched = framing->line = 0;
-            return HTTP_FEED_DONE;
-        case HTTP_REFUSED:
-            *pass_out = passed;
-            return HTTP_FEED_ERROR;
-        }
-    }
-wait:
-    if (framing->state == HTTP_REFUSED) {
-        *pass_out = passed;
-        return HTTP_FEED_ERROR;
-    }
-    /* positions are relative to the input, which the caller advances by what passed */
-    framing->searched = framing->searched > passed ? framing->searched - passed : 0;
-    if (passed > 0) framing->line = 0;
-    *pass_out = passed;
-    return HTTP_FEED_MORE;
+    if (!next_line(parser, input, HTTP_HEADERS_MAX - parser->fields_size, 431, reason, &line))
+        return HTTP_MORE;
+    parser->fields_size += line.size + 2;
+    if (parser->fields_size > HTTP_HEADERS_MAX) return refuse(parser, 431, reason);
+    if (line.size > 0) return check_field(parser, line, trailer);
+    if (!trailer) return end_of_head(parser);
+    parser->state = HTTP_DONE;
+    return HTTP_END;
 }
 
-void http_head_tidy(uint8_t *at, size_t size)
+/* Consumes one line, or one piece of the body, of an input that is not empty. */
+static enum http_event step(struct http_parser *parser, struct bytes *input, struct bytes *data_out)
 {
-    const uint8_t *end = at + size;
-    uint8_t *line = memchr(at, '\n', size); /* of the request line */
-    while (line != NULL && ++line < end && *line != '\r') {
-        uint8_t *colon = memchr(line, ':', (size_t)(end - line));
-        uint8_t *next = memchr(line, '\n', (size_t)(end - line));
-        ASSERT(colon != NULL && next != NULL && colon < next);
-        uint8_t *value = colon + 1, *behind = next - 1;
-        while (behind > value && (behind[-1] == ' ' || behind[-1] == '\t'))
-            behind--;
-        size_t blanks = (size_t)(next - 1 - behind);
-        if (blanks > 0) {
-            memmove(value + blanks, value, (size_t)(behind - value));
-            memset(value, ' ', blanks);
-        }
-        line = next;
+    struct bytes line;
+    switch (parser->state) {
+    case HTTP_REQUEST_LINE:
+        /* another protocol's greeting need not wait for a line end that never comes */
+        if (!is_token(input->at[0]) && input->at[0] != '\r' && input->at[0] != '\n')
+            return refuse(parser, 400, "the request line does not begin with a method");
+        if (!next_line(parser, input, HTTP_REQUEST_LINE_MAX, 414,
+                "the request line is longer than 8192 bytes", &line))
+            return HTTP_MORE;
+        return check_request_line(parser, line);
+    case HTTP_FIELDS:
+    case HTTP_TRAILER:
+        return next_field(parser, input);
+    case HTTP_BODY:
+        *data_out = bytes_of(input->at, input->size < parser->left ? input->size : parser->left);
+        *input = bytes_skip(*input, data_out->size);
+        parser->left -= data_out->size;
+        if (parser->left == 0) parser->state = parser->chunked ? HTTP_CHUNK_END : HTTP_DONE;
+        return HTTP_DATA;
+    case HTTP_CHUNK_END:
+        if (input->at[0] != '\r' || (input->size > 1 && input->at[1] != '\n'))
+            return refuse(parser, 400, "a chunk is longer than its size says");
+        if (input->size == 1) return HTTP_MORE;
+        *input = bytes_skip(*input, 2);
+        parser->state = HTTP_CHUNK_SIZE;
+        return HTTP_MORE;
+    case HTTP_CHUNK_SIZE:
+        if (!next_line(parser, input, 16 + HTTP_CHUNK_EXTENSION_MAX, 400,
+                "a chunk extension is longer than 256 bytes", &line))
+            return HTTP_MORE;
+        return check_chunk_size(parser, line);
+    case HTTP_DONE:
+    case HTTP_REFUSED:
+        break;
+    }
+    UNREACHABLE();
+}
+
+enum http_event http_parse(struct http_parser *parser, struct bytes *input, struct bytes *data_out)
+{
+    for (size_t before = SIZE_MAX;;) {
+        if (parser->state == HTTP_DONE) return HTTP_END;
+        if (parser->state == HTTP_REFUSED) return HTTP_ERROR;
+        if (input->size == 0 || input->size == before) return HTTP_MORE;
+        before = input->size;
+        enum http_event event = step(parser, input, data_out);
+        if (event != HTTP_MORE) return event;
     }
 }
 
@@ -372,7 +380,7 @@ enum err http_target_parse(struct bytes target, struct http_target *target_out)
 {
     struct http_target parts = {0};
     struct bytes rest = target;
-    if (rest.size > 7 && http_text_equal(bytes_of(rest.at, 7), "http://")) {
+    if (rest.size > 7 && bytes_is_word(bytes_of(rest.at, 7), "http://")) {
         size_t end = 7;
         while (end < rest.size && rest.at[end] != '/' && rest.at[end] != '?')
             end++;
@@ -389,7 +397,6 @@ enum err http_target_parse(struct bytes target, struct http_target *target_out)
     if (mark != NULL) {
         parts.path.size = (size_t)(mark - rest.at);
         parts.query = bytes_of(mark + 1, rest.size - parts.path.size - 1);
-        parts.has_query = true;
     }
     *target_out = parts;
     return OK;
@@ -425,7 +432,7 @@ bool http_query_next(struct bytes *rest, struct bytes *name_out, struct bytes *v
         const uint8_t *end = memchr(rest->at, '&', rest->size);
         struct bytes pair = bytes_of(rest->at, end == NULL ? rest->size : (size_t)(end - rest->at));
         size_t taken = pair.size + (end == NULL ? 0 : 1);
-        *rest = bytes_of(rest->at + taken, rest->size - taken);
+        *rest = bytes_skip(*rest, taken);
         if (pair.size == 0) continue;
         const uint8_t *equals = memchr(pair.at, '=', pair.size);
         size_t name_size = equals == NULL ? pair.size : (size_t)(equals - pair.at);
@@ -455,9 +462,8 @@ enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *po
         name = bytes_of(host.at, colon == NULL ? host.size : (size_t)(colon - host.at));
         rest = bytes_of(host.at + name.size, host.size - name.size);
         for (size_t i = 0; i < name.size; i++) {
-            uint8_t byte = lower(name.at[i]);
-            if (!is_digit(byte) && !(byte >= 'a' && byte <= 'z') && byte != '-' && byte != '.' &&
-                byte != '_')
+            uint8_t byte = name.at[i];
+            if (!is_alphanumeric(byte) && byte != '-' && byte != '.' && byte != '_')
                 return ERR_INVALID;
         }
     }
@@ -476,9 +482,9 @@ enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *po
 enum err http_origin_host(struct bytes origin, struct bytes *host_out)
 {
     size_t scheme = 0;
-    if (origin.size > 7 && http_text_equal(bytes_of(origin.at, 7), "http://")) {
+    if (origin.size > 7 && bytes_is_word(bytes_of(origin.at, 7), "http://")) {
         scheme = 7;
-    } else if (origin.size > 8 && http_text_equal(bytes_of(origin.at, 8), "https://")) {
+    } else if (origin.size > 8 && bytes_is_word(bytes_of(origin.at, 8), "https://")) {
         scheme = 8;
     } else {
         return ERR_INVALID;
@@ -491,7 +497,7 @@ enum err http_origin_host(struct bytes origin, struct bytes *host_out)
     return OK;
 }
 
-/* ---- base64, UTF-8, JSON ---- */
+/* ---- base64 ---- */
 
 static const char base64_standard[] =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -554,53 +560,4 @@ enum err http_base64_decode(struct bytes text, uint8_t *at, size_t capacity, siz
     if ((group & ((1u << bits) - 1)) != 0) return ERR_INVALID;
     *size_out = size;
     return OK;
-}
-
-/* Writes the character at the front as it stands in a string, of up to ESCAPED_MAX bytes; returns how many it takes
- * from the text. */
-enum { ESCAPED_MAX = 6 };
-static size_t escape(struct bytes text, uint8_t **at)
-{
-    static const char digits[] = "0123456789abcdef";
-    uint8_t byte = text.at[0];
-    size_t size = text_character(text);
-    if (byte == '"' || byte == '\\') {
-        *(*at)++ = '\\';
-    } else if (byte < 0x20 || byte == 0x7f) {
-        memcpy(*at, "\\u00", 4);
-        (*at)[4] = (uint8_t)digits[byte >> 4];
-        (*at)[5] = (uint8_t)digits[byte & 15];
-        *at += ESCAPED_MAX;
-        return 1;
-    } else if (size == 0) {
-        memcpy(*at, "\xef\xbf\xbd", 3);
-        *at += 3;
-        return 1;
-    }
-    memcpy(*at, text.at, size);
-    *at += size;
-    return size;
-}
-
-enum err http_json_string(struct buffer *out, struct bytes text)
-{
-    enum { PART = 4096, LONGEST = 4 }; /* a part may end behind a character that begins in it */
-    TRY(buffer_append(out, "\"", 1));
-    while (text.size > 0) {
-        size_t part = text.size < PART ? text.size : PART, used = 0;
-        uint8_t *start = buffer_reserve(out, (part + LONGEST) * ESCAPED_MAX), *at = start;
-        if (start == NULL) return ERR_NOMEM;
-        while (used < part) {
-            uint8_t byte = text.at[used];
-            if (byte >= 0x20 && byte < 0x7f && byte != '"' && byte != '\\') {
-                *at++ = byte;
-                used++;
-            } else {
-                used += escape(bytes_of(text.at + used, text.size - used), &at);
-            }
-        }
-        buffer_wrote(out, (size_t)(at - start));
-        text = bytes_of(text.at + used, text.size - used);
-    }
-    return buffer_append(out, "\"", 1);
 }

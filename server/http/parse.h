@@ -8,7 +8,7 @@
 #include "base/err.h"
 
 /* The pure half of the HTTP side: where a request begins and ends (RFC 9112, read strictly), and the
- * little languages inside it: targets, percent escapes, queries, entity tags, hosts, base64, JSON text.
+ * little languages inside it: targets, percent escapes, queries, hosts, base64.
  * Base only, no I/O; everything here takes hostile bytes. */
 
 enum {
@@ -18,61 +18,87 @@ enum {
     HTTP_CHUNK_EXTENSION_MAX = 256,
 };
 
-enum http_framing_state {
+/* A request target. `authority` is empty in origin form; the path is without the query. */
+struct http_target {
+    struct bytes authority, path, query;
+};
+
+enum http_method { METHOD_GET, METHOD_HEAD, METHOD_PUT, METHOD_DELETE, METHOD_POST, METHOD_OTHER };
+extern const char *const http_method_names[];
+
+/* The head of a request, as far as the server heeds it. Borrows from the parser until its reset. */
+struct http_head {
+    enum http_method method;
+    int minor; /* HTTP/1.minor */
+    struct http_target target; /* empty for OPTIONS * */
+    /* Values without blanks around them; `at` is NULL if there is no such field. */
+    struct bytes host, origin, authorization, client, sequence;
+    struct bytes if_match, if_none_match; /* several lines are joined */
+    bool repeated; /* a field that must be single came twice */
+    bool partial; /* there is a Content-Range */
+    bool encoded; /* Content-Encoding names something else than identity */
+    bool close; /* the connection ends behind the response */
+    bool expects_continue;
+};
+
+enum http_state {
     HTTP_REQUEST_LINE,
     HTTP_FIELDS,
-    HTTP_BODY, /* of Content-Length */
+    HTTP_BODY, /* of Content-Length, or of a chunk */
     HTTP_CHUNK_SIZE,
-    HTTP_CHUNK_DATA,
     HTTP_CHUNK_END, /* the CRLF behind a chunk's data */
     HTTP_TRAILER,
     HTTP_DONE,
     HTTP_REFUSED,
 };
 
-/* One request's framing across calls. */
-struct http_framing {
-    enum http_framing_state state;
+enum http_kept {
+    HTTP_KEPT_TARGET,
+    HTTP_KEPT_HOST,
+    HTTP_KEPT_ORIGIN,
+    HTTP_KEPT_AUTHORIZATION,
+    HTTP_KEPT_CLIENT,
+    HTTP_KEPT_SEQUENCE,
+    HTTP_KEPT_IF_MATCH,
+    HTTP_KEPT_IF_NONE_MATCH,
+    HTTP_KEPT_COUNT,
+};
+
+/* The parser of one connection: zeroed at first, and reset before each request. */
+struct http_parser {
+    enum http_state state;
+    struct http_head head;
     size_t searched; /* bytes of the input known to hold no line end */
-    size_t line; /* where the line being read starts, in a head */
     size_t fields_size;
     uint32_t fields;
-    int minor; /* HTTP/1.minor */
-    bool host, length, chunked;
-    bool host_of_target; /* the target is in absolute form */
+    bool length, chunked, keep_alive; /* such a field was seen */
     bool blank; /* an empty line before the request was skipped */
     uint64_t left; /* of the body or of the chunk */
-    uint64_t body; /* body bytes announced or seen so far */
+    uint64_t body; /* body bytes announced so far */
     uint64_t body_max;
-    int status; /* HTTP_REFUSED: what to answer, */
+    unsigned status; /* HTTP_REFUSED: the status to answer with, */
     const char *reason; /* and why */
+    struct buffer kept[HTTP_KEPT_COUNT]; /* last: outlives a reset */
 };
 
-/* For one connection. `body_max`: bytes; a longer body is an error as soon as that is known. */
-void http_framing_init(struct http_framing *framing, uint64_t body_max);
+/* `body_max`: bytes; a longer body is an error as soon as that is known. */
+void http_parser_reset(struct http_parser *parser, uint64_t body_max);
+void http_parser_deinit(struct http_parser *parser);
 
-enum http_feed {
-    HTTP_FEED_MORE, /* the first *pass_out bytes are well-framed; show the rest again, and more */
-    HTTP_FEED_DONE, /* the request ends with the first *pass_out bytes */
-    HTTP_FEED_ERROR, /* status and reason are set; nothing behind *pass_out may be taken for a request */
+enum http_event {
+    HTTP_MORE, /* the rest of the input is part of a line: show it again, with more behind it */
+    HTTP_HEAD, /* parser->head is complete and well-formed */
+    HTTP_DATA, /* *data_out is the next piece of the body, within the input */
+    HTTP_END, /* the request is whole; the rest of the input is the next one's */
+    HTTP_ERROR, /* status and reason are set; nothing that follows may be taken for a request */
 };
-/* `input` begins where the last call's *pass_out ended. Of a head nothing passes before all of it has
- * been seen and found good; of a chunked body no line passes before it is complete. The first *skip_out bytes are to
- * be dropped instead of passed on (an empty line before the request); *pass_out counts them too. */
-enum http_feed http_framing_feed(
-    struct http_framing *framing, struct bytes input, size_t *skip_out, size_t *pass_out);
+/* Takes bytes off the front of *input up to the next event. */
+enum http_event http_parse(struct http_parser *parser, struct bytes *input, struct bytes *data_out);
 
-/* For a whole head that was found good: moves the blanks behind the values of its fields before them, where every
- * parser skips them. */
-void http_head_tidy(uint8_t *at, size_t size);
-
-/* Takes apart a request target. `authority` is empty in origin form; path without the query.
- * ERR_INVALID for anything that is neither "/..." nor "http://authority/...". */
-struct http_target {
-    struct bytes authority, path, query;
-    bool has_query;
-};
+/* ERR_INVALID for anything that is neither "/..." nor "http://authority/...". */
 enum err http_target_parse(struct bytes target, struct http_target *target_out) MUST_CHECK;
+/* A list that commas or blanks separate has this element, in any case. */
+bool http_list_has(struct bytes list, struct bytes wanted);
 
 /* Decodes %XX, once. ERR_INVALID: a bad escape or a raw control byte; ERR_TOO_LARGE: over `capacity`.
  * plus: '+' means a space, as in queries. */
@@ -85,15 +111,10 @@ bool http_query_next(struct bytes *rest, struct bytes *name_out, struct bytes *v
 enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *port_out) MUST_CHECK;
 /* "http://host:port" of an Origin header; ERR_INVALID for "null" and everything else. */
 enum err http_origin_host(struct bytes origin, struct bytes *host_out) MUST_CHECK;
-bool http_text_equal(struct bytes text, const char *word); /* ASCII case-insensitive */
-bool http_names_equal(struct bytes a, struct bytes b); /* likewise */
 
 /* Standard base64, with padding; the decoder takes the URL alphabet as well and padding may be absent. */
 enum err http_base64_append(struct buffer *out, struct bytes bytes, bool url) MUST_CHECK;
 enum err http_base64_decode(
     struct bytes text, uint8_t *at, size_t capacity, size_t *size_out) MUST_CHECK;
-
-/* A JSON string, quotes included; bytes that are not UTF-8 become U+FFFD. */
-enum err http_json_string(struct buffer *out, struct bytes text) MUST_CHECK;
 
 #endif

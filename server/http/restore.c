@@ -35,18 +35,17 @@ enum {
     PARAMETERS
 };
 
-static enum MHD_Result bad_query(struct request *request)
+static void bad_query(struct request *request)
 {
-    return request_answer_error(request, 400, "bad_query",
+    request_fail(request, 400, "bad_query",
         "a restore takes ?step=begin, ?step=end, ?bucket=NAME, or PUT with ?done=NUMBER");
 }
 
 /* {"name":N} */
 static void take_number(struct request *request, const char *name, uint64_t number)
 {
-    request->outcome = (struct outcome){.status = 200, .page = true};
-    if (buffer_printf(&request->value, "{\"%s\":%llu}\n", name, (unsigned long long)number) != OK)
-        request->outcome = outcome_err(ERR_NOMEM);
+    buffer_printf(&request->value, "{\"%s\":%llu}\n", name, (unsigned long long)number);
+    request->outcome = outcome_page(request);
 }
 
 static void take_failure(struct request *request, const struct answer_failure *failure)
@@ -83,7 +82,7 @@ static void on_filled(
     fill_free(request->fill);
     request->fill = NULL;
     request_count_bytes(request);
-    request_go_on(request, STEP_ANSWER);
+    request_answer(request);
 }
 
 /* Values would be lost in a bucket of another mode, or mean something else. */
@@ -112,35 +111,33 @@ static void take_bucket(struct request *request, uint16_t id)
 static void on_named(
     struct bucket_request *bucket, const struct answer_failure *failure, uint16_t id)
 {
-    struct request *request =
-        (struct request *)(void *)((char *)bucket - offsetof(struct request, bucket_request));
+    struct request *request = CONTAINER_OF(bucket, struct request, bucket_request);
     if (failure == NULL) {
         take_bucket(request, id);
     } else {
         take_failure(request, failure);
     }
-    request_go_on(request, STEP_ANSWER);
+    request_answer(request);
 }
 
-static enum MHD_Result name_bucket(
-    struct request *request, struct bytes name, uint64_t kind, bool make)
+static void name_bucket(struct request *request, struct bytes name, uint64_t kind, bool make)
 {
     uint16_t id;
     enum err err = node_bucket_find(request->http->server->node, name, &id);
-    if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX)
-        return request_answer_error(request, 400, "bad_bucket", "this is no name of a bucket");
+    if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX) {
+        request_fail(request, 400, "bad_bucket", "this is no name of a bucket");
+        return;
+    }
     struct bucket_request *bucket = &request->bucket_request;
     *bucket = (struct bucket_request){.host = &request->http->server->op,
         .what = make ? BUCKET_MAKE : BUCKET_FIND,
         .settings = {(uint8_t)kind, (uint8_t)(kind >> 8), (uint8_t)(kind >> 16)},
         .done = on_named};
     memcpy(bucket->name, name.at, name.size);
-    if (err == OK) {
+    if (err == OK)
         take_bucket(request, id);
-        return request_answer(request);
-    }
-    if (bucket_request_start(bucket) != OK) return request_answer_err(request, ERR_NOMEM);
-    return request_wait(request);
+    else if (bucket_request_start(bucket) != OK)
+        request->outcome = outcome_err(ERR_NOMEM);
 }
 
 static bool is_type(uint64_t flags)
@@ -172,11 +169,8 @@ static enum err add_value(struct request *request, const struct parameter *param
     if (key.size > KEY_SIZE_MAX || !parameters[AT_BUCKET].found ||
         !bytes_decimal(parameter_value(&parameters[AT_BUCKET]), UINT16_MAX, &bucket) ||
         !fill_takes((uint16_t)bucket) ||
-        (parameters[AT_EXPIRES].found &&
-            !bytes_decimal(parameter_value(&parameters[AT_EXPIRES]), INT64_MAX, &expires_ms)) ||
-        (parameters[AT_TYPE].found &&
-            !bytes_decimal(parameter_value(&parameters[AT_TYPE]), UINT8_MAX, &type)) ||
-        !is_type(type))
+        !parameter_number(&parameters[AT_EXPIRES], 0, INT64_MAX, &expires_ms) ||
+        !parameter_number(&parameters[AT_TYPE], 0, UINT8_MAX, &type) || !is_type(type))
         return ERR_CORRUPT;
     struct value value = {.bytes = buffer_view(&request->body),
         .expires_ms = (int64_t)expires_ms,
@@ -184,26 +178,21 @@ static enum err add_value(struct request *request, const struct parameter *param
     return fill_add(request->fill, (uint16_t)bucket, key, &value);
 }
 
-/* Leaves *number_out alone if there is no such parameter; false: it is no number, or too high. */
-static bool take_decimal(const struct parameter *parameter, uint64_t most, uint64_t *number_out)
-{
-    return !parameter->found || bytes_decimal(parameter_value(parameter), most, number_out);
-}
-
-static enum MHD_Result start(
-    struct request *request, enum fill_step step, const struct parameter *parameters)
+static void start(struct request *request, enum fill_step step, const struct parameter *parameters)
 {
     struct fill_request wanted = {.host = &request->http->server->op,
         .id = bytes_of(request->key, request->key_size),
         .answered = on_filled,
         .ctx = request};
     uint64_t time_ms = 0, ranges = 0;
-    if (!take_decimal(&parameters[AT_DONE], INT64_MAX, &wanted.done) ||
-        !take_decimal(&parameters[AT_TIME], INT64_MAX, &time_ms) ||
-        !take_decimal(&parameters[AT_EPOCH], (UINT64_C(1) << 53) - 1, &wanted.epoch) ||
-        !take_decimal(&parameters[AT_RANGES], MAP_RANGES_MAX, &ranges) ||
-        (parameters[AT_RANGES].found && !map_ranges_valid((uint32_t)ranges)))
-        return bad_query(request);
+    if (!parameter_number(&parameters[AT_DONE], 0, INT64_MAX, &wanted.done) ||
+        !parameter_number(&parameters[AT_TIME], 0, INT64_MAX, &time_ms) ||
+        !parameter_number(&parameters[AT_EPOCH], 0, (UINT64_C(1) << 53) - 1, &wanted.epoch) ||
+        !parameter_number(&parameters[AT_RANGES], 0, MAP_RANGES_MAX, &ranges) ||
+        (parameters[AT_RANGES].found && !map_ranges_valid((uint32_t)ranges))) {
+        bad_query(request);
+        return;
+    }
     wanted.time_ms = (int64_t)time_ms;
     wanted.ranges = (uint32_t)ranges;
     request->compares = step == FILL_CHECK;
@@ -214,52 +203,53 @@ static enum MHD_Result start(
     buffer_deinit(&request->body);
     if (err == OK) err = fill_start(request->fill, step);
     request_count_bytes(request);
-    if (err == OK) return request_wait(request);
+    if (err == OK) return;
     fill_free(request->fill);
     request->fill = NULL;
     request_count_bytes(request);
     if (err == ERR_CORRUPT)
-        return request_answer_error(request, 400, "bad_entries",
+        request_fail(request, 400, "bad_entries",
             "the body has no entries of a backup; nothing was written");
-    if (err == ERR_MISMATCH)
-        return request_answer_error(request, 409, "refused",
+    else if (err == ERR_MISMATCH)
+        request_fail(request, 409, "refused",
             "a set is for a bucket of mode gossip, and the one of this name has another mode");
-    if (err == ERR_AGAIN)
-        return request_answer_error(
+    else if (err == ERR_AGAIN)
+        request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");
-    if (err != ERR_NOT_FOUND) return request_answer_err(request, err);
-    if (request->compares)
+    else if (err != ERR_NOT_FOUND)
+        request->outcome = outcome_err(err);
+    else if (request->compares)
         take_number(request, "keys", 0);
     else
         take_number(request, "done", wanted.done);
-    return request_answer(request);
 }
 
-enum MHD_Result request_run_restore(struct request *request)
+void request_run_restore(struct request *request)
 {
     struct parameter parameters[PARAMETERS] = {{.name = "step"}, {.name = "bucket"},
         {.name = "done"}, {.name = "key"}, {.name = "expires_ms"}, {.name = "kind"},
         {.name = "type"}, {.name = "make"}, {.name = "time_ms"}, {.name = "epoch"},
         {.name = "ranges"}, {.name = "check"}};
     uint64_t kind = 0;
-    if (request_query(request, parameters, PARAMETERS) != OK) return bad_query(request);
-    struct bytes step = parameter_value(&parameters[AT_STEP]);
+    bool valid = request_query(request, parameters, PARAMETERS) == OK;
+    const struct parameter *step = &parameters[AT_STEP];
     bool checks = parameters[AT_CHECK].found, makes = !parameters[AT_MAKE].found;
-    if ((checks && !bytes_equal(parameter_value(&parameters[AT_CHECK]), bytes_of_text("yes"))) ||
-        (!makes && !bytes_equal(parameter_value(&parameters[AT_MAKE]), bytes_of_text("no"))))
-        return bad_query(request);
-    if (request->method == METHOD_PUT)
-        return parameters[AT_STEP].found
-            ? bad_query(request)
-            : start(request, checks ? FILL_CHECK : FILL_PUT, parameters);
-    if (parameters[AT_KEY].found || parameters[AT_EXPIRES].found || checks)
-        return bad_query(request);
-    if (bytes_equal(step, bytes_of_text("begin"))) return start(request, FILL_BEGIN, parameters);
-    if (bytes_equal(step, bytes_of_text("end"))) return start(request, FILL_END, parameters);
-    if (parameters[AT_STEP].found || !parameters[AT_BUCKET].found ||
-        (parameters[AT_KIND].found &&
-            !bytes_decimal(parameter_value(&parameters[AT_KIND]), 0xffffff, &kind)))
-        return bad_query(request);
-    request->compares = parameters[AT_KIND].found;
-    return name_bucket(request, parameter_value(&parameters[AT_BUCKET]), kind, makes);
+    valid = valid && (!checks || parameter_is(&parameters[AT_CHECK], "yes")) &&
+        (makes || parameter_is(&parameters[AT_MAKE], "no"));
+    bool puts = valid && request->method == METHOD_PUT;
+    bool posts =
+        valid && !puts && !parameters[AT_KEY].found && !parameters[AT_EXPIRES].found && !checks;
+    if (puts && !step->found) {
+        start(request, checks ? FILL_CHECK : FILL_PUT, parameters);
+    } else if (posts && parameter_is(step, "begin")) {
+        start(request, FILL_BEGIN, parameters);
+    } else if (posts && parameter_is(step, "end")) {
+        start(request, FILL_END, parameters);
+    } else if (posts && !step->found && parameters[AT_BUCKET].found &&
+        parameter_number(&parameters[AT_KIND], 0, 0xffffff, &kind)) {
+        request->compares = parameters[AT_KIND].found;
+        name_bucket(request, parameter_value(&parameters[AT_BUCKET]), kind, makes);
+    } else {
+        bad_query(request);
+    }
 }

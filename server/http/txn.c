@@ -24,8 +24,6 @@ enum txn_step { TXN_WATCH, TXN_MULTI, TXN_QUEUE, TXN_EXEC, TXN_SINGLE };
 
 struct txn {
     struct request *request;
-    struct op_client client;
-    struct buffer out; /* the answer to the command that was submitted last */
     json_t *body;
     size_t body_bytes; /* memory of it, about */
     bool writes; /* what was submitted may have changed something */
@@ -33,66 +31,15 @@ struct txn {
     size_t next; /* of these */
     enum txn_step step;
     bool failed_comparison;
-    bool submitted, answered;
-    ticket_t ticket; /* of the answer */
     struct bytes *argv;
     size_t argv_bytes;
     struct buffer texts; /* of arguments that are not in `body` as they are meant */
 };
 
-/* ---- the client's door ---- */
-
-static struct txn *txn_of(const struct op_client *client)
-{
-    return (struct txn *)(void *)((char *)client - offsetof(struct txn, client));
-}
-
-static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
-{
-    struct txn *txn = txn_of(client);
-    (void)before;
-    ASSERT(txn->submitted && !txn->answered);
-    txn->answered = true;
-    txn->ticket = ticket;
-    request_go_on(txn->request, STEP_BODY);
-}
-
-static void on_resume(struct op_client *client)
-{
-    (void)client; /* it comes again when it has its answer */
-}
-
-static void on_give_up(struct op_client *client)
-{
-    struct txn *txn = txn_of(client);
-    txn->out.failed = true;
-    txn->answered = true;
-    request_go_on(txn->request, STEP_BODY);
-}
-
-static void on_keeps(struct op_client *client, uint64_t bytes)
-{
-    (void)bytes;
-    request_count_bytes(txn_of(client)->request);
-}
-
-static bool on_greedy(const struct op_client *client, uint64_t held)
-{
-    return held > CLIENT_LITTLE && clients_over_budget(txn_of(client)->request->http->server);
-}
-
-static const struct op_door door = {.answered = on_answered,
-    .resume = on_resume,
-    .give_up = on_give_up,
-    .keeps = on_keeps,
-    .greedy = on_greedy};
-
 void txn_free(struct txn *txn)
 {
     if (txn == NULL) return;
-    op_client_close(&txn->client);
     json_decref(txn->body);
-    buffer_deinit(&txn->out);
     buffer_deinit(&txn->texts);
     free(txn->argv);
     free(txn);
@@ -101,8 +48,7 @@ void txn_free(struct txn *txn)
 size_t txn_bytes(const struct txn *txn)
 {
     if (txn == NULL) return 0;
-    return sizeof *txn + txn->body_bytes + txn->argv_bytes + txn->out.capacity +
-        txn->texts.capacity + op_client_bytes(&txn->client);
+    return sizeof *txn + txn->body_bytes + txn->argv_bytes + txn->texts.capacity;
 }
 
 /* ---- what is asked for ---- */
@@ -118,7 +64,8 @@ static bool is_list_of(const json_t *list, bool (*sound)(const json_t *item))
     const json_t *item;
     if (list == NULL) return true;
     if (!json_is_array(list)) return false;
-    json_array_foreach(list, i, item) {
+    json_array_foreach(list, i, item)
+    {
         if (!sound(item)) return false;
     }
     return true;
@@ -164,13 +111,13 @@ static size_t items_of(struct bytes body, size_t *bytes_out)
 /* Whoever means something by these is not to believe that it was heard. False: the outcome is decided. */
 static bool has_only_body(struct request *request)
 {
-    if (request->target.query.size > 0) {
+    if (request->head->target.query.size > 0) {
         request->outcome = outcome_of(400, "bad_query", "a transaction takes no parameters");
-    } else if (request->client.at != NULL || request->sequence.at != NULL) {
+    } else if (request->head->client.at != NULL || request->head->sequence.at != NULL) {
         request->outcome = outcome_of(400, "bad_sequence",
             "Duramen-Client and Duramen-Sequence are of requests to a key: here it is "
             "[\"DURAMEN.ONCE\", CLIENT, NUMBER, COMMAND...]");
-    } else if (request->if_match.at != NULL || request->if_none_match.at != NULL) {
+    } else if (request->head->if_match.at != NULL || request->head->if_none_match.at != NULL) {
         request->outcome =
             outcome_of(400, "bad_condition", "conditions of a transaction are its \"compare\"");
     }
@@ -185,8 +132,8 @@ static bool load_body(struct request *request, struct txn *txn)
     size_t bytes;
     if (!has_only_body(request)) return false;
     if (body.size > BODY_MAX || items_of(body, &bytes) > ITEMS_MAX) {
-        request->outcome = outcome_of(413, "too_large",
-            "a transaction has at most 1048576 bytes and 65536 arguments in all");
+        request->outcome = outcome_of(
+            413, "too_large", "a transaction has at most 1048576 bytes and 65536 arguments in all");
         return false;
     }
     if (!request_has_room(request, bytes, bytes)) return false;
@@ -218,8 +165,8 @@ static void read_body(struct request *request, struct txn *txn)
             "\"then\" and \"else\" are lists of commands, each a list of its name and arguments: "
             "texts, numbers, or {\"base64\": TEXT}");
     } else if (!is_list_of(compare, is_comparison)) {
-        request->outcome = bad_txn(
-            "\"compare\" is a list of {\"key\": KEY, \"version\": NUMBER}; 0: there is no such key");
+        request->outcome = bad_txn("\"compare\" is a list of {\"key\": KEY, \"version\": NUMBER}; "
+                                   "0: there is no such key");
     } else {
         bool compares = json_array_size(compare) > 0;
         bool single = !compares && json_array_size(txn->commands) == 1;
@@ -238,8 +185,8 @@ static struct bytes argument_of(struct txn *txn, const json_t *item)
         size = (size_t)snprintf((char *)at, room, "%lld", (long long)json_integer_value(item));
     } else {
         const json_t *text = json_object_get(item, "base64");
-        if (http_base64_decode(bytes_of(json_string_value(text), json_string_length(text)), at,
-                room, &size) != OK)
+        if (http_base64_decode(
+                bytes_of(json_string_value(text), json_string_length(text)), at, room, &size) != OK)
             txn->request->outcome = bad_txn("what is called base64 is not that");
     }
     txn->texts.size += size;
@@ -261,16 +208,7 @@ static bool make_room(struct txn *txn, size_t argc)
 /* Hands the command over; false: not now. */
 static bool submit(struct txn *txn, size_t argc)
 {
-    size_t size = 0;
-    for (size_t i = 0; i < argc; i++)
-        size += txn->argv[i].size;
-    buffer_reset(&txn->out, SIZE_MAX);
-    txn->answered = false;
-    txn->submitted = true; /* the answer may come at once */
-    txn->submitted = op_submit(&txn->client, (uint32_t)argc, txn->argv, size);
-    if (txn->submitted) op_client_flush(&txn->client);
-    request_count_bytes(txn->request);
-    return txn->submitted;
+    return request_submit(txn->request, (uint32_t)argc, txn->argv, txn->writes);
 }
 
 static bool submit_word(struct txn *txn, const char *word)
@@ -284,9 +222,9 @@ static bool submit_watch(struct txn *txn)
     const json_t *item, *compare = json_object_get(txn->body, "compare");
     size_t i;
     txn->argv[0] = bytes_of_text("watch");
-    json_array_foreach(compare, i, item)
-        txn->argv[i + 1] = argument_of(txn, json_object_get(item, "key"));
-    if (txn->request->outcome.status != 0) return true;
+    json_array_foreach(compare, i, item) txn->argv[i + 1] =
+        argument_of(txn, json_object_get(item, "key"));
+    if (txn->request->outcome.status != 0) return false;
     return submit(txn, json_array_size(compare) + 1);
 }
 
@@ -294,8 +232,7 @@ static bool submit_command(struct txn *txn)
 {
     const json_t *item, *list = json_array_get(txn->commands, txn->next);
     size_t i;
-    json_array_foreach(list, i, item)
-        txn->argv[i] = argument_of(txn, item);
+    json_array_foreach(list, i, item) txn->argv[i] = argument_of(txn, item);
     const struct command *command =
         command_resolve((uint32_t)json_array_size(list), txn->argv, NULL);
     if (command != NULL && !command_is_of_keys(command)) {
@@ -303,12 +240,12 @@ static bool submit_command(struct txn *txn)
             "'%s' is not about keys: connections have it", command->name);
         txn->request->outcome = bad_txn(txn->request->message);
     }
-    if (txn->request->outcome.status != 0) return true;
+    if (txn->request->outcome.status != 0) return false;
     if (command != NULL && (command->flags & COMMAND_WRITE) != 0) txn->writes = true;
     return submit(txn, json_array_size(list));
 }
 
-/* False: not now. */
+/* False: not now, or the outcome is decided. */
 static bool submit_next(struct txn *txn)
 {
     size_t argc = 1;
@@ -317,7 +254,7 @@ static bool submit_next(struct txn *txn)
         argc = json_array_size(json_array_get(txn->commands, txn->next));
     if (!make_room(txn, argc)) {
         txn->request->outcome = outcome_err(ERR_NOMEM);
-        return true;
+        return false;
     }
     switch (txn->step) {
     case TXN_WATCH:
@@ -347,7 +284,7 @@ static bool is_readable(struct bytes bytes)
 
 static enum err write_bytes(struct buffer *out, struct bytes bytes)
 {
-    if (is_readable(bytes)) return http_json_string(out, bytes);
+    if (is_readable(bytes)) return json_quote(out, bytes);
     TRY(buffer_append(out, "{\"base64\":\"", 11));
     TRY(http_base64_append(out, bytes, false));
     return buffer_append(out, "\"}", 2);
@@ -369,7 +306,7 @@ static enum err write_value(struct buffer *out, struct bytes *rest, int depth)
         return write_bytes(out, piece.text);
     case ANSWER_ERROR:
         TRY(buffer_append(out, "{\"error\":", 9));
-        TRY(http_json_string(out, piece.text));
+        TRY(json_quote(out, piece.text));
         return buffer_append(out, "}", 1);
     case ANSWER_ARRAY:
         break;
@@ -380,21 +317,6 @@ static enum err write_value(struct buffer *out, struct bytes *rest, int depth)
         TRY(write_value(out, rest, depth + 1));
     }
     return buffer_append(out, "]", 1);
-}
-
-/* The outcome of an error that stands for the whole. */
-static struct outcome outcome_of_error(struct request *request, struct bytes text)
-{
-    struct bytes message, because = bytes_of_text(DISCARDED_BECAUSE);
-    enum answer_error error = answer_error_of(text, &message);
-    struct outcome outcome = outcome_of_answer(request, error, message);
-    if (error == ANSWER_DISCARDED && bytes_have_prefix(message, because)) {
-        /* a log without space is one, whatever it has kept from being done */
-        struct bytes why = bytes_of(message.at + because.size, message.size - because.size);
-        if (answer_error_of(why, &why) == ANSWER_NO_ROOM)
-            outcome = outcome_of_answer(request, ANSWER_NO_ROOM, message);
-    }
-    return outcome;
 }
 
 /* There is an answer, or was one, and it cannot be told. */
@@ -409,7 +331,7 @@ static void finish(struct txn *txn)
 {
     struct request *request = txn->request;
     struct buffer *out = &request->value;
-    struct bytes rest = buffer_view(&txn->out);
+    struct bytes rest = buffer_view(&request->commands.reply);
     bool whole = txn->step == TXN_EXEC;
     enum err err = buffer_printf(out, "{\"succeeded\":%s,\"answers\":%s",
         txn->failed_comparison ? "false" : "true", whole ? "" : "[");
@@ -425,7 +347,7 @@ static void finish(struct txn *txn)
 /* A comparison does not hold: goes on with "else". */
 static void go_otherwise(struct txn *txn)
 {
-    transaction_discard(txn->client.host, &txn->client);
+    transaction_discard(&txn->request->http->server->op, &txn->request->commands.client);
     txn->failed_comparison = true;
     txn->writes = false;
     txn->commands = json_object_get(txn->body, "else");
@@ -437,7 +359,8 @@ static void go_otherwise(struct txn *txn)
 static void compare_versions(struct txn *txn)
 {
     const json_t *compare = json_object_get(txn->body, "compare");
-    const struct watched_key *key = txn->client.watched; /* the last one first, and each once */
+    /* the last one first, and each once */
+    const struct watched_key *key = txn->request->commands.client.watched;
     bool hold = true;
     for (size_t i = json_array_size(compare); i-- > 0; key = key->next) {
         if (key == NULL || !bytes_equal(buffer_view(&key->key), txn->argv[i + 1])) {
@@ -455,12 +378,13 @@ static void compare_versions(struct txn *txn)
 static void take_answer(struct txn *txn)
 {
     struct request *request = txn->request;
-    struct bytes rest = buffer_view(&txn->out);
+    struct bytes rest = buffer_view(&request->commands.reply);
     struct answer_piece piece = {0};
-    if (txn->out.failed || !resp_format(RESP_EXACT)->take(&rest, &piece)) {
-        request->outcome = outcome_untold(txn, txn->out.failed ? ERR_NOMEM : ERR_INVALID);
+    if (request->commands.reply.failed || !resp_format(RESP_EXACT)->take(&rest, &piece)) {
+        request->outcome =
+            outcome_untold(txn, request->commands.reply.failed ? ERR_NOMEM : ERR_INVALID);
     } else if (piece.type == ANSWER_ERROR) {
-        request->outcome = outcome_of_error(request, piece.text);
+        request->outcome = outcome_of_reply(request, piece.text);
     } else if (txn->step == TXN_WATCH) {
         compare_versions(txn);
     } else if (txn->step == TXN_MULTI) {
@@ -474,55 +398,21 @@ static void take_answer(struct txn *txn)
     }
 }
 
-/* ---- running ---- */
-
-static struct txn *txn_new(struct request *request)
+void request_run_txn(struct request *request)
 {
-    struct txn *txn = calloc(1, sizeof *txn);
-    if (txn == NULL) return NULL;
-    txn->request = request;
-    txn->client = (struct op_client){.host = &request->http->server->op,
-        .door = &door,
-        .out = &txn->out,
-        .dialect = RESP_EXACT,
-        .id = ++request->http->server->next_session_id,
-        .address = "http",
-        .name = "",
-        .bucket = request->bucket,
-        .generation = node_bucket_generation(request->http->server->node),
-        .known = true};
-    return txn;
-}
-
-/* False: the answer may not be told yet; the request comes again. */
-static bool confirmed(struct txn *txn)
-{
-    ticket_t ticket = txn->ticket;
-    txn->ticket = 0;
-    return ticket == 0 || request_confirm(txn->request, ticket, txn->writes);
-}
-
-enum MHD_Result request_run_txn(struct request *request)
-{
-    struct txn *txn = request->txn;
-    if (txn == NULL) {
-        bool make;
-        enum MHD_Result result;
-        if (!request_has_bucket(request, false, &make, &result)) return result;
-        txn = request->txn = txn_new(request);
-        if (txn == NULL) return request_answer_err(request, ERR_NOMEM);
-        read_body(request, txn);
+    if (request->txn == NULL) {
+        if (!request_has_bucket(request, NULL)) return;
+        request->txn = calloc(1, sizeof *request->txn);
+        if (request->txn == NULL) {
+            request->outcome = outcome_err(ERR_NOMEM);
+            return;
+        }
+        request->txn->request = request;
+        read_body(request, request->txn);
     }
     while (request->outcome.status == 0) {
-        if (!txn->submitted && !submit_next(txn)) return request_wait_for_room(request);
-        if (!txn->submitted) continue; /* the outcome is decided */
-        if (!txn->answered || !confirmed(txn)) return request_wait(request);
-        if (request->outcome.status != 0) break;
-        txn->submitted = false;
-        take_answer(txn);
+        if (!request->commands.submitted && !submit_next(request->txn)) return;
+        if (!request_has_reply(request)) return;
+        take_answer(request->txn);
     }
-    txn_free(request->txn);
-    request->txn = NULL;
-    request_count_bytes(request);
-    return request_answer(request);
 }

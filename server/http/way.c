@@ -11,7 +11,7 @@ static void put_name(struct buffer *out, const struct node *node, uint16_t numbe
     char text[16];
     const char *name = node_member_name(node, number);
     snprintf(text, sizeof text, "#%u", (unsigned)number);
-    (void)!http_json_string(out, bytes_of_text(name == NULL ? text : name)); /* out->failed */
+    (void)!json_quote(out, bytes_of_text(name == NULL ? text : name)); /* out->failed */
 }
 
 static void put_path(struct buffer *out, const struct node *node, const struct node_path *path)
@@ -44,7 +44,7 @@ static void put_route(
     node_range_status(node, route->range, &range);
     bool led = route->leader != 0;
     buffer_printf(out, "{\"key\":");
-    (void)!http_json_string(out, key); /* out->failed */
+    (void)!json_quote(out, key); /* out->failed */
     buffer_printf(out, ",\"identifier\":\"%016llx\",\"slot\":%u,\"range\":%u,\"leader\":",
         (unsigned long long)route->identifier, route->slot, route->range);
     if (led)
@@ -64,23 +64,17 @@ static void put_route(
     buffer_printf(out, "}\n");
 }
 
-enum MHD_Result request_tell_way(struct request *request)
+void request_tell_way(struct request *request)
 {
-    struct http *http = request->http;
-    struct node *node = http->server->node;
+    struct node *node = request->http->server->node;
     struct bytes key = bytes_of(request->key, request->key_size);
     struct node_route route;
-    bool make = false;
-    enum MHD_Result result;
-    if (!request_has_bucket(request, false, &make, &result)) return result;
-    bool late = http_now_ns(http) - request->began_ns > WAY_MS * MILLISECOND;
-    if (!node_route(node, request->bucket, key, &route) && !late) {
-        request_enter_admission(request);
-        return MHD_YES;
+    if (!request_has_bucket(request, NULL)) return;
+    bool late = request_is_older(request, WAY_MS);
+    if (node_route(node, request->bucket, key, &route) || late) {
+        put_route(&request->value, node, key, &route);
+        request->outcome = outcome_page(request);
+    } else {
+        request_defer(request);
     }
-    struct buffer out = {0};
-    put_route(&out, node, key, &route);
-    if (!out.failed) return request_answer_buffer(request, 200, "application/json", &out);
-    buffer_deinit(&out);
-    return request_answer_err(request, ERR_NOMEM);
 }

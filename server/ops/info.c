@@ -4,7 +4,6 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "server/http/parse.h"
 #include "server/ops/report_internal.h"
 
 /* INFO, as Redis has it. */
@@ -336,12 +335,12 @@ enum { INFO_ALL = (1 << COUNT_OF(info_sections)) - 1 };
 static uint32_t info_meant(struct bytes name)
 {
     uint32_t standard = 0;
-    if (http_text_equal(name, "all") || http_text_equal(name, "everything")) return INFO_ALL;
+    if (bytes_is_word(name, "all") || bytes_is_word(name, "everything")) return INFO_ALL;
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {
-        if (http_text_equal(name, info_sections[i].name)) return UINT32_C(1) << i;
+        if (bytes_is_word(name, info_sections[i].name)) return UINT32_C(1) << i;
         if (!info_sections[i].on_demand) standard |= UINT32_C(1) << i;
     }
-    return http_text_equal(name, "default") ? standard : 0;
+    return bytes_is_word(name, "default") ? standard : 0;
 }
 
 enum err report_info(

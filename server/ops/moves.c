@@ -1,4 +1,4 @@
-#include "server/http/parse.h"
+#include "cluster/codec/json_quote.h"
 #include "server/ops/report_internal.h"
 
 /* Moves in /status, of the whole cluster, and in /metrics, those that this node sends. */
@@ -13,7 +13,7 @@ static void name_of(
     if (name == NULL)
         writer_line(writer, "\"#%u\"", number);
     else if (writer->err == OK)
-        writer->err = http_json_string(writer->out, bytes_of_text(name));
+        writer->err = json_quote(writer->out, bytes_of_text(name));
     writer_line(writer, ",");
 }
 

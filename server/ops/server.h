@@ -153,8 +153,7 @@ struct server {
     uint32_t held_count; /* sessions with held replies */
     uint64_t next_session_id;
     uint64_t client_bytes; /* memory in all connections' buffers */
-    uint64_t
-        gate_bytes; /* in HTTP's buffers of fixed size, for requests and answers on their way */
+    uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */
     uint64_t now_ns; /* monotonic, taken once a turn */
@@ -174,7 +173,7 @@ struct server {
     int listen_fd, http_fd, signal_fd;
     struct sockaddr_storage resp_address, http_address;
     char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
-    void *http; /* server/http/http.c's */
+    struct http *http; /* server/http/http.c's */
     void (*http_stats)(
         const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
     uint32_t http_connections_max; /* as descriptors allow */

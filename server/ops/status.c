@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/codec/json_quote.h"
 #include "cluster/op/bucket.h"
-#include "server/http/parse.h"
 #include "server/ops/report_internal.h"
 
 /* /status: the node and its ranges as JSON. */
@@ -12,7 +12,7 @@ static void text(struct writer *writer, const char *name, const char *value)
 {
     writer_line(writer, "\"%s\":", name);
     if (writer->err == OK)
-        writer->err = http_json_string(writer->out, bytes_of_text(value == NULL ? "" : value));
+        writer->err = json_quote(writer->out, bytes_of_text(value == NULL ? "" : value));
 }
 
 static void replica_of(
@@ -161,8 +161,7 @@ static void status_storage(
     const char *why = report_unready(server, true);
     writer_line(
         writer, ",\"health\":{\"live\":true,\"ready\":%s,\"reason\":", why ? "false" : "true");
-    if (writer->err == OK && why != NULL)
-        writer->err = http_json_string(writer->out, bytes_of_text(why));
+    if (writer->err == OK && why != NULL) writer->err = json_quote(writer->out, bytes_of_text(why));
     if (why == NULL) writer_line(writer, "null");
     writer_line(writer, ",\"damaged\":%llu,\"scrub_rounds\":%llu}",
         (unsigned long long)engine->damaged, (unsigned long long)engine->scrub_rounds);

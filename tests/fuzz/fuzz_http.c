@@ -1,5 +1,5 @@
 /* Framing, fed whole and byte by byte: both must come to the same verdict about the same bytes, and to the
- * same place where a request ends. The first byte chooses the step; behind the framing, the same bytes go
+ * same fields, body and end of a request. The first byte chooses the step; behind the framing, the same bytes go
  * through every small parser, whose results must be consistent with what they were given. */
 
 #include <stdint.h>
@@ -7,47 +7,72 @@
 
 #include "base/check.h"
 #include "base/text.h"
+#include "cluster/codec/json_quote.h"
 #include "cluster/codec/wire.h"
 #include "server/http/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 struct verdict {
-    enum http_feed result;
-    int status;
+    enum http_event result;
+    unsigned status;
     size_t taken;
+    struct buffer seen; /* the head's parts, then the body */
 };
 
-static struct verdict judge(struct bytes input, size_t step)
+static void note_head(struct buffer *seen, const struct http_head *head)
 {
-    struct http_framing framing;
-    struct verdict verdict = {.result = HTTP_FEED_MORE};
-    size_t shown = 0;
-    http_framing_init(&framing, 4096);
-    while (shown < input.size && verdict.result == HTTP_FEED_MORE) {
-        shown = input.size - shown < step ? input.size : shown + step;
-        for (;;) {
-            size_t skip;
-            size_t pass;
-            verdict.result = http_framing_feed(
-                &framing, bytes_of(input.at + verdict.taken, shown - verdict.taken), &skip, &pass);
-            ASSERT(skip <= pass && pass <= shown - verdict.taken);
-            verdict.taken += pass;
-            if (verdict.result != HTTP_FEED_MORE || skip == 0) break;
-        }
+    const struct bytes parts[] = {head->target.authority, head->target.path, head->target.query,
+        head->host, head->origin, head->authorization, head->client, head->sequence, head->if_match,
+        head->if_none_match};
+    ASSERT(head->minor == 0 || head->host.size > 0);
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+        ASSERT(bytes_trim(parts[i]).size == parts[i].size);
+        for (size_t j = 0; j < parts[i].size; j++)
+            ASSERT(parts[i].at[j] >= ' ' || parts[i].at[j] == '\t');
+        ASSERT(buffer_append(seen, parts[i].at, parts[i].size) == OK);
+        buffer_printf(seen, "\n%d", parts[i].at != NULL);
     }
-    verdict.status = framing.status;
-    ASSERT_IF(verdict.result == HTTP_FEED_ERROR, framing.reason != NULL && framing.status >= 400);
+    buffer_printf(seen, "%d %d %d%d%d%d%d", (int)head->method, head->minor, head->repeated,
+        head->partial, head->encoded, head->close, head->expects_continue);
+}
+
+static struct verdict judge(struct http_parser *parser, struct bytes input, size_t step)
+{
+    struct verdict verdict = {.result = HTTP_MORE};
+    size_t shown = 0, body = 0;
+    http_parser_reset(parser, 4096);
+    while (shown < input.size && verdict.result == HTTP_MORE) {
+        shown = input.size - shown < step ? input.size : shown + step;
+        struct bytes rest = bytes_of(input.at + verdict.taken, shown - verdict.taken), data;
+        do {
+            verdict.result = http_parse(parser, &rest, &data);
+            if (verdict.result == HTTP_HEAD) note_head(&verdict.seen, &parser->head);
+            if (verdict.result != HTTP_DATA) continue;
+            body += data.size;
+            ASSERT(body <= 4096 && buffer_append(&verdict.seen, data.at, data.size) == OK);
+        } while (verdict.result == HTTP_HEAD || verdict.result == HTTP_DATA);
+        ASSERT(rest.at + rest.size == input.at + shown);
+        verdict.taken = shown - rest.size;
+    }
+    verdict.status = parser->status;
+    ASSERT_IF(verdict.result == HTTP_ERROR, parser->reason != NULL && parser->status >= 400);
+    ASSERT_IF(verdict.result == HTTP_END, body == parser->body);
     return verdict;
 }
 
 static void check_framing(struct bytes input, size_t step)
 {
-    struct verdict whole = judge(input, input.size);
-    struct verdict pieces = judge(input, step);
+    struct http_parser parser = {0}; /* used twice, as by a connection */
+    struct verdict whole = judge(&parser, input, input.size);
+    struct verdict pieces = judge(&parser, input, step);
     ASSERT(whole.result == pieces.result);
     ASSERT(whole.status == pieces.status);
     ASSERT(whole.taken == pieces.taken);
+    ASSERT(bytes_equal(buffer_view(&whole.seen), buffer_view(&pieces.seen)));
+    buffer_deinit(&whole.seen);
+    buffer_deinit(&pieces.seen);
+    http_parser_deinit(&parser);
 }
 
 static void check_small(struct bytes input)
@@ -84,7 +109,7 @@ static void check_small(struct bytes input)
         buffer_deinit(&out);
     }
     struct buffer json = {0};
-    ASSERT(http_json_string(&json, input) == OK);
+    ASSERT(json_quote(&json, input) == OK);
     ASSERT(text_is_utf8(buffer_view(&json)));
     buffer_deinit(&json);
 }

@@ -50,10 +50,10 @@ FOLDERS = {
     "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op",
     "bench": NODE,
     "server/loop": "",
-    "server/ops": SERVER + "server/http/parse.h",
+    "server/ops": SERVER,
     "server/jobs": SERVER + "server/ops",
     "server/redis": SERVER + "server/ops",
-    "server/http": SERVER + "server/ops server/redis/session.h web",
+    "server/http": SERVER + "server/ops web",
     "server": SERVER + "server/ops server/jobs server/redis server/http",
     "server/cli": SERVER + "server/ops server bench/bench.h sim/sim.h",
 }
@@ -62,7 +62,6 @@ FOLDERS = {
 THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/\w*lmdb\w*\.c|tests/.*",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
-    "microhttpd.h": r"server/http/internal\.h",
     "jansson.h": r"server/(http/(txn|own)|ops/report|cli/(operator|move|route|bucket|own|directory|client_http))\.[ch]|bench/report\w*\.c|tests/.*",
     "sodium.h": r"server/ops/auth\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",

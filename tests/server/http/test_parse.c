@@ -1,56 +1,57 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+#include "cluster/codec/json_quote.h"
 #include "cluster/codec/wire.h"
 #include "server/http/parse.h"
 
-/* Feeds `text` in pieces of `step` bytes, as a connection would: what passed is taken off the front. */
+/* Feeds `text` in pieces of `step` bytes, as a connection would: what was consumed is taken off the front. */
 struct fed {
-    enum http_feed result;
+    enum http_event result;
     int status;
     size_t passed;
-    size_t skipped;
+    bool head; /* was reported */
+    char body[1001];
 };
+
+static struct http_parser parser;
 
 static struct fed feed(const char *text, size_t size, size_t step)
 {
-    struct http_framing framing;
-    struct fed fed = {.result = HTTP_FEED_MORE};
-    size_t taken = 0;
-    size_t shown = 0;
-    http_framing_init(&framing, 1000);
-    while (shown < size && fed.result == HTTP_FEED_MORE) {
+    struct fed fed = {.result = HTTP_MORE};
+    size_t shown = 0, body = 0;
+    http_parser_reset(&parser, 1000);
+    while (shown < size && fed.result == HTTP_MORE) {
         shown = size - shown < step ? size : shown + step;
-        for (;;) {
-            size_t skip;
-            size_t pass;
-            fed.result =
-                http_framing_feed(&framing, bytes_of(text + taken, shown - taken), &skip, &pass);
-            cr_assert(pass <= shown - taken && skip <= pass);
-            taken += pass;
-            fed.skipped += skip;
-            if (fed.result != HTTP_FEED_MORE || skip == 0) break;
-        }
+        struct bytes input = bytes_of(text + fed.passed, shown - fed.passed), data;
+        do {
+            fed.result = http_parse(&parser, &input, &data);
+            fed.head |= fed.result == HTTP_HEAD;
+            if (fed.result != HTTP_DATA) continue;
+            cr_assert(fed.head && body + data.size <= 1000);
+            memcpy(fed.body + body, data.at, data.size);
+            body += data.size;
+        } while (fed.result == HTTP_HEAD || fed.result == HTTP_DATA);
+        fed.passed = shown - input.size;
     }
-    fed.status = framing.status;
-    fed.passed = taken;
+    fed.status = (int)parser.status;
     return fed;
 }
 
-static void expect(const char *text, enum http_feed result, int status, size_t passed)
+static void expect(const char *text, enum http_event result, int status, size_t passed)
 {
     size_t size = strlen(text);
     for (size_t step = 1; step <= size; step++) {
         struct fed fed = feed(text, size, step);
         cr_assert_eq(fed.result, result, "step %zu: %s", step, text);
-        if (result == HTTP_FEED_ERROR) cr_assert_eq(fed.status, status, "%d: %s", fed.status, text);
-        if (result == HTTP_FEED_DONE) cr_assert_eq(fed.passed, passed, "%zu: %s", fed.passed, text);
+        if (result == HTTP_ERROR) cr_assert_eq(fed.status, status, "%d: %s", fed.status, text);
+        if (result == HTTP_END) cr_assert_eq(fed.passed, passed, "%zu: %s", fed.passed, text);
     }
 }
 
 static void expect_whole(const char *text)
 {
-    expect(text, HTTP_FEED_DONE, 0, strlen(text));
+    expect(text, HTTP_END, 0, strlen(text));
 }
 
 #define HEAD "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\n"
@@ -65,7 +66,7 @@ Test(http_framing, requests_end_where_their_length_says)
     expect_whole(
         HEAD "Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n1;x=y\r\n!\r\n0\r\nA: b\r\n\r\n");
     /* the next request is not part of this one */
-    expect(HEAD "Content-Length: 2\r\n\r\nheGET / HT", HTTP_FEED_DONE, 0,
+    expect(HEAD "Content-Length: 2\r\n\r\nheGET / HT", HTTP_END, 0,
         strlen(HEAD "Content-Length: 2\r\n\r\nhe"));
 }
 
@@ -73,8 +74,8 @@ Test(http_framing, nothing_of_a_head_passes_before_all_of_it)
 {
     static const char text[] = HEAD "Content-Length: 5\r\n\r";
     struct fed fed = feed(text, sizeof text - 1, sizeof text - 1);
-    cr_assert_eq(fed.result, HTTP_FEED_MORE);
-    cr_assert_eq(fed.passed, 0);
+    cr_assert_eq(fed.result, HTTP_MORE);
+    cr_assert_not(fed.head);
 }
 
 Test(http_framing, what_could_be_read_in_two_ways_is_refused)
@@ -113,8 +114,8 @@ Test(http_framing, what_could_be_read_in_two_ways_is_refused)
         "*1\r\n$4\r\nPING\r\n",
     };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        expect(bad[i], HTTP_FEED_ERROR, 400, 0);
-    expect("GET / HTTP/2.0\r\n", HTTP_FEED_ERROR, 505, 0);
+        expect(bad[i], HTTP_ERROR, 400, 0);
+    expect("GET / HTTP/2.0\r\n", HTTP_ERROR, 505, 0);
 }
 
 Test(http_framing, limits_have_their_own_status)
@@ -129,8 +130,8 @@ Test(http_framing, limits_have_their_own_status)
     for (int i = 0; i < 101; i++, size += 6)
         memcpy(text + size, "A: b\r\n", 6);
     cr_assert_eq(feed(text, size, 100).status, 431);
-    expect(HEAD "Content-Length: 1001\r\n\r\n", HTTP_FEED_ERROR, 413, 0);
-    expect(HEAD "Transfer-Encoding: chunked\r\n\r\n3e9\r\n", HTTP_FEED_ERROR, 413, 0);
+    expect(HEAD "Content-Length: 1001\r\n\r\n", HTTP_ERROR, 413, 0);
+    expect(HEAD "Transfer-Encoding: chunked\r\n\r\n3e9\r\n", HTTP_ERROR, 413, 0);
     expect_whole(HEAD "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n");
 }
 
@@ -217,12 +218,22 @@ Test(http_decimal, only_digits_within_the_limit)
     cr_assert(!bytes_decimal(of("1 "), 10, &value));
 }
 
-Test(http_framing, blanks_behind_a_value_are_moved_before_it)
+Test(http_framing, fields_and_body_are_taken_out)
 {
-    char head[] = "PUT /a HTTP/1.1 \r\nA: b \r\nC:\td e\t \r\nF: \t\r\nG:h\r\n\r\nI: j \r\n";
-    http_head_tidy((uint8_t *)head, sizeof head - 1);
-    cr_assert_str_eq(
-        head, "PUT /a HTTP/1.1 \r\nA:  b\r\nC:  \td e\r\nF:  \r\nG:h\r\n\r\nI: j \r\n");
+    static const char text[] =
+        "PUT /kv/a?b HTTP/1.1\r\nHost:h \t\r\nIF-MATCH: \"1\"\r\nIf-Match:\t\"2\" \r\nOrigin:\r\n"
+        "Connection: x, Close\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n"
+        "2\r\nab\r\n1\r\nc\r\n0\r\nAuthorization: late\r\n\r\n";
+    const struct http_head *head = &parser.head;
+    for (size_t step = 1; step < sizeof text; step++) {
+        struct fed fed = feed(text, sizeof text - 1, step);
+        cr_assert_str_eq(fed.body, "abc");
+        cr_assert(head->method == METHOD_PUT && head->close && head->expects_continue);
+        cr_assert(bytes_equal(head->target.path, of("/kv/a")) && bytes_equal(head->host, of("h")));
+        cr_assert(bytes_equal(head->if_match, of("\"1\",\"2\"")) && !head->repeated);
+        cr_assert(head->origin.at != NULL && head->origin.size == 0);
+        cr_assert(head->authorization.at == NULL && head->if_none_match.at == NULL);
+    }
 }
 
 static bool host(const char *text, const char *name, uint16_t port)
@@ -286,7 +297,7 @@ Test(http_base64, both_alphabets_there_and_back)
 Test(http_json, strings_are_escaped)
 {
     struct buffer out = {0};
-    cr_assert_eq(http_json_string(&out, bytes_of("a\"\\\n\0\x7f\xc3\xa4\xff", 9)), OK);
+    cr_assert_eq(json_quote(&out, bytes_of("a\"\\\n\0\x7f\xc3\xa4\xff", 9)), OK);
     cr_assert(bytes_equal(
         buffer_view(&out), of("\"a\\\"\\\\\\u000a\\u0000\\u007f\xc3\xa4\xef\xbf\xbd\"")));
     buffer_deinit(&out);

@@ -357,6 +357,25 @@ Test(http_txn, what_was_changed_is_told_whatever_memory_that_takes)
     ASK("{\"then\":[[\"GETDEL\",\"k\"]]}", "200 {\"succeeded\":true,\"answers\":[\"xxxx");
 }
 
+/* The response is more than the kernel takes at once. */
+Test(http_txn, a_response_on_its_way_is_delivered_before_the_end)
+{
+    enum { SIZE = 12 << 20 };
+    static char got[1 << 20];
+    size_t size = 0;
+    store("k", SIZE);
+    int fd = post("{\"then\":[[\"GET\",\"k\"]]}");
+    http_stop(&fixture->server);
+    cr_assert(http_busy(&fixture->server), "the server would end now");
+    for (ssize_t count = -1; count != 0; turn()) {
+        count = recv(fd, got, sizeof got, MSG_DONTWAIT);
+        if (count > 0) size += (size_t)count;
+    }
+    cr_assert_gt(size, SIZE);
+    cr_assert_not(http_busy(&fixture->server));
+    close(fd);
+}
+
 static void add(struct buffer *body, const char *text)
 {
     cr_assert_eq(buffer_append(body, text, strlen(text)), OK);

@@ -1,0 +1,113 @@
+/* A request as a client of operations: it submits commands of the command table, one at a time, and takes each reply
+ * in RESP when its ticket is done. Also a reply that only read waits for its ticket, as it might tell of a write that
+ * is never acknowledged, or be old. */
+
+#include "base/check.h"
+#include "cluster/codec/resp_answer.h"
+#include "server/http/internal.h"
+
+static struct request *request_of(const struct op_client *client)
+{
+    return CONTAINER_OF(client, struct request, commands.client);
+}
+
+static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
+{
+    struct commands *commands = &request_of(client)->commands;
+    (void)before;
+    ASSERT(commands->submitted && !commands->answered);
+    commands->answered = true;
+    commands->ticket = ticket;
+    if (!commands->submitting) request_retry(request_of(client));
+}
+
+static void on_resume(struct op_client *client)
+{
+    (void)client; /* the request runs again when it has its reply */
+}
+
+static void on_give_up(struct op_client *client)
+{
+    struct request *request = request_of(client);
+    request->commands.reply.failed = request->commands.answered = true;
+    request_retry(request);
+}
+
+static void on_keeps(struct op_client *client, uint64_t bytes)
+{
+    (void)bytes;
+    request_count_bytes(request_of(client));
+}
+
+static bool on_greedy(const struct op_client *client, uint64_t held)
+{
+    return held > CLIENT_LITTLE && clients_over_budget(request_of(client)->http->server);
+}
+
+static const struct op_door door = {.answered = on_answered,
+    .resume = on_resume,
+    .give_up = on_give_up,
+    .keeps = on_keeps,
+    .greedy = on_greedy};
+
+struct op_client *request_client(struct request *request)
+{
+    struct commands *commands = &request->commands;
+    struct server *server = request->http->server;
+    if (commands->client.host == NULL)
+        commands->client = (struct op_client){.host = &server->op,
+            .door = &door,
+            .out = &commands->reply,
+            .dialect = RESP_EXACT,
+            .id = ++server->next_session_id,
+            .address = "http",
+            .name = "",
+            .bucket = request->bucket,
+            .generation = node_bucket_generation(server->node),
+            .known = true};
+    return &commands->client;
+}
+
+bool request_submit(struct request *request, uint32_t argc, const struct bytes *argv, bool writes)
+{
+    struct commands *commands = &request->commands;
+    struct op_client *client = request_client(request);
+    size_t size = 0;
+    ASSERT(!commands->submitted);
+    for (uint32_t i = 0; i < argc; i++)
+        size += argv[i].size;
+    buffer_reset(&commands->reply, SIZE_MAX);
+    commands->writes = writes;
+    commands->answered = false;
+    commands->submitted = commands->submitting = true; /* the reply may come at once */
+    commands->submitted = op_submit(client, argc, argv, size);
+    if (commands->submitted) {
+        op_client_flush(client);
+        request->throttled = false;
+    } else {
+        request_wait_for_room(request);
+    }
+    commands->submitting = false;
+    request_count_bytes(request);
+    return commands->submitted;
+}
+
+bool request_has_reply(struct request *request)
+{
+    struct commands *commands = &request->commands;
+    if (!commands->answered) return false;
+    request_await(request, commands->ticket, commands->writes);
+    commands->ticket = 0;
+    if (request->waits_for_ticket || request->outcome.status != 0) return false;
+    commands->submitted = false;
+    return true;
+}
+
+void request_close_client(struct request *request)
+{
+    struct commands *commands = &request->commands;
+    if (commands->client.host == NULL) return;
+    op_client_close(&commands->client);
+    buffer_deinit(&commands->reply);
+    *commands = (struct commands){0};
+}

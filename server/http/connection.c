@@ -1,0 +1,424 @@
+/* A client's connection, on a stream of the loop.
+ *
+ * One request at a time: the next head is not parsed before the last byte of a response is with the kernel. So
+ * responses are in order, a refusal comes behind those that precede it, and a client that does not read holds one
+ * response. Bytes are parsed where the loop has received them; only those that cannot be taken yet go into `in`, and
+ * reading pauses while that is full.
+ *
+ * Callbacks of the node never move a connection on: they wake it, and http_turn() calls connection_advance(). A
+ * request that is not answered ends in on_closed(), when the kernel holds none of its bytes any more. */
+
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/logger.h"
+#include "server/http/internal.h"
+
+enum {
+    INPUT_MAX = 32 << 10, /* more than the longest line */
+    CHUNK_MAX = 64 << 10,
+    BUFFER_KEEP = 4096,
+    HEAD_SECONDS = 10, /* from the first byte of a head to its last, and from accept to the first */
+    IDLE_SECONDS = 60, /* between requests */
+    STALL_SECONDS = 60, /* a client that takes no byte of its response */
+    BODY_GRACE_SECONDS = 10,
+    BODY_RATE = 1024, /* bytes a second, on average, after the grace */
+    LINGER_SECONDS = 2,
+    LINGER_BYTES = 64 << 20, /* a client whose body was refused should still get to read why */
+};
+#define SECOND (1000 * MILLISECOND)
+
+static void enter(struct connection *connection, enum phase phase)
+{
+    connection->phase = phase;
+    connection->since_ns = connection->http->server->now_ns;
+}
+
+/* Keeps server.http_bytes in step with the buffers. */
+static void count_memory(struct connection *connection)
+{
+    size_t held = connection->in.capacity + connection->out.capacity;
+    for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
+        held += connection->parser.kept[i].capacity;
+    connection->http->server->http_bytes += held;
+    connection->http->server->http_bytes -= connection->counted;
+    connection->counted = held;
+}
+
+void connection_wake(struct connection *connection)
+{
+    if (!list_is_linked(&connection->ready))
+        list_append(&connection->http->ready, &connection->ready);
+}
+
+void connection_close(struct connection *connection)
+{
+    if (connection->phase == PHASE_CLOSED) return;
+    connection->phase = PHASE_CLOSED;
+    connection->http->stats.connections--;
+    loop_close_stream(&connection->stream);
+}
+
+/* ---- output ---- */
+
+static void send_bytes(struct connection *connection, struct bytes bytes)
+{
+    connection->http->server->counters.net_out += bytes.size;
+    connection->unsent = bytes.size;
+    connection->sent_ns = connection->http->server->now_ns;
+    (void)loop_send(&connection->stream, bytes.at, bytes.size); /* loop_sending() tells */
+}
+
+void connection_respond(struct connection *connection)
+{
+    if (connection->phase == PHASE_CLOSED) return;
+    ASSERT(connection->phase == PHASE_RUN);
+    connection->phase = PHASE_SEND;
+    connection->ends_with_client = false;
+    connection_wake(connection);
+}
+
+/* Says why, and ends the connection. No handler has run for the request. */
+static void refuse(struct connection *connection, unsigned status, const char *reason)
+{
+    ASSERT(connection->phase == PHASE_HEAD || connection->phase == PHASE_BODY);
+    request_end(&connection->request);
+    response_refusal(&connection->out, status, reason);
+    connection->phase = PHASE_SEND;
+    connection->streamed = connection->last = true;
+}
+
+/* Puts the next piece of a streamed body into the output; false: there is none now. A stream that fails ends without
+ * its last chunk, so the client knows that it is incomplete. */
+static bool pull_chunk(struct connection *connection)
+{
+    enum { FRONT = 8 }; /* room for the size line */
+    struct request *request = &connection->request;
+    struct buffer *out = &connection->out;
+    bool chunked = request->head->minor > 0;
+    size_t size = 0;
+    char *at = buffer_reserve(out, FRONT + CHUNK_MAX + 2), line[FRONT];
+    enum err err = at == NULL ? ERR_NOMEM : request->read(request, at + FRONT, CHUNK_MAX, &size);
+    if (err == ERR_AGAIN || (err == OK && size == 0)) {
+        if (err == OK) connection_wake(connection);
+        buffer_reset(out, BUFFER_KEEP);
+        return false;
+    }
+    if (err != OK) {
+        size = 0;
+        connection->streamed = true;
+        connection->last |= err != ERR_NOT_FOUND;
+        if (err != ERR_NOT_FOUND) return true;
+    }
+    size_t front = chunked ? (size_t)snprintf(line, sizeof line, "%X\r\n", (unsigned)size) : 0;
+    memcpy(at + FRONT - front, line, front);
+    buffer_wrote(out, FRONT + size);
+    buffer_consume(out, FRONT - front);
+    if (chunked) (void)!buffer_append(out, "\r\n", 2); /* reserved */
+    return true;
+}
+
+/* True: all of the response is with the kernel. */
+static bool send_response(struct connection *connection)
+{
+    struct buffer *out = &connection->out;
+    for (bool pulled = false; !loop_sending(&connection->stream);) {
+        if (out->failed) {
+            connection_close(connection);
+            return false;
+        }
+        if (out->size > 0) {
+            send_bytes(connection, buffer_view(out));
+            buffer_reset(out, SIZE_MAX); /* nothing is written there while the loop sends it */
+        } else if (connection->body.size > 0) {
+            send_bytes(connection, connection->body);
+            connection->body.size = 0;
+        } else if (connection->streamed || connection->request.read == NULL) {
+            return true;
+        } else if (pulled) {
+            connection_wake(connection); /* others first */
+            return false;
+        } else {
+            pulled = true;
+            if (!pull_chunk(connection)) return false;
+        }
+    }
+    return false;
+}
+
+/* Closing a socket that holds unread bytes resets the connection and may destroy the response on its way: so half of it
+ * is closed, and what still comes is read and forgotten, for a while. */
+static void linger(struct connection *connection)
+{
+    buffer_deinit(&connection->in);
+    enter(connection, PHASE_LINGER);
+    if (connection->ended || shutdown(connection->stream.fd, SHUT_WR) != 0)
+        connection_close(connection);
+}
+
+static void end_response(struct connection *connection)
+{
+    struct http *http = connection->http;
+    struct request *request = &connection->request;
+    if (request->http != NULL && request->read == NULL)
+        histogram_record(http->stats.latency_ns, http_now_ns(http) - request->began_ns);
+    request_end(request);
+    http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
+    buffer_reset(&connection->out, BUFFER_KEEP);
+    connection->streamed = false;
+    connection->served = true;
+    enter(connection, PHASE_HEAD);
+    if (connection->last || http->stopping)
+        linger(connection);
+    else if (connection->in.size > 0 || connection->ended)
+        connection_wake(connection); /* others go before the next request of a pipeline */
+}
+
+/* ---- input ---- */
+
+/* While a password is being checked, the body stays in `in`. */
+static bool takes_input(const struct connection *connection)
+{
+    return connection->phase == PHASE_HEAD ||
+        (connection->phase == PHASE_BODY && connection->request.auth != AUTH_WAIT);
+}
+
+static bool is_within_head(const struct connection *connection)
+{
+    return connection->in.size > 0 || connection->parser.state != HTTP_REQUEST_LINE;
+}
+
+/* Returns the bytes that cannot be taken yet. */
+static struct bytes parse(struct connection *connection, struct bytes input)
+{
+    struct http *http = connection->http;
+    struct http_parser *parser = &connection->parser;
+    struct bytes data;
+    while (takes_input(connection)) {
+        switch (http_parse(parser, &input, &data)) {
+        case HTTP_MORE:
+            if (connection->ended) connection_close(connection);
+            return input;
+        case HTTP_HEAD:
+            enter(connection, PHASE_BODY);
+            request_begin(&connection->request, http, &parser->head);
+            if (parser->head.expects_continue)
+                send_bytes(connection, bytes_of_text("HTTP/1.1 100 Continue\r\n\r\n"));
+            break;
+        case HTTP_DATA:
+            request_take_body(&connection->request, data);
+            break;
+        case HTTP_END:
+            connection->phase = PHASE_RUN;
+            connection->request.runnable = true;
+            break;
+        case HTTP_ERROR:
+            http->stats.refused++;
+            http->server->counters.protocol_errors++;
+            log_debug(
+                "HTTP request refused", "status=%u reason=\"%s\"", parser->status, parser->reason);
+            refuse(connection, parser->status, parser->reason);
+            break;
+        }
+    }
+    return input;
+}
+
+/* If requests have used the loop for long enough in this turn, this one waits for the next. */
+static void run_in_turn(struct connection *connection)
+{
+    struct http *http = connection->http;
+    if (!http_has_time(http)) {
+        connection_wake(connection);
+        return;
+    }
+    uint64_t began_ns = http_now_ns(http);
+    connection->request.runnable = false;
+    request_run(&connection->request);
+    http->ran_ns += http_now_ns(http) - began_ns;
+}
+
+void connection_advance(struct connection *connection)
+{
+    struct buffer *in = &connection->in;
+    if (takes_input(connection)) {
+        struct bytes held = buffer_view(in);
+        buffer_consume(in, held.size - parse(connection, held).size);
+        if (in->size == 0) buffer_reset(in, BUFFER_KEEP);
+    }
+    if (connection->ends_with_client && connection->ended) connection_close(connection);
+    if (connection->phase == PHASE_RUN && connection->request.runnable) run_in_turn(connection);
+    if (connection->phase == PHASE_SEND) {
+        list_remove(&connection->ready);
+        if (send_response(connection)) end_response(connection);
+    }
+    if (buffer_view(in).size >= INPUT_MAX)
+        loop_pause(&connection->stream);
+    else
+        loop_resume(&connection->stream);
+    count_memory(connection);
+}
+
+static void on_data(struct loop_stream *stream, struct bytes bytes)
+{
+    struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
+    struct server *server = connection->http->server;
+    if (connection->phase == PHASE_LINGER) {
+        connection->discarded += bytes.size;
+        if (connection->discarded > LINGER_BYTES) connection_close(connection);
+        return;
+    }
+    server->counters.net_in += bytes.size;
+    server->other_active_ns = server->now_ns; /* the log's own thread writes for these clients */
+    if (connection->phase == PHASE_HEAD && !is_within_head(connection))
+        connection->since_ns = server->now_ns;
+    if (connection->in.size == 0) bytes = parse(connection, bytes);
+    if (buffer_append(&connection->in, bytes.at, bytes.size) != OK) connection_close(connection);
+    connection_advance(connection);
+}
+
+static void on_end(struct loop_stream *stream)
+{
+    struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
+    connection->ended = true;
+    if (connection->phase == PHASE_LINGER) connection_close(connection);
+    connection_advance(connection);
+}
+
+static void on_sent(struct loop_stream *stream)
+{
+    connection_advance(CONTAINER_OF(stream, struct connection, stream));
+}
+
+/* ---- life ---- */
+
+static void on_closed(struct loop_stream *stream)
+{
+    struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
+    connection_close(connection);
+    request_end(&connection->request);
+    list_remove(&connection->link);
+    list_remove(&connection->ready);
+    http_parser_deinit(&connection->parser);
+    buffer_deinit(&connection->in);
+    buffer_deinit(&connection->out);
+    count_memory(connection);
+    if (connection->request.auth != AUTH_WAIT) free(connection); /* else with the verdict */
+}
+
+void connection_on_verdict(void *ctx, enum auth_result result)
+{
+    struct connection *connection = ctx;
+    if (!list_is_linked(&connection->link)) {
+        free(connection);
+        return;
+    }
+    /* any other fault of the request is told only to those who have the password */
+    if (result != AUTH_OK) connection->request.outcome = (struct outcome){0};
+    request_take_auth(&connection->request, result);
+    connection->since_ns = connection->http->server->now_ns;
+    connection_wake(connection);
+}
+
+/* Closes the connection that has waited longest without a request, of `source` unless that is NULL. One that came in
+ * this turn has not been read yet. False: all of them work. */
+static bool evict(struct http *http, const uint32_t *source)
+{
+    struct connection *oldest = NULL;
+    LIST_EACH (&http->connections, struct connection, link, connection) {
+        if (source != NULL && connection->source != *source) continue;
+        if (connection_is_busy(connection) || connection->phase == PHASE_CLOSED) continue;
+        if (connection->since_ns < (oldest == NULL ? http->server->now_ns : oldest->since_ns))
+            oldest = connection;
+    }
+    if (oldest == NULL) return false;
+    http->stats.rejected++;
+    connection_close(oldest);
+    return true;
+}
+
+static bool has_place(struct http *http, uint32_t source)
+{
+    uint32_t most = http->server->http_connections_max, same = 0;
+    if (http->stats.connections >= most && !evict(http, NULL)) return false;
+    if (http->stats.connections < most / 2) return true;
+    LIST_EACH (&http->connections, struct connection, link, connection) {
+        same += connection->source == source && connection->phase != PHASE_CLOSED;
+    }
+    return same < most / 2 || evict(http, &source);
+}
+
+void connection_accept(void *ctx, int fd)
+{
+    static const struct loop_stream_ops ops = {
+        .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
+    struct http *http = ctx;
+    struct sockaddr_storage peer = {0};
+    socklen_t size = sizeof peer;
+    int one = 1;
+    http->stats.accepted++;
+    if (getpeername(fd, (struct sockaddr *)&peer, &size) != 0) {
+        close(fd);
+        return;
+    }
+    uint32_t source = server_source(&peer);
+    struct connection *connection = has_place(http, source) ? calloc(1, sizeof *connection) : NULL;
+    if (connection == NULL) {
+        static const char busy[] = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n"
+                                   "Connection: close\r\n\r\n";
+        http->stats.rejected++;
+        (void)!send(fd, busy, sizeof busy - 1, MSG_NOSIGNAL | MSG_DONTWAIT); /* best effort */
+        close(fd);
+        return;
+    }
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+    size = sizeof connection->local;
+    (void)getsockname(fd, (struct sockaddr *)&connection->local, &size); /* else AF_UNSPEC */
+    connection->http = http;
+    connection->source = source;
+    http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
+    enter(connection, PHASE_HEAD);
+    list_append(&http->connections, &connection->link);
+    http->stats.connections++;
+    loop_start_stream(http->server->loop, &connection->stream, &ops, fd);
+}
+
+/* Without a reason nothing is said. */
+static void time_out(struct connection *connection, const char *reason)
+{
+    connection->http->stats.timed_out++;
+    if (reason == NULL)
+        connection_close(connection);
+    else
+        refuse(connection, 408, reason);
+    connection_wake(connection);
+}
+
+void connection_check_time(struct connection *connection)
+{
+    const struct http_parser *parser = &connection->parser;
+    uint64_t now_ns = connection->http->server->now_ns, age_ns = now_ns - connection->since_ns;
+    if (connection->phase == PHASE_CLOSED) return;
+    if (loop_sending(&connection->stream)) {
+        if (connection->stream.send_left != connection->unsent) connection->sent_ns = now_ns;
+        connection->unsent = connection->stream.send_left;
+        if (now_ns - connection->sent_ns > STALL_SECONDS * SECOND) time_out(connection, NULL);
+    } else if (connection->phase == PHASE_LINGER) {
+        if (age_ns > LINGER_SECONDS * SECOND) connection_close(connection);
+    } else if (!takes_input(connection) || age_ns <= HEAD_SECONDS * SECOND) {
+        return;
+    } else if (connection->phase == PHASE_BODY) {
+        if ((parser->body - parser->left) / BODY_RATE + BODY_GRACE_SECONDS < age_ns / SECOND)
+            time_out(connection, "the body came too slowly");
+    } else if (is_within_head(connection)) {
+        time_out(connection, "the request head took longer than 10 seconds");
+    } else if (!connection->served) {
+        time_out(connection, NULL);
+    } else if (age_ns > IDLE_SECONDS * SECOND) {
+        connection_close(connection);
+    }
+}

@@ -1,0 +1,99 @@
+/* Errors of the store as statuses and codes of HTTP. */
+
+#include <stdio.h>
+
+#include "cluster/codec/resp_answer.h"
+#include "server/http/internal.h"
+
+struct outcome outcome_err(enum err err)
+{
+    switch (err) {
+    case ERR_CORRUPT:
+        return outcome_of(500, "corrupt", "the stored bytes fail their checksum");
+    case ERR_NOMEM:
+        return outcome_of(503, "no_memory", "the server is out of memory");
+    default:
+        return outcome_of(500, "internal", err_text(err));
+    }
+}
+
+struct outcome outcome_page(const struct request *request)
+{
+    return request->value.failed ? outcome_err(ERR_NOMEM)
+                                 : (struct outcome){.status = 200, .page = true};
+}
+
+struct outcome outcome_no_bucket(void)
+{
+    return outcome_of(404, "bucket_not_found", "there is no such bucket");
+}
+
+struct outcome outcome_bad_bucket(void)
+{
+    return outcome_of(400, "bad_bucket",
+        "a bucket is a number up to 15, or a letter and up to 63 letters, digits, '_', '.' or '-'");
+}
+
+void copy_text(char *target, size_t size, struct bytes text)
+{
+    snprintf(target, size, "%.*s", (int)(text.size < size ? text.size : size - 1),
+        (const char *)text.at);
+}
+
+struct outcome outcome_error(enum node_outcome outcome, bool writes)
+{
+    if (outcome == NODE_UNKNOWN && writes)
+        return outcome_of(
+            504, "unknown", "the outcome is not known: it may or may not have been applied");
+    return outcome_of(
+        503, "unavailable", "no majority of the replicas can be reached; nothing was changed");
+}
+
+struct outcome outcome_of_answer(
+    struct request *request, enum answer_error error, struct bytes message)
+{
+    static const struct {
+        unsigned status;
+        const char *code;
+    } outcomes[] = {
+        [ANSWER_WRONG] = {400, "bad_command"},
+        [ANSWER_DAMAGED] = {500, "corrupt"},
+        [ANSWER_FAILED] = {503, "no_memory"},
+        [ANSWER_NO_ROOM] = {507, "full"},
+        [ANSWER_AGAIN] = {503, "overloaded"},
+        [ANSWER_DISCARDED] = {409, "discarded"},
+        [ANSWER_SEVERAL_RANGES] = {409, "several_ranges"},
+        [ANSWER_UNAVAILABLE] = {503, "unavailable"},
+        [ANSWER_UNKNOWN] = {504, "unknown"},
+        [ANSWER_NUMBER_OLD] = {409, "sequence_old"},
+        [ANSWER_CLIENT_EXPIRED] = {409, "session_expired"},
+        [ANSWER_MOVED] = {503, "moved"}, /* only for doors that ask for it */
+        [ANSWER_OWNED] = {409, "owned"},
+        [ANSWER_FENCED] = {409, "fenced"},
+        [ANSWER_WRONG_TYPE] = {409, "wrong_type"},
+        [ANSWER_JOB_FAILED] = {409, "job_failed"},
+        [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
+    };
+    struct bytes word = bytes_of_text(NOT_IN_MODE);
+    bool mode = error == ANSWER_WRONG && bytes_have_prefix(message, word);
+    if (mode) message = bytes_of(message.at + word.size, message.size - word.size);
+    copy_text(request->message, sizeof request->message, message);
+    struct outcome outcome = outcome_of(
+        outcomes[error].status, mode ? "not_in_mode" : outcomes[error].code, request->message);
+    outcome.retry_s = error == ANSWER_AGAIN;
+    return outcome;
+}
+
+struct outcome outcome_of_reply(struct request *request, struct bytes text)
+{
+    struct bytes message, because = bytes_of_text(DISCARDED_BECAUSE);
+    enum answer_error error = answer_error_of(text, &message);
+    struct outcome outcome = outcome_of_answer(request, error, message);
+    if (error == ANSWER_DISCARDED && bytes_have_prefix(message, because)) {
+        /* a log without space is one, whatever it has kept from being done */
+        struct bytes why = bytes_of(message.at + because.size, message.size - because.size);
+        if (answer_error_of(why, &why) == ANSWER_NO_ROOM)
+            outcome = outcome_of_answer(request, ANSWER_NO_ROOM, message);
+    }
+    return outcome;
+}

@@ -1,0 +1,57 @@
+/* The dashboard's files, the status, metrics and health. */
+
+#include "server/http/internal.h"
+
+void request_show_asset(struct request *request)
+{
+    const struct web_asset *asset = &request->asset;
+    struct bytes tags = request->head->if_none_match;
+    bool kept = false;
+    /* one build has one content: its tag is a number made of the content */
+    if (tags.at != NULL && versions_match(tags, asset->version, true, &kept) != OK) kept = false;
+    request->outcome = (struct outcome){.status = kept ? 304 : 200, .version = asset->version};
+    request_answer_cached(request,
+        "Content-Security-Policy: default-src 'self'; base-uri 'none'; form-action 'none'; "
+        "frame-ancestors 'none'\r\nReferrer-Policy: no-referrer\r\nX-Frame-Options: DENY\r\n",
+        asset->type, asset->content);
+}
+
+static void show_report(struct request *request, const char *type,
+    enum err (*report)(struct server *server, struct buffer *out))
+{
+    struct server *server = request->http->server;
+    /* its numbers of keys are exact, or too high if that takes too long */
+    if (!node_counted(server->node) && !request_is_older(request, ADMISSION_MS)) {
+        request_defer(request);
+        return;
+    }
+    enum err err = report(server, &request->value);
+    request->outcome = (struct outcome){.status = 200, .page = true, .type = type};
+    if (err != OK) request->outcome = outcome_err(err);
+}
+
+void request_show_status(struct request *request)
+{
+    show_report(request, NULL, report_status);
+}
+
+void request_show_metrics(struct request *request)
+{
+    show_report(request, "text/plain; version=0.0.4; charset=utf-8", report_metrics);
+}
+
+void request_show_live(struct request *request)
+{
+    buffer_printf(&request->value, "{\"live\":true}\n");
+    request->outcome = outcome_page(request);
+}
+
+void request_show_ready(struct request *request)
+{
+    struct parameter use = {.name = "for"};
+    /* whatever else a probe adds to its address does not make the node ill */
+    bool reads = request_query(request, &use, 1) == OK && parameter_is(&use, "reads");
+    const char *why = report_unready(request->http->server, !reads);
+    buffer_printf(&request->value, "{\"ready\":true}\n");
+    request->outcome = why == NULL ? outcome_page(request) : outcome_of(503, "not_ready", why);
+}

@@ -1,0 +1,144 @@
+/* The life of a request: its body, its runs, what it waits for, and its end.
+ *
+ * A handler runs when the request is whole. If it returns with an outcome, that is told, once the ticket it waits for
+ * is done. Else it has begun something whose callback answers (request_answer()) or lets the handler run again
+ * (request_retry()), or it has put itself off until the next turn (request_defer()). */
+
+#include "base/check.h"
+#include "server/http/internal.h"
+
+void request_begin(struct request *request, struct http *http, const struct http_head *head)
+{
+    *request = (struct request){
+        .http = http, .head = head, .method = head->method, .began_ns = http->server->now_ns};
+    http->server->counters.http_requests++;
+    request_check_head(request);
+}
+
+void request_count_bytes(struct request *request)
+{
+    const struct commands *commands = &request->commands;
+    size_t bytes = request->body.capacity + request->value.capacity + txn_bytes(request->txn) +
+        fill_bytes(request->fill) + commands->reply.capacity;
+    if (commands->client.host != NULL) bytes += op_client_bytes(&commands->client);
+    request->http->server->client_bytes += bytes;
+    request->http->server->client_bytes -= request->counted;
+    request->counted = bytes;
+}
+
+bool request_has_room(struct request *request, size_t all, size_t more)
+{
+    struct server *server = request->http->server;
+    uint64_t room = clients_room(server);
+    if (all <= CLIENT_LITTLE || (room > CLIENT_LITTLE && more <= room)) return true;
+    server->op.throttled++;
+    request->outcome = outcome_busy("the memory for clients is used up; try again later", 1);
+    return false;
+}
+
+void request_take_body(struct request *request, struct bytes data)
+{
+    if (request->outcome.status != 0 || !request->uses_body) return;
+    if (request_has_room(request, request->body.size + data.size, data.size) &&
+        buffer_append(&request->body, data.at, data.size) != OK)
+        request->outcome = outcome_err(ERR_NOMEM);
+    if (request->outcome.status != 0) buffer_deinit(&request->body);
+    request_count_bytes(request);
+}
+
+void request_take_value(struct request *request, struct bytes value)
+{
+    if (request_has_room(request, value.size, value.size) &&
+        buffer_append(&request->value, value.at, value.size) != OK)
+        request->outcome = outcome_err(ERR_NOMEM);
+    request_count_bytes(request);
+}
+
+/* A transaction's memory is free before its answer asks for room. */
+static void end_commands(struct request *request)
+{
+    request_close_client(request);
+    txn_free(request->txn);
+    request->txn = NULL;
+}
+
+void request_run(struct request *request)
+{
+    if (request->outcome.status == 0) request->route->run(request);
+    if (request->outcome.status == 0 || request->waits_for_ticket) return;
+    if (connection_of(request)->phase != PHASE_RUN) return; /* it has answered itself */
+    end_commands(request);
+    request_count_bytes(request);
+    request_answer(request);
+}
+
+void request_retry(struct request *request)
+{
+    request->runnable = true;
+    connection_wake(connection_of(request));
+}
+
+void request_defer(struct request *request)
+{
+    if (!list_is_linked(&request->link)) list_append(&request->http->deferred, &request->link);
+}
+
+void request_wait_for_room(struct request *request)
+{
+    if (request->throttled && request_is_older(request, ADMISSION_MS)) {
+        request_fail(request, 503, "overloaded",
+            "the store cannot take writes this fast; nothing was written");
+        request->outcome.retry_s = 1;
+        return;
+    }
+    if (!request->throttled) request->began_ns = request->http->server->now_ns;
+    request->throttled = true;
+    request->http->server->op.throttled++;
+    request_defer(request);
+}
+
+static void on_ticket(struct ticket_waiter *waiter, enum ticket_state state)
+{
+    struct request *request = CONTAINER_OF(waiter, struct request, waiter);
+    if (state == TICKET_UNKNOWN) request->outcome = outcome_error(NODE_UNKNOWN, request->writes);
+    if (state == TICKET_REFUSED) request->outcome = outcome_error(NODE_UNAVAILABLE, true);
+    if (request->waits_for_ticket) request_retry(request);
+    request->waits_for_ticket = false;
+    waiter->ticket = 0;
+}
+
+void request_await(struct request *request, ticket_t ticket, bool writes)
+{
+    if (ticket == 0) return;
+    ASSERT(!request->waits_for_ticket);
+    request->writes = writes;
+    request->waiter = (struct ticket_waiter){.ticket = ticket, .on_ready = on_ticket};
+    server_wait(request->http->server, &request->waiter);
+    request->waits_for_ticket = request->waiter.ticket != 0;
+}
+
+void request_end(struct request *request)
+{
+    struct http *http = request->http;
+    if (http == NULL) return;
+    if (request->waits_for_ticket) server_unwait(http->server, &request->waiter);
+    if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
+    entry_cancel(&request->entry);
+    bucket_request_cancel(&request->bucket_request);
+    page_free(request->page);
+    end_commands(request);
+    fill_free(request->fill);
+    request->fill = NULL;
+    request_cancel_own(request);
+    if (request->backup != NULL) {
+        ASSERT(http->backup == request);
+        http->backup = NULL;
+        node_backup_close(request->backup);
+    }
+    request_unfollow(request);
+    list_remove(&request->link);
+    buffer_deinit(&request->body);
+    buffer_deinit(&request->value);
+    request_count_bytes(request);
+    request->http = NULL;
+}

@@ -1,0 +1,211 @@
+/* Responses: the status line and the fields go into the connection's output, and a small body behind them. A large
+ * body is sent from where it is. */
+
+#define _GNU_SOURCE /* gmtime_r */
+#include <stdio.h>
+#include <time.h>
+
+#include "base/check.h"
+#include "server/http/internal.h"
+
+enum { COPIED_MAX = 16 << 10 }; /* a body up to this size leaves with its head */
+#define JSON "application/json"
+#define NO_STORE "Cache-Control: no-store\r\n"
+
+static const struct status {
+    unsigned status;
+    const char *phrase;
+    const char *code; /* in a refusal by the connection */
+} statuses[] = {
+    {200, "OK", NULL},
+    {201, "Created", NULL},
+    {204, "No Content", NULL},
+    {304, "Not Modified", NULL},
+    {400, "Bad Request", "bad_request"},
+    {401, "Unauthorized", NULL},
+    {403, "Forbidden", NULL},
+    {404, "Not Found", NULL},
+    {405, "Method Not Allowed", NULL},
+    {408, "Request Timeout", "timeout"},
+    {409, "Conflict", NULL},
+    {412, "Precondition Failed", NULL},
+    {413, "Content Too Large", "too_large"},
+    {414, "URI Too Long", "target_too_long"},
+    {415, "Unsupported Media Type", NULL},
+    {421, "Misdirected Request", NULL},
+    {429, "Too Many Requests", NULL},
+    {431, "Request Header Fields Too Large", "headers_too_large"},
+    {500, "Internal Server Error", NULL},
+    {503, "Service Unavailable", "busy"},
+    {504, "Gateway Timeout", NULL},
+    {505, "HTTP Version Not Supported", "version_not_supported"},
+    {507, "Insufficient Storage", NULL},
+    {0, "Error", NULL},
+};
+
+static const struct status *status_of(unsigned status)
+{
+    const struct status *row = statuses;
+    while (row->status != 0 && row->status != status)
+        row++;
+    return row;
+}
+
+/* The connection looks at out->failed before it sends. */
+static void put(struct buffer *out, const char *text)
+{
+    (void)!buffer_append(out, text, strlen(text));
+}
+
+static void put_number(struct buffer *out, const char *before, uint64_t number, const char *behind)
+{
+    char digits[21] = "", *at = digits + 20;
+    do {
+        *--at = (char)('0' + number % 10);
+    } while ((number /= 10) != 0);
+    put(out, before);
+    put(out, at);
+    put(out, behind);
+}
+
+/* Nothing if `value` is NULL. */
+static void put_field(struct buffer *out, const char *name, const char *value)
+{
+    if (value == NULL) return;
+    put(out, name);
+    put(out, value);
+    put(out, "\r\n");
+}
+
+/* The clock is read once a turn, and the text is made once a second. */
+static const char *date_of(struct http *http)
+{
+    const struct server *server = http->server;
+    if (http->dated_ns == server->now_ns) return http->date;
+    http->dated_ns = server->now_ns;
+    time_t second = (time_t)(server->io.clock.wall_ms(server->io.clock.ctx) / 1000);
+    struct tm day;
+    if (second == http->date_s || gmtime_r(&second, &day) == NULL) return http->date;
+    http->date_s = second;
+    (void)strftime(http->date, sizeof http->date, "%a, %d %b %Y %H:%M:%S GMT", &day);
+    return http->date;
+}
+
+/* Commands of a transaction count themselves. That there is no such key, or another version, is no error. */
+static void count_in_bucket(const struct request *request, unsigned status)
+{
+    bool counted = request->route != NULL && (request->route->flags & ROUTE_COUNTED) != 0;
+    if (!counted || (request->has_bucket && !request->bucket_known)) return;
+    struct server *server = request->http->server;
+    buckets_ran(server, request->bucket, request_changes_state(request));
+    if (status >= 400 && status != 404 && status != 412) buckets_failed(server, request->bucket);
+}
+
+/* Writes the status line and the first fields; the caller appends its own to the result. */
+static struct buffer *begin_head(struct request *request, unsigned status, uint64_t version)
+{
+    struct http *http = request->http;
+    struct connection *connection = connection_of(request);
+    struct buffer *out = &connection->out;
+    bool old = request->head->minor == 0;
+    count_in_bucket(request, status);
+    http->stats.answers[status / 100 < 6 ? status / 100 : 0]++;
+    /* HTTP/1.0 has no chunks; and the next request to a node that is about to stop goes to another one */
+    connection->last = request->head->close || (old && request->read != NULL) ||
+        http->server->hand_over_by_ns != 0;
+    put_number(out, "HTTP/1.1 ", status, " ");
+    put(out, status_of(status)->phrase);
+    put_field(out, "\r\nDate: ", date_of(http));
+    put_field(out, "Connection: ", connection->last ? "close" : old ? "Keep-Alive" : NULL);
+    if (version != 0) put_number(out, "ETag: \"", version, "\"\r\n");
+    return out;
+}
+
+/* The length of a 304 is that of the 200 in whose place it stands (RFC 9110, 8.6). */
+static void end_head(struct request *request, unsigned status, const char *type, struct bytes body)
+{
+    struct connection *connection = connection_of(request);
+    struct buffer *out = &connection->out;
+    put_field(out, "Content-Type: ", status == 304 ? NULL : type);
+    put(out, "X-Content-Type-Options: nosniff\r\n");
+    if (request->read == NULL && status != 204)
+        put_number(out, "Content-Length: ", body.size, "\r\n");
+    if (request->read != NULL && request->head->minor > 0)
+        put(out, "Transfer-Encoding: chunked\r\n");
+    put(out, "\r\n");
+    if (request->method == METHOD_HEAD || status == 204 || status == 304) body.size = 0;
+    if (body.size > COPIED_MAX)
+        connection->body = body;
+    else
+        (void)!buffer_append(out, body.at, body.size); /* out->failed */
+    connection_respond(connection);
+}
+
+/* A 304 has the fields of the 200 (RFC 9110, 15.4.5): a cache takes them for the answer that it keeps. */
+void request_answer_cached(
+    struct request *request, const char *fields, const char *type, struct bytes body)
+{
+    struct buffer *out = begin_head(request, request->outcome.status, request->outcome.version);
+    put(out, "Cache-Control: no-cache\r\n");
+    put(out, fields);
+    end_head(request, request->outcome.status, type, body);
+}
+
+static void answer_plain(struct request *request)
+{
+    const struct outcome *outcome = &request->outcome;
+    struct buffer *body = &request->value;
+    const char *type = outcome->type != NULL ? outcome->type : JSON;
+    if (!outcome->page) buffer_deinit(body);
+    if (outcome->code != NULL) {
+        put(body, "{\"error\":{\"code\":\"");
+        put(body, outcome->code);
+        put(body, "\",\"message\":");
+        (void)!json_quote(body, bytes_of_text(outcome->message)); /* body->failed */
+        put(body, "}}\n");
+    }
+    struct buffer *out = begin_head(request, outcome->status, outcome->version);
+    out->failed |= body->failed;
+    put_field(out, "Allow: ", outcome->allow);
+    put_field(out, "WWW-Authenticate: ", outcome->challenge);
+    put_field(out, "Accept-Encoding: ", outcome->encodings);
+    if (outcome->retry_s != 0) put_number(out, "Retry-After: ", outcome->retry_s, "\r\n");
+    put(out, NO_STORE);
+    end_head(request, outcome->status, body->size > 0 ? type : NULL, buffer_view(body));
+}
+
+void request_answer(struct request *request)
+{
+    const struct outcome *outcome = &request->outcome;
+    struct bytes value = buffer_view(&request->value);
+    ASSERT(outcome->status != 0);
+    if (outcome->page && !outcome->whatever_it_takes)
+        (void)request_has_room(request, request->value.capacity, 0); /* the outcome says so */
+    if (outcome->status == 304) value.size = outcome->size;
+    if (outcome->value || outcome->status == 304)
+        request_answer_cached(request, "", "application/octet-stream", value);
+    else
+        answer_plain(request);
+    request_count_bytes(request);
+}
+
+void request_stream(
+    struct request *request, const char *fields, const char *type, stream_read_fn *read)
+{
+    request->read = read;
+    put(begin_head(request, 200, 0), fields);
+    end_head(request, 200, type, (struct bytes){0});
+}
+
+void response_refusal(struct buffer *out, unsigned status, const char *reason)
+{
+    const struct status *row = status_of(status);
+    char body[256];
+    ASSERT(row->code != NULL);
+    int size = snprintf(
+        body, sizeof body, "{\"error\":{\"code\":\"%s\",\"message\":\"%s\"}}\n", row->code, reason);
+    buffer_printf(out,
+        "HTTP/1.1 %u %s\r\nContent-Type: " JSON "\r\nX-Content-Type-Options: nosniff\r\n"
+        "Content-Length: %d\r\nConnection: close\r\n\r\n%s",
+        status, row->phrase, size, body);
+}
