@@ -73,7 +73,7 @@ struct own_request *own_request_new(
 bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms);
 bool own_renew(struct own_request *own, uint64_t epoch, uint32_t ttl_ms);
 bool own_release(struct own_request *own, uint64_t epoch);
-bool own_check(struct own_request *own, uint64_t epoch);
+bool own_verify(struct own_request *own, uint64_t epoch);
 /* Also while something is under way: what it waits for is given up. NULL is fine. */
 void own_request_free(struct own_request *own);
 /* Ends waits whose time is over; in every turn. */

@@ -212,7 +212,7 @@ static void run_epoch(struct call *call)
     block(call, own,
         own->request != NULL &&
             (renew          ? own_renew(own->request, epoch, ttl_ms)
-                    : check ? own_check(own->request, epoch)
+                    : check ? own_verify(own->request, epoch)
                             : own_release(own->request, epoch)));
 }
 

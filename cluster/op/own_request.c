@@ -167,7 +167,7 @@ bool own_release(struct own_request *own, uint64_t epoch)
     return ask_epoch(own, OWN_RELEASE, epoch, 0);
 }
 
-bool own_check(struct own_request *own, uint64_t epoch)
+bool own_verify(struct own_request *own, uint64_t epoch)
 {
     return ask_epoch(own, OWN_CHECK, epoch, 0);
 }

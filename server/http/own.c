@@ -286,7 +286,7 @@ static bool start_own(struct request *request, const struct own_wish *wish)
 {
     struct own_request *own = request->own;
     if (request->method == METHOD_DELETE) return own_release(own, wish->epoch);
-    if (request->method != METHOD_POST) return own_check(own, wish->epoch);
+    if (request->method != METHOD_POST) return own_verify(own, wish->epoch);
     if (wish->epoch != 0) return own_renew(own, wish->epoch, (uint32_t)wish->ttl_ms);
     request->own_acquires = true;
     connection_of(request)->ends_with_client = true;
