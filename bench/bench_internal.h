@@ -1,10 +1,11 @@
 #ifndef BENCH_BENCH_INTERNAL_H
 #define BENCH_BENCH_INTERNAL_H
 
-#include <pthread.h>
 #include <stdio.h>
 
 #include "base/io.h"
+#include "base/subcommand.h"
+#include "base/thread.h"
 #include "bench/recorder.h"
 #include "bench/workload.h"
 #include "wal/wal.h"
@@ -34,7 +35,7 @@ enum workload_kind {
 enum { ENGINES_MAX = 8, ROUNDS_MAX = 64, NODES_MAX = 64 };
 
 struct bench_options {
-    char *nodes[NODES_MAX]; /* host:port; connections are spread over them in turn */
+    char nodes[NODES_MAX][264]; /* host:port; connections are spread over them in turn */
     uint32_t node_count;
     char *engines; /* NULL: over RESP */
     char *dir; /* where engines keep their data; NULL: a temporary folder */
@@ -49,7 +50,7 @@ struct bench_options {
     struct workload_config mix;
     uint32_t clients;
     uint32_t pipeline;
-    double rate; /* 0: closed loop */
+    uint64_t rate; /* 0: closed loop */
     double seconds;
     double warmup;
     uint64_t requests; /* 0: by time */
@@ -70,14 +71,12 @@ struct bench_options {
     bool checkpoint;
     bool random_values;
     bool resp3;
-    bool progress;
+    bool quiet; /* no progress line */
 };
 
-/* Parses the command line. True: run. False: *exit_out is the exit code, and stderr has the reason.
- * argp exits by itself for --help (0) and for unknown options (2). */
-bool options_parse(int argc, char **argv, struct bench_options *options_out, int *exit_out);
-/* "4KiB", "10M", "64" to a number; false if it is not one. */
-bool options_number(const char *text, uint64_t *number_out);
+extern const struct option_spec bench_flags[];
+/* Completes the options with what follows from several flags, and refuses those that do not go together. */
+void options_finish(const struct command_line *line);
 /* A sentence about the load, e.g. "set, 50 clients x 1, closed loop". */
 void options_describe(const struct bench_options *options, char *at, size_t size);
 
@@ -142,7 +141,7 @@ struct worker {
     uint64_t unsent;
     void *own;
     bool failed;
-    pthread_t thread;
+    struct thread thread;
 };
 
 struct crew {
@@ -161,8 +160,7 @@ struct crew {
     uint64_t requests; /* 0: by time */
     _Atomic bool stop; /* a worker failed */
     uint32_t running;
-    pthread_mutex_t lock;
-    pthread_cond_t finished;
+    struct thread watcher; /* never started: the lock of `running`, and where the caller waits */
 };
 
 /* Fills the parts of *crew that are not set, runs it, and adds a round to *result. The caller has set

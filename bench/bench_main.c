@@ -63,23 +63,38 @@ static bool had_errors(const struct run_result *results, uint32_t count)
     return false;
 }
 
-int bench_main(int argc, char **argv)
+static int run(const struct command_line *line)
 {
-    struct bench_options options;
-    int code;
-    if (!options_parse(argc, argv, &options, &code)) return code;
-    if (options.emit != NULL) return emit(&options) ? 0 : 1;
+    const struct bench_options *options = line->values;
+    options_finish(line);
+    if (options->emit != NULL) return emit(options) ? 0 : 1;
 
     struct run_result *results = calloc(ENGINES_MAX, sizeof *results);
     if (results == NULL) return 1;
     uint32_t count = 1;
-    bool fine = options.engines == NULL ? load_resp(&options, &results[0])
-                                        : load_engines(&options, results, &count);
+    bool fine = options->engines == NULL ? load_resp(options, &results[0])
+                                         : load_engines(options, results, &count);
     if (fine) {
-        fine = write_reports(&options, results, count) && !had_errors(results, count);
+        fine = write_reports(options, results, count) && !had_errors(results, count);
     }
     for (uint32_t i = 0; i < count; i++)
         result_deinit(&results[i]);
     free(results);
     return fine ? 0 : 1;
 }
+
+const struct subcommand bench_command = {"bench", "measure a server or an engine under load", run,
+    bench_flags, sizeof(struct bench_options),
+    .doc = "Puts load on any RESP server, or on a storage engine in this process, and reports "
+           "throughput and latency.\v"
+           "Examples:\n"
+           "  duramen bench --load --clients 50 --workload get\n"
+           "  duramen bench --node 127.0.0.1:6379 --workload a --rate 50000 --plot a.svg\n"
+           "  duramen bench --node 127.0.0.1:7379,127.0.0.1:7389,127.0.0.1:7399 --workload mixed\n"
+           "  duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload own --locality "
+           "90\n"
+           "  duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload a --mode "
+           "quorum\n"
+           "  duramen bench --engine duramen,lmdb,rocksdb --in-flight 64 --rounds 3\n"
+           "  duramen bench --engine disk,log --in-flight 64\n"
+           "What is measured, and how: docs/BENCH.md."};

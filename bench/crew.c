@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -9,7 +8,7 @@
 
 enum { PROGRESS_NS = 200000000 };
 
-static void *worker_main(void *argument)
+static void worker_main(void *argument)
 {
     struct worker *worker = argument;
     struct crew *crew = worker->crew;
@@ -18,11 +17,10 @@ static void *worker_main(void *argument)
     if (worker->failed) {
         atomic_store(&crew->stop, true);
     }
-    pthread_mutex_lock(&crew->lock);
+    thread_lock(&crew->watcher);
     crew->running--;
-    pthread_cond_signal(&crew->finished);
-    pthread_mutex_unlock(&crew->lock);
-    return NULL;
+    thread_wake(&crew->watcher);
+    thread_unlock(&crew->watcher);
 }
 
 static void show_progress(
@@ -51,23 +49,15 @@ static void show_progress(
     *before_ns = now_ns;
 }
 
-/* Waits on crew->finished until `until_ns` of the monotonic clock. */
-static void wait_until(struct crew *crew, uint64_t until_ns)
-{
-    struct timespec at = {
-        .tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
-    pthread_cond_timedwait(&crew->finished, &crew->lock, &at);
-}
-
 static void watch(struct crew *crew, struct cpu_mark *begin, struct cpu_mark *end)
 {
-    bool progress = crew->options->progress && isatty(STDERR_FILENO);
+    bool progress = !crew->options->quiet && isatty(STDERR_FILENO);
     bool begun = false;
     bool ended = false;
     uint64_t before = 0;
     uint64_t before_ns = crew->begin_ns;
     cpu_mark_take(begin, &crew->servers);
-    pthread_mutex_lock(&crew->lock);
+    thread_lock(&crew->watcher);
     while (crew->running > 0) {
         uint64_t now = crew->clock.monotonic_ns(crew->clock.ctx);
         if (!begun && now >= crew->begin_ns) {
@@ -83,9 +73,9 @@ static void watch(struct crew *crew, struct cpu_mark *begin, struct cpu_mark *en
         }
         uint64_t until = now + (progress ? PROGRESS_NS : 10000000000u);
         uint64_t next = !begun ? crew->begin_ns : crew->end_ns;
-        wait_until(crew, next > now && next < until ? next : until);
+        thread_wait_for(&crew->watcher, (next > now && next < until ? next : until) - now);
     }
-    pthread_mutex_unlock(&crew->lock);
+    thread_unlock(&crew->watcher);
     if (!ended) {
         cpu_mark_take(end, &crew->servers);
     }
@@ -185,13 +175,6 @@ enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_r
 {
     crew->clock = clock_real();
     atomic_store(&crew->stop, false);
-    pthread_condattr_t monotonic;
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_mutex_init(&crew->lock, NULL);
-    pthread_cond_init(&crew->finished, &monotonic);
-    pthread_condattr_destroy(&monotonic);
-
     enum err err = make_workers(crew);
     uint32_t started = 0;
     if (err == OK) {
@@ -201,20 +184,21 @@ enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_r
         crew->running = crew->count;
         for (; started < crew->count; started++) {
             struct worker *worker = &crew->workers[started];
-            if (pthread_create(&worker->thread, NULL, worker_main, worker) != 0) break;
+            struct thread_config config = {.name = "bench", .run = worker_main, .ctx = worker};
+            if (thread_start(&worker->thread, config) != OK) break;
         }
         if (started < crew->count) {
             atomic_store(&crew->stop, true);
-            pthread_mutex_lock(&crew->lock);
+            thread_lock(&crew->watcher);
             crew->running -= crew->count - started;
-            pthread_mutex_unlock(&crew->lock);
+            thread_unlock(&crew->watcher);
             err = ERR_NOMEM;
         }
         struct cpu_mark begin;
         struct cpu_mark end;
         watch(crew, &begin, &end);
         for (uint32_t i = 0; i < started; i++)
-            pthread_join(crew->workers[i].thread, NULL);
+            thread_join(&crew->workers[i].thread);
         if (err == OK && atomic_load(&crew->stop)) {
             err = ERR_IO;
         }
@@ -226,7 +210,5 @@ enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_r
         free(crew->workers[i].recorder);
     free(crew->workers);
     crew->workers = NULL;
-    pthread_cond_destroy(&crew->finished);
-    pthread_mutex_destroy(&crew->lock);
     return err;
 }

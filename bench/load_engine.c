@@ -42,9 +42,8 @@ struct waiting {
 };
 
 struct hogs {
-    pthread_t *threads;
+    struct thread *threads;
     uint32_t count;
-    _Atomic bool stop;
 };
 
 static const struct engine_driver *const drivers[] = {
@@ -460,7 +459,7 @@ static bool prepare(struct target *target, const struct bench_options *options, 
     }
     driver->describe(target->engine, result->detail, sizeof result->detail);
     if (driver->load != NULL) {
-        if (options->progress && isatty(STDERR_FILENO)) {
+        if (!options->quiet && isatty(STDERR_FILENO)) {
             fprintf(stderr, "\r\033[Kloading %s", target->name);
         }
         uint64_t start = clock.monotonic_ns(clock.ctx);
@@ -535,15 +534,11 @@ static bool run_round(struct target *target, const struct bench_options *options
 
 /* --- busy processors -------------------------------------------------------------------------- */
 
-static void *hog_main(void *argument)
+static void hog_main(void *ctx)
 {
-    struct hogs *hogs = argument;
-    uint64_t state = 1;
-    while (!atomic_load_explicit(&hogs->stop, memory_order_relaxed)) {
-        for (int i = 0; i < 10000; i++)
-            state = state * 6364136223846793005u + 1442695040888963407u;
-    }
-    return (void *)(uintptr_t)(state & 1); /* used, so that the loop stays */
+    struct thread *thread = ctx;
+    while (!atomic_load_explicit(&thread->stop, memory_order_relaxed))
+        continue;
 }
 
 static bool hogs_start(struct hogs *hogs, uint32_t wanted)
@@ -552,17 +547,18 @@ static bool hogs_start(struct hogs *hogs, uint32_t wanted)
     if (wanted == 0) return true;
     hogs->threads = calloc(wanted, sizeof *hogs->threads);
     if (hogs->threads == NULL) return false;
-    while (hogs->count < wanted &&
-        pthread_create(&hogs->threads[hogs->count], NULL, hog_main, hogs) == 0)
-        hogs->count++;
+    for (; hogs->count < wanted; hogs->count++) {
+        struct thread *thread = &hogs->threads[hogs->count];
+        struct thread_config config = {.name = "busy", .run = hog_main, .ctx = thread};
+        if (thread_start(thread, config) != OK) break;
+    }
     return hogs->count == wanted;
 }
 
 static void hogs_stop(struct hogs *hogs)
 {
-    atomic_store(&hogs->stop, true);
     for (uint32_t i = 0; i < hogs->count; i++)
-        pthread_join(hogs->threads[i], NULL);
+        thread_stop(&hogs->threads[i]);
     free(hogs->threads);
 }
 
@@ -623,7 +619,7 @@ bool load_engines(
         snprintf(targets[i].folder, sizeof targets[i].folder, "%s/%u", root, i);
         fine = prepare(&targets[i], options, value, &results[i]);
     }
-    if (options->progress && isatty(STDERR_FILENO)) {
+    if (!options->quiet && isatty(STDERR_FILENO)) {
         fprintf(stderr, "\r\033[K");
     }
     if (fine && !options->load_only) {

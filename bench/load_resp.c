@@ -492,7 +492,7 @@ static void run_loop(struct generator *generator)
     bool issuing = true;
     worker_clock(generator->worker, now);
     if (options->rate > 0) {
-        schedule_init(&generator->schedule, now, options->rate / crew->count);
+        schedule_init(&generator->schedule, now, (double)options->rate / crew->count);
     }
     for (uint32_t i = 0; i < generator->count; i++) {
         if (options->rate > 0) {
@@ -666,7 +666,7 @@ static bool load_keys(
     for (uint32_t i = 0; i < shares; i++) {
         double took;
         if (shares > 1) {
-            loading.nodes[0] = options->nodes[i];
+            memcpy(loading.nodes[0], options->nodes[i], sizeof loading.nodes[0]);
             loading.node_count = 1;
         }
         if (!load_share(&loading, share_begin(options->keys, shares, i),

@@ -140,8 +140,9 @@ static void put_settings(struct buffer *out, const struct bench_options *options
     buffer_printf(out,
         ",\"clients\":%u,\"pipeline\":%u,\"rate\":%.1f,\"seconds\":%.3f,\"warmup\":%.3f"
         ",\"requests\":%" PRIu64 ",\"threads\":%u,\"in_flight\":%u,\"rounds\":%u,\"busy\":%u",
-        options->clients, options->pipeline, options->rate, options->seconds, options->warmup,
-        options->requests, options->threads, options->in_flight, options->rounds, options->busy);
+        options->clients, options->pipeline, (double)options->rate, options->seconds,
+        options->warmup, options->requests, options->threads, options->in_flight, options->rounds,
+        options->busy);
     buffer_printf(out,
         ",\"keys\":%" PRIu64 ",\"value_size\":%u,\"random_values\":%s,\"seed\":%" PRIu64
         ",\"memory\":%" PRIu64 ",\"checkpoint\":%s,\"dirty_percent\":%u}",

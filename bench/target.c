@@ -2,65 +2,23 @@
 #include "bench/target.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/tcp.h>
+#include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/buffer.h"
+#include "base/dial.h"
 #include "bench/reply.h"
-
-static bool split_address(const char *node, char *host, size_t host_size, const char **port_out)
-{
-    const char *colon = strrchr(node, ':');
-    if (colon == NULL || colon[1] == 0) return false;
-    size_t size = (size_t)(colon - node);
-    if (size >= 2 && node[0] == '[' && node[size - 1] == ']') {
-        node++;
-        size -= 2;
-    }
-    if (size == 0 || size >= host_size) return false;
-    memcpy(host, node, size);
-    host[size] = 0;
-    *port_out = colon + 1;
-    return true;
-}
 
 int target_connect(const char *node)
 {
-    char host[256];
-    const char *port;
-    if (!split_address(node, host, sizeof host, &port)) {
-        fprintf(stderr, "duramen bench: --node wants HOST:PORT, not '%s'\n", node);
-        return -1;
-    }
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-    struct addrinfo *list;
-    int failed = getaddrinfo(host, port, &hints, &list);
-    if (failed != 0) {
-        fprintf(stderr, "duramen bench: cannot resolve %s: %s\n", node, gai_strerror(failed));
-        return -1;
-    }
-    int fd = -1;
-    int reason = 0;
-    for (struct addrinfo *each = list; each != NULL && fd < 0; each = each->ai_next) {
-        fd = socket(each->ai_family, each->ai_socktype | SOCK_CLOEXEC, each->ai_protocol);
-        if (fd >= 0 && connect(fd, each->ai_addr, each->ai_addrlen) != 0) {
-            reason = errno;
-            close(fd);
-            fd = -1;
-        }
-    }
-    freeaddrinfo(list);
-    if (fd < 0) {
+    const char *reason;
+    int fd = dial(node, 0, &reason);
+    if (fd < 0)
         fprintf(stderr, "duramen bench: cannot connect to %s: %s; is the server running?\n", node,
-            strerror(reason));
-        return -1;
-    }
-    int on = 1;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+            reason);
     return fd;
 }
 
@@ -344,7 +302,7 @@ bool target_describe(
         snprintf(result->detail, sizeof result->detail, "version unknown");
     }
     if (options->node_count == 1) {
-        snprintf(result->name, sizeof result->name, "%s", options->nodes[0]);
+        snprintf(result->name, sizeof result->name, "%.63s", options->nodes[0]);
         return true;
     }
     snprintf(result->name, sizeof result->name, "%u nodes", options->node_count);

@@ -4,6 +4,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/subcommand.h"
 
 /* The deterministic simulator of one node: the shipped node, engine and log, over a simulated clock, disk
  * and bottom store. One seed decides everything; the same seed gives the same trace hash.
@@ -43,7 +44,7 @@ void sim_engine_run(const struct sim_options *options, struct sim_result *result
 /* Names of the scenarios, ending with NULL. */
 const char *const *sim_scenarios(void);
 
-/* The subcommand `duramen sim`. Returns the exit code. */
-int sim_main(int argc, char **argv);
+/* The subcommand `duramen sim`. */
+extern const struct subcommand sim_command;
 
 #endif

@@ -1,4 +1,3 @@
-#include <argp.h>
 #include <inttypes.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -25,7 +24,7 @@ enum { DIRECTORY_RUNS = 2000 };
 struct arguments {
     uint64_t seed, ticks, nodes, runs;
     const char *scenario, *failures;
-    bool seeded, ticked, counted, verbose, coverage, campaign;
+    bool ticked, counted, verbose, coverage, campaign;
     /* of models */
     uint64_t ranges, replicas;
     const char *churn, *json, *plot, *trace;
@@ -90,80 +89,58 @@ static const struct model *model_of(const struct arguments *arguments)
     return NULL;
 }
 
-enum {
-    EXIT_USAGE = 2,
-    EXIT_SAFETY = 1,
-    EXIT_LIVENESS = 3,
-    DEFAULT_TICKS = 2000,
-    DEFAULT_NODES = 3,
-    NODES_MAX = 7,
-    KEY_CAMPAIGN = 256, /* long flags without a letter */
-    KEY_FAILURES,
-    KEY_RANGES,
-    KEY_REPLICAS,
-    KEY_CHURN,
-    KEY_JSON,
-    KEY_PLOT,
-    KEY_TRACE,
-};
+enum { EXIT_SAFETY = 1, EXIT_LIVENESS = 3, DEFAULT_NODES = 3, NODES_MAX = 7 };
 
-static const struct argp_option flags[] = {
-    {"seed", 's', "N", 0, "First seed; drawn from the clock if absent", 0},
-    {"ticks", 't', "N", 0,
-        "Steps of the phase with faults, of 10 ms each with several nodes (default 2000)", 0},
-    {"runs", 'r', "N", 0, "Seeds to run, counting up from the first (default 1)", 0},
-    {"nodes", 'n', "N", 0,
+#define FIELD(member) OPTION_FIELD(struct arguments, member)
+
+static const struct option_spec flags[] = {
+    {"seed", "N", OPTION_LITERAL, FIELD(seed), "", "First seed; drawn from the clock if absent",
+        .most = UINT64_MAX, .letter = 's'},
+    {"ticks", "N", OPTION_LITERAL, FIELD(ticks), "2000",
+        "Steps of the phase with faults, of 10 ms each with several nodes", .most = UINT64_MAX,
+        .letter = 't'},
+    {"runs", "N", OPTION_LITERAL, FIELD(runs), "",
+        "Seeds to run, counting up from the first (default 1)", .least = 1, .most = UINT64_MAX,
+        .letter = 'r'},
+    {"nodes", "N", OPTION_LITERAL, FIELD(nodes), "",
         "Nodes, 3 to 7 (default 3), or 1: another simulation, of the store alone; with placement "
         "and scale up to 1000, with chord to 100000",
-        0},
-    {"scenario", 'c', "NAME", 0,
+        .least = 1, .most = UINT64_MAX, .letter = 'n'},
+    {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
         "slow, expiry, ranges, keyspace, backup, restore, own, jobs, quorum, voters, doubt, "
         "gossip, buckets, guests or planned; with one node calm, crash, cache, torn, eio, full, "
-        "store, rot, "
-        "clock or mixed; "
-        "drawn from the seed if absent (those up to all). Others have sizes of their own: "
-        "placement (who would hold what while a cluster grows to so many nodes), "
-        "scale (what each of so many members costs the others), chord (the ring of --routing "
-        "chord alone; --ticks: default 6000, fewer for more than 20000 nodes), directory (the "
-        "trees "
-        "by which the right to a key travels; --runs: default 2000)",
-        0},
-    {"ranges", KEY_RANGES, "N", 0, "With placement and scale: ranges, a power of two (default 64)",
-        0},
-    {"replicas", KEY_REPLICAS, "N", 0, "With placement: copies of a range, 1 to 7 (default 3)", 0},
-    {"churn", KEY_CHURN, "TIME", 0,
+        "store, rot, clock or mixed; drawn from the seed if absent (those up to all). Others have "
+        "sizes of their own: placement (who would hold what while a cluster grows to so many "
+        "nodes), scale (what each of so many members costs the others), chord (the ring of "
+        "--routing chord alone; --ticks: default 6000, fewer for more than 20000 nodes), directory "
+        "(the trees by which the right to a key travels; --runs: default 2000)",
+        .letter = 'c'},
+    {"ranges", "N", OPTION_LITERAL, FIELD(ranges), "64",
+        "With placement and scale: ranges, a power of two", .least = 1, .most = MAP_RANGES_MAX},
+    {"replicas", "N", OPTION_LITERAL, FIELD(replicas), "3",
+        "With placement: copies of a range, 1 to 7", .least = 1, .most = PLACE_REPLICAS_MAX},
+    {"churn", "TIME", OPTION_TEXT, FIELD(churn), "",
         "With chord: time in which half of the nodes are replaced, like 600 or 10min (default), or "
-        "off",
-        0},
-    {"json", KEY_JSON, "FILE", 0, "With these: writes the figures there, too", 0},
-    {"plot", KEY_PLOT, "FILE.svg", 0,
+        "off"},
+    {"json", "FILE", OPTION_TEXT, FIELD(json), "", "With these: writes the figures there, too"},
+    {"plot", "FILE.svg", OPTION_TEXT, FIELD(plot), "",
         "With chord: draws how many lookups took how many hops; with directory: how long the way "
-        "of a request is, by policy, tree and number of vertices",
-        0},
-    {"trace", KEY_TRACE, "FILE.json", 0,
+        "of a request is, by policy, tree and number of vertices"},
+    {"trace", "FILE.json", OPTION_TEXT, FIELD(trace), "",
         "With directory: only the run of the first seed, written there for the dashboard to go "
-        "through",
-        0},
-    {"campaign", KEY_CAMPAIGN, NULL, 0,
+        "through"},
+    {"campaign", NULL, OPTION_SWITCH, FIELD(campaign), "",
         "Run seeds on all processors until SIGINT or SIGTERM, or --runs: clusters of 3, 5 and 7 "
-        "nodes and all scenarios in turn",
-        0},
-    {"failures", KEY_FAILURES, "FILE", 0,
-        "Where a campaign appends the runs that failed, each with the command that replays it "
-        "(default sim-failures.txt)",
-        0},
-    {"coverage", 'C', NULL, 0, "Show at the end how often each kind of fault happened", 0},
-    {"verbose", 'v', NULL, 0, "Show the node's own log lines", 0},
+        "nodes and all scenarios in turn"},
+    {"failures", "FILE", OPTION_TEXT, FIELD(failures), "sim-failures.txt",
+        "Where a campaign appends the runs that failed, each with the command that replays it"},
+    {"coverage", NULL, OPTION_SWITCH, FIELD(coverage), "",
+        "Show at the end how often each kind of fault happened", .letter = 'C'},
+    {"verbose", NULL, OPTION_SWITCH, FIELD(verbose), "", "Show the node's own log lines",
+        .letter = 'v'},
     {0},
 };
-
-static bool number(const char *text, uint64_t *number_out)
-{
-    char *end;
-    *number_out = strtoull(text, &end, 0);
-    return *text != '\0' && *text != '-' && *end == '\0';
-}
 
 static bool known_scenario(const char *name, const char *const *known)
 {
@@ -174,113 +151,37 @@ static bool known_scenario(const char *name, const char *const *known)
 }
 
 /* What can be judged only when all flags are known. */
-static void check_together(const struct arguments *arguments, struct argp_state *state)
+static void check_together(const struct arguments *arguments, const struct command_line *line)
 {
     const struct model *model = model_of(arguments);
     uint64_t nodes = arguments->nodes;
+    if (!map_ranges_valid((uint32_t)arguments->ranges))
+        subcommand_refuse(line, "--ranges needs a power of two, up to %d", MAP_RANGES_MAX);
     if (arguments->trace != NULL && (model == NULL || model->run != run_directory))
-        argp_error(state, "--trace is for --scenario directory");
+        subcommand_refuse(line, "--trace is for --scenario directory");
     if (model != NULL) {
         if (nodes != 0 && (nodes < model->nodes_least || nodes > model->nodes_max))
-            argp_error(state, "--nodes needs a number from %" PRIu64 " to %" PRIu64 " with %s",
+            subcommand_refuse(line,
+                "--nodes needs a number from %" PRIu64 " to %" PRIu64 " with %s",
                 model->nodes_least, model->nodes_max, model->name);
         if (arguments->campaign)
-            argp_error(state, "--campaign is of clusters, not of %s", model->name);
+            subcommand_refuse(line, "--campaign is of clusters, not of %s", model->name);
         return;
     }
     if (nodes == 2 || nodes > NODES_MAX)
-        argp_error(state, "--nodes needs 1, or a number from 3 to %d", NODES_MAX);
+        subcommand_refuse(line, "--nodes needs 1, or a number from 3 to %d", NODES_MAX);
     if (arguments->churn != NULL || arguments->json != NULL || arguments->plot != NULL)
-        argp_error(state,
+        subcommand_refuse(line,
             "--churn, --json and --plot are for --scenario placement, scale, chord and directory");
     if (arguments->scenario != NULL &&
         !known_scenario(
             arguments->scenario, nodes == 1 ? sim_scenarios() : sim_cluster_scenarios()))
-        argp_error(state, "unknown scenario '%s' for this number of nodes; see --help",
+        subcommand_refuse(line, "unknown scenario '%s' for this number of nodes; see --help",
             arguments->scenario);
     if (arguments->campaign && nodes == 1)
-        argp_error(state, "--campaign is of clusters; leave --nodes out, or 3 to %d", NODES_MAX);
+        subcommand_refuse(
+            line, "--campaign is of clusters; leave --nodes out, or 3 to %d", NODES_MAX);
 }
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-    struct arguments *arguments = state->input;
-    switch (key) {
-    case 's':
-        arguments->seeded = true;
-        if (!number(argument, &arguments->seed)) argp_error(state, "--seed needs a number");
-        return 0;
-    case 't':
-        arguments->ticked = true;
-        if (!number(argument, &arguments->ticks)) argp_error(state, "--ticks needs a number");
-        return 0;
-    case 'r':
-        arguments->counted = true;
-        if (!number(argument, &arguments->runs) || arguments->runs == 0)
-            argp_error(state, "--runs needs a number above 0");
-        return 0;
-    case 'n':
-        if (!number(argument, &arguments->nodes) || arguments->nodes == 0)
-            argp_error(state, "--nodes needs a number above 0");
-        return 0;
-    case 'c':
-        arguments->scenario = argument;
-        return 0;
-    case KEY_CAMPAIGN:
-        arguments->campaign = true;
-        return 0;
-    case KEY_RANGES:
-        if (!number(argument, &arguments->ranges) || arguments->ranges > MAP_RANGES_MAX ||
-            !map_ranges_valid((uint32_t)arguments->ranges))
-            argp_error(state, "--ranges needs a power of two, up to %d", MAP_RANGES_MAX);
-        return 0;
-    case KEY_REPLICAS:
-        if (!number(argument, &arguments->replicas) || arguments->replicas == 0 ||
-            arguments->replicas > PLACE_REPLICAS_MAX)
-            argp_error(state, "--replicas needs a number from 1 to %d", PLACE_REPLICAS_MAX);
-        return 0;
-    case KEY_CHURN:
-        arguments->churn = argument;
-        return 0;
-    case KEY_PLOT:
-        arguments->plot = argument;
-        return 0;
-    case KEY_TRACE:
-        arguments->trace = argument;
-        return 0;
-    case KEY_JSON:
-        arguments->json = argument;
-        return 0;
-    case KEY_FAILURES:
-        arguments->failures = argument;
-        return 0;
-    case 'C':
-        arguments->coverage = true;
-        return 0;
-    case 'v':
-        arguments->verbose = true;
-        return 0;
-    case ARGP_KEY_ARG:
-        argp_error(state, "unexpected argument '%s'", argument);
-        return 0;
-    case ARGP_KEY_END:
-        check_together(arguments, state);
-        return 0;
-    default:
-        return ARGP_ERR_UNKNOWN;
-    }
-}
-
-static const struct argp parser = {
-    .options = flags,
-    .parser = parse,
-    .doc =
-        "Run the deterministic simulator: shipped nodes over simulated disks, stores, clocks and "
-        "network, with faults drawn from the seed; clients' histories are checked for "
-        "linearizability, replicas for equality.\v"
-        "Exit status: 0 all held, 1 a safety violation, 3 no progress within its bound.\n"
-        "Replay what was found with the printed seed, nodes, ticks and scenario.",
-};
 
 static const char *verdict(enum sim_outcome outcome)
 {
@@ -374,13 +275,13 @@ static int campaign(const struct arguments *arguments)
     return sim_campaign(&options);
 }
 
-int sim_main(int argc, char **argv)
+static int run_simulator(const struct command_line *line)
 {
-    struct arguments arguments = {
-        .ticks = DEFAULT_TICKS, .ranges = 64, .replicas = 3, .failures = "sim-failures.txt"};
-    argp_err_exit_status = EXIT_USAGE;
-    argp_parse(&parser, argc, argv, ARGP_IN_ORDER, NULL, &arguments);
-    if (!arguments.seeded) {
+    struct arguments arguments = *(struct arguments *)line->values;
+    arguments.ticked = subcommand_given(line, "ticks");
+    arguments.counted = subcommand_given(line, "runs");
+    check_together(&arguments, line);
+    if (!subcommand_given(line, "seed")) {
         struct timespec now;
         timespec_get(&now, TIME_UTC);
         arguments.seed = (uint64_t)now.tv_sec * 1000003u + (uint64_t)now.tv_nsec % 1000003u;
@@ -407,3 +308,12 @@ int sim_main(int argc, char **argv)
     if (arguments.nodes > 1) print_totals(&totals, real_ns() - began_ns, arguments.coverage);
     return code;
 }
+
+const struct subcommand sim_command = {"sim", "run the deterministic simulator", run_simulator,
+    flags, sizeof(struct arguments),
+    .doc =
+        "Run the deterministic simulator: shipped nodes over simulated disks, stores, clocks and "
+        "network, with faults drawn from the seed; clients' histories are checked for "
+        "linearizability, replicas for equality.\v"
+        "Exit status: 0 all held, 1 a safety violation, 3 no progress within its bound.\n"
+        "Replay what was found with the printed seed, nodes, ticks and scenario."};

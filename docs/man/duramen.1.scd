@@ -21,6 +21,12 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
 	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP and others are logged and change nothing.
 
+*get* KEY, *set* KEY VALUE [--ttl _TIME_]
+	Prints the value of a key and a line end; stores a value and prints _OK_. *--node* _HOST:PORT_[,...], or DURAMEN_NODE, names
+	RESP or HTTP addresses of nodes (default 127.0.0.1:7379; a port alone is one of this machine). They are tried in turn: one that
+	does not answer within 3 s is passed over. A write whose outcome is not known is not sent again; the command says so and
+	fails. A key or value that begins with \- and is no number stands behind \-\-.
+
 *status* [--node _HOST:HTTPPORT_] [--json]
 	Shows members, ranges by leader, lag, log, memory, disk and health.
 
@@ -99,7 +105,8 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *version*
 	Prints the version.
 
-Commands that talk to a node take *--password-file* _FILE_ if the node has a password.
+Commands that talk to a node take *--password-file* _FILE_ if the node has a password. Their *--node* may be a list, separated
+by commas (but for *restore*): the first that can be reached is asked.
 
 # SETTINGS
 
@@ -246,6 +253,9 @@ value may stand in quotes.
 *4*
 	Durability lost: a write or sync of the log failed.
 
+*5*
+	The key is absent.
+
 *duramen own* ends with the status of its command.
 
 # FILES
@@ -260,7 +270,9 @@ _/var/lib/duramen_
 
 	duramen serve --data ./data
 
-	redis-cli -p 7379 SET greeting hello
+	duramen set greeting hello
+
+	redis-cli -p 7379 GET greeting
 
 	duramen backup --out monday.backup
 

@@ -4,10 +4,12 @@ _duramen()
     local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} words
     COMPREPLY=()
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words='serve status member leader move route bucket own directory backup compact restore verify bench sim passwd config completion version help --help --version'
+        words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd config completion version help --help --version'
     else
         case $command in
         serve) words=' --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
+        get) words=' --node --password-file --help' ;;
+        set) words=' --node --password-file --ttl --help' ;;
         status) words=' --node --password-file --json --help' ;;
         member) words='list remove replace --node --password-file --help' ;;
         leader) words='transfer --node --password-file --range --help' ;;
@@ -20,8 +22,8 @@ _duramen()
         compact) words=' --node --password-file --help' ;;
         restore) words=' --in --data --node --password-file --dry-run --help' ;;
         verify) words=' --help' ;;
-        bench) words=' --node --engine --workload --clients --pipeline --rate --seconds --requests --warmup --rounds --value-size --keys --distribution --locality --bucket --mode --load --json --plot --help' ;;
-        sim) words=' --seed --runs --nodes --ticks --scenario --campaign --failures --churn --json --plot --trace --coverage --verbose --help' ;;
+        bench) words=' --node --password --resp3 --wait --engine --workload --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
+        sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
         config) words='check show list --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
         completion) words='bash zsh fish --help' ;;

@@ -10,12 +10,13 @@
 /* Only plain HTTP, to exactly the node named: no proxy from the environment, no redirects, no
  * ~/.netrc. A transfer that stands still for 30 seconds is given up. */
 
+enum { ANSWER_MAX = 64 << 20 };
+
 struct transfer {
-    const struct client_request *request;
+    struct client_request *request;
     CURL *curl;
     char error_body[1024]; /* an error's JSON body, or its start */
     size_t error_size;
-    long status; /* 0: there was no answer */
     bool stopped;
 };
 
@@ -37,9 +38,12 @@ static size_t take_body(char *at, size_t size, size_t count, void *ctx)
         transfer->error_size += taken;
         return bytes;
     }
-    if (transfer->request->on_body(transfer->request->ctx, bytes_of(at, bytes))) return bytes;
-    transfer->stopped = true;
-    return 0;
+    struct client_request *request = transfer->request;
+    transfer->stopped = request->on_body != NULL
+        ? !request->on_body(request->ctx, bytes_of(at, bytes))
+        : request->answer.size + bytes > ANSWER_MAX ||
+            buffer_append(&request->answer, at, bytes) != OK;
+    return transfer->stopped ? 0 : bytes;
 }
 
 static int show_progress(
@@ -66,21 +70,24 @@ static void error_message(const struct transfer *transfer, char *target, size_t 
     json_decref(answer);
 }
 
-static enum err judge(struct transfer *transfer, CURLcode code, const char *curl_error,
-    char *detail, size_t detail_size)
+static enum err judge(struct transfer *transfer, CURLcode code, const char *curl_error)
 {
-    const struct client_request *request = transfer->request;
+    struct client_request *request = transfer->request;
     long status = 0;
+    curl_off_t connect_us = 0;
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
-    transfer->status = status;
-    if (request->status_out != NULL) *request->status_out = status;
+    curl_easy_getinfo(transfer->curl, CURLINFO_CONNECT_TIME_T, &connect_us);
+    request->status = status;
+    request->sent = code != CURLE_COULDNT_RESOLVE_HOST && code != CURLE_COULDNT_CONNECT &&
+        (code != CURLE_OPERATION_TIMEDOUT || connect_us > 0);
     if (transfer->stopped) {
-        snprintf(detail, detail_size, "the transfer from %s was stopped", request->node);
+        snprintf(request->detail, sizeof request->detail, "the transfer from %s was stopped",
+            request->node);
         return ERR_TRUNCATED;
     }
     if (code != CURLE_OK) {
         bool connected = status != 0;
-        snprintf(detail, detail_size,
+        snprintf(request->detail, sizeof request->detail,
             connected ? "the connection to %s was lost (%s)"
                       : "no node answers HTTP at %s (%s); name one with --node HOST:HTTPPORT",
             request->node, curl_error[0] != '\0' ? curl_error : curl_easy_strerror(code));
@@ -90,20 +97,19 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     char message[400];
     error_message(transfer, message, sizeof message);
     bool refused = status == 401 || status == 403;
-    snprintf(detail, detail_size, "%s answered %ld to %s: %s%s", request->node, status,
-        request->what != NULL ? request->what : request->path, message,
+    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %s: %s%s", request->node,
+        status, request->what != NULL ? request->what : request->path, message,
         refused ? "; give the password with --password-file" : "");
     return refused ? ERR_PERMISSION : ERR_IO;
 }
 
 /* `host`: a header line instead of the name in the URL; may be NULL. */
-static enum err ask(const struct client_request *request, const char *host, long *status_out,
-    char *detail, size_t detail_size)
+static enum err ask(struct client_request *request, const char *host)
 {
     CURL *curl = NULL;
     if (curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK) curl = curl_easy_init();
     if (curl == NULL) {
-        snprintf(detail, detail_size, "%s", err_text(ERR_NOMEM));
+        snprintf(request->detail, sizeof request->detail, "%s", err_text(ERR_NOMEM));
         return ERR_NOMEM;
     }
     struct transfer transfer = {.request = request, .curl = curl};
@@ -112,6 +118,7 @@ static enum err ask(const struct client_request *request, const char *host, long
     snprintf(agent, sizeof agent, "duramen/%s", release_own.version);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
     curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "http");
+    curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L); /* ".." is a key like any other */
     curl_easy_setopt(curl, CURLOPT_PROXY, "");
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_USERAGENT, agent);
@@ -153,8 +160,7 @@ static enum err ask(const struct client_request *request, const char *host, long
         curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &transfer);
     }
     if (code == CURLE_OK) code = curl_easy_perform(curl);
-    enum err err = judge(&transfer, code, curl_error, detail, detail_size);
-    *status_out = transfer.status;
+    enum err err = judge(&transfer, code, curl_error);
     curl_easy_cleanup(curl);
     curl_slist_free_all(fields);
     curl_global_cleanup();
@@ -163,13 +169,11 @@ static enum err ask(const struct client_request *request, const char *host, long
 
 /* A node refuses names that it does not know as its own, since a page of another site could make a browser use them.
  * This is no browser, so then it says a name that every node has. */
-enum err client_get(const struct client_request *request, char *detail, size_t detail_size)
+enum err client_send(struct client_request *request)
 {
     enum { MISDIRECTED = 421 };
-    long status = 0;
-    enum err err = ask(request, NULL, &status, detail, detail_size);
-    return status != MISDIRECTED ? err
-                                 : ask(request, "Host: localhost", &status, detail, detail_size);
+    enum err err = ask(request, NULL);
+    return request->status != MISDIRECTED ? err : ask(request, "Host: localhost");
 }
 
 bool client_path_add(char *path, size_t size, struct bytes text)

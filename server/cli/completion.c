@@ -2,33 +2,32 @@
 #include <string.h>
 
 #include "server/cli/cli.h"
-#include "server/cli/config.h"
 
-/* Completions of bash, zsh and fish, written from the table of commands and the table of settings.
+/* Completions of bash, zsh and fish, written from the subcommands' own tables.
  * scripts/completion/ has the results, for packages; a test compares. */
 
 /* Calls each() for every flag of a command. */
-static void each_flag(const struct cli_command *command,
-    void (*each)(const struct cli_command *command, const char *name, const char *help))
+static void each_flag(const struct subcommand *command,
+    void (*each)(const struct subcommand *command, const char *name, const char *help))
 {
-    if (command->settings) {
-        for (int i = 0; i < CONFIG_SETTINGS; i++)
-            each(command, config_settings()[i].name, config_settings()[i].help);
-    }
-    for (const struct argp_option *option = command->options;
-         option != NULL && option->name != NULL; option++)
-        each(command, option->name, option->doc);
-    for (const char *flag = command->flags; flag != NULL && *flag != '\0';) {
-        size_t size = strcspn(flag, " ");
-        char name[64];
-        snprintf(name, sizeof name, "%.*s", (int)size - 2, flag + 2);
-        each(command, name, NULL);
-        flag += size + strspn(flag + size, " ");
+    const struct option_spec *spec = command->options;
+    for (; spec != NULL && spec->help != NULL; spec++) {
+        if (spec->name != NULL) each(command, spec->name, spec->help);
     }
     each(command, "help", "tells the flags");
 }
 
-static void print_word(const struct cli_command *command, const char *name, const char *help)
+/* Prints the actions of a command, if it has any, separated by spaces. */
+static void print_actions(const struct subcommand *command, const char *before, const char *after)
+{
+    if (command->actions == NULL) return;
+    fputs(before, stdout);
+    for (const char *at = command->actions; *at != '\0'; at++)
+        putchar(*at == '|' ? ' ' : *at);
+    fputs(after, stdout);
+}
+
+static void print_word(const struct subcommand *command, const char *name, const char *help)
 {
     (void)command;
     (void)help;
@@ -44,14 +43,15 @@ static void print_bash(void)
          "    COMPREPLY=()\n"
          "    if [[ $COMP_CWORD -eq 1 ]]; then");
     printf("        words='");
-    for (const struct cli_command *command = cli_commands(); command->name != NULL; command++)
-        printf("%s ", command->name);
+    for (size_t i = 0; cli_commands[i] != NULL; i++)
+        printf("%s ", cli_commands[i]->name);
     puts("help --help --version'\n"
          "    else\n"
          "        case $command in");
-    for (const struct cli_command *command = cli_commands(); command->name != NULL; command++) {
-        printf(
-            "        %s) words='%s", command->name, command->words != NULL ? command->words : "");
+    for (size_t i = 0; cli_commands[i] != NULL; i++) {
+        const struct subcommand *command = cli_commands[i];
+        printf("        %s) words='", command->name);
+        print_actions(command, "", "");
         each_flag(command, print_word);
         puts("' ;;");
     }
@@ -63,7 +63,7 @@ static void print_bash(void)
 }
 
 /* Single quotes and brackets mean something in zsh's descriptions. */
-static void print_described(const struct cli_command *command, const char *name, const char *help)
+static void print_described(const struct subcommand *command, const char *name, const char *help)
 {
     (void)command;
     printf(" '--%s", name);
@@ -84,8 +84,8 @@ static void print_zsh(void)
          "_duramen() {\n"
          "    local -a commands\n"
          "    commands=(");
-    for (const struct cli_command *command = cli_commands(); command->name != NULL; command++)
-        printf("        '%s:%s'\n", command->name, command->summary);
+    for (size_t i = 0; cli_commands[i] != NULL; i++)
+        printf("        '%s:%s'\n", cli_commands[i]->name, cli_commands[i]->summary);
     puts("    )\n"
          "    if (( CURRENT == 2 )); then\n"
          "        _describe command commands\n"
@@ -95,10 +95,11 @@ static void print_zsh(void)
          "    shift words\n"
          "    (( CURRENT-- ))\n"
          "    case $command in");
-    for (const struct cli_command *command = cli_commands(); command->name != NULL; command++) {
+    for (size_t i = 0; cli_commands[i] != NULL; i++) {
+        const struct subcommand *command = cli_commands[i];
         printf("    %s) _arguments", command->name);
         each_flag(command, print_described);
-        if (command->words != NULL) printf(" '1:action:(%s)'", command->words);
+        print_actions(command, " '1:action:(", ")'");
         puts(" '*:file:_files' ;;");
     }
     puts("    esac\n"
@@ -106,7 +107,7 @@ static void print_zsh(void)
          "_duramen \"$@\"");
 }
 
-static void print_fish_flag(const struct cli_command *command, const char *name, const char *help)
+static void print_fish_flag(const struct subcommand *command, const char *name, const char *help)
 {
     printf("complete -c duramen -n '__fish_seen_subcommand_from %s' -l %s", command->name, name);
     if (help != NULL) {
@@ -122,50 +123,26 @@ static void print_fish_flag(const struct cli_command *command, const char *name,
 static void print_fish(void)
 {
     puts("# fish completion of duramen; made by `duramen completion fish`");
-    for (const struct cli_command *command = cli_commands(); command->name != NULL; command++) {
+    for (size_t i = 0; cli_commands[i] != NULL; i++) {
+        const struct subcommand *command = cli_commands[i];
         printf("complete -c duramen -n __fish_use_subcommand -f -a %s -d '%s'\n", command->name,
             command->summary);
-        if (command->words != NULL)
-            printf("complete -c duramen -n '__fish_seen_subcommand_from %s' -f -a '%s'\n",
-                command->name, command->words);
+        if (command->actions != NULL)
+            printf("complete -c duramen -n '__fish_seen_subcommand_from %s'", command->name);
+        print_actions(command, " -f -a '", "'\n");
         each_flag(command, print_fish_flag);
     }
 }
 
-static error_t parse_shell(int key, char *argument, struct argp_state *state)
+static int run_completion(const struct command_line *line)
 {
-    const char **shell = state->input;
-    switch (key) {
-    case ARGP_KEY_ARG:
-        if (*shell != NULL) argp_error(state, "'%s' is one word too many", argument);
-        *shell = argument;
-        return 0;
-    case ARGP_KEY_NO_ARGS:
-        argp_error(state, "write which shell: bash, zsh or fish");
-        return 0;
-    default:
-        return ARGP_ERR_UNKNOWN;
-    }
-}
-
-int cli_completion(int argc, char **argv)
-{
-    static const struct argp argp = {.options = cli_no_options,
-        .parser = parse_shell,
-        .args_doc = "bash|zsh|fish",
-        .doc = "Prints the completions of a shell.\vExample:\n"
-               "  . <(duramen completion bash)"};
-    const char *shell = NULL;
-    cli_parse(&argp, argc, argv, &shell);
-    if (strcmp(shell, "bash") == 0) {
-        print_bash();
-    } else if (strcmp(shell, "zsh") == 0) {
-        print_zsh();
-    } else if (strcmp(shell, "fish") == 0) {
-        print_fish();
-    } else {
-        cli_complain("there are no completions for '%s'; there are for bash, zsh and fish", shell);
-        return CLI_USAGE;
-    }
+    static void (*const printers[])(void) = {print_bash, print_zsh, print_fish};
+    printers[line->action]();
     return CLI_DONE;
 }
+
+const struct subcommand cli_completion = {"completion", "print the completions of a shell",
+    run_completion, .usage = "bash|zsh|fish", 1, 1, .actions = "bash|zsh|fish",
+    .missing = "write which shell: bash, zsh or fish",
+    .doc = "Prints the completions of a shell.\vExample:\n"
+           "  . <(duramen completion bash)"};

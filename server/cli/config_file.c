@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/suggest.h"
 #include "base/text.h"
-#include "server/cli/config_internal.h"
-#include "server/cli/suggest.h"
+#include "server/cli/config.h"
 
 /* The configuration file: a setting a line, `name = value` or `name: value`. */
 
@@ -37,11 +37,10 @@ static void complain_line(struct file_reader *reader, const char *format, ...)
 /* What may have been meant by a name that no setting for files has. */
 static void complain_name(struct file_reader *reader, const char *name)
 {
-    const struct config_setting *settings = config_settings();
     struct suggest suggest;
     suggest_begin(&suggest, name);
     for (int i = 0; i < CONFIG_SETTINGS && config_find(name) < 0; i++) {
-        if (!settings[i].not_in_file) suggest_offer(&suggest, settings[i].name);
+        if (!config_settings[i].not_in_file) suggest_offer(&suggest, config_settings[i].name);
     }
     const char *meant = suggest_best(&suggest);
     complain_line(reader, "there is no setting '%.100s' for files%s%s%s", name,
@@ -52,7 +51,7 @@ static void complain_name(struct file_reader *reader, const char *name)
 static void take_pair(struct file_reader *reader, const char *name, const char *typed)
 {
     int index = config_find(name);
-    if (index < 0 || config_settings()[index].not_in_file) {
+    if (index < 0 || config_settings[index].not_in_file) {
         complain_name(reader, name);
         return;
     }

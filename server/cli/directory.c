@@ -6,38 +6,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "server/cli/client_http.h"
 #include "server/cli/operator.h"
 
 /* `duramen directory`: who has the right to a key, who waits for it, and the tree by which requests travel. */
 
-enum { KEY_BUCKET = OPERATOR_KEY_OWN + 0x30, EVENTS_SHOWN = 8 };
-
-const struct argp_option cli_directory_options[] = {NODE_OPTION,
-    {.name = "json", .key = CLI_KEY_JSON, .doc = "print the node's answer as it is"},
-    {.name = "bucket",
-        .key = KEY_BUCKET,
-        .arg = "NAME",
-        .doc = "the key's bucket; not needed if there is only one directory"},
-    {0}};
-
-struct directory_input {
-    struct operator_input common;
-    const char *bucket;
-};
-
-static error_t parse_directory(int key, char *argument, struct argp_state *state)
-{
-    struct directory_input *input = state->input;
-    if (key == KEY_BUCKET) {
-        input->bucket = argument;
-        return 0;
-    }
-    state->input = &input->common;
-    error_t error = operator_parse(key, argument, state);
-    state->input = input;
-    return error;
-}
+enum { EVENTS_SHOWN = 8 };
 
 /* ---- the tree ---- */
 
@@ -199,14 +172,9 @@ static void print_queue(const json_t *queue)
     puts(count > SHOWN ? ", ..." : "");
 }
 
-static int print_directory(const struct buffer *body, const char *node)
+static void print_directory(const json_t *view, const char *node)
 {
-    struct bytes text = buffer_view(body);
-    json_t *view = json_loadb((const char *)text.at, text.size, 0, NULL);
-    if (view == NULL) {
-        cli_complain("the answer of %s is no JSON", node);
-        return CLI_FAILED;
-    }
+    (void)node;
     const char *state = text_of(view, "state");
     bool held = strcmp(state, "held") == 0;
     printf("key         %s in %s\n", text_of(view, "key"), text_of(view, "bucket"));
@@ -230,44 +198,21 @@ static int print_directory(const struct buffer *body, const char *node)
         json_is_true(json_object_get(view, "repairing")) ? ", and one is under way" : "");
     print_tree(view);
     print_events(view);
-    json_decref(view);
-    return CLI_DONE;
 }
 
-int cli_directory(int argc, char **argv)
+static int run_directory(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_directory_options,
-        .parser = parse_directory,
-        .args_doc = "KEY",
-        .doc = "Shows who has the exclusive right to a key of a directory bucket, who waits for "
-               "it, and the tree by which requests for it travel: each vertex stands below the one "
-               "that its link leads to, and the queue ends at the first."};
-    struct directory_input input = {.common = operator_defaults(1)};
-    cli_parse(&argp, argc, argv, &input);
-    if (input.common.word_count == 0) {
-        cli_complain("which key? write: directory KEY");
-        return CLI_USAGE;
-    }
     char path[16 + BUCKET_ROOM + KEY_ROOM] = "/directory/";
-    char *bucket = operator_directory(&input.common, input.bucket);
-    if (bucket == NULL) return CLI_FAILED;
-    bool fits = strlen(bucket) <= 64 && client_path_add(path, sizeof path, bytes_of_text(bucket));
-    size_t used = strlen(path);
-    free(bucket);
-    path[used] = '/';
-    path[used + 1] = '\0';
-    if (!fits || !client_path_add(path, sizeof path, bytes_of_text(input.common.words[0]))) {
-        cli_complain("a key has up to 400 bytes, and the name of its bucket up to 64");
-        return CLI_USAGE;
-    }
-    struct buffer body = {0};
-    int code = CLI_FAILED;
-    if (operator_fetch(&input.common, path, &body)) {
-        struct bytes text = buffer_view(&body);
-        code = input.common.json ? CLI_DONE : print_directory(&body, input.common.node);
-        if (input.common.json && fwrite(text.at, 1, text.size, stdout) != text.size)
-            code = CLI_FAILED;
-    }
-    buffer_deinit(&body);
-    return code;
+    int code = operator_directory_path(line->values, "/", line->words[0], path, sizeof path);
+    return code != CLI_DONE ? code : operator_show(line->values, path, print_directory);
 }
+
+static const struct option_spec options[] = {
+    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), BUCKET_OPTION, {0}};
+
+const struct subcommand cli_directory = {"directory",
+    "show who has the right to a key, and who waits for it", run_directory, OPERATOR(options),
+    "KEY", 1, 1, .missing = "which key? write: directory KEY",
+    .doc = "Shows who has the exclusive right to a key of a directory bucket, who waits for "
+           "it, and the tree by which requests for it travel: each vertex stands below the one "
+           "that its link leads to, and the queue ends at the first."};

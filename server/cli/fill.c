@@ -1,15 +1,13 @@
 #define _GNU_SOURCE
 #include <errno.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "base/thread.h"
 #include "cluster/op/fill_source.h"
-#include "server/cli/cli.h"
-#include "server/cli/client_http.h"
+#include "server/cli/operator.h"
 #include "storage/archive/backup.h"
 
 /* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and
@@ -56,8 +54,7 @@ struct fill_run {
     struct batch *open; /* is being filled */
     bool terminal;
     double began, shown;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
+    struct thread lanes[LANES]; /* all share the lock of the first */
     /* under the lock: */
     struct batch *first, *last; /* in the file's order, until all before them are acknowledged */
     struct batch *unsent; /* the first that no lane has taken */
@@ -71,50 +68,7 @@ struct fill_run {
     char detail[512];
 };
 
-static double now_s(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-}
-
 /* ---- asking ---- */
-
-struct answer_text {
-    char at[256];
-    size_t size;
-};
-
-static bool collect(void *ctx, struct bytes bytes)
-{
-    struct answer_text *text = ctx;
-    if (text->size + bytes.size >= sizeof text->at) return false;
-    memcpy(text->at + text->size, bytes.at, bytes.size);
-    text->size += bytes.size;
-    return true;
-}
-
-/* One request: *status_out as of client_get(). number_out: the one number of the answer. */
-static enum err ask(struct fill_run *run, const char *parameters, struct bytes body,
-    uint64_t *number_out, long *status_out, char *detail, size_t detail_size)
-{
-    char path[PATH_SIZE];
-    struct answer_text answer = {0};
-    snprintf(path, sizeof path, "/restore/%s?%s", run->id, parameters);
-    struct client_request request = {.node = run->node,
-        .path = path,
-        .what = "the restore",
-        .password = run->password,
-        .post = body.at == NULL,
-        .put = body,
-        .status_out = status_out,
-        .on_body = collect,
-        .ctx = &answer};
-    TRY(client_get(&request, detail, detail_size));
-    const char *colon = strchr(answer.at, ':');
-    *number_out = colon == NULL ? 0 : strtoull(colon + 1, NULL, 10);
-    return OK;
-}
 
 /* What may pass by itself: nobody answers, no leader, no room. */
 static bool worth_another_try(enum err err, long status)
@@ -122,22 +76,36 @@ static bool worth_another_try(enum err err, long status)
     return err == ERR_CLOSED || status == 429 || status == 503 || status == 504;
 }
 
-/* Asks until there is an answer, and returns its status; `detail` says why it is not 200. */
+/* Asks until there is an answer, and returns its status; `detail` says why it is not 200. *number_out: the one
+ * number of the answer. */
 static long ask_patiently(struct fill_run *run, const char *parameters, struct bytes body,
     uint64_t *number_out, char *detail, size_t detail_size)
 {
-    double began = now_s();
+    char path[PATH_SIZE];
+    snprintf(path, sizeof path, "/restore/%s?%s", run->id, parameters);
+    struct client_request request = {.node = run->node,
+        .path = path,
+        .what = "the restore",
+        .password = run->password,
+        .post = body.at == NULL,
+        .put = body};
+    double began = cli_now_s();
     for (;;) {
-        long status = 0;
-        enum err err = ask(run, parameters, body, number_out, &status, detail, detail_size);
+        enum err err = client_send(&request);
+        long status = request.status;
+        json_t *answer = operator_json(&request);
+        *number_out =
+            (uint64_t)json_integer_value(json_object_iter_value(json_object_iter(answer)));
+        json_decref(answer);
         if (err == OK) return 200;
-        pthread_mutex_lock(&run->lock);
+        snprintf(detail, detail_size, "%s", request.detail);
+        thread_lock(run->lanes);
         double since = run->progressed > began ? run->progressed : began;
-        double waited = now_s() - since;
+        double waited = cli_now_s() - since;
         bool gives_up = run->failed || !worth_another_try(err, status) || waited > PATIENCE_S;
         bool tells = !gives_up && !run->told && waited > TELL_S;
         if (tells) run->told = true;
-        pthread_mutex_unlock(&run->lock);
+        thread_unlock(run->lanes);
         if (gives_up) return status == 200 ? 0 : status;
         if (tells) cli_complain("%s; trying again for %d s", detail, PATIENCE_S);
         usleep(200000);
@@ -156,7 +124,7 @@ static void free_batch(struct batch *batch)
 /* under the lock: forgets what is acknowledged up to the first that is not */
 static void take_progress(struct fill_run *run)
 {
-    run->progressed = now_s();
+    run->progressed = cli_now_s();
     while (run->first != NULL && run->first->done) {
         struct batch *batch = run->first;
         run->first = batch->next;
@@ -196,22 +164,22 @@ static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t do
     return status == 200;
 }
 
-static void *lane(void *argument)
+static void lane(void *argument)
 {
     struct fill_run *run = argument;
     char detail[512];
-    pthread_mutex_lock(&run->lock);
+    thread_lock(run->lanes);
     while (!run->failed && (run->unsent != NULL || !run->ended)) {
         struct batch *batch = run->unsent;
         if (batch == NULL) {
-            pthread_cond_wait(&run->changed, &run->lock);
+            thread_wait(run->lanes);
             continue;
         }
         run->unsent = batch->next;
         uint64_t keys, done = done_in_all(run);
-        pthread_mutex_unlock(&run->lock);
+        thread_unlock(run->lanes);
         bool sent = deliver(run, batch, done, detail, sizeof detail, &keys);
-        pthread_mutex_lock(&run->lock);
+        thread_lock(run->lanes);
         batch->done = sent;
         run->keys += keys;
         if (sent) take_progress(run);
@@ -219,20 +187,17 @@ static void *lane(void *argument)
             run->failed = true;
             snprintf(run->detail, sizeof run->detail, "%s", detail);
         }
-        pthread_cond_broadcast(&run->changed);
+        thread_wake(run->lanes);
     }
-    pthread_mutex_unlock(&run->lock);
-    return NULL;
+    thread_unlock(run->lanes);
 }
 
 /* under the lock */
 static void show(struct fill_run *run)
 {
-    double now = now_s();
-    if (!run->terminal || now - run->shown < 0.1 || run->entries == 0) return;
-    run->shown = now;
+    if (!run->terminal || run->entries == 0 || !cli_progress_due(&run->shown)) return;
     double part = (double)run->done / (double)run->entries;
-    double seconds = now - run->began;
+    double seconds = run->shown - run->began;
     double fresh = (double)(run->done - run->from) / (double)run->entries;
     cli_bar(part, (double)run->done_bytes, seconds, fresh > 0 ? seconds * (1 - part) / fresh : 0);
 }
@@ -240,14 +205,7 @@ static void show(struct fill_run *run)
 /* under the lock: until something changes, or it is time to show it */
 static void wait_a_little(struct fill_run *run)
 {
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += 100000000;
-    if (until.tv_nsec >= 1000000000) {
-        until.tv_nsec -= 1000000000;
-        until.tv_sec++;
-    }
-    (void)pthread_cond_clockwait(&run->changed, &run->lock, CLOCK_MONOTONIC, &until);
+    thread_wait_for(run->lanes, 100000000);
     show(run);
 }
 
@@ -258,7 +216,7 @@ static enum err push(struct fill_run *run)
     if (batch == NULL) return OK;
     run->open = NULL;
     batch->to = run->read;
-    pthread_mutex_lock(&run->lock);
+    thread_lock(run->lanes);
     while (!run->failed && run->waiting > 0 &&
         (run->waiting >= WAITING_BATCHES || run->waiting_bytes + batch->bytes > WAITING_BYTES))
         wait_a_little(run);
@@ -270,9 +228,9 @@ static enum err push(struct fill_run *run)
         if (run->unsent == NULL) run->unsent = batch;
         run->waiting++;
         run->waiting_bytes += batch->bytes;
-        pthread_cond_broadcast(&run->changed);
+        thread_wake(run->lanes);
     }
-    pthread_mutex_unlock(&run->lock);
+    thread_unlock(run->lanes);
     if (failed) free_batch(batch);
     return failed ? ERR_CLOSED : OK;
 }
@@ -284,10 +242,8 @@ static enum err look(void *ctx, struct bytes raw)
 {
     struct fill_run *run = ctx;
     char size[32];
-    if (run->terminal && now_s() - run->shown > 0.1) {
-        run->shown = now_s();
+    if (run->terminal && cli_progress_due(&run->shown))
         fprintf(stderr, "\rchecked %s\033[K", cli_bytes((double)run->bytes, size, sizeof size));
-    }
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
@@ -391,22 +347,22 @@ static bool begin(struct fill_run *run, char *detail, size_t detail_size)
 static enum err send_all(
     struct fill_run *run, const char *file, struct backup_info *info, char *detail, size_t size)
 {
-    pthread_t lanes[LANES];
+    struct thread_config config = {.name = "restore", .run = lane, .ctx = run};
     int started = 0;
-    while (started < LANES && pthread_create(&lanes[started], NULL, lane, run) == 0)
+    while (started < LANES && thread_start(&run->lanes[started], config) == OK)
         started++;
     enum err err =
         started == 0 ? ERR_NOMEM : backup_read(file, send_entries, run, info, detail, size);
     if (err == OK) err = push(run);
-    pthread_mutex_lock(&run->lock);
+    thread_lock(run->lanes);
     run->ended = true;
     run->failed = run->failed || err != OK;
-    pthread_cond_broadcast(&run->changed);
+    thread_wake(run->lanes);
     while (!run->failed && run->first != NULL)
         wait_a_little(run);
-    pthread_mutex_unlock(&run->lock);
+    thread_unlock(run->lanes);
     for (int i = 0; i < started; i++)
-        pthread_join(lanes[i], NULL);
+        thread_join(&run->lanes[i]);
     while (run->first != NULL) {
         struct batch *next = run->first->next;
         free_batch(run->first);
@@ -427,7 +383,7 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, c
     run->from = run->done = from;
     run->read = run->done_bytes = 0;
     run->ended = false;
-    run->began = run->progressed = now_s();
+    run->began = run->progressed = cli_now_s();
     enum err err = send_all(run, file, &info, detail, size);
     if (run->terminal) fputs("\r\033[K", stderr);
     if (err != OK || info.checksum == checked->checksum) return err;
@@ -488,8 +444,6 @@ int cli_fill(const char *file, const char *node, const char *password)
     run->node = node;
     run->password = password;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    pthread_mutex_init(&run->lock, NULL);
-    pthread_cond_init(&run->changed, NULL);
     enum err err = backup_read(file, look, run, &info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
@@ -503,8 +457,6 @@ int cli_fill(const char *file, const char *node, const char *password)
     } else {
         cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
     }
-    pthread_cond_destroy(&run->changed);
-    pthread_mutex_destroy(&run->lock);
     source_deinit(&run->source);
     buffer_deinit(&run->room.value);
     free(run);

@@ -6,77 +6,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "server/cli/cli.h"
+#include "server/cli/operator.h"
 #include "server/cli/paths.h"
 #include "storage/archive/backup.h"
 
 /* The commands that work on files while no node runs on them: restore and verify. */
-
-const struct argp_option cli_restore_options[] = {
-    {.name = "in", .key = CLI_KEY_IN, .arg = "FILE", .doc = "the backup; - is standard input"},
-    {.name = "data",
-        .key = CLI_KEY_DATA,
-        .arg = "DIR",
-        .doc = "the new data folder; must be absent or empty"},
-    {.name = "node",
-        .key = CLI_KEY_NODE,
-        .arg = "HOST:HTTPPORT",
-        .doc = "instead of --data: fill the empty cluster that this node belongs to"},
-    {.name = "password-file",
-        .key = CLI_KEY_PASSWORD_FILE,
-        .arg = "FILE",
-        .doc = "file whose first line is the password, if the node wants one"},
-    {.name = "dry-run", .key = CLI_KEY_DRY_RUN, .doc = "read and check everything, change nothing"},
-    {0}};
-
-struct folder_input {
-    const char *in;
-    const char *data;
-    bool dry_run;
-    const char *path; /* of verify */
-    char node[CLI_NODE_SIZE];
-    char password[CLI_PASSWORD_SIZE];
-};
-
-static error_t parse_folder(int key, char *argument, struct argp_state *state)
-{
-    struct folder_input *input = state->input;
-    switch (key) {
-    case CLI_KEY_IN:
-        input->in = argument;
-        return 0;
-    case CLI_KEY_DATA:
-        input->data = argument;
-        return 0;
-    case CLI_KEY_DRY_RUN:
-        input->dry_run = true;
-        return 0;
-    case CLI_KEY_NODE:
-        cli_node_flag(argument, input->node, state);
-        return 0;
-    case CLI_KEY_PASSWORD_FILE:
-        cli_password_flag(argument, input->password, state);
-        return 0;
-    default:
-        return ARGP_ERR_UNKNOWN;
-    }
-}
-
-static error_t parse_verify(int key, char *argument, struct argp_state *state)
-{
-    struct folder_input *input = state->input;
-    switch (key) {
-    case ARGP_KEY_ARG:
-        if (input->path != NULL) argp_error(state, "'%s' is one word too many", argument);
-        input->path = argument;
-        return 0;
-    case ARGP_KEY_NO_ARGS:
-        argp_error(state, "write what to verify: a data folder or a backup file");
-        return 0;
-    default:
-        return ARGP_ERR_UNKNOWN;
-    }
-}
 
 /* Damage is exit code 3, whatever shape it has. */
 static int exit_code_of(enum err err)
@@ -89,12 +23,7 @@ static int exit_code_of(enum err err)
 
 static void show_restore(void *ctx, uint64_t done, uint64_t total)
 {
-    struct timespec *shown = ctx, now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    double since =
-        (double)(now.tv_sec - shown->tv_sec) + (double)(now.tv_nsec - shown->tv_nsec) / 1e9;
-    if (since < 0.1) return;
-    *shown = now;
+    if (!cli_progress_due(ctx)) return;
     if (total > 0)
         fprintf(stderr, "\r%llu of %llu, %.0f%%\033[K", (unsigned long long)done,
             (unsigned long long)total, 100.0 * (double)done / (double)total);
@@ -125,41 +54,29 @@ void cli_note_time(int64_t time_ms)
             (long long)ahead_s);
 }
 
-int cli_restore(int argc, char **argv)
+static int run_restore(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_restore_options,
-        .parser = parse_folder,
-        .doc =
-            "Makes a data folder from a backup, which appears only when all of it is on disk, or "
-            "fills a running, empty cluster of any size. If that is broken off, the same "
-            "command goes on.\vExamples:\n"
-            "  duramen restore --in monday.backup --data ./data\n"
-            "  duramen restore --in monday.backup --node db1:7380"};
-    struct folder_input input = {0};
-    cli_parse(&argp, argc, argv, &input);
-    bool running = input.node[0] != '\0';
-    if (input.in == NULL || (input.data == NULL && !running && !input.dry_run)) {
-        cli_complain("restore needs --in FILE and --data DIR, or --node HOST:HTTPPORT");
+    const struct operator_input *input = line->values;
+    bool running = input->node_count > 0;
+    if (input->in == NULL || (input->data == NULL && !running && !input->dry_run))
+        subcommand_refuse(line, "give --in FILE and --data DIR, or --node HOST:HTTPPORT");
+    if (input->node_count + (input->data != NULL) > 1)
+        subcommand_refuse(
+            line, "it goes into a folder (--data) or to one node of a cluster (--node), not both");
+    if (input->data != NULL &&
+        path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
-    }
-    if (running && input.data != NULL) {
-        cli_complain("restore goes into a folder (--data) or into a cluster (--node), not both");
-        return CLI_USAGE;
-    }
-    if (input.data != NULL &&
-        path_check("--data", "folder", input.data, cli_complain_setting, NULL) != OK)
-        return CLI_USAGE;
-    if (running && !input.dry_run)
-        return cli_fill(input.in, input.node, input.password[0] != '\0' ? input.password : NULL);
+    if (running && !input->dry_run)
+        return cli_fill(input->in, operator_node(input), operator_password(input));
     struct backup_info info = {0};
     char detail[512] = "";
-    struct timespec shown = {0};
+    double shown = 0;
     bool terminal = isatty(STDERR_FILENO) != 0;
     enum err err;
-    if (input.data == NULL)
-        err = backup_verify(input.in, &info, detail, sizeof detail);
+    if (input->data == NULL)
+        err = backup_verify(input->in, &info, detail, sizeof detail);
     else
-        err = backup_restore(input.in, input.data, input.dry_run, terminal ? show_restore : NULL,
+        err = backup_restore(input->in, input->data, input->dry_run, terminal ? show_restore : NULL,
             &shown, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
     if (err != OK) {
@@ -167,10 +84,29 @@ int cli_restore(int argc, char **argv)
         return exit_code_of(err);
     }
     cli_note_time(info.time_ms);
-    print_backup(input.dry_run ? input.in : input.data, &info,
-        input.dry_run ? "can be restored" : "restored");
+    print_backup(input->dry_run ? input->in : input->data, &info,
+        input->dry_run ? "can be restored" : "restored");
     return CLI_DONE;
 }
+
+static const struct option_spec restore_options[] = {
+    {"in", "FILE", OPTION_TEXT, INPUT(in), "", "the backup; - is standard input"},
+    {"data", "DIR", OPTION_TEXT, INPUT(data), "", "the new data folder; must be absent or empty"},
+    {"node", "HOST:HTTPPORT", .fallback = "",
+        "instead of --data: fill the empty cluster that this node belongs to",
+        .take = operator_take_nodes},
+    PASSWORD_OPTION,
+    {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
+        "read and check everything, change nothing"},
+    {0}};
+
+const struct subcommand cli_restore = {"restore",
+    "make a data folder from a backup, or fill a cluster", run_restore, OPERATOR(restore_options),
+    .doc = "Makes a data folder from a backup, which appears only when all of it is on disk, or "
+           "fills a running, empty cluster of any size. If that is broken off, the same "
+           "command goes on.\vExamples:\n"
+           "  duramen restore --in monday.backup --data ./data\n"
+           "  duramen restore --in monday.backup --node db1:7380"};
 
 static void print_damage(void *ctx, const char *sentence)
 {
@@ -202,31 +138,30 @@ static int verify_folder(const char *path)
     return CLI_DONE;
 }
 
-int cli_verify(int argc, char **argv)
+static int run_verify(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_no_options,
-        .parser = parse_verify,
-        .args_doc = "DIR|FILE",
-        .doc =
-            "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
-            "input). Exit code 3 and a line for each damage on standard error if there is any."};
-    struct folder_input input = {0};
-    cli_parse(&argp, argc, argv, &input);
+    const char *path = line->words[0];
     struct stat status;
-    bool standard_input = strcmp(input.path, "-") == 0;
-    if (!standard_input && stat(input.path, &status) != 0) {
-        cli_complain("%s cannot be looked at: %m", input.path);
+    bool standard_input = strcmp(path, "-") == 0;
+    if (!standard_input && stat(path, &status) != 0) {
+        cli_complain("%s cannot be looked at: %m", path);
         return CLI_FAILED;
     }
-    if (!standard_input && S_ISDIR(status.st_mode)) return verify_folder(input.path);
+    if (!standard_input && S_ISDIR(status.st_mode)) return verify_folder(path);
 
     struct backup_info info = {0};
     char detail[512] = "";
-    enum err err = backup_verify(input.path, &info, detail, sizeof detail);
+    enum err err = backup_verify(path, &info, detail, sizeof detail);
     if (err != OK) {
-        cli_complain("%s: %s", input.path, detail[0] != '\0' ? detail : err_text(err));
+        cli_complain("%s: %s", path, detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
-    print_backup(input.path, &info, "sound");
+    print_backup(path, &info, "sound");
     return CLI_DONE;
 }
+
+const struct subcommand cli_verify = {"verify",
+    "check every checksum of a stopped node's folder or of a backup", run_verify,
+    .usage = "DIR|FILE", 1, 1, .missing = "write what to verify: a data folder or a backup file",
+    .doc = "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
+           "input). Exit code 3 and a line for each damage on standard error if there is any."};

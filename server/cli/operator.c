@@ -9,81 +9,45 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "base/buffer.h"
-#include "server/cli/cli.h"
-#include "server/cli/client_http.h"
-#include "server/cli/config.h"
+#include "base/text.h"
 #include "server/cli/operator.h"
 #include "server/cli/paths.h"
 #include "storage/archive/backup.h"
 
 /* The commands that talk to a running node: status, member, leader, compact and backup. */
 
-enum { KEY_RANGE = OPERATOR_KEY_OWN, KEY_LOCAL, STATUS_MAX = 64 << 20 };
-
-const struct argp_option cli_status_options[] = {NODE_OPTION,
-    {.name = "json", .key = CLI_KEY_JSON, .doc = "print the node's answer as it is"}, {0}};
-const struct argp_option cli_member_options[] = {NODE_OPTION, {0}};
-const struct argp_option cli_compact_options[] = {NODE_OPTION, {0}};
-const struct argp_option cli_leader_options[] = {NODE_OPTION,
-    {.name = "range",
-        .key = KEY_RANGE,
-        .arg = "N",
-        .doc = "only the range with this id (0 is the meta range); else all"},
-    {0}};
-const struct argp_option cli_route_options[] = {NODE_OPTION,
-    {.name = "json", .key = CLI_KEY_JSON, .doc = "print the node's answer as it is"}, {0}};
-const struct argp_option cli_backup_options[] = {NODE_OPTION,
-    {.name = "out",
-        .key = CLI_KEY_OUT,
-        .arg = "FILE",
-        .doc = "where the backup goes; - is standard output"},
-    {.name = "local",
-        .key = KEY_LOCAL,
-        .doc = "only what this node itself has, perhaps old: when a majority is lost for good"},
-    {0}};
-
-error_t operator_parse(int key, char *argument, struct argp_state *state)
+bool operator_add_node(struct operator_input *input, struct bytes address)
 {
-    struct operator_input *input = state->input;
-    switch (key) {
-    case CLI_KEY_NODE:
-        cli_node_flag(argument, input->node, state);
-        return 0;
-    case CLI_KEY_PASSWORD_FILE:
-        cli_password_flag(argument, input->password, state);
-        return 0;
-    case CLI_KEY_JSON:
-        input->json = true;
-        return 0;
-    case KEY_LOCAL:
-        input->local = true;
-        return 0;
-    case CLI_KEY_OUT:
-        input->out = argument;
-        return 0;
-    case KEY_RANGE:
-        if (argument[0] == '\0' || strlen(argument) > 5 ||
-            strspn(argument, "0123456789") != strlen(argument))
-            argp_error(state, "--range takes the id of a range, a number");
-        input->range = argument;
-        return 0;
-    case ARGP_KEY_ARG:
-        if (input->word_count == input->word_max)
-            argp_error(state, "'%s' is one word too many", argument);
-        input->words[input->word_count++] = argument;
-        return 0;
-    default:
-        return ARGP_ERR_UNKNOWN;
+    char node[OPTION_ADDRESS_SIZE];
+    if (option_address(address, node, sizeof node) != OK || strcmp(node, "off") == 0) return false;
+    for (size_t i = 0; i < input->node_count; i++) {
+        if (strcmp(input->nodes[i], node) == 0) return true;
     }
+    if (input->node_count < OPERATOR_NODES_MAX)
+        memcpy(input->nodes[input->node_count++], node, sizeof node);
+    return true;
 }
 
-struct operator_input operator_defaults(size_t words)
+const char *operator_take_nodes(void *values, const char *text)
 {
-    return (struct operator_input){.node = "127.0.0.1:7380", .word_max = words};
+    struct operator_input *input = values;
+    input->node_count = 0;
+    do {
+        size_t size = strcspn(text, ",");
+        if (!operator_add_node(input, bytes_of(text, size)))
+            return "write HOST:HTTPPORT (for get and set any HOST:PORT), a port alone or "
+                   "[::1]:PORT, several separated by commas";
+        text += size + (text[size] == ',');
+    } while (*text != '\0');
+    return NULL;
+}
+
+const char *operator_take_password(void *values, const char *text)
+{
+    cli_password_flag(text, ((struct operator_input *)values)->password);
+    return NULL;
 }
 
 const char *operator_password(const struct operator_input *input)
@@ -91,10 +55,66 @@ const char *operator_password(const struct operator_input *input)
     return input->password[0] != '\0' ? input->password : NULL;
 }
 
-bool operator_collect(void *ctx, struct bytes bytes)
+static enum err send_in_turn(struct operator_input *input, struct client_request *request)
 {
-    struct buffer *body = ctx;
-    return body->size + bytes.size <= STATUS_MAX && buffer_append(body, bytes.at, bytes.size) == OK;
+    request->password = operator_password(input);
+    for (;; input->current++) {
+        request->node = operator_node(input);
+        enum err err = client_send(request);
+        if (request->sent || input->current + 1 == input->node_count) return err;
+    }
+}
+
+bool operator_send(struct operator_input *input, struct client_request *request)
+{
+    if (send_in_turn(input, request) == OK) return true;
+    cli_complain("%s", request->detail);
+    buffer_deinit(&request->answer);
+    return false;
+}
+
+json_t *operator_json(struct client_request *request)
+{
+    json_t *answer = json_loadb((const char *)request->answer.at, request->answer.size, 0, NULL);
+    buffer_deinit(&request->answer);
+    return answer;
+}
+
+json_t *operator_fetch(struct operator_input *input, const char *path)
+{
+    struct client_request request = {.path = path};
+    if (!operator_send(input, &request)) return NULL;
+    json_t *answer = operator_json(&request);
+    if (answer == NULL) cli_complain("the answer of %s is no JSON", request.node);
+    return answer;
+}
+
+int operator_show(struct operator_input *input, const char *path,
+    void (*print)(const json_t *answer, const char *node))
+{
+    if (input->json) {
+        struct client_request request = {.path = path};
+        if (!operator_send(input, &request)) return CLI_FAILED;
+        struct bytes text = text_without_end(buffer_view(&request.answer));
+        if (text.size > 0) printf("%.*s\n", (int)text.size, (const char *)text.at);
+        buffer_deinit(&request.answer);
+        return CLI_DONE;
+    }
+    json_t *answer = operator_fetch(input, path);
+    if (answer == NULL) return CLI_FAILED;
+    print(answer, operator_node(input));
+    json_decref(answer);
+    return CLI_DONE;
+}
+
+int operator_change(struct operator_input *input, const char *path)
+{
+    struct client_request request = {.path = path, .post = true};
+    if (!operator_send(input, &request)) return CLI_FAILED;
+    json_t *answer = operator_json(&request);
+    puts(answer == NULL ? "done" : text_of(answer, "done"));
+    json_decref(answer);
+    return CLI_DONE;
 }
 
 /* status */
@@ -105,10 +125,11 @@ static const char *version_of(const json_t *member)
     return version[0] == '\0' ? "older" : version;
 }
 
-static void print_members(const json_t *members)
+static void print_members(const json_t *status, const char *node)
 {
+    (void)node;
     size_t index;
-    const json_t *member;
+    const json_t *member, *members = json_object_get(status, "members");
     printf("\n%-20s %-8s %-22s %-22s %-22s %-12s %s\n", "MEMBER", "STATE", "RESP", "HTTP", "PEER",
         "ZONE", "VERSION");
     json_array_foreach(members, index, member)
@@ -266,15 +287,8 @@ static void print_full(const json_t *members)
     }
 }
 
-static int print_status(const struct buffer *body, const char *node)
+static void print_status(const json_t *status, const char *node)
 {
-    json_error_t error;
-    struct bytes text = buffer_view(body);
-    json_t *status = json_loadb((const char *)text.at, text.size, 0, &error);
-    if (status == NULL) {
-        cli_complain("the answer of %s is no JSON (line %d: %s)", node, error.line, error.text);
-        return CLI_FAILED;
-    }
     printf("node        %s at %s, version %s\n", text_of(status, "node"), node,
         text_of(status, "version"));
     printf("cluster     %s\n", text_of(status, "cluster_id"));
@@ -285,216 +299,119 @@ static int print_status(const struct buffer *body, const char *node)
         number_of(wal, "last"), number_of(wal, "durable"), number_of(wal, "checkpoint"),
         cli_bytes((double)number_of(wal, "bytes"), size, sizeof size), text_of(status, "io"));
     print_details(status);
-    print_members(json_object_get(status, "members"));
+    print_members(status, node);
     print_ranges(json_object_get(status, "ranges"));
     print_trouble(json_object_get(status, "ranges"));
     print_full(json_object_get(status, "members"));
     print_between(status);
-    json_decref(status);
-    return CLI_DONE;
 }
 
-bool operator_fetch(const struct operator_input *input, const char *path, struct buffer *body)
+static int run_status(const struct command_line *line)
 {
-    char detail[512];
-    struct client_request request = {.node = input->node,
-        .path = path,
-        .password = operator_password(input),
-        .on_body = operator_collect,
-        .ctx = body};
-    if (client_get(&request, detail, sizeof detail) == OK) return true;
-    cli_complain("%s", detail);
-    return false;
+    return operator_show(line->values, "/status", print_status);
 }
 
-int cli_status(int argc, char **argv)
-{
-    static const struct argp argp = {.options = cli_status_options,
-        .parser = operator_parse,
-        .doc = "Shows a node and its cluster: members, leaders, lag, log, memory, disk, health."};
-    struct operator_input input = operator_defaults(0);
-    cli_parse(&argp, argc, argv, &input);
-    struct buffer body = {0};
-    int code = CLI_FAILED;
-    if (operator_fetch(&input, "/status", &body)) {
-        if (input.json) {
-            struct bytes text = buffer_view(&body);
-            fwrite(text.at, 1, text.size, stdout);
-            if (text.size > 0 && text.at[text.size - 1] != '\n') putchar('\n');
-            code = CLI_DONE;
-        } else {
-            code = print_status(&body, input.node);
-        }
-    }
-    buffer_deinit(&body);
-    return code;
-}
+static const struct option_spec status_options[] = {
+    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), {0}};
+
+const struct subcommand cli_status = {"status",
+    "show members, ranges, log, memory, disk and health of a node", run_status,
+    OPERATOR(status_options),
+    .doc = "Shows a node and its cluster: members, leaders, lag, log, memory, disk, health."};
 
 /* member, leader */
 
-int operator_change(const struct operator_input *input, const char *path)
-{
-    char detail[512];
-    struct buffer body = {0};
-    struct client_request request = {.node = input->node,
-        .path = path,
-        .password = operator_password(input),
-        .post = true,
-        .on_body = operator_collect,
-        .ctx = &body};
-    int code = client_get(&request, detail, sizeof detail) == OK ? CLI_DONE : CLI_FAILED;
-    if (code == CLI_DONE) {
-        struct bytes text = buffer_view(&body);
-        json_t *answer = json_loadb((const char *)text.at, text.size, 0, NULL);
-        printf("%s\n", answer == NULL ? "done" : text_of(answer, "done"));
-        json_decref(answer);
-    } else {
-        cli_complain("%s", detail);
-    }
-    buffer_deinit(&body);
-    return code;
-}
-
-/* A change to a member, or to the ranges it has. */
-static int change(const struct operator_input *input, const char *action, const char *name)
+/* Sends a change to the member that the second word names, or to its ranges. `more`: further parameters. */
+static int change(const struct command_line *line, const char *more)
 {
     char path[512];
-    snprintf(path, sizeof path, "/admin/%s?name=", action);
-    if (!client_path_add(path, sizeof path, bytes_of_text(name))) {
-        cli_complain("'%.80s' is no name of a member", name);
-        return CLI_USAGE;
-    }
-    size_t used = strlen(path);
-    if (input->range != NULL) snprintf(path + used, sizeof path - used, "&range=%s", input->range);
-    return operator_change(input, path);
+    const char *action = line->words[0], *name = line->words[1];
+    if (name == NULL) subcommand_refuse(line, "%s needs the NAME of a member", action);
+    snprintf(path, sizeof path, "/admin/%s/%s?name=", line->command->name, action);
+    if (!client_path_add(path, sizeof path - strlen(more), bytes_of_text(name)))
+        subcommand_refuse(line, "'%.80s' is no name of a member", name);
+    snprintf(path + strlen(path), sizeof path - strlen(path), "%s", more);
+    return operator_change(line->values, path);
 }
 
-static int list_members(const struct operator_input *input)
+static int run_member(const struct command_line *line)
 {
-    struct buffer body = {0};
-    int code = CLI_FAILED;
-    if (operator_fetch(input, "/status", &body)) {
-        struct bytes text = buffer_view(&body);
-        json_t *status = json_loadb((const char *)text.at, text.size, 0, NULL);
-        print_members(json_object_get(status, "members"));
-        code = status != NULL ? CLI_DONE : CLI_FAILED;
-        json_decref(status);
-    }
-    buffer_deinit(&body);
-    return code;
+    if (strcmp(line->words[0], "list") != 0) return change(line, "");
+    if (line->word_count > 1) subcommand_refuse(line, "'%s' is one word too many", line->words[1]);
+    return operator_show(line->values, "/status", print_members);
 }
 
-int cli_member(int argc, char **argv)
+static const struct option_spec node_options[] = {NODE_OPTIONS, {0}};
+
+const struct subcommand cli_member = {"member", "list, remove or replace members of the cluster",
+    run_member, OPERATOR(node_options), "list\nremove NAME\nreplace NAME", 1, 2,
+    .actions = "list|remove|replace",
+    .missing = "write what to do: member list, member remove NAME or member replace NAME",
+    .doc = "Lists the members of the cluster, removes one for good, or takes the replicas away "
+           "from a dead one so that others carry them.\v"
+           "A change is refused if a quorum of some range would be lost by it."};
+
+static int run_leader(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_member_options,
-        .parser = operator_parse,
-        .args_doc = "list\nremove NAME\nreplace NAME",
-        .doc = "Lists the members of the cluster, removes one for good, or takes the replicas away "
-               "from a dead one so that others carry them.\v"
-               "A change is refused if a quorum of some range would be lost by it."};
-    struct operator_input input = operator_defaults(2);
-    cli_parse(&argp, argc, argv, &input);
-    const char *action = input.words[0];
-    if (action == NULL ||
-        (strcmp(action, "list") != 0 && strcmp(action, "remove") != 0 &&
-            strcmp(action, "replace") != 0)) {
-        cli_complain("write what to do: member list, member remove NAME or member replace NAME");
-        return CLI_USAGE;
-    }
-    if (strcmp(action, "list") == 0) {
-        if (input.word_count == 1) return list_members(&input);
-        cli_complain("'%s' is one word too many", input.words[1]);
-        return CLI_USAGE;
-    }
-    if (input.word_count < 2) {
-        cli_complain("member %s needs the NAME of a member", action);
-        return CLI_USAGE;
-    }
-    return change(
-        &input, strcmp(action, "remove") == 0 ? "member/remove" : "member/replace", input.words[1]);
+    const struct operator_input *input = line->values;
+    char range[24];
+    snprintf(range, sizeof range, "&range=%u", input->range);
+    return change(line, subcommand_given(line, "range") ? range : "");
 }
 
-int cli_leader(int argc, char **argv)
-{
-    static const struct argp argp = {.options = cli_leader_options,
-        .parser = operator_parse,
-        .args_doc = "transfer NAME",
-        .doc = "Moves the leadership of ranges to a member. It stays there for ten minutes, or "
-               "until the "
-               "node that it was taken from starts anew."};
-    struct operator_input input = operator_defaults(2);
-    cli_parse(&argp, argc, argv, &input);
-    if (input.word_count == 0 || strcmp(input.words[0], "transfer") != 0) {
-        cli_complain("write what to do: leader transfer NAME");
-        return CLI_USAGE;
-    }
-    if (input.word_count < 2) {
-        cli_complain("leader transfer needs the NAME of a member");
-        return CLI_USAGE;
-    }
-    return change(&input, "leader/transfer", input.words[1]);
-}
+static const struct option_spec leader_options[] = {NODE_OPTIONS,
+    {"range", "N", OPTION_NUMBER, INPUT(range), "",
+        "only the range with this id (0 is the meta range); else all", .most = 99999},
+    {0}};
+
+const struct subcommand cli_leader = {"leader", "move the leadership of ranges to a member",
+    run_leader, OPERATOR(leader_options), "transfer NAME", 1, 2, .actions = "transfer",
+    .missing = "write what to do: leader transfer NAME",
+    .doc = "Moves the leadership of ranges to a member. It stays there for ten minutes, or until "
+           "the node that it was taken from starts anew."};
 
 /* compact */
 
 struct store_state {
     double disk;
-    json_int_t compactions;
     bool compacting;
     char error[128];
 };
 
-static bool fetch_store(const struct operator_input *input, struct store_state *state_out)
+static bool fetch_store(struct operator_input *input, struct store_state *state_out)
 {
-    struct buffer body = {0};
-    bool known = operator_fetch(input, "/status", &body);
-    if (known) {
-        struct bytes text = buffer_view(&body);
-        json_t *status = json_loadb((const char *)text.at, text.size, 0, NULL);
-        const json_t *store = json_object_get(status, "store");
-        *state_out = (struct store_state){.disk = (double)number_of(store, "disk_bytes"),
-            .compactions = number_of(store, "compactions"),
-            .compacting = json_is_true(json_object_get(store, "compacting"))};
-        snprintf(
-            state_out->error, sizeof state_out->error, "%s", text_of(store, "compaction_error"));
-        json_decref(status);
-    }
-    buffer_deinit(&body);
-    return known;
+    json_t *status = operator_fetch(input, "/status");
+    if (status == NULL) return false;
+    input->node_count = input->current + 1; /* the store is this node's own: no other stands in */
+    const json_t *store = json_object_get(status, "store");
+    state_out->disk = (double)number_of(store, "disk_bytes");
+    state_out->compacting = json_is_true(json_object_get(store, "compacting"));
+    snprintf(state_out->error, sizeof state_out->error, "%s", text_of(store, "compaction_error"));
+    json_decref(status);
+    return true;
 }
 
-/* Of the node's own file: so it is not passed on to others. */
-static int compact(const struct operator_input *input)
+static int run_compact(const struct command_line *line)
 {
     enum { STEP_MS = 200 };
-    char detail[512], sizes[3][32];
+    struct operator_input *input = line->values;
+    char sizes[3][32];
     struct store_state before, after;
-    struct buffer ignored = {0};
-    struct client_request request = {.node = input->node,
-        .path = "/admin/compact",
-        .password = operator_password(input),
-        .post = true,
-        .on_body = operator_collect,
-        .ctx = &ignored};
-    if (!fetch_store(input, &before)) return CLI_FAILED;
-    enum err err = client_get(&request, detail, sizeof detail);
-    buffer_deinit(&ignored);
-    if (err != OK) {
-        cli_complain("%s", detail);
-        return CLI_FAILED;
-    }
+    struct client_request request = {.path = "/admin/compact", .post = true};
+    if (!fetch_store(input, &before) || !operator_send(input, &request)) return CLI_FAILED;
+    buffer_deinit(&request.answer);
     do {
         usleep(STEP_MS * 1000);
         if (!fetch_store(input, &after)) return CLI_FAILED;
     } while (after.compacting);
     if (strcmp(after.error, "-") != 0) {
-        cli_complain("%s gave nothing back: %s%s", input->node, after.error,
+        cli_complain("%s gave nothing back: %s%s", operator_node(input), after.error,
             strcmp(after.error, err_text(ERR_UNSUPPORTED)) == 0
                 ? "; the file system of its data folder cannot take space out of a file"
                 : "");
         return CLI_FAILED;
     }
-    printf("%s: the store takes %s of disk space, before %s; %s given back\n", input->node,
+    printf("%s: the store takes %s of disk space, before %s; %s given back\n", operator_node(input),
         cli_bytes(after.disk, sizes[0], sizeof sizes[0]),
         cli_bytes(before.disk, sizes[1], sizeof sizes[1]),
         cli_bytes(
@@ -502,16 +419,10 @@ static int compact(const struct operator_input *input)
     return CLI_DONE;
 }
 
-int cli_compact(int argc, char **argv)
-{
-    static const struct argp argp = {.options = cli_compact_options,
-        .parser = operator_parse,
-        .doc = "Gives the disk space of what was removed from a node, or left it for others, back "
-               "to the file system, while the node goes on. An idle node does this by itself."};
-    struct operator_input input = operator_defaults(0);
-    cli_parse(&argp, argc, argv, &input);
-    return compact(&input);
-}
+const struct subcommand cli_compact = {"compact",
+    "give a node's unused disk space back to the file system", run_compact, OPERATOR(node_options),
+    .doc = "Gives the disk space of what was removed from a node, or left it for others, back "
+           "to the file system, while the node goes on. An idle node does this by itself."};
 
 /* backup */
 
@@ -527,13 +438,8 @@ struct download {
     enum err wrong; /* what the check says of the bytes */
     struct backup_check check;
     bool terminal;
-    struct timespec started, shown;
+    double started_s, shown_s;
 };
-
-static double seconds_between(struct timespec from, struct timespec to)
-{
-    return (double)(to.tv_sec - from.tv_sec) + (double)(to.tv_nsec - from.tv_nsec) / 1e9;
-}
 
 /* True: the file was written past the memory, and is not any more. */
 static bool write_through_memory(int fd)
@@ -580,17 +486,14 @@ static void show_download(void *ctx, uint64_t received, uint64_t total)
 {
     struct download *download = ctx;
     const struct backup_check *check = &download->check;
-    struct timespec now;
     (void)total; /* nobody knows the bytes in advance, but about how many entries there are */
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    if (seconds_between(download->shown, now) < 0.1) return;
-    download->shown = now;
+    if (!cli_progress_due(&download->shown_s)) return;
     if (received == 0) {
         fputs("\rlooking for a moment at which all ranges stand still\033[K", stderr);
-        download->started = now;
+        download->started_s = download->shown_s;
         return;
     }
-    double elapsed = seconds_between(download->started, now);
+    double elapsed = download->shown_s - download->started_s;
     double part = check->expected == 0 ? 0 : (double)check->entries / (double)check->expected;
     if (part > 0.99) part = 0.99; /* it was an estimate */
     cli_bar(part, (double)received, elapsed, part > 0 ? elapsed * (1 - part) / part : -1);
@@ -603,7 +506,7 @@ static bool complain_of_download(
     if (download->error != 0)
         cli_complain("%s cannot be written: %s", input->out, strerror(download->error));
     else if (download->wrong == ERR_CLOSED)
-        cli_complain("%s has given the backup up: %s", input->node, why);
+        cli_complain("%s has given the backup up: %s", operator_node(input), why);
     else if (download->wrong != OK)
         cli_complain("the backup came over damaged or incomplete and was thrown away: %s",
             why[0] != '\0' ? why : err_text(download->wrong));
@@ -613,29 +516,26 @@ static bool complain_of_download(
 }
 
 /* False after complaining. */
-static bool fetch_backup(const struct operator_input *input, struct download *download)
+static bool fetch_backup(struct operator_input *input, struct download *download)
 {
     enum { PATIENCE_S = 300 }; /* it begins with a checkpoint */
-    char detail[512] = "";
     download->terminal = isatty(STDERR_FILENO) != 0;
-    clock_gettime(CLOCK_MONOTONIC, &download->started);
-    download->shown = download->started;
+    download->started_s = download->shown_s = cli_now_s();
     download->wrong = OK;
-    struct client_request request = {.node = input->node,
-        .path = input->local ? "/backup?consistency=local" : "/backup",
-        .password = operator_password(input),
+    struct client_request request = {.path = input->local ? "/backup?consistency=local" : "/backup",
         .patience_s = PATIENCE_S,
         .on_body = write_body,
         .on_progress = download->terminal ? show_download : NULL,
         .ctx = download};
-    enum err err = client_get(&request, detail, sizeof detail);
+    enum err err = send_in_turn(input, &request);
     if (download->terminal) fputs("\r\033[K", stderr);
     if (err == OK && !download->check.complete) {
         download->wrong = ERR_CORRUPT;
         snprintf(download->check.detail, sizeof download->check.detail, "it ends too early");
     }
-    return err == OK && download->wrong == OK ? true
-                                              : complain_of_download(input, download, detail);
+    return err == OK && download->wrong == OK
+        ? true
+        : complain_of_download(input, download, request.detail);
 }
 
 /* Makes the rename itself durable. */
@@ -720,7 +620,7 @@ static int open_stream(const char *out)
     return fd;
 }
 
-static int backup_to_stream(const struct operator_input *input, int fd)
+static int backup_to_stream(struct operator_input *input, int fd)
 {
     struct download download = {.fd = fd};
     if (isatty(fd)) {
@@ -769,7 +669,7 @@ static int open_partial(const char *partial)
 }
 
 /* A leader that dies while it sends takes its moment with it; the others have another one. */
-static bool fetch_whole(const struct operator_input *input, struct download *download)
+static bool fetch_whole(struct operator_input *input, struct download *download)
 {
     enum { TIMES = 3 };
     for (int time = 1;; time++) {
@@ -784,8 +684,8 @@ static bool fetch_whole(const struct operator_input *input, struct download *dow
 }
 
 /* Fills the file under its temporary name, checking what comes, and puts it in its place. */
-static int fill_and_rename(const struct operator_input *input, const char *partial,
-    const char *path, struct download *download)
+static int fill_and_rename(
+    struct operator_input *input, const char *partial, const char *path, struct download *download)
 {
     char size[32];
     if (!fetch_whole(input, download)) return CLI_FAILED;
@@ -812,7 +712,7 @@ static int fill_and_rename(const struct operator_input *input, const char *parti
     return CLI_DONE;
 }
 
-static int backup_to_file(const struct operator_input *input, const char *path)
+static int backup_to_file(struct operator_input *input, const char *path)
 {
     char *partial;
     if (asprintf(&partial, "%s.partial", path) < 0) return CLI_FAILED;
@@ -832,44 +732,31 @@ static int backup_to_file(const struct operator_input *input, const char *path)
     return code;
 }
 
-int cli_backup(int argc, char **argv)
+static int run_backup(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_backup_options,
-        .parser = operator_parse,
-        .doc =
-            "Copies the data of a running cluster, as of one moment, into one compressed and "
-            "checksummed file. Any node can be asked. FILE appears, or is replaced, only when the "
-            "whole backup is on disk "
-            "and was checked; until then it is called FILE.partial. A device or a named pipe takes "
-            "the backup as it comes.\v"
-            "Examples:\n"
-            "  duramen backup --out monday.backup\n"
-            "  duramen backup --node db1:7380 --out - | ssh vault 'cat > db1.backup'"};
-    struct operator_input input = operator_defaults(0);
-    cli_parse(&argp, argc, argv, &input);
-    if (input.out == NULL || input.out[0] == '\0') {
-        cli_complain("where shall the backup go? give --out FILE (- is standard output)");
-        return CLI_USAGE;
-    }
-    if (path_check("--out", "file", input.out, cli_complain_setting, NULL) != OK) return CLI_USAGE;
+    struct operator_input *input = line->values;
+    if (input->out == NULL || input->out[0] == '\0')
+        subcommand_refuse(
+            line, "where shall the backup go? give --out FILE (- is standard output)");
+    if (path_check("--out", "file", input->out, cli_complain_setting, NULL) != OK) return CLI_USAGE;
     signal(SIGPIPE, SIG_IGN); /* a reader that ends is an error to be told */
-    if (strcmp(input.out, "-") == 0) {
-        input.out = "standard output";
-        return backup_to_stream(&input, STDOUT_FILENO);
+    if (strcmp(input->out, "-") == 0) {
+        input->out = "standard output";
+        return backup_to_stream(input, STDOUT_FILENO);
     }
     char *path;
     int code = CLI_FAILED;
-    switch (judge_target(input.out, &path)) {
+    switch (judge_target(input->out, &path)) {
     case TARGET_NONE:
         break;
     case TARGET_FILE:
-        code = backup_to_file(&input, path);
+        code = backup_to_file(input, path);
         break;
     case TARGET_STREAM: {
-        int fd = open_stream(input.out);
-        if (fd >= 0) code = backup_to_stream(&input, fd);
+        int fd = open_stream(input->out);
+        if (fd >= 0) code = backup_to_stream(input, fd);
         if (fd >= 0 && close(fd) != 0 && code == CLI_DONE) {
-            cli_complain("%s cannot be written: %m", input.out);
+            cli_complain("%s cannot be written: %m", input->out);
             code = CLI_FAILED;
         }
         break;
@@ -878,3 +765,20 @@ int cli_backup(int argc, char **argv)
     free(path);
     return code;
 }
+
+static const struct option_spec backup_options[] = {NODE_OPTIONS,
+    {"out", "FILE", OPTION_TEXT, INPUT(out), "", "where the backup goes; - is standard output"},
+    {"local", NULL, OPTION_SWITCH, INPUT(local), "",
+        "only what this node itself has, perhaps old: when a majority is lost for good"},
+    {0}};
+
+const struct subcommand cli_backup = {"backup", "copy a running node's data into one file",
+    run_backup, OPERATOR(backup_options),
+    .doc = "Copies the data of a running cluster, as of one moment, into one compressed and "
+           "checksummed file. Any node can be asked. FILE appears, or is replaced, only when the "
+           "whole backup is on disk "
+           "and was checked; until then it is called FILE.partial. A device or a named pipe takes "
+           "the backup as it comes.\v"
+           "Examples:\n"
+           "  duramen backup --out monday.backup\n"
+           "  duramen backup --node db1:7380 --out - | ssh vault 'cat > db1.backup'"};

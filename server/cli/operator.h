@@ -3,53 +3,80 @@
 
 #include <jansson.h>
 
-#include "base/buffer.h"
 #include "server/cli/cli.h"
+#include "server/cli/client_http.h"
 
-/* What the operator's commands share: where the node is, its password, and words that follow. */
+/* What the commands that talk to nodes share: their flags, and requests to the first node that can be reached. */
+
+enum { OPERATOR_NODES_MAX = 64 };
+enum { BUCKET_ROOM = 3 * 64, KEY_ROOM = 3 * 400 }; /* of a name and a key in a path */
 
 struct operator_input {
-    char node[CLI_NODE_SIZE];
+    char nodes[OPERATOR_NODES_MAX][OPTION_ADDRESS_SIZE];
+    size_t node_count;
+    size_t current; /* the node that is asked now */
     char password[CLI_PASSWORD_SIZE];
-    bool json, local;
-    const char *out;
-    const char *range;
-    const char *words[4];
-    size_t word_count;
-    size_t word_max;
+    /* each command's table names the ones that it has: */
+    bool json, local, all, dry_run;
+    const char *in, *out, *data, *bucket;
+    const char *mode, *protocol, *policy, *tree, *replicas;
+    char directory[65]; /* the bucket that was found for lack of --bucket */
+    uint32_t range, at_once;
+    uint64_t ttl_ms, wait_ms;
 };
 
-enum { OPERATOR_KEY_OWN = 0x3100 };
-
+/* For tables of options, and for the subcommand that has one. */
+#define INPUT(member) OPTION_FIELD(struct operator_input, member)
+#define OPERATOR(options) options, sizeof(struct operator_input)
 #define PASSWORD_OPTION                                                                            \
     {                                                                                              \
-        .name = "password-file", .key = CLI_KEY_PASSWORD_FILE, .arg = "FILE",                      \
-        .doc = "file whose first line is the password, if the node wants one"                      \
+        "password-file", "FILE", .fallback = "",                                                   \
+                                 "file whose first line is the password, if the node wants one",   \
+                                 .take = operator_take_password                                    \
     }
-#define NODE_OPTION                                                                                \
-    {.name = "node",                                                                               \
-        .key = CLI_KEY_NODE,                                                                       \
-        .arg = "HOST:HTTPPORT",                                                                    \
-        .doc = "any node of the cluster (default 127.0.0.1:7380)"},                                \
+#define NODE_OPTIONS                                                                               \
+    {"node", "HOST:HTTPPORT[,...]", .fallback = "127.0.0.1:7380",                                  \
+        "any node of the cluster; of several, the first that can be reached",                      \
+        .take = operator_take_nodes},                                                              \
         PASSWORD_OPTION
+#define JSON_OPTION(what)                                                                          \
+    {                                                                                              \
+        "json", NULL, OPTION_SWITCH, INPUT(json), "", what                                         \
+    }
+#define BUCKET_OPTION                                                                              \
+    {                                                                                              \
+        "bucket", "NAME", OPTION_TEXT, INPUT(bucket), "",                                          \
+            "the key's bucket; not needed if there is only one directory"                          \
+    }
 
-/* Takes up to `words` words. */
-struct operator_input operator_defaults(size_t words);
-/* An argp parser over a struct operator_input. */
-error_t operator_parse(int key, char *argument, struct argp_state *state);
-/* NULL: none was given. */
+const char *operator_take_nodes(void *values, const char *text);
+const char *operator_take_password(void *values, const char *text);
+/* Appends a node, unless it is there or the list is full. False: that is no address. */
+bool operator_add_node(struct operator_input *input, struct bytes address);
+/* Returns NULL if none was given. */
 const char *operator_password(const struct operator_input *input);
-/* client_request.on_body; ctx: a struct buffer. */
-bool operator_collect(void *ctx, struct bytes bytes);
-/* Fetches what is at the path into body; complains if that fails. */
-bool operator_fetch(const struct operator_input *input, const char *path, struct buffer *body);
-/* Sends a change to the node, says what came of it, and returns the exit code. */
-int operator_change(const struct operator_input *input, const char *path);
 
-/* The bucket that --bucket names; else the only directory there is: free() it. NULL: there is none, or more than one,
- * and it has complained. */
-char *operator_directory(const struct operator_input *input, const char *bucket);
-enum { BUCKET_ROOM = 3 * 64, KEY_ROOM = 3 * 400 }; /* of a name and a key in a path */
+static inline const char *operator_node(const struct operator_input *input)
+{
+    return input->nodes[input->current];
+}
+
+/* Sends the request to the current node, and to the next ones while none has seen it. Complains if it fails. */
+bool operator_send(struct operator_input *input, struct client_request *request);
+/* Returns the request's answer as JSON, or NULL, and releases its text. */
+json_t *operator_json(struct client_request *request);
+/* Returns the JSON at the path; NULL after complaining. */
+json_t *operator_fetch(struct operator_input *input, const char *path);
+/* Shows what is at the path: with --json as it is, else by print(). Returns the exit code. */
+int operator_show(struct operator_input *input, const char *path,
+    void (*print)(const json_t *answer, const char *node));
+/* Sends a change to the node, says what came of it, and returns the exit code. */
+int operator_change(struct operator_input *input, const char *path);
+
+/* Settles input->bucket, if --bucket is absent, as the only directory there is; then appends the bucket, `between` and
+ * the key to the path. Returns an exit code, after complaining. server/cli/bucket.c. */
+int operator_directory_path(
+    struct operator_input *input, const char *between, const char *key, char *path, size_t size);
 
 /* Of an answer: a text, "-" if it has none; a number, 0 if it has none. */
 static inline const char *text_of(const json_t *object, const char *name)

@@ -63,9 +63,8 @@ static bool read_password(const char *path, bool optional, char target[CLI_PASSW
     return wrong == NULL;
 }
 
-void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE], struct argp_state *state)
+void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE])
 {
-    (void)state;
     if (!read_password(path, true, target)) exit(CLI_FAILED);
     if (!is_hashed(target)) return;
     cli_complain("%s has the hash of a password, which is for nodes; commands need the password "
@@ -142,12 +141,9 @@ static const char *ask_password(const char *prompt, char target[CLI_PASSWORD_SIZ
     return NULL;
 }
 
-int cli_passwd(int argc, char **argv)
+static int run_passwd(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_no_options,
-        .doc = "Reads a password from the terminal or from standard input and prints its argon2id "
-               "hash, for requirepass or a password-file."};
-    cli_parse(&argp, argc, argv, NULL);
+    (void)line;
     char secret[CLI_PASSWORD_SIZE] = "", again[CLI_PASSWORD_SIZE] = "", hash[CLI_HASH_SIZE];
     bool terminal = isatty(STDIN_FILENO) != 0;
     int code = CLI_FAILED;
@@ -170,3 +166,8 @@ int cli_passwd(int argc, char **argv)
     explicit_bzero(again, sizeof again);
     return code;
 }
+
+const struct subcommand cli_passwd = {"passwd",
+    "turn a password into the form that configuration files take", run_passwd,
+    .doc = "Reads a password from the terminal or from standard input and prints its argon2id "
+           "hash, for requirepass or a password-file."};

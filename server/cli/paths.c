@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include "base/text.h"
-#include "server/cli/config_internal.h"
 
 static bool exists(const char *path)
 {
@@ -85,7 +84,7 @@ enum err path_check(
 enum err path_settle(struct config *config, int index, config_complain complain, void *ctx)
 {
     const struct config_value *value = &config->values[index];
-    const char *name = config_settings()[index].name;
+    const char *name = config_settings[index].name;
     if (value->text == NULL) return OK;
     if (value->older != NULL && exists(value->older)) {
         if (exists(value->text)) {

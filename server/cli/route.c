@@ -1,7 +1,6 @@
 #include <jansson.h>
 #include <stdio.h>
 
-#include "server/cli/client_http.h"
 #include "server/cli/operator.h"
 
 /* `duramen route`: where a key is, and which way its requests take. */
@@ -23,14 +22,9 @@ static void print_way(const char *title, const json_t *route, const char *hops, 
     putchar('\n');
 }
 
-static int print_route(const struct buffer *body, const char *node)
+static void print_route(const json_t *route, const char *node)
 {
-    struct bytes text = buffer_view(body);
-    json_t *route = json_loadb((const char *)text.at, text.size, 0, NULL);
-    if (route == NULL) {
-        cli_complain("the answer of %s is no JSON", node);
-        return CLI_FAILED;
-    }
+    (void)node;
     size_t index;
     const json_t *name;
     printf("identifier  %s\nslot        %" JSON_INTEGER_FORMAT "\nrange       %" JSON_INTEGER_FORMAT
@@ -44,37 +38,20 @@ static int print_route(const struct buffer *body, const char *node)
     printf("\nrouting     %s\n", text_of(route, "routing"));
     print_way("by map", route, "map_hops", "map_path");
     print_way("by chord", route, "chord_hops", "chord_path");
-    json_decref(route);
-    return CLI_DONE;
 }
 
-int cli_route(int argc, char **argv)
+static int run_route(const struct command_line *line)
 {
-    static const struct argp argp = {.options = cli_route_options,
-        .parser = operator_parse,
-        .args_doc = "KEY",
-        .doc =
-            "Shows where a key is and which way its requests take from a node: by the map of all "
-            "leaders, and by asking from node to node (serve --routing)."};
-    struct operator_input input = operator_defaults(1);
-    cli_parse(&argp, argc, argv, &input);
-    if (input.word_count == 0) {
-        cli_complain("which key? write: route KEY");
-        return CLI_USAGE;
-    }
-    char path[7 + 3 * 400 + 1];
-    snprintf(path, sizeof path, "/route/");
-    if (!client_path_add(path, sizeof path, bytes_of_text(input.words[0]))) {
-        cli_complain("the key is over the limit of 400 bytes");
-        return CLI_USAGE;
-    }
-    struct buffer body = {0};
-    int code = CLI_FAILED;
-    if (operator_fetch(&input, path, &body)) {
-        struct bytes text = buffer_view(&body);
-        code = input.json ? CLI_DONE : print_route(&body, input.node);
-        if (input.json && fwrite(text.at, 1, text.size, stdout) != text.size) code = CLI_FAILED;
-    }
-    buffer_deinit(&body);
-    return code;
+    char path[7 + KEY_ROOM + 1] = "/route/";
+    if (!client_path_add(path, sizeof path, bytes_of_text(line->words[0])))
+        subcommand_refuse(line, "the key is over the limit of 400 bytes");
+    return operator_show(line->values, path, print_route);
 }
+
+static const struct option_spec options[] = {
+    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), {0}};
+
+const struct subcommand cli_route = {"route", "show where a key is, and how its requests get there",
+    run_route, OPERATOR(options), "KEY", 1, 1, .missing = "which key? write: route KEY",
+    .doc = "Shows where a key is and which way its requests take from a node: by the map of all "
+           "leaders, and by asking from node to node (serve --routing)."};

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/check.h"
 #include "base/logger.h"
 #include "base/text.h"
 #include "server/cli/cli.h"
@@ -23,7 +22,7 @@ static enum err settle_paths(struct config *config)
 {
     enum err result = OK;
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
-        if (config_settings()[i].kind != CONFIG_PATH) continue;
+        if (config_settings[i].kind != OPTION_PATH) continue;
         enum err err = path_settle(config, i, cli_complain_setting, NULL);
         if (err != OK) result = err;
     }
@@ -38,9 +37,35 @@ static enum err fit_memory(struct config *config)
     return config_fit_memory(config, most, cli_complain_setting, NULL);
 }
 
-/* Flags are in `config` already; adds environment and file. Returns an exit code. */
+/* Reads the configuration file: of one that is too long, a byte more than is allowed. */
+static enum err read_config_file(struct config *config)
+{
+    FILE *file = fopen(config->file, "re");
+    if (file == NULL) {
+        cli_complain("%s cannot be opened: %m", config->file);
+        return ERR_IO;
+    }
+    setvbuf(file, NULL, _IONBF, 0); /* no copy of a password stays in memory */
+    enum err err = ERR_NOMEM;
+    char *content = malloc(CONFIG_FILE_MAX + 1);
+    size_t size = content == NULL ? 0 : fread(content, 1, CONFIG_FILE_MAX + 1, file);
+    if (ferror(file)) {
+        cli_complain("%s cannot be read: %m", config->file);
+        err = ERR_IO;
+    } else if (content != NULL) {
+        err =
+            config_read(config, config->file, bytes_of(content, size), cli_complain_setting, NULL);
+        explicit_bzero(content, size);
+    }
+    free(content);
+    fclose(file);
+    return err;
+}
+
+/* Flags are in `config` already; adds defaults, environment and file. Returns an exit code. */
 static int complete_config(struct config *config)
 {
+    if (config_init(config) != OK) return CLI_FAILED;
     enum err err =
         config_environment(config, (const char *const *)environ, cli_complain_setting, NULL);
     if (err == ERR_NOMEM) return CLI_FAILED;
@@ -48,14 +73,8 @@ static int complete_config(struct config *config)
     if (path_settle(config, config_find("config"), cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
     if (config->file != NULL) {
-        struct buffer content = {0};
-        if (!cli_read_file(config->file, CONFIG_FILE_MAX, &content)) {
-            buffer_deinit(&content);
-            return CLI_USAGE;
-        }
-        err = config_read(config, config->file, buffer_view(&content), cli_complain_setting, NULL);
-        if (content.at != NULL) explicit_bzero(content.at, content.size);
-        buffer_deinit(&content);
+        err = read_config_file(config);
+        if (err == ERR_IO) return CLI_USAGE;
         if (err == ERR_NOMEM) return CLI_FAILED;
         if (err != OK) code = CLI_USAGE;
     }
@@ -65,21 +84,19 @@ static int complete_config(struct config *config)
     return code;
 }
 
-struct serve_input {
-    struct config *config;
-    const char *action; /* of `config` */
-};
-
-static error_t parse_serve(int key, char *argument, struct argp_state *state)
+static void take_setting(const struct command_line *line, int index, char *argument)
 {
-    struct serve_input *input = state->input;
-    if (key == ARGP_KEY_ARG) {
-        argp_error(state,
-            "'%s' is not a flag; flags take their values as --flag=VALUE or --flag VALUE",
-            argument);
-        return 0;
-    }
-    return cli_setting_flag(input->config, key, argument, state);
+    const struct option_spec *setting = &config_settings[index];
+    const char *text = argument != NULL ? argument : "yes";
+    char place[64];
+    snprintf(place, sizeof place, "--%s", setting->name);
+    if (text[0] == '\0') subcommand_refuse(line, "%s needs a value", place);
+    enum err err =
+        config_set(line->values, index, CONFIG_FLAG, place, text, cli_complain_setting, NULL);
+    if (err == ERR_NOMEM) cli_complain("%s", err_text(err));
+    if (err != OK) exit(err == ERR_NOMEM ? CLI_FAILED : CLI_USAGE);
+    /* the process list shows argv to every user of the machine */
+    if (setting->kind == OPTION_SECRET && argument != NULL) memset(argument, '*', strlen(argument));
 }
 
 /* The ranges of an existing folder are taken. False: a setting says otherwise. */
@@ -125,15 +142,6 @@ static int settle_folder(struct config *config)
     return settled ? CLI_DONE : CLI_USAGE;
 }
 
-static enum log_level level_of(const char *word)
-{
-    static const char *const words[] = {"debug", "info", "warn", "error"};
-    for (int level = 0; level < 4; level++) {
-        if (strcmp(words[level], word) == 0) return (enum log_level)level;
-    }
-    UNREACHABLE();
-}
-
 static int run_server(struct config *config)
 {
     int code = complete_config(config);
@@ -149,7 +157,9 @@ static int run_server(struct config *config)
     if (hash[0] != '\0') config->server.password_hash = hash;
     if (cli_hash_older_password(config, older_hash))
         config->server.older_password_hash = older_hash;
-    logger_setup(level_of(config->server.log_level), config->server.log_json);
+    enum log_level level =
+        (enum log_level)option_word("debug|info|warn|error", config->server.log_level);
+    logger_setup(level, config->server.log_json);
     signal(SIGPIPE, SIG_IGN);
     /* a daemon may have no standard output: nobody waits for its one line then */
     if (write(STDOUT_FILENO, "", 0) != 0 && freopen("/dev/null", "w", stdout) == NULL)
@@ -157,60 +167,31 @@ static int run_server(struct config *config)
     return server_run(&config->server);
 }
 
-int cli_serve(int argc, char **argv)
+static int run_serve(const struct command_line *line)
 {
-    static const struct argp_option no_more[] = {{0}};
-    struct config *config = malloc(sizeof *config);
-    struct argp_option *options = cli_setting_options(no_more);
-    int code = CLI_FAILED;
-    if (config != NULL && options != NULL && config_init(config) == OK) {
-        struct argp argp = {.options = options,
-            .parser = parse_serve,
-            .doc =
-                "Runs a node. The first start needs --data and makes a cluster of one there; "
-                "later ones need no more than --data.\v"
-                "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a "
-                "line of the configuration file (log-bytes = 4GiB); a flag is stronger than the "
-                "environment, which is stronger than the file.\n\n"
-                "Examples:\n"
-                "  duramen serve --data /var/lib/duramen\n"
-                "  duramen serve --data ./data --listen 7000 --http off\n"
-                "  duramen serve --config /etc/duramen/duramen.conf"};
-        struct serve_input input = {.config = config};
-        cli_parse(&argp, argc, argv, &input);
-        code = run_server(config);
-        config_deinit(config);
-    } else {
-        cli_complain("%s", err_text(ERR_NOMEM));
-    }
-    free(options);
-    free(config);
+    int code = run_server(line->values);
+    config_deinit(line->values);
     return code;
 }
 
-const struct argp_option cli_config_options[] = {{0}};
-
-static error_t parse_config(int key, char *argument, struct argp_state *state)
-{
-    struct serve_input *input = state->input;
-    if (key == ARGP_KEY_ARG) {
-        if (input->action != NULL) argp_error(state, "'%s' is one word too many", argument);
-        if (strcmp(argument, "check") != 0 && strcmp(argument, "show") != 0 &&
-            strcmp(argument, "list") != 0)
-            argp_error(state, "'%s' is no action; write check, show or list", argument);
-        input->action = argument;
-        return 0;
-    }
-    if (key == ARGP_KEY_NO_ARGS) argp_error(state, "write what to do: check, show or list");
-    return cli_setting_flag(input->config, key, argument, state);
-}
+const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_settings,
+    sizeof(struct config), .take = take_setting,
+    .doc = "Runs a node. The first start needs --data and makes a cluster of one there; "
+           "later ones need no more than --data.\v"
+           "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a "
+           "line of the configuration file (log-bytes = 4GiB); a flag is stronger than the "
+           "environment, which is stronger than the file.\n\n"
+           "Examples:\n"
+           "  duramen serve --data /var/lib/duramen\n"
+           "  duramen serve --data ./data --listen 7000 --http off\n"
+           "  duramen serve --config /etc/duramen/duramen.conf"};
 
 static void show_config(const struct config *config)
 {
-    const struct config_setting *settings = config_settings();
+    const struct option_spec *settings = config_settings;
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         const struct config_value *value = &config->values[i];
-        bool hidden = settings[i].kind == CONFIG_SECRET && value->text != NULL;
+        bool hidden = settings[i].kind == OPTION_SECRET && value->text != NULL;
         const char *text = hidden ? "(set)" : value->text != NULL ? value->text : "";
         char quoted[CONFIG_VALUE_MAX + 3];
         if (!bytes_equal(text_value(bytes_of_text(text)), bytes_of_text(text))) {
@@ -228,7 +209,7 @@ static void show_config(const struct config *config)
 /* In the form of scdoc, the manual's source. */
 static void list_settings(void)
 {
-    const struct config_setting *settings = config_settings();
+    const struct option_spec *settings = config_settings;
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         char variable[64];
         config_variable(&settings[i], variable, sizeof variable);
@@ -241,34 +222,22 @@ static void list_settings(void)
     }
 }
 
-int cli_config(int argc, char **argv)
+static int run_config(const struct command_line *line)
 {
-    struct config *config = malloc(sizeof *config);
-    struct argp_option *options = cli_setting_options(cli_config_options);
-    int code = CLI_FAILED;
-    if (config != NULL && options != NULL && config_init(config) == OK) {
-        struct argp argp = {.options = options,
-            .parser = parse_config,
-            .args_doc = "check|show|list",
-            .doc = "Reads flags, environment and configuration file as `duramen serve` does. "
-                   "check: says what is wrong (exit code 2) or that all is well. "
-                   "show: prints every setting and where it came from. "
-                   "list: prints what settings there are, as the manual has them."};
-        struct serve_input input = {.config = config};
-        cli_parse(&argp, argc, argv, &input);
-        bool list = strcmp(input.action, "list") == 0;
-        code = list ? CLI_DONE : complete_config(config);
-        if (list)
-            list_settings();
-        else if (code == CLI_DONE && strcmp(input.action, "show") == 0)
-            show_config(config);
-        else if (code == CLI_DONE)
-            puts("all settings are valid");
-        config_deinit(config);
-    } else {
-        cli_complain("%s", err_text(ERR_NOMEM));
-    }
-    free(options);
-    free(config);
+    enum { CHECK, SHOW, LIST };
+    int code = line->action == LIST ? CLI_DONE : complete_config(line->values);
+    if (code == CLI_DONE && line->action == CHECK) puts("all settings are valid");
+    if (code == CLI_DONE && line->action == SHOW) show_config(line->values);
+    if (line->action == LIST) list_settings();
+    config_deinit(line->values);
     return code;
 }
+
+const struct subcommand cli_config = {"config",
+    "check or list the settings, or show where each came from", run_config, config_settings,
+    sizeof(struct config), "check|show|list", 1, 1, .actions = "check|show|list",
+    .missing = "write what to do: check, show or list", .take = take_setting,
+    .doc = "Reads flags, environment and configuration file as `duramen serve` does. "
+           "check: says what is wrong (exit code 2) or that all is well. "
+           "show: prints every setting and where it came from. "
+           "list: prints what settings there are, as the manual has them."};

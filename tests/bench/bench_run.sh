@@ -66,3 +66,7 @@ grep -q 'cannot connect to 127.0.0.1:1' "$folder/error"
 code=0
 "$DURAMEN" bench --clients none 2>/dev/null || code=$?
 [ "$code" = 2 ]
+code=0
+"$DURAMEN" bench --node "$node" --scan 2>"$folder/error" || code=$?
+[ "$code" = 2 ]
+grep -q 'measures an engine' "$folder/error"

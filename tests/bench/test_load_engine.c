@@ -17,7 +17,7 @@ static int run(const char *const *flags, json_t **root_out)
         argv[argc++] = (char *)*flags;
     fclose(stdout);
     stdout = fopen("/dev/null", "w");
-    int code = bench_main(argc, argv);
+    int code = subcommand_run(&bench_command, argc, argv);
     *root_out = json_load_file(file, 0, NULL);
     unlink(file);
     return code;

@@ -206,7 +206,7 @@ static int run(struct fake *fake, const char *const *flags, json_t **result_out)
         argv[argc++] = (char *)*flags;
     fclose(stdout);
     stdout = fopen("/dev/null", "w");
-    int code = bench_main(argc, argv);
+    int code = subcommand_run(&bench_command, argc, argv);
     json_t *root = json_load_file(file, 0, NULL);
     *result_out = json_incref(json_array_get(json_object_get(root, "results"), 0));
     json_decref(root);

@@ -42,6 +42,14 @@ Test(report, sizes_are_binary)
     cr_assert_str_eq(text, "512 MiB");
 }
 
+static bool options_number(const char *text, uint64_t *number_out)
+{
+    struct option_value value;
+    bool valid = option_parse(&bench_flags[option_find(bench_flags, "seed")], text, &value);
+    *number_out = value.number;
+    return valid;
+}
+
 Test(report, numbers_on_the_command_line_have_units)
 {
     uint64_t number;

@@ -1,4 +1,5 @@
 script_test(cli.py LABELS quick)
+script_test(get_set.py LABELS quick)
 script_test(typed.py LABELS quick)
 script_test(http_table.py LABELS quick)
 script_test(http_api.py LABELS "quick;epoll")

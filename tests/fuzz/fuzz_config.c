@@ -19,7 +19,7 @@ static void count_complaint(void *ctx, const char *sentence)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct config *config = malloc(sizeof *config);
+    struct config *config = calloc(1, sizeof *config);
     if (config == NULL || config_init(config) != OK) return 0;
     unsigned complaints = 0;
     enum err err =

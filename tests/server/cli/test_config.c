@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/suggest.h"
 #include "server/cli/config.h"
-#include "server/cli/suggest.h"
 
 TestSuite(config, .timeout = 600);
 TestSuite(suggest, .timeout = 600);
@@ -25,7 +25,7 @@ static void note(void *ctx, const char *sentence)
 
 static struct config *fresh(void)
 {
-    struct config *config = malloc(sizeof *config);
+    struct config *config = calloc(1, sizeof *config);
     cr_assert(config != NULL);
     cr_assert_eq(config_init(config), OK);
     return config;
@@ -324,14 +324,14 @@ Test(config, sizes_have_units)
         {"18446744073709551615", UINT64_MAX}, {"1TiB", (uint64_t)1 << 40}};
     for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
         uint64_t bytes = 7;
-        cr_assert_eq(config_parse_size(good[i].text, &bytes), OK, "%s", good[i].text);
+        cr_assert_eq(option_size(good[i].text, &bytes), OK, "%s", good[i].text);
         cr_assert_eq(bytes, good[i].bytes, "%s", good[i].text);
     }
     const char *bad[] = {"", "-1", "+1", " 1", "1 ", "1.5GiB", "MiB", "1XiB",
         "18446744073709551616", "18014398509481984KiB", "0x10", "1e3"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         uint64_t bytes = 7;
-        cr_assert_eq(config_parse_size(bad[i], &bytes), ERR_INVALID, "%s", bad[i]);
+        cr_assert_eq(option_size(bad[i], &bytes), ERR_INVALID, "%s", bad[i]);
         cr_assert_eq(bytes, 7);
     }
 }
@@ -339,16 +339,16 @@ Test(config, sizes_have_units)
 Test(config, durations_have_units)
 {
     uint64_t us;
-    cr_assert_eq(config_parse_duration("10s", 1, &us), OK);
+    cr_assert_eq(option_duration("10s", 1, &us), OK);
     cr_assert_eq(us, 10000000);
-    cr_assert_eq(config_parse_duration("500ms", 1, &us), OK);
+    cr_assert_eq(option_duration("500ms", 1, &us), OK);
     cr_assert_eq(us, 500000);
-    cr_assert_eq(config_parse_duration("5m", 1, &us), OK);
+    cr_assert_eq(option_duration("5m", 1, &us), OK);
     cr_assert_eq(us, 300000000);
-    cr_assert_eq(config_parse_duration("7", 1000000, &us), OK);
+    cr_assert_eq(option_duration("7", 1000000, &us), OK);
     cr_assert_eq(us, 7000000);
-    cr_assert_eq(config_parse_duration("ten", 1, &us), ERR_INVALID);
-    cr_assert_eq(config_parse_duration("5124095576030432h", 1, &us), ERR_INVALID);
+    cr_assert_eq(option_duration("ten", 1, &us), ERR_INVALID);
+    cr_assert_eq(option_duration("5124095576030432h", 1, &us), ERR_INVALID);
 
     struct complaints complaints = {0};
     struct config *config = fresh();
@@ -373,17 +373,19 @@ Test(config, addresses_have_four_forms)
         {"[::1]:7379", "[::1]:7379"}, {"[fe80::1]:0", "[fe80::1]:0"}};
     for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
         char full[96];
-        cr_assert_eq(config_parse_address(good[i].text, full, sizeof full), OK, "%s", good[i].text);
+        cr_assert_eq(
+            option_address(bytes_of_text(good[i].text), full, sizeof full), OK, "%s", good[i].text);
         cr_assert_str_eq(full, good[i].full);
     }
     const char *bad[] = {"", ":7379", "host", "host:", "host:x", "host:65536", "65536", "::1",
         "[::1]", "[::1:1", "[x]:1", "a b:1", "a:1:2", "[]:1", "OFF", "http://x:1"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         char full[96];
-        cr_assert_eq(config_parse_address(bad[i], full, sizeof full), ERR_INVALID, "%s", bad[i]);
+        cr_assert_eq(
+            option_address(bytes_of_text(bad[i]), full, sizeof full), ERR_INVALID, "%s", bad[i]);
     }
     char small[8];
-    cr_assert_eq(config_parse_address("127.0.0.1:7379", small, sizeof small), ERR_INVALID);
+    cr_assert_eq(option_address(bytes_of_text("127.0.0.1:7379"), small, sizeof small), ERR_INVALID);
 }
 
 Test(config, lists_check_every_element)

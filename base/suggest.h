@@ -1,5 +1,5 @@
-#ifndef SERVER_CLI_SUGGEST_H
-#define SERVER_CLI_SUGGEST_H
+#ifndef BASE_SUGGEST_H
+#define BASE_SUGGEST_H
 
 #include <stdbool.h>
 #include <stddef.h>

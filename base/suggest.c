@@ -1,4 +1,4 @@
-#include "server/cli/suggest.h"
+#include "base/suggest.h"
 
 #include <stdint.h>
 #include <string.h>

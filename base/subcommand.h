@@ -1,0 +1,44 @@
+#ifndef BASE_SUBCOMMAND_H
+#define BASE_SUBCOMMAND_H
+
+#include "base/option.h"
+
+/* A subcommand of the program as data: its flags, its words and its help. Parsing, --help, suggestions for typos and
+ * the shells' completions all read this one description. */
+
+enum { SUBCOMMAND_WRONG_USAGE = 2 }; /* the exit code */
+
+struct command_line {
+    const struct subcommand *command;
+    void *
+        values; /* the struct that the rows describe: zeroed, then filled from flags and defaults */
+    char **words; /* the arguments that are no flags; ends with NULL */
+    size_t word_count;
+    int action; /* index of the first word among the subcommand's actions */
+    uint64_t given; /* a bit for each row whose flag was there */
+};
+
+struct subcommand {
+    const char *name, *summary;
+    /* Returns the exit code. */
+    int (*run)(const struct command_line *line);
+    const struct option_spec *options; /* may be NULL */
+    size_t values_size;
+    const char *usage; /* the words, a line for each form */
+    size_t words_least, words_most;
+    const char *actions; /* what the first word may be, separated by '|'; NULL: anything */
+    const char *missing; /* the complaint if words are missing, or the action is none */
+    const char *doc; /* before the flags in the help; behind a \v, after them */
+    /* Takes every flag in place of its row, for values that have other sources, too. Defaults are its business. */
+    void (*take)(const struct command_line *line, int index, char *text);
+};
+
+/* Parses the arguments and runs the subcommand; returns its exit code. Ends the process after --help and on wrong
+ * usage. A negative number is a word, not a flag. */
+int subcommand_run(const struct subcommand *command, int argc, char **argv);
+bool subcommand_given(const struct command_line *line, const char *name);
+/* Says on standard error what is wrong with the command line, and ends the process. */
+_Noreturn void subcommand_refuse(const struct command_line *line, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+#endif
