@@ -9,12 +9,12 @@ layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gos
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
-  SOURCES replica/host.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
+  SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
     replica/pending.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c
     replica/outgoing.c replica/pace.c replica/moves.c replica/incoming.c replica/repair.c
-  USES cluster_map cluster_raft cluster_swim cluster_message storage)
+  USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/node_check.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/request.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/admin.c
+  SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/request.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
 layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c USES base)

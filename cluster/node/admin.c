@@ -13,7 +13,7 @@ static void execute_transfer(
     struct node *node, uint16_t range, const char *name, struct buffer *reply)
 {
     const struct member *member = members_by_name(&node->membership.table, name);
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     if (member == NULL || group == NULL) {
         reply_text(reply, false, "there is no such member or range");
     } else if (member->number == node->config.number) {
@@ -88,7 +88,7 @@ enum err node_admin_start(struct node *node, struct node_request *request, enum 
     request->admin = true;
     request->read_only = false;
     bool transfer = what == NODE_LEADER_TRANSFER;
-    if (transfer && range >= node->group_slots) return ERR_INVALID;
+    if (transfer && range >= node->host.group_slots) return ERR_INVALID;
     return node_request_start(
         node, request, transfer ? range : META_RANGE, bytes_of(body, 4 + size));
 }

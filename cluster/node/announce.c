@@ -65,10 +65,10 @@ static void send_to_address(struct node *node, const char *address, struct messa
 /* no word of the meta group's leader for a while: perhaps the others go on without this node and cannot tell it */
 static bool left_alone(const struct node *node)
 {
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     if (meta != NULL && meta->raft.role == RAFT_LEADER) return false;
     if (!membership_informed(node, node->config.number)) {
-        uint64_t silent_ns = node->now_ns - node->reports[META_RANGE].heard_ns;
+        uint64_t silent_ns = node->host.now_ns - node->host.reports[META_RANGE].heard_ns;
         return silent_ns > (uint64_t)ALONE_MS * 1000000 + node->membership.digest_wait_ns;
     }
     return meta != NULL && meta->raft.now_ms - meta->raft.heard_ms > ALONE_MS;
@@ -94,7 +94,7 @@ void announce_to_peer(struct node *node, const struct peer *peer)
 {
     uint8_t bytes[JOIN_MESSAGE_MAX];
     if (peer->confirms && program_is_told(node)) return;
-    wire_send(node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
+    wire_send(&node->host, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
         bytes_of(bytes, own_question(node, bytes)));
 }
 
@@ -133,21 +133,21 @@ static void decide_self(struct node *node)
 void announce_tick(struct node *node)
 {
     bool founding = node->membership.table.count == 0 && node->config.number == 1;
-    if (node->now_ns < node->membership.announce_ns || (founding && !node_serves(node, META_RANGE)))
+    if (node->host.now_ns < node->membership.announce_ns ||
+        (founding && !node_serves(node, META_RANGE)))
         return;
-    node->membership.announce_ns = node->now_ns + (uint64_t)ANNOUNCE_MS * 1000000;
+    node->membership.announce_ns = node->host.now_ns + (uint64_t)ANNOUNCE_MS * 1000000;
     bool told = announced(node), lost = left_alone(node), known = program_is_told(node);
     if (!(told && known) && node_serves(node, META_RANGE)) decide_self(node);
     if (node->config.io->net.ctx == NULL) return;
     uint8_t bytes[JOIN_MESSAGE_MAX];
     struct bytes question = bytes_of(bytes, own_question(node, bytes));
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        const struct peer *peer = node->wire.peers[i];
-        if (peer == NULL || !peer->addressed) continue;
+    PEER_EACH (node, peer) {
+        if (!peer->addressed) continue;
         bool leads = peer->number == membership_leader(node);
         if (!told || lost || !peer->confirms || (!known && leads))
-            wire_send(
-                node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number, question);
+            wire_send(&node->host, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
+                question);
     }
     ask_hints(node, !told || lost, question);
 }
@@ -210,10 +210,9 @@ static void note_address(struct node *node, uint16_t number, const struct join_q
 /* Where a member is that the table does not have there yet: if all have moved, not everybody has found everybody. */
 static void pass_on(struct node *node, uint16_t number, struct bytes question)
 {
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        const struct peer *peer = node->wire.peers[i];
-        if (peer == NULL || !peer->addressed || peer->number == number) continue;
-        wire_send(node, peer->number, NET_CONTROL, WIRE_ANNOUNCE, number, question);
+    PEER_EACH (node, peer) {
+        if (!peer->addressed || peer->number == number) continue;
+        wire_send(&node->host, peer->number, NET_CONTROL, WIRE_ANNOUNCE, number, question);
     }
 }
 
@@ -250,10 +249,9 @@ static void on_hearsay(struct node *node, uint32_t number, const struct join_que
 void announce_starts(struct node *node)
 {
     uint16_t leader = membership_leader(node);
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        struct peer *peer = node->wire.peers[i];
+    PEER_EACH (node, peer) {
         struct join_question question;
-        if (peer == NULL || peer->question.size == 0) continue;
+        if (peer->question.size == 0) continue;
         struct bytes body = buffer_view(&peer->question);
         const struct member *member = members_by_number(&node->membership.table, peer->number);
         bool told = join_question_decode(body, &question) != OK ||
@@ -267,7 +265,7 @@ void announce_starts(struct node *node)
         if (leader == node->config.number) {
             on_hearsay(node, peer->number, &question);
         } else if (leader != 0) {
-            wire_send(node, leader, NET_CONTROL, WIRE_ANNOUNCE, peer->number, body);
+            wire_send(&node->host, leader, NET_CONTROL, WIRE_ANNOUNCE, peer->number, body);
         }
     }
 }
@@ -308,7 +306,7 @@ void announce_on_message(struct node *node, uint16_t from, const struct message 
         return;
     }
     if (join_question_decode(message->body, &question) != OK) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (message->group != from) {
@@ -405,13 +403,13 @@ void announce_on_join(struct node *node, const struct message *message)
 {
     struct join_question question;
     if (join_question_decode(message->body, &question) != OK) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (!node_serves(node, META_RANGE)) {
         uint16_t leader = membership_leader(node);
         if (leader != 0 && leader != node->config.number)
-            wire_send(node, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
+            wire_send(&node->host, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
         return;
     }
     if (members_by_number(&node->membership.table, node->config.number) == NULL) return;

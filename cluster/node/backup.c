@@ -68,18 +68,18 @@ struct node_backup {
 
 static uint64_t since_ms(const struct node *node, uint64_t ns)
 {
-    return node->now_ns > ns ? (node->now_ns - ns) / 1000000 : 0;
+    return node->host.now_ns > ns ? (node->host.now_ns - ns) / 1000000 : 0;
 }
 
 static void enter(struct node_backup *backup, enum phase phase)
 {
     backup->phase = phase;
-    backup->phase_ns = backup->node->now_ns;
+    backup->phase_ns = backup->node->host.now_ns;
 }
 
 static void ask(struct node_backup *backup, struct source *source, enum backup_step step)
 {
-    source->asked_ns = backup->node->now_ns;
+    source->asked_ns = backup->node->host.now_ns;
     backup_tell(backup->node, source->node, backup->id, step, backup->attempt, bytes_of(NULL, 0));
 }
 
@@ -143,7 +143,7 @@ __attribute__((format(printf, 3, 4))) static void give_up(
 static void begin(struct node_backup *backup)
 {
     struct node *node = backup->node;
-    uint64_t counted[] = {node->config.starts.count, ++node->backups.made, node->now_ns};
+    uint64_t counted[] = {node->config.starts.count, ++node->backups.made, node->host.now_ns};
     uint64_t seed = node->config.io->seed + node->config.number;
     backup->id = hash64(seed, bytes_of((const uint8_t *)counted, sizeof counted)) | 1;
     backup->attempt++;
@@ -169,7 +169,8 @@ static void start_over(struct node_backup *backup, enum err err, const char *why
         give_up(backup, err, "%s", why);
         return;
     }
-    backup->pause_until_ns = backup->node->now_ns + pause_ms(backup, backup->starts + 3) * 1000000;
+    backup->pause_until_ns =
+        backup->node->host.now_ns + pause_ms(backup, backup->starts + 3) * 1000000;
     begin(backup);
 }
 
@@ -187,7 +188,7 @@ static struct source *add_source(struct node_backup *backup, uint16_t number)
     if (source != NULL) return source;
     source = ARRAY_ADD(&backup->sources);
     if (source == NULL) return NULL;
-    *source = (struct source){.node = number, .heard_ns = backup->node->now_ns};
+    *source = (struct source){.node = number, .heard_ns = backup->node->host.now_ns};
     ask(backup, source, BACKUP_PREPARE);
     return source;
 }
@@ -198,7 +199,7 @@ static bool find_leaders(struct node_backup *backup, uint32_t *leaderless_out)
     bool all = true;
     for (size_t i = 0; i < backup->sources.count; i++)
         backup->sources.at[i].needed = false;
-    for (uint32_t range = 0; range < backup->node->group_slots; range++) {
+    for (uint32_t range = 0; range < backup->node->host.group_slots; range++) {
         uint16_t leader = backup->local ? backup->node->config.number
                                         : node_range_leader(backup->node, (uint16_t)range);
         struct source *source = leader == 0 ? NULL : add_source(backup, leader);
@@ -217,7 +218,7 @@ static void begin_hold(struct node_backup *backup)
     backup->attempt++;
     backup->holds++;
     backup->settled = 0;
-    memset(backup->holders, 0, backup->node->group_slots * sizeof *backup->holders);
+    memset(backup->holders, 0, backup->node->host.group_slots * sizeof *backup->holders);
     enter(backup, PHASE_HOLD);
     for (size_t i = 0; i < backup->sources.count; i++) {
         if (backup->sources.at[i].needed) ask(backup, &backup->sources.at[i], BACKUP_HOLD);
@@ -228,7 +229,7 @@ static void fix_here(struct node_backup *backup)
 {
     struct source *source = &backup->sources.at[0];
     backup->settled = 0;
-    for (uint32_t range = 0; range < backup->node->group_slots; range++)
+    for (uint32_t range = 0; range < backup->node->host.group_slots; range++)
         backup->holders[range] = source->node;
     source->state = SOURCE_HELD;
     enter(backup, PHASE_FIX);
@@ -248,12 +249,12 @@ static void prepare(struct node_backup *backup)
 {
     struct node *node = backup->node;
     uint32_t leaderless = 0;
-    if (node->now_ns < backup->pause_until_ns) return;
+    if (node->host.now_ns < backup->pause_until_ns) return;
     bool ready = find_leaders(backup, &leaderless);
     if (ready)
         backup->leaderless_ns = 0;
     else if (backup->leaderless_ns == 0)
-        backup->leaderless_ns = node->now_ns;
+        backup->leaderless_ns = node->host.now_ns;
     else if (since_ms(node, backup->leaderless_ns) > BACKUP_SILENCE_MS) {
         give_up(backup, ERR_CLOSED, "range %" PRIu32 " has no leader", leaderless);
         return;
@@ -284,7 +285,7 @@ static void hold_again(struct node_backup *backup, const char *why)
         give_up(backup, ERR_CLOSED, "there was no moment at which all ranges stood still: %s", why);
         return;
     }
-    backup->pause_until_ns = backup->node->now_ns + pause_ms(backup, backup->holds) * 1000000;
+    backup->pause_until_ns = backup->node->host.now_ns + pause_ms(backup, backup->holds) * 1000000;
     enter(backup, PHASE_PREPARE);
 }
 
@@ -304,7 +305,7 @@ static void on_held(struct node_backup *backup, struct source *source, struct by
     source->state = SOURCE_HELD;
     for (size_t i = 0; i + 2 <= ids.size; i += 2) {
         uint16_t id = load_u16(ids.at + i);
-        if (id >= backup->node->group_slots || backup->holders[id] != 0) {
+        if (id >= backup->node->host.group_slots || backup->holders[id] != 0) {
             hold_again(backup, "two nodes lead a range");
             return;
         }
@@ -314,7 +315,7 @@ static void on_held(struct node_backup *backup, struct source *source, struct by
     for (size_t i = 0; i < backup->sources.count; i++) {
         if (backup->sources.at[i].needed && backup->sources.at[i].state != SOURCE_HELD) return;
     }
-    if (backup->settled == backup->node->group_slots)
+    if (backup->settled == backup->node->host.group_slots)
         begin_fix(backup);
     else
         hold_again(backup, "a range changes its leader");
@@ -331,7 +332,7 @@ static void begin_send(struct node_backup *backup)
 {
     struct node *node = backup->node;
     struct wal_stats stats;
-    wal_stats(engine_wal(node->engine), &stats);
+    wal_stats(engine_wal(node->host.engine), &stats);
     struct backup_header header = {
         .ranges = node->config.ranges,
         .lsn = stats.durable,
@@ -349,7 +350,7 @@ static void begin_send(struct node_backup *backup)
     enter(backup, PHASE_SEND);
     for (size_t i = 0; i < backup->sources.count; i++) {
         struct source *source = &backup->sources.at[i];
-        source->heard_ns = node->now_ns;
+        source->heard_ns = node->host.now_ns;
         if (source->state != SOURCE_FIXED) end_source(backup, source); /* it led nothing */
     }
 }
@@ -362,7 +363,7 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
         uint64_t id = load_u64(content.at);
         struct backup_range range;
         content = bytes_of(content.at + 8, content.size - 8);
-        if (id >= backup->node->group_slots || backup->holders[id] != source->node ||
+        if (id >= backup->node->host.group_slots || backup->holders[id] != source->node ||
             backup_range_next(&content, BACKUP_FORMAT, &range) != OK) {
             start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
             return;
@@ -371,7 +372,7 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
         backup->ranges[id] = range;
         backup->settled++;
     }
-    if (backup->settled == backup->node->group_slots)
+    if (backup->settled == backup->node->host.group_slots)
         begin_send(backup);
     else if (backup->local)
         give_up(backup, ERR_NOT_FOUND, "node %s does not have every range", backup->node->name);
@@ -438,7 +439,7 @@ static void allow(struct node_backup *backup, struct source *source)
     store_u64(content, source->taken);
     store_u64(content + 8, allowed);
     source->allowed = allowed;
-    source->asked_ns = backup->node->now_ns;
+    source->asked_ns = backup->node->host.now_ns;
     backup_tell(backup->node, source->node, backup->id, BACKUP_SEND, backup->attempt,
         bytes_of(content, sizeof content));
 }
@@ -504,7 +505,7 @@ void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup
     struct node_backup *backup = node->backups.asked;
     struct source *source = backup == NULL || backup->id != id ? NULL : source_of(backup, from);
     if (source == NULL) return; /* of one that is over */
-    source->heard_ns = node->now_ns;
+    source->heard_ns = node->host.now_ns;
     if (step == BACKUP_FAILED) {
         on_failed(backup, source, content);
     } else if (step == BACKUP_READY && source->state == SOURCE_ASKED) {
@@ -554,7 +555,7 @@ void backup_asked_tick(struct node *node)
         prepare(backup);
     } else if (backup->phase == PHASE_HOLD && ms > HELD_WITHIN_MS) {
         hold_again(backup, "writes under way did not end in time");
-        backup->pause_until_ns = node->now_ns + REST_MS * UINT64_C(1000000);
+        backup->pause_until_ns = node->host.now_ns + REST_MS * UINT64_C(1000000);
     } else if (backup->phase == PHASE_FIX && ms > FIXED_WITHIN_MS) {
         start_over(backup, ERR_CLOSED, "a leader could not confirm that it led");
     } else if (backup->phase == PHASE_SEND) {
@@ -578,8 +579,8 @@ enum err node_backup_open(struct node *node, bool local, struct node_backup **ba
     if (backup == NULL) return ERR_NOMEM;
     backup->node = node;
     backup->local = local;
-    backup->holders = calloc(node->group_slots, sizeof *backup->holders);
-    backup->ranges = calloc(node->group_slots, sizeof *backup->ranges);
+    backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);
+    backup->ranges = calloc(node->host.group_slots, sizeof *backup->ranges);
     node->backups.asked = backup;
     if (backup->holders == NULL || backup->ranges == NULL) {
         node_backup_close(backup);

@@ -108,9 +108,9 @@ void backup_share_free(struct node *node)
 static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t attempt)
 {
     struct backup_share *share = calloc(1, sizeof *share);
-    bool *gathered = calloc(node->group_slots, sizeof *gathered);
-    enum err err =
-        share == NULL || gathered == NULL ? ERR_NOMEM : image_open(node->engine, &share->image);
+    bool *gathered = calloc(node->host.group_slots, sizeof *gathered);
+    enum err err = share == NULL || gathered == NULL ? ERR_NOMEM
+                                                     : image_open(node->host.engine, &share->image);
     if (err != OK) {
         free(gathered);
         free(share);
@@ -124,7 +124,7 @@ static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t a
     share->id = id;
     share->to = from;
     share->gathered = gathered;
-    share->heard_ns = node->now_ns;
+    share->heard_ns = node->host.now_ns;
     node->backups.share = share;
 }
 
@@ -149,11 +149,11 @@ static bool has_gathered(struct node *node)
     bool all = true;
     if (share->generation != node->buckets.generation) {
         share->generation = node->buckets.generation;
-        memset(share->gathered, 0, node->group_slots * sizeof *share->gathered);
+        memset(share->gathered, 0, node->host.group_slots * sizeof *share->gathered);
     }
     if (node->config.gathered == NULL || backup_is_local(node, share->to)) return true;
-    for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
-        const struct group *group = node->groups[i];
+    for (uint32_t i = META_RANGE + 1; i < node->host.group_slots; i++) {
+        const struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER || share->gathered[i]) continue;
         share->gathered[i] = numbers_are_clean(node, (uint16_t)i) &&
             node->config.gathered(node->config.ctx, (uint16_t)i, share->id);
@@ -201,8 +201,8 @@ static void look_whether_held(struct node *node)
     struct backup_share *share = node->backups.share;
     share->ranges.count = 0;
     if (!has_gathered(node)) return; /* a new generation of numbers has begun */
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        const struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        const struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         if (!is_at_rest(group)) return;
         struct share_range *range = ARRAY_ADD(&share->ranges);
@@ -222,7 +222,7 @@ static void on_hold(struct node *node, uint32_t attempt)
     if (!has_gathered(node)) return; /* it has begun to lead a range: who asks tries again */
     share->attempt = attempt;
     share->state = SHARE_HOLDING;
-    share->hold_until_ns = node->now_ns + BACKUP_HOLD_MS * UINT64_C(1000000);
+    share->hold_until_ns = node->host.now_ns + BACKUP_HOLD_MS * UINT64_C(1000000);
     node->backups.holding = true;
 }
 
@@ -242,7 +242,7 @@ static bool has_held(const struct node *node)
     if (share->commits != node->backups.commits) return false;
     for (size_t i = 0; i < share->ranges.count; i++) {
         const struct share_range *range = &share->ranges.at[i];
-        const struct group *group = node->groups[range->id];
+        const struct group *group = node->host.groups[range->id];
         if (group == NULL || group->raft.term != range->term || !group_serves(group)) return false;
         if (!image_has(share->image, range->id)) return false;
     }
@@ -251,7 +251,7 @@ static bool has_held(const struct node *node)
 
 static void note_place(struct node *node, struct share_range *range)
 {
-    const struct group *group = node->groups[range->id];
+    const struct group *group = node->host.groups[range->id];
     range->at = (struct backup_range){
         .index = group->applied,
         .term = group->applied_term,
@@ -304,7 +304,7 @@ static void on_fix_local(struct node *node, uint32_t attempt)
     image_fix(share->image);
     share->attempt = attempt;
     share->ranges.count = 0;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
         if (!node_has(node, (uint16_t)i) || !image_has(share->image, (uint16_t)i)) continue;
         struct share_range *range = ARRAY_ADD(&share->ranges);
         if (range == NULL) break; /* it is missed */
@@ -375,7 +375,7 @@ static void send_chunk(struct node *node, uint64_t number)
     const struct backup_share *share = node->backups.share;
     struct bytes bytes = buffer_view(&share->window[number % BACKUP_WINDOW]);
     uint8_t *at = wire_add(
-        node, share->to, NET_BULK, WIRE_BACKUP, 0, BACKUP_HEAD + sizeof number + bytes.size);
+        &node->host, share->to, NET_BULK, WIRE_BACKUP, 0, BACKUP_HEAD + sizeof number + bytes.size);
     if (at == NULL) return; /* it is sent again */
     store_u64(at, share->id);
     store_u32(at + 8, BACKUP_CHUNK);
@@ -415,7 +415,7 @@ static void send_chunks(struct node *node)
     struct backup_share *share = node->backups.share;
     while (!share->ended && share->made < share->allowed &&
         share->made - share->taken < BACKUP_WINDOW &&
-        wire_queued(node, share->to, NET_BULK) < QUEUED_MAX) {
+        wire_queued(&node->host, share->to, NET_BULK) < QUEUED_MAX) {
         enum err err = make_chunk(node);
         if (err == ERR_AGAIN) return;
         if (err == ERR_NOT_FOUND) {
@@ -435,8 +435,8 @@ static void send_again(struct node *node)
 {
     enum { AGAIN_MS = 1000 };
     struct backup_share *share = node->backups.share;
-    if (node->now_ns - share->moved_ns < AGAIN_MS * UINT64_C(1000000)) return;
-    share->moved_ns = node->now_ns;
+    if (node->host.now_ns - share->moved_ns < AGAIN_MS * UINT64_C(1000000)) return;
+    share->moved_ns = node->host.now_ns;
     for (uint64_t number = share->taken + 1; number <= share->made; number++)
         send_chunk(node, number);
     if (share->ended) send_end(node);
@@ -448,7 +448,7 @@ static void on_send(struct node *node, struct bytes content)
     if (share->state != SHARE_FIXED || content.size < 16) return;
     uint64_t taken = load_u64(content.at), allowed = load_u64(content.at + 8);
     if (taken > share->made || taken < share->taken) return; /* late */
-    if (taken > share->taken || share->made == share->taken) share->moved_ns = node->now_ns;
+    if (taken > share->taken || share->made == share->taken) share->moved_ns = node->host.now_ns;
     share->taken = taken;
     if (allowed > share->allowed) share->allowed = allowed;
     if (share->ended && taken == share->made)
@@ -471,7 +471,7 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
             refuse(node, from, id, attempt, ERR_CLOSED); /* this process knows nothing of it */
         return;
     }
-    share->heard_ns = node->now_ns;
+    share->heard_ns = node->host.now_ns;
     if (step == BACKUP_CLOSE) {
         (void)close_share(node, false);
     } else if (share->state == SHARE_FAILED) {
@@ -490,7 +490,7 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
     } else if (step == BACKUP_SEND) {
         on_send(node, content);
     } else {
-        wire_unknown(node, from, "step of a backup", step);
+        wire_unknown(&node->host, from, "step of a backup", step);
         refuse(node, from, id, attempt, ERR_UNSUPPORTED);
     }
 }
@@ -500,7 +500,7 @@ void backup_share_turn(struct node *node)
     struct backup_share *share = node->backups.share;
     if (share == NULL) return;
     bool holds = share->state == SHARE_HOLDING || share->state == SHARE_HELD;
-    if (holds && node->now_ns >= share->hold_until_ns) end_hold(node);
+    if (holds && node->host.now_ns >= share->hold_until_ns) end_hold(node);
     if (share->state < SHARE_CONFIRMING) look_at_image(node);
     if (share->state == SHARE_HOLDING) look_whether_held(node);
     if (share->state == SHARE_CONFIRMING) look_whether_confirmed(node);
@@ -516,7 +516,7 @@ void backup_share_tick(struct node *node)
     /* one that is asked of this node itself says nothing while its reader takes its time */
     bool asked_here = share->to == node->config.number && node->backups.asked != NULL;
     if (asked_here) return;
-    if (node->now_ns - share->heard_ns > BACKUP_SILENCE_MS * UINT64_C(1000000))
+    if (node->host.now_ns - share->heard_ns > BACKUP_SILENCE_MS * UINT64_C(1000000))
         (void)close_share(node, false);
 }
 

@@ -14,7 +14,7 @@ void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step s
     if (to != node->config.number) {
         enum net_lane lane = content.size > SHORT ? NET_DATA : NET_CONTROL;
         (void)wire_send_pieces(
-            node, to, lane, WIRE_BACKUP, 0, bytes_of(head, sizeof head), content);
+            &node->host, to, lane, WIRE_BACKUP, 0, bytes_of(head, sizeof head), content);
         return;
     }
     uint8_t *at = message_add(&node->backups.own, WIRE_BACKUP, 0, sizeof head + content.size);
@@ -26,7 +26,7 @@ void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step s
 void backup_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     if (message->body.size < BACKUP_HEAD) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     const uint8_t *at = message->body.at;
@@ -68,7 +68,7 @@ void backup_tick(struct node *node)
 
 void backup_lose_patience(const struct node *node, uint64_t *heard_ns)
 {
-    uint64_t until_ns = node->now_ns + BACKUP_LOST_MS * UINT64_C(1000000);
+    uint64_t until_ns = node->host.now_ns + BACKUP_LOST_MS * UINT64_C(1000000);
     uint64_t patience_ns = BACKUP_SILENCE_MS * UINT64_C(1000000);
     uint64_t last_ns = until_ns > patience_ns ? until_ns - patience_ns : 0;
     if (*heard_ns > last_ns) *heard_ns = last_ns;

@@ -141,7 +141,7 @@ static bool is_proposed(struct node *node, struct bytes name)
  * change waits for it. What this node makes alone is shown at once. */
 static bool is_settled(struct node *node)
 {
-    const struct group *meta = group_of(node, META_RANGE);
+    const struct group *meta = group_of(&node->host, META_RANGE);
     struct node_buckets *buckets = &node->buckets;
     if (buckets->proposed_term != meta->raft.term) {
         buckets->proposed_term = meta->raft.term;
@@ -155,7 +155,7 @@ static void note_proposed(struct node *node, uint16_t id, bool used)
 {
     struct node_buckets *buckets = &node->buckets;
     if (used)
-        buckets->reused_until = group_of(node, META_RANGE)->raft.last + 1;
+        buckets->reused_until = group_of(&node->host, META_RANGE)->raft.last + 1;
     else
         buckets->proposed_count = id - NODE_BUCKETS_NUMBERED + 1u;
 }

@@ -8,8 +8,8 @@ void detector_send(struct node *node)
 {
     for (uint32_t i = 0; i < node->membership.swim.message_count; i++) {
         const struct swim_message *message = &node->membership.swim.messages[i];
-        wire_send(node, message->to, NET_CONTROL, WIRE_SWIM, (uint32_t)node->membership.version,
-            bytes_of(message->bytes, message->size));
+        wire_send(&node->host, message->to, NET_CONTROL, WIRE_SWIM,
+            (uint32_t)node->membership.version, bytes_of(message->bytes, message->size));
     }
     for (uint32_t i = 0; i < node->membership.swim.event_count; i++) {
         const struct swim_event *event = &node->membership.swim.events[i];
@@ -23,14 +23,14 @@ void detector_send(struct node *node)
 
 static void hint_down(struct node *node, uint16_t number)
 {
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.leader != number) continue;
         group_hint_down(group, number);
     }
     routing_peer_down(node, number);
     requests_peer_down(node, number);
-    catchup_peer_down(node, number);
+    catchup_peer_down(&node->host, number);
     backup_peer_down(node, number);
 }
 
@@ -39,14 +39,13 @@ static void hint_down(struct node *node, uint16_t number)
 static void refused_as_copy(struct node *node, struct peer *peer)
 {
     if (peer == NULL) return;
-    if (peer->refused_ns == 0) peer->refused_ns = node->now_ns;
+    if (peer->refused_ns == 0) peer->refused_ns = node->host.now_ns;
     uint32_t others = 0, refusing = 0;
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        const struct peer *other = node->wire.peers[i];
-        if (other == NULL || !other->addressed) continue;
+    PEER_EACH (node, other) {
+        if (!other->addressed) continue;
         others++;
         refusing += other->refused_ns != 0 &&
-            node->now_ns - other->refused_ns >= (uint64_t)REFUSED_MS * 1000000;
+            node->host.now_ns - other->refused_ns >= (uint64_t)REFUSED_MS * 1000000;
     }
     if (refusing * 2 <= others) return;
     announce_refuse_self(node,
@@ -62,8 +61,8 @@ static void refused_as_copy(struct node *node, struct peer *peer)
 static void taken_for_another(struct node *node, uint16_t number)
 {
     bool blank = !node->config.joined && members_present(&node->membership.table) <= 1;
-    for (uint32_t i = 1; i < node->group_slots && !node->config.create; i++)
-        blank = blank && (node->groups[i] == NULL || node->groups[i]->hash == 0);
+    for (uint32_t i = 1; i < node->host.group_slots && !node->config.create; i++)
+        blank = blank && (node->host.groups[i] == NULL || node->host.groups[i]->hash == 0);
     if (!blank) return;
     if (node->membership.mistaken_ns == 0)
         log_error("members of another cluster look for one of theirs at this address, and this "
@@ -71,7 +70,7 @@ static void taken_for_another(struct node *node, uint16_t number)
                   "run `duramen member replace NAME` there and start here with an empty folder and "
                   "--join; else use another --peer address",
             "member=%u peer=%s", number, text_or_empty(node->config.peer));
-    node->membership.mistaken_ns = node->now_ns;
+    node->membership.mistaken_ns = node->host.now_ns;
 }
 
 void membership_outdated(struct node *node, uint16_t number)
@@ -81,7 +80,7 @@ void membership_outdated(struct node *node, uint16_t number)
             "a member speaks to this node that its own table does not know: this folder is an "
             "older copy; it serves nobody until the others have said what to do",
             "member=%u", number);
-    node->membership.mistaken_ns = node->now_ns;
+    node->membership.mistaken_ns = node->host.now_ns;
 }
 
 void membership_event(struct node *node, uint16_t number, enum net_event event)

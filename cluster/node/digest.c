@@ -16,14 +16,14 @@ void digest_tick(struct node *node)
         membership->digest_wait_ns = 0;
         return;
     }
-    if (node->now_ns < membership->digest_ns) return;
-    membership->digest_ns = node->now_ns + (uint64_t)DIGEST_MS * 1000000;
+    if (node->host.now_ns < membership->digest_ns) return;
+    membership->digest_ns = node->host.now_ns + (uint64_t)DIGEST_MS * 1000000;
     uint32_t count = membership->informed_count;
     for (uint32_t i = 0; i < count; i++) {
         uint16_t number = membership->informed[(membership->ask_at + i) % count];
         if (!membership_looks_alive(node, number)) continue;
         membership->ask_at = (membership->ask_at + i + 1) % count;
-        wire_send(node, number, NET_CONTROL, WIRE_DIGEST_WANTED, 0, bytes_of(NULL, 0));
+        wire_send(&node->host, number, NET_CONTROL, WIRE_DIGEST_WANTED, 0, bytes_of(NULL, 0));
         return;
     }
 }
@@ -31,13 +31,14 @@ void digest_tick(struct node *node)
 void digest_on_wanted(struct node *node, uint16_t from)
 {
     struct buffer digest = {0};
-    for (uint32_t i = 0; i < node->group_slots; i++)
+    for (uint32_t i = 0; i < node->host.group_slots; i++)
         reports_copy(node, i, &digest);
     for (uint32_t i = 0; i < node->membership.table.count; i++)
         loads_copy(node, node->membership.table.at[i].number, &digest);
     for (uint32_t i = 0; i < node->membership.table.count; i++)
         moving_copy(node, node->membership.table.at[i].number, &digest);
-    if (!digest.failed) wire_send(node, from, NET_DATA, WIRE_DIGEST, 0, buffer_view(&digest));
+    if (!digest.failed)
+        wire_send(&node->host, from, NET_DATA, WIRE_DIGEST, 0, buffer_view(&digest));
     buffer_deinit(&digest);
 }
 
@@ -57,7 +58,7 @@ void digest_on_message(struct node *node, struct bytes body)
                     : range >= ENTRY_KINDS ? true /* newer nodes tell of it */
                                            : reports_take(node, range, number, age_ms, entry));
         if (!taken) {
-            wire_dropped(node, NODE_DROP_MALFORMED);
+            wire_dropped(&node->host, NODE_DROP_MALFORMED);
             return;
         }
         body = bytes_of(body.at + DIGEST_HEAD + size, body.size - DIGEST_HEAD - size);

@@ -33,7 +33,7 @@ static bool others_have_room(const struct node *node, uint16_t number)
 
 static bool has_copies(const struct node *node, uint16_t number)
 {
-    for (uint32_t r = 0; r < node->group_slots; r++) {
+    for (uint32_t r = 0; r < node->host.group_slots; r++) {
         struct node_range range;
         node_range_status(node, (uint16_t)r, &range);
         if (range.leader == 0) return true; /* who knows */
@@ -62,16 +62,15 @@ static uint64_t odd_for_s(struct node *node, const struct member *member)
     if (expected) {
         peer->odd_ns = 0;
     } else if (peer->odd_ns == 0) {
-        peer->odd_ns = node->now_ns;
+        peer->odd_ns = node->host.now_ns;
     }
-    return peer->odd_ns == 0 ? 0 : (node->now_ns - peer->odd_ns) / 1000000000;
+    return peer->odd_ns == 0 ? 0 : (node->host.now_ns - peer->odd_ns) / 1000000000;
 }
 
 static void forget_odd(struct node *node)
 {
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        if (node->wire.peers[i] != NULL) node->wire.peers[i]->odd_ns = 0;
-    }
+    PEER_EACH (node, peer)
+        peer->odd_ns = 0;
 }
 
 /* It has not said that it leaves, nor does it seem to be gone: a process that gets no time is still there. Where one
@@ -119,16 +118,16 @@ bool node_may_leave(const struct node *node)
 
 void node_leave(struct node *node)
 {
-    swim_leave(&node->membership.swim, node->now_ns / 1000000);
+    swim_leave(&node->membership.swim, node->host.now_ns / 1000000);
     detector_send(node);
 }
 
 static void meta_duties(struct node *node)
 {
     ASSERT(node_serves(node, META_RANGE));
-    bool new = node->now_ns - node->membership.duties_ns > (uint64_t)DUTIES_GAP_MS * 1000000;
+    bool new = node->host.now_ns - node->membership.duties_ns > (uint64_t)DUTIES_GAP_MS * 1000000;
     if (new) forget_odd(node);
-    node->membership.duties_ns = node->now_ns;
+    node->membership.duties_ns = node->host.now_ns;
     if (placement_tend(node)) return;
     uint16_t numbers[MEMBERS_MAX];
     struct members_alive alive = membership_alive(node, numbers);
@@ -150,14 +149,14 @@ void membership_tick(struct node *node)
         announce_tick(node);
         return;
     }
-    swim_tick(&node->membership.swim, node->now_ns / 1000000);
+    swim_tick(&node->membership.swim, node->host.now_ns / 1000000);
     detector_send(node);
     announce_tick(node);
     reconciling_tick(node);
     table_copy_tick(node);
     digest_tick(node);
-    if (node->now_ns >= node->membership.report_ns) {
-        node->membership.report_ns = node->now_ns + (uint64_t)REPORT_MS * 1000000;
+    if (node->host.now_ns >= node->membership.report_ns) {
+        node->membership.report_ns = node->host.now_ns + (uint64_t)REPORT_MS * 1000000;
         reports_send(node);
         loads_send(node);
         moving_tick(node);

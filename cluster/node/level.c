@@ -14,7 +14,7 @@ enum { LOOK_MS = 100 };
 
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind)
 {
-    wire_unknown(node, execution->origin, "request", kind);
+    wire_unknown(&node->host, execution->origin, "request", kind);
 }
 
 static bool prepare(struct node *node, uint16_t level)
@@ -73,9 +73,9 @@ void level_tick(struct node *node)
     struct node_membership *membership = &node->membership;
     const struct members *table = &membership->table;
     /* whoever is alone does it at its start, before anybody is served */
-    bool soon = node->now_ns - membership->level_ns < (uint64_t)LOOK_MS * 1000000;
+    bool soon = node->host.now_ns - membership->level_ns < (uint64_t)LOOK_MS * 1000000;
     if (soon && !membership->alone) return;
-    membership->level_ns = node->now_ns;
+    membership->level_ns = node->host.now_ns;
     if (table->level != membership->told_level && table->level > RELEASE_FIRST)
         log_info("the cluster's level", "level=%u", table->level);
     membership->told_level = table->level;

@@ -62,7 +62,7 @@ void loads_send(struct node *node)
     for (uint32_t i = 0; i < node->membership.informed_count; i++) {
         uint16_t number = node->membership.informed[i];
         if (number == node->config.number) continue;
-        uint8_t *at = wire_add_lazy(node, number, WIRE_LOAD, 0, size);
+        uint8_t *at = wire_add_lazy(&node->host, number, WIRE_LOAD, 0, size);
         if (at != NULL) encode(&node->load, node->busy, node->busy_count, at);
     }
 }
@@ -108,7 +108,7 @@ bool loads_take(struct node *node, uint16_t number, struct bytes body)
         peer->load.hints = load_u64(body.at);
         take_busy(peer, bytes_of(body.at + LOAD_HINTS_SIZE, body.size - LOAD_HINTS_SIZE));
     }
-    peer->load_ns = node->now_ns;
+    peer->load_ns = node->host.now_ns;
     return true;
 }
 
@@ -117,7 +117,7 @@ struct node_load load_of(const struct node *node, uint16_t number)
     if (number == node->config.number) return node->load;
     const struct peer *peer = peer_find(node, number);
     bool fresh = peer != NULL && peer->load_ns != 0 &&
-        node->now_ns - peer->load_ns <
+        node->host.now_ns - peer->load_ns <
             (uint64_t)LOAD_FRESH_MS * 1000000 + node->membership.digest_wait_ns;
     return fresh ? peer->load : (struct node_load){0};
 }

@@ -13,10 +13,10 @@ void membership_open(struct node *node)
     members_init(&node->membership.table);
     struct move_settings moves;
     move_settings_init(&moves);
-    moves_set(node, &moves);
+    moves_set(&node->host, &moves);
     struct swim_settings settings = swim_settings_default();
     swim_init(&node->membership.swim, node->config.number, node->config.starts.count << 16,
-        &settings, node->config.io->seed, node->now_ns / 1000000);
+        &settings, node->config.io->seed, node->host.now_ns / 1000000);
 }
 
 /* A record of MEMBER_BUCKET as of entry `index`; value: NULL if it was deleted. */
@@ -44,8 +44,9 @@ static bool load_one(void *ctx, struct bytes key, const struct value *value)
 
 enum err membership_load(struct node *node)
 {
-    enum err err = engine_scan(node->engine, META_RANGE, bytes_of(NULL, 0), false, load_one, node);
-    engine_read_done(node->engine);
+    enum err err =
+        engine_scan(node->host.engine, META_RANGE, bytes_of(NULL, 0), false, load_one, node);
+    engine_read_done(node->host.engine);
     return err;
 }
 
@@ -63,21 +64,23 @@ void membership_take(struct node *node, uint64_t index, struct bytes effects)
     }
 }
 
-void membership_applied(struct node *node, struct bytes effects)
+void membership_applied(struct replica_host *host, struct bytes effects)
 {
-    ASSERT(node->groups[META_RANGE] != NULL);
-    uint64_t index = node->groups[META_RANGE]->applied + 1;
+    struct node *node = node_of(host);
+    ASSERT(node->host.groups[META_RANGE] != NULL);
+    uint64_t index = node->host.groups[META_RANGE]->applied + 1;
     if (index <= node->membership.copied) return; /* a copy had that, and what came after */
     membership_take(node, index, effects);
-    if (node->membership.epoch != node->membership.placed_epoch && !node->opening)
+    if (node->membership.epoch != node->membership.placed_epoch && !node->host.opening)
         membership_table_changed(node);
 }
 
-void membership_installed(struct node *node)
+void membership_installed(struct replica_host *host)
 {
-    if (node->groups[META_RANGE]->applied < node->membership.copied) return;
+    struct node *node = node_of(host);
+    if (node->host.groups[META_RANGE]->applied < node->membership.copied) return;
     members_init(&node->membership.table); /* records that are gone are not in the snapshot */
-    if (membership_load(node) != OK) node_fail(node, "the member table cannot be read");
+    if (membership_load(node) != OK) host_fail(&node->host, "the member table cannot be read");
     membership_table_changed(node);
 }
 
@@ -115,7 +118,7 @@ void membership_first_peers(struct node *node)
 
 void membership_table_changed(struct node *node)
 {
-    ASSERT(!node->opening && node->membership.table.count <= MEMBERS_MAX);
+    ASSERT(!node->host.opening && node->membership.table.count <= MEMBERS_MAX);
     node->membership.placed_epoch = node->membership.epoch;
     uint32_t present = 0;
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
@@ -135,7 +138,7 @@ void membership_table_changed(struct node *node)
             log_warn("too many members for the failure detector", "member=%u", member->number);
         }
     }
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     bool sole =
         meta != NULL && raft_is_sole_voter(&meta->raft) && meta->raft.config.learner_count == 0;
     bool alone = present <= 1 && sole;
@@ -199,7 +202,7 @@ ticket_t membership_propose(struct node *node, const struct members_decision *de
     if (!decision->accepted || !node_serves(node, META_RANGE)) return 0;
     if (!membership_is_changed(decision)) return 0;
     /* decided by the table as applied: no change may be under way that the decision does not know of */
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     ASSERT(meta->raft.role == RAFT_LEADER);
     ASSERT(decision->changed_count <= sizeof decision->changed / sizeof *decision->changed);
     if (meta->raft.last != meta->applied) return 0;

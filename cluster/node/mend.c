@@ -17,10 +17,10 @@ enum {
 static void ask_leader(const struct group *group, const struct damage_place *place)
 {
     uint16_t leader = group->raft.leader;
-    if (!group->repair.by_value || leader == 0 || leader == group->node->config.number) return;
+    if (!group->repair.by_value || leader == 0 || leader == group->host->config.number) return;
     ASSERT(place->key_size <= KEY_SIZE_MAX_STORED);
     uint8_t *at = wire_add(
-        group->node, leader, NET_CONTROL, WIRE_MEND, group->id, 8 + (size_t)place->key_size);
+        group->host, leader, NET_CONTROL, WIRE_MEND, group->id, 8 + (size_t)place->key_size);
     if (at == NULL) return;
     store_u64(at, group->applied);
     memcpy(at + 8, place->key, place->key_size);
@@ -29,18 +29,18 @@ static void ask_leader(const struct group *group, const struct damage_place *pla
 /* Of a copy that is given up or comes in anew nothing has to be known. */
 static struct group *damaged_group(const struct node *node, const struct damage_place *place)
 {
-    struct group *group = group_of(node, place->range);
+    struct group *group = group_of(&node->host, place->range);
     return group != NULL && health_trusts_data(group->health) ? group : NULL;
 }
 
 static void note_groups(struct node *node)
 {
     struct damage_place place;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        struct group *group = node->host.groups[i];
         if (group != NULL && group->damage == DAMAGE_VALUES) group->damage = DAMAGE_NONE;
     }
-    for (size_t i = 0; engine_damaged(node->engine, i, &place); i++) {
+    for (size_t i = 0; engine_damaged(node->host.engine, i, &place); i++) {
         struct group *group = damaged_group(node, &place);
         if (group != NULL) copy_note_damage(group, ERR_CORRUPT);
     }
@@ -48,16 +48,16 @@ static void note_groups(struct node *node)
 
 void mend_tick(struct node *node)
 {
-    uint64_t started_ns = node_clock_ns(node);
+    uint64_t started_ns = host_clock_ns(&node->host);
     node->mend.bytes = 0;
     bool newer = false;
-    while (node_clock_ns(node) - started_ns < LOOK_NS) {
+    while (host_clock_ns(&node->host) - started_ns < LOOK_NS) {
         struct damage_place place;
-        if (!engine_damaged(node->engine, node->mend.next, &place)) {
+        if (!engine_damaged(node->host.engine, node->mend.next, &place)) {
             node->mend.next = 0;
             break;
         }
-        enum err err = engine_damaged_look(node->engine, &place);
+        enum err err = engine_damaged_look(node->host.engine, &place);
         if (err == OK) continue; /* another has its index */
         node->mend.next++;
         newer = newer || err == ERR_AGAIN;
@@ -65,7 +65,7 @@ void mend_tick(struct node *node)
         if (err == ERR_CORRUPT && group != NULL) ask_leader(group, &place);
     }
     /* whoever fetches a copy from here gets it from the store */
-    if (newer) node_want_checkpoint(node);
+    if (newer) host_want_checkpoint(&node->host);
     note_groups(node);
 }
 
@@ -74,7 +74,7 @@ static void hand_over(struct group *group, uint16_t asks)
 {
     struct raft *raft = &group->raft;
     ASSERT(raft->role == RAFT_LEADER);
-    uint64_t now_ms = group->node->now_mono_ms;
+    uint64_t now_ms = group->host->now_mono_ms;
     if (group->repair.wrote_ms == 0) group->repair.wrote_ms = now_ms;
     if (now_ms - group->repair.wrote_ms < LACK_MS || group->repair.moves == MOVES_MAX) return;
     if (copy_elsewhere(group) != 0) return; /* repair_tick() knows what to do */
@@ -92,7 +92,7 @@ static void hand_over(struct group *group, uint16_t asks)
  * applied, and no other command runs between the look and the proposal. */
 static void write_again(struct group *group, uint16_t bucket, struct bytes key, struct value value)
 {
-    struct node *node = group->node;
+    struct node *node = node_of(group->host);
     ASSERT(group->id != META_RANGE && node_serves(node, group->id));
     /* what is not written now is asked for again */
     if (node->mend.bytes > WRITE_BYTES) return;
@@ -100,15 +100,15 @@ static void write_again(struct group *group, uint16_t bucket, struct bytes key, 
     node_txn_begin(node);
     if (txn_end(node, txn_put(node, group->id, bucket, key, value)) == 0) return;
     node->mend.bytes += key.size + value.bytes.size;
-    group->repair.wrote_ms = node->now_mono_ms;
+    group->repair.wrote_ms = node->host.now_mono_ms;
 }
 
 void mend_on_message(struct group *group, uint16_t from, const struct message *message)
 {
-    struct node *node = group->node;
+    struct node *node = node_of(group->host);
     struct bytes body = message->body;
     if (body.size < 8 + 2 || body.size > 8 + KEY_SIZE_MAX_STORED) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (!node_serves(node, group->id) || raft_progress_of(&group->raft, from) == NULL) return;

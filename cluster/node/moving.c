@@ -17,7 +17,7 @@ void moving_apply(struct node *node, struct bytes key, const struct bytes *value
     move_settings_init(&settings);
     enum err err = value == NULL ? OK : move_settings_decode(*value, &settings);
     if (err == OK)
-        moves_set(node, &settings);
+        moves_set(&node->host, &settings);
     else
         log_warn("the settings of moves cannot be read", "error=%s", err_name(err));
 }
@@ -72,15 +72,15 @@ static void encode_moves(uint8_t *at, const struct node_move *moves, uint32_t co
 static void tell(struct node *node, const struct node_move *moves, uint32_t count)
 {
     uint8_t bytes[8 + TOLD_MAX * MOVE_SIZE];
-    if (count == 0 && !node->catchup.moves.told) return;
-    node->catchup.moves.told = count > 0;
+    if (count == 0 && !node->host.catchup.moves.told) return;
+    node->host.catchup.moves.told = count > 0;
     encode_moves(bytes, moves, count);
     size_t size = 8 + (size_t)count * MOVE_SIZE;
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
         if (member->state == MEMBER_REMOVED || member->number == node->config.number) continue;
         if (!membership_informed(node, member->number)) continue;
-        wire_send(node, member->number, NET_CONTROL, WIRE_MOVES, 0, bytes_of(bytes, size));
+        wire_send(&node->host, member->number, NET_CONTROL, WIRE_MOVES, 0, bytes_of(bytes, size));
     }
 }
 
@@ -109,14 +109,14 @@ bool moving_take(struct node *node, uint16_t from, struct bytes body)
     free(peer->moves);
     peer->moves = moves;
     peer->move_count = (uint32_t)count;
-    peer->moves_ns = node->now_ns;
+    peer->moves_ns = node->host.now_ns;
     return true;
 }
 
 /* Who has not said for long that it still sends them does not. */
 static bool is_fresh(const struct node *node, const struct peer *peer)
 {
-    return node->now_ns - peer->moves_ns <=
+    return node->host.now_ns - peer->moves_ns <=
         (uint64_t)TOLD_FRESH_MS * 1000000 + node->membership.digest_wait_ns;
 }
 
@@ -126,7 +126,7 @@ void moving_copy(struct node *node, uint16_t number, struct buffer *out)
     const struct node_move *moves = own;
     uint32_t count = 0;
     if (number == node->config.number) {
-        count = moves_list(node, own, TOLD_MAX);
+        count = moves_list(&node->host, own, TOLD_MAX);
         if (count > TOLD_MAX) count = TOLD_MAX;
     } else {
         const struct peer *peer = peer_of(node, number);
@@ -141,17 +141,16 @@ void moving_copy(struct node *node, uint16_t number, struct buffer *out)
 /* After an election the new leader goes on with it, and tells so itself. */
 static bool is_leaders(const struct node *node, const struct node_move *move)
 {
-    if (move->range == META_RANGE || move->range >= node->group_slots) return false;
+    if (move->range == META_RANGE || move->range >= node->host.group_slots) return false;
     uint16_t leader = node_range_leader(node, move->range);
     return leader == 0 || leader == move->from;
 }
 
 uint32_t node_moves(const struct node *node, struct node_move *out, uint32_t max)
 {
-    uint32_t count = moves_list(node, out, max);
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        const struct peer *peer = node->wire.peers[i];
-        if (peer == NULL || !is_fresh(node, peer)) continue;
+    uint32_t count = moves_list(&node->host, out, max);
+    PEER_EACH (node, peer) {
+        if (!is_fresh(node, peer)) continue;
         for (uint32_t m = 0; m < peer->move_count; m++) {
             if (!is_leaders(node, &peer->moves[m])) continue;
             if (count < max) out[count] = peer->moves[m];
@@ -163,7 +162,7 @@ uint32_t node_moves(const struct node *node, struct node_move *out, uint32_t max
 
 void node_moving(const struct node *node, struct node_moving *out)
 {
-    const struct moves *moves = &node->catchup.moves;
+    const struct moves *moves = &node->host.catchup.moves;
     *out = (struct node_moving){.self = node->config.number,
         .settings = moves->settings,
         .rate = moves->pace.rate,
@@ -186,22 +185,19 @@ static void touch(bool *touched, const struct node_move *moves, uint32_t count)
  * others' moves only is watched, too, for it tells nothing then of how its clients fare without any. */
 static void adapt(struct node *node, const struct node_move *moves, uint32_t count)
 {
-    struct pace *pace = &node->catchup.moves.pace;
+    struct pace *pace = &node->host.catchup.moves.pace;
     bool touched[NODE_NUMBERS_MAX + 1] = {false}, sends_to[NODE_NUMBERS_MAX + 1] = {false};
     bool fast = pace->limit == 0 || pace->rate > PACE_FLOOR;
     touch(touched, moves, count);
     touch(sends_to, moves, count);
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        const struct peer *peer = node->wire.peers[i];
-        if (peer != NULL && is_fresh(node, peer)) touch(touched, peer->moves, peer->move_count);
+    PEER_EACH (node, peer) {
+        if (is_fresh(node, peer)) touch(touched, peer->moves, peer->move_count);
     }
     uint16_t self = node->config.number;
     uint64_t p99_ns = (uint64_t)node->load.p99_us * 1000;
-    bool suffer = pace_watch(&node->catchup.moves.watch, p99_ns, touched[self] && fast);
+    bool suffer = pace_watch(&node->host.catchup.moves.watch, p99_ns, touched[self] && fast);
     bool clients = p99_ns != 0;
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        struct peer *peer = node->wire.peers[i];
-        if (peer == NULL) continue;
+    PEER_EACH (node, peer) {
         p99_ns = (uint64_t)load_of(node, peer->number).p99_us * 1000;
         clients = clients || p99_ns != 0;
         bool slow = pace_watch(&peer->watch, p99_ns, touched[peer->number] && fast);
@@ -218,7 +214,7 @@ void moving_tick(struct node *node)
 {
     struct node_move moves[TOLD_MAX];
     if (node->membership.alone) return;
-    uint32_t count = moves_list(node, moves, TOLD_MAX);
+    uint32_t count = moves_list(&node->host, moves, TOLD_MAX);
     if (count > TOLD_MAX) count = TOLD_MAX;
     tell(node, moves, count);
     adapt(node, moves, count);

@@ -7,6 +7,7 @@
 #include "base/start_history.h"
 #include "base/table.h"
 #include "cluster/map/move_settings.h"
+#include "cluster/map/release.h"
 #include "cluster/replica/types.h"
 #include "storage/engine.h"
 
@@ -25,6 +26,100 @@
  *
  * All calls belong to the node's one thread. */
 
+struct node;
+struct node_execution;
+struct join_peer; /* cluster/node/join.h */
+
+/* Returns the outcome of a ticket, however long ago that was. */
+enum ticket_state node_ticket(const struct node *node, ticket_t ticket);
+
+enum { NODE_TEXT_MAX = 80, NODE_MEMBERS_MAX = 1024, NODE_DEADLINE_MS = 2000 };
+
+/* Bytes of a request to another node. */
+enum { NODE_REQUEST_MAX = 40 << 20 };
+
+/* Buckets with numbers, and all there may be; bytes of a name. Others are hidden; in those from NODE_BUCKETS_DUE on a
+ * record whose time has come stays, and node_config.due is told. */
+enum {
+    NODE_BUCKETS_NUMBERED = 16,
+    NODE_BUCKETS_MAX = 1024,
+    NUMBERS_BUCKET = NODE_BUCKETS_MAX + 64, /* hidden: cluster/node/numbers.c */
+    NODE_BUCKETS_DUE = 4096,
+    NODE_VERTEX_BUCKETS = NODE_BUCKETS_DUE, /* + a bucket: its directories; cluster/own/record.h */
+    NODE_HOME_BUCKETS = NODE_VERTEX_BUCKETS + NODE_BUCKETS_MAX,
+    NODE_BUCKET_NAME_MAX = 64
+};
+
+/* What kind of bucket it is: of its creation. */
+enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
+struct bucket_settings {
+    uint8_t mode; /* enum bucket_mode */
+    uint8_t policy, tree; /* of a directory; cluster/own/own.h has the values */
+};
+
+struct node_config {
+    const struct io *io;
+    const struct kv_ops *kv;
+    const char *kv_folder;
+    const char *name; /* NULL: made up at creation */
+    uint8_t cluster_id[16];
+    uint8_t store_id[16]; /* of this node alone: what its log and store carry */
+    uint16_t number; /* of this node in the cluster, never reused; 1 for who starts one */
+    struct start_history starts; /* of this folder, this one included */
+    const char *peer, *resp, *http, *zone; /* as others reach it; may be NULL when alone */
+    uint16_t weight; /* its share of copies and leads, in hundredths; 0: 100 */
+    uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
+    uint32_t replicas; /* wanted per range; 3 */
+    uint32_t ranges;
+    uint32_t bucket_numbers; /* for named buckets; 0: all there are. Fewer are for tests */
+    const struct release *release; /* NULL: this program's. Others are for tests */
+    uint16_t level; /* of the cluster that this node has just joined; 0: not known */
+    size_t memory;
+    uint64_t log_bytes_max;
+    uint64_t slot_size;
+    uint64_t map_size;
+    uint32_t chunk_puts;
+    lsn_t accept_loss;
+    bool create; /* a new folder: nothing was ever served from it */
+    bool joined; /* with create: member of a cluster that exists (join.h), not its founder */
+    bool background;
+    bool scrub;
+    bool leases; /* answer reads by lease */
+    bool chord; /* asks its way to a range's leader, instead of listening to all leaders */
+    /* Where others were when last heard of, until the member table says; may be NULL. */
+    const struct join_peer *peers;
+    uint32_t peer_count;
+    /* Addresses where members may be if they are not there any more; up to 16, NULL-terminated; may be NULL. */
+    const char *const *hints;
+    uint32_t deadline_ms; /* 0: NODE_DEADLINE_MS */
+    void *ctx;
+    /* Some ticket is not WAITING any more. From node_poll(), node_turn_end() and node_tick(). */
+    void (*on_tickets)(void *ctx);
+    /* Evaluates a request that came by node_request_start(), here or elsewhere; this node leads its
+     * range. False: no room now; it is asked again later. */
+    bool (*execute)(void *ctx, struct node_execution *execution);
+    /* The time of a record has come in a range that this node serves. It is told again and again until the record is
+     * written with a later one, or none. */
+    void (*due)(void *ctx, uint16_t range, uint16_t bucket, struct bytes key);
+    /* Another member has said something with node_tell(). May be NULL, like the three below. */
+    void (*told)(void *ctx, uint16_t from, struct bytes message);
+    /* Before the end of each turn: what is written now still goes with it. */
+    void (*ending)(void *ctx);
+    /* The voters of a range that this node leads take over from others, who are asked as well. May they stop? It is
+     * asked again and again until this says true. */
+    bool (*settled)(void *ctx, uint16_t range);
+    /* For a backup with this id, of a range that this node leads: it has the records of all keys without a leader that
+     * were acknowledged before this was first asked. Asked again and again, as settled(). NULL: there are no such keys.
+     */
+    bool (*gathered)(void *ctx, uint16_t range, uint64_t backup);
+    /* Before the cluster's level rises (node_level()): whatever is written here from now on may be of that level, so
+     * the folder says durably that older programs cannot read it. False: not now; it is asked again. Called again for a
+     * level that the folder has already. NULL: folders say nothing of it. */
+    bool (*prepare)(void *ctx, uint16_t level);
+    /* From any thread: node_poll() has something to do. */
+    void (*wake)(void *ctx);
+};
+
 /* A request that is evaluated here for some node (perhaps this one). */
 struct node_execution {
     uint16_t range;
@@ -40,7 +135,7 @@ struct node_execution {
         awaits; /* may be set when it cannot be answered yet: it comes again after node_wake(), or when it is late */
 };
 
-/* ERR_CORRUPT with a report: damaged; a member of a larger cluster may be rebuilt by its peers (node_damage()).
+/* ERR_CORRUPT with a report: damaged; a member of a larger cluster may be rebuilt by its peers.
  * ERR_UNSUPPORTED: this program is too old for the cluster; the report says which to install. */
 enum err node_open(const struct node_config *config, struct engine_report *report,
     struct node **node_out) MUST_CHECK;
@@ -133,6 +228,24 @@ void node_wake(struct node *node, uint64_t awaits);
 bool node_awaited(const struct node *node, uint64_t awaits);
 
 /* ---- the cluster as this node knows it ---- */
+
+/* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
+struct node_load {
+    uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
+    uint64_t store_bytes; /* of the bottom store, in use */
+    uint32_t commands_per_second;
+    /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */
+    uint32_t p50_us, p99_us;
+    uint32_t jobs; /* that wait there to be run */
+    uint64_t hints; /* records of buckets of mode gossip that other replicas have not confirmed */
+};
+
+/* What a member's clients do in a bucket, each second; without those of other members. */
+enum { NODE_BUSY_MAX = 16 };
+struct node_busy {
+    uint16_t bucket;
+    uint32_t reads, writes, errors;
+};
 
 enum node_state { NODE_STATE_ALIVE, NODE_STATE_SUSPECT, NODE_STATE_DEAD, NODE_STATE_LEFT };
 struct node_member {
@@ -237,6 +350,17 @@ struct node_route {
 };
 /* False: not all of it is known yet, and was asked for: try again in a later turn. */
 bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct node_route *out);
+
+/* Whose majorities decide about a range, as this replica has applied it. */
+enum { NODE_VOTERS_MAX = 7 };
+struct node_voters {
+    uint64_t index; /* of the entry that brought them */
+    bool
+        last; /* its log has no others after them: these it may have applied already, before a restart */
+    uint8_t count, before_count;
+    uint16_t at[NODE_VOTERS_MAX];
+    uint16_t before[NODE_VOTERS_MAX]; /* those that they take over from: a majority of these, too */
+};
 
 /* False: this node has no vote there, or does not know of one yet. */
 bool node_voters(const struct node *node, uint16_t range, struct node_voters *out);

@@ -6,8 +6,8 @@
 /* Nothing is left of this turn that only its end looks at: whoever waits for that would wait for ever. */
 static void check_turn(const struct node *node)
 {
-    ASSERT(!node->txn.open);
-    ASSERT(node->turn.reading_count == 0 && node->turn.dirty_count == 0);
+    ASSERT(!node->host.drafting);
+    ASSERT(node->host.turn.reading_count == 0 && node->host.turn.dirty_count == 0);
     const struct list *executions = &node->requests.executions;
     ASSERT((executions->first == NULL) == (executions->last == NULL));
 }
@@ -15,10 +15,10 @@ static void check_turn(const struct node *node)
 /* What is durable waits for nothing any more. */
 static void check_log(const struct node *node)
 {
-    const struct durable_mark *mark = RING_FIRST(&node->log.marks);
-    ASSERT_IF(mark != NULL, mark->lsn > node->log.durable);
-    const struct awaiting_log *waiting = RING_FIRST(&node->log.awaiting);
-    ASSERT_IF(waiting != NULL, waiting->lsn > node->log.durable);
+    const struct durable_mark *mark = RING_FIRST(&node->host.log.marks);
+    ASSERT_IF(mark != NULL, mark->lsn > node->host.log.durable);
+    const struct awaiting_log *waiting = RING_FIRST(&node->host.log.awaiting);
+    ASSERT_IF(waiting != NULL, waiting->lsn > node->host.log.durable);
 }
 
 /* The sums that are kept are those of the ranges. */
@@ -26,8 +26,8 @@ static void check_sums(const struct node *node)
 {
     size_t bytes = 0, entries = 0;
     uint32_t led = 0, incoming = 0, confirming = 0;
-    for (uint32_t i = 0; i <= node->group_slots; i++) {
-        const struct group *group = node->groups[i];
+    for (uint32_t i = 0; i <= node->host.group_slots; i++) {
+        const struct group *group = node->host.groups[i];
         if (group == NULL) continue;
         ASSERT(!group->dirty && !group->reading);
         bytes += group->entries.bytes;
@@ -35,18 +35,18 @@ static void check_sums(const struct node *node)
         led += group->leading && !group_is_local(group);
         incoming += group->incoming != NULL;
     }
-    for (uint32_t i = 0; i < node->wire.peers_end; i++)
-        confirming += node->wire.peers[i] != NULL && node->wire.peers[i]->confirming;
-    ASSERT(node->cache.bytes == bytes);
-    ASSERT(node->cache.order.count >= entries); /* else some would never leave memory */
-    ASSERT(node->stats.led == led);
-    ASSERT(node->catchup.incoming_count == incoming);
-    ASSERT(node->wire.confirming == confirming);
+    PEER_EACH (node, peer)
+        confirming += peer->confirming;
+    ASSERT(node->host.cache.bytes == bytes);
+    ASSERT(node->host.cache.order.count >= entries); /* else some would never leave memory */
+    ASSERT(node->host.stats.led == led);
+    ASSERT(node->host.catchup.incoming_count == incoming);
+    ASSERT(node->confirming == confirming);
 }
 
 void node_check(const struct node *node)
 {
-    if (node->failed) return;
+    if (node->host.failed) return;
     check_turn(node);
     check_log(node);
     if (CHECK_WALKS) check_sums(node);

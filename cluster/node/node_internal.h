@@ -1,10 +1,267 @@
 #ifndef CLUSTER_NODE_NODE_INTERNAL_H
 #define CLUSTER_NODE_NODE_INTERNAL_H
 
+#include "cluster/map/members.h"
+#include "cluster/map/place.h"
 #include "cluster/node/node.h"
 #include "cluster/replica/replica.h"
+#include "cluster/swim/swim.h"
 
-/* What the files of the driver share; nobody else includes this. */
+/* struct node, and what the files of the driver share; nobody else includes this. Each part of the node is changed by
+ * the file that it names, and read by others. */
+
+enum {
+    META_BUCKET = 0, /* of range 0: names of buckets */
+    MEMBER_BUCKET = 1, /* of range 0: the member table */
+    ALL_RANGES = 0xffff,
+    INFORMED_MAX = 10, /* replicas of range 0: its voters and observers */
+    NODE_NUMBERS_MAX = MEMBERS_NUMBER_MAX,
+};
+_Static_assert((int)NODE_NUMBERS_MAX < (int)NET_BY_ADDRESS, "numbers are not addresses");
+
+/* A message that arrives in parts. */
+struct assembly {
+    struct buffer body;
+    uint64_t id; /* as the sender counts, from 1; 0: none */
+    uint64_t dropped; /* the last one that could not be put together */
+    size_t total;
+};
+
+/* Another node, as this one knows it. */
+struct peer {
+    uint16_t number;
+    bool addressed; /* membership.c: the transport knows where it is */
+    /* detector.c */
+    bool up;
+    bool strange; /* a node of another cluster is where it should be */
+    uint64_t refused_ns; /* it says that another process speaks for our number, since */
+    /* receive.c */
+    struct assembly assembly[NET_LANES];
+    uint64_t boot;
+    bool stopping; /* that process has said WIRE_STOPPING */
+    uint64_t heard_ns; /* when a frame last came from it */
+    /* starts.c */
+    bool confirms; /* it knows nothing against this start of our folder */
+    uint64_t started, started_boot; /* its newest start that is in the log or was taken here */
+    uint64_t logged_boot; /* the start that the log was told of, */
+    lsn_t start_lsn; /* where, */
+    bool confirming; /* and whether its process waits until that is durable */
+    uint64_t confirmed_boot; /* the process that was last confirmed */
+    struct buffer acknowledged; /* and what was known then of its log */
+    /* announce.c */
+    struct buffer question; /* what it said of itself, until the table has that start */
+    struct release program; /* as it has said itself; an older leader does not note it */
+    bool program_heard;
+    uint64_t refused_boot; /* the process that was last told that it must not go on */
+    char address[MEMBERS_ADDRESS_MAX]; /* where it said it is, */
+    uint64_t address_start; /* in this start of its folder */
+    /* duties.c: since when it looks dead, or alive if the table has it as down; 0: not */
+    uint64_t odd_ns;
+    /* loads.c */
+    struct node_load load; /* as it last said, */
+    uint64_t load_ns; /* then */
+    struct node_busy *busy; /* the same of the buckets that it uses most */
+    uint32_t busy_count;
+    /* moving.c */
+    struct pace_watch watch; /* how long its clients wait without moves, */
+    struct node_move *moves; /* and those that it told of, */
+    uint32_t move_count;
+    uint64_t moves_ns; /* then */
+};
+
+/* The node's notes on a range that it leads; they begin anew with the range's group. */
+struct lead {
+    /* reconciling.c */
+    uint64_t reconcile_ns; /* since when its replicas are changing; 0: they are not */
+    uint64_t transfer_ns; /* when it last tried to give the lead back */
+    uint64_t well_ns; /* since when all replicas are well; 0: not looked at yet */
+    uint64_t kept_ns, kept_boots; /* since when the lead stays, as it was moved on purpose */
+    uint16_t kept_from, kept_giver;
+    /* numbers.c */
+    uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
+    uint64_t numbers_term; /* in which that was last looked at for leading */
+};
+
+struct named_bucket {
+    char name[NODE_BUCKET_NAME_MAX + 1]; /* empty: it was dropped */
+    struct bucket_settings settings;
+    uint32_t generation; /* of numbers, in which it got this one; or in which it was dropped, */
+    int64_t dropped_ms; /* and when */
+};
+
+/* Memory of the open transaction: effects side by side, never moved. */
+struct scratch {
+    struct scratch *next;
+    size_t capacity;
+    size_t used;
+    uint8_t at[];
+};
+struct txn_effect {
+    struct pending_entry *entry; /* NULL: a clear */
+    uint8_t *at;
+    size_t size;
+    uint16_t range;
+};
+
+/* txn.c: the open transaction; there is one while host.drafting */
+struct node_txn {
+    /* Has the open transaction's first effect; becomes the next entry if that is the only one. */
+    struct entry *only;
+    struct scratch *scratch; /* of the others; the chunk in use is first */
+    ARRAY(struct txn_effect) effects;
+    size_t bytes;
+    uint32_t buckets_before;
+    uint32_t bucket_reused; /* its place in buckets.named + 1, and what was there; 0: none */
+    struct named_bucket bucket_before;
+    uint32_t generation_before;
+    uint16_t *touched; /* ranges */
+    uint32_t touched_count;
+};
+
+/* txn.c: keys whose time has passed */
+struct node_expiry {
+    uint64_t removed;
+    bool more; /* more of them wait than the last tick had time for */
+    bool untold; /* perhaps the told.gone_ms of some group is not in an applied entry yet */
+};
+
+/* bucket.c */
+struct node_buckets {
+    struct named_bucket *named;
+    uint32_t count;
+    uint32_t generation; /* of numbers: numbers.c */
+    /* What this node has proposed as range 0's leader in this term, and the others are not told of yet: so many numbers
+     * are used then, and up to this index one of a dropped bucket is given out again. */
+    uint64_t proposed_term, reused_until;
+    uint32_t proposed_count;
+    char numbers[NODE_BUCKETS_NUMBERED][4];
+};
+
+/* request.c */
+struct node_requests {
+    struct list all; /* newest first */
+    struct table by_id;
+    uint64_t next_id;
+    struct list executions; /* to be evaluated, in order of arrival */
+    struct list replies; /* evaluated, wait for their tickets */
+    struct list awaiting; /* something else than room */
+    struct table by_awaits; /* these, and those that were woken since */
+    bool woken; /* some were, in this turn */
+    bool vouched; /* of the one being evaluated: reads in its range need no round */
+};
+
+/* mend.c */
+struct node_mend {
+    uint64_t due_ns;
+    size_t next; /* the damaged value that is looked at next */
+    size_t bytes; /* written again since the last look */
+};
+
+struct node_backup;
+struct backup_share;
+
+/* backup.c and its neighbours */
+struct node_backups {
+    struct node_backup *asked; /* the one this node was asked for */
+    struct backup_share *share; /* what this node gives to one, its own or another's */
+    struct buffer own; /* messages to itself */
+    bool holding; /* no writes are taken now */
+    uint64_t commits; /* transactions that were proposed here */
+    uint64_t made;
+};
+
+struct node_membership {
+    /* membership.c */
+    struct members table;
+    uint64_t epoch, placed_epoch; /* counts changes seen here; and those that were acted on */
+    uint64_t version; /* the newest entry of range 0 known here that changed members or buckets */
+    bool alone;
+    /* table_copy.c */
+    uint16_t informed[INFORMED_MAX]; /* members that shall have a replica of range 0 */
+    uint32_t informed_count; /* 0: not known yet */
+    uint64_t copied; /* the table is a copy as of this entry, or newer; 0: it never was one */
+    struct buffer copy; /* that, for others */
+    uint64_t asked_ns; /* when one was last asked for */
+    uint32_t ask_at;
+    /* digest.c */
+    uint64_t digest_ns; /* when the next one is due, */
+    uint64_t digest_wait_ns; /* and how much later than usual: the last one holds so much longer */
+    /* placement.c */
+    struct place_range *placement; /* by range; as range 0 has it */
+    bool placed; /* there is one */
+    uint64_t placed_ns; /* when it last changed */
+    uint64_t tended_epoch, stock_ns;
+    /* reconciling.c */
+    uint64_t reconcile_ns, handover_ns; /* the next look; when a lead last went home from here */
+    /* detector.c */
+    struct swim swim;
+    uint64_t mistaken_ns; /* when another cluster last took this node for a member; 0: never */
+    /* duties.c */
+    uint64_t report_ns, duties_ns; /* the next report; the last look after the members */
+    /* level.c */
+    uint16_t prepared; /* what the folder has may be of this level */
+    uint16_t told_level; /* the log was told of */
+    uint64_t level_ns; /* when it last looked */
+    /* announce.c */
+    uint64_t announce_ns;
+    uint16_t joiner_slot;
+    bool hinted; /* the transport knows the addresses of config.hints */
+    bool refused; /* the cluster does not want this process: refusal says why */
+    char refusal[MEMBERS_DETAIL_MAX];
+};
+
+struct node {
+    struct replica_host host;
+    /* node.c */
+    struct node_config config;
+    char name[64];
+    char cluster_id[33];
+    int64_t now_ms; /* of host.clock, in this turn */
+    uint64_t slow_tick_ns;
+    bool handing_over;
+    struct lead *leads; /* by group */
+    ARRAY(struct peer *) peers; /* peer.c; by node number - 1; NULL: nothing is known of it */
+    uint32_t confirming; /* starts.c: peers whose start is confirmed when the log has it */
+    /* routing.c */
+    struct routing *routing; /* NULL: alone, so far */
+    bool said_stopping;
+    /* loads.c: this node's own */
+    struct node_load load;
+    struct node_busy busy[NODE_BUSY_MAX];
+    uint32_t busy_count;
+
+    struct node_txn txn;
+    struct node_expiry expiry;
+    struct node_buckets buckets;
+    struct node_requests requests;
+    struct node_mend mend;
+    struct node_backups backups;
+    struct node_membership membership;
+};
+
+static inline struct node *node_of(const struct replica_host *host)
+{
+    return CONTAINER_OF(host, struct node, host);
+}
+
+static inline struct lead *lead_of(const struct group *group)
+{
+    return &node_of(group->host)->leads[group->id];
+}
+
+/* peer.c */
+/* Makes it if nothing was known of it. NULL: there is no such number, or no memory. */
+struct peer *peer_of(struct node *node, uint16_t number);
+/* NULL: nothing is known of it. */
+const struct peer *peer_find(const struct node *node, uint32_t number);
+/* Returns the known peer with the next higher number, or NULL. */
+struct peer *peer_after(const struct node *node, uint16_t number);
+#define PEER_EACH(node, item)                                                                      \
+    for (struct peer *item = peer_after(node, 0); (item) != NULL;                                  \
+         (item) = peer_after(node, (item)->number))
+/* Sends the messages of this turn to all peers that have an address: wire_flush(). */
+void peers_flush(struct node *node, bool lazy_too);
+void peers_free(struct node *node);
 
 /* node_check.c: asserts what must hold at the end of a turn */
 void node_check(const struct node *node);
@@ -19,6 +276,7 @@ bool txn_put(
 /* Commits the open transaction if it is complete; else aborts it and returns 0. */
 ticket_t txn_end(struct node *node, bool complete);
 void txn_remove_expired(struct node *node);
+void txn_deinit(struct node *node);
 /* After a restart an entry is known to be committed by a later one: puts one behind the last change of the range, which
  * this node leads, if there is none. */
 void txn_seal(struct node *node, uint16_t range);
@@ -52,9 +310,9 @@ void membership_open(struct node *node);
 /* Addresses from before the table is known. */
 void membership_first_peers(struct node *node);
 /* An entry of range 0 was applied. */
-void membership_applied(struct node *node, struct bytes effects);
+void membership_applied(struct replica_host *host, struct bytes effects);
 /* All data of range 0 is new. */
-void membership_installed(struct node *node);
+void membership_installed(struct replica_host *host);
 enum err membership_load(struct node *node) MUST_CHECK;
 void membership_tick(struct node *node);
 /* After the table was loaded, before this node takes part. ERR_UNSUPPORTED: its program does not speak what the cluster
@@ -75,7 +333,7 @@ bool membership_execute(
 void starts_keep_all(struct node *node);
 /* The data of an entry of the meta group that is in the log: a start that it tells of has happened, committed or
  * not. */
-void starts_logged(struct node *node, struct bytes data);
+void starts_logged(struct replica_host *host, struct bytes data);
 /* Nothing is known against this start of the member's folder, and no other will pass for it here. False: the decision
  * says what. */
 bool starts_take(struct node *node, uint16_t number, const struct members_identity *identity,

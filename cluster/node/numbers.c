@@ -49,21 +49,25 @@ static enum err generation_of(
 
 static bool has_numbers(const struct node *node, uint16_t range)
 {
-    return range != META_RANGE && range <= node->config.ranges && group_of(node, range) != NULL;
+    return range != META_RANGE && range <= node->config.ranges &&
+        group_of(&node->host, range) != NULL;
 }
 
 enum err numbers_look(struct node *node, enum node_view view, uint16_t range, uint16_t bucket)
 {
     uint16_t id = owner_of(bucket);
     if (id == 0 || !has_numbers(node, range)) return OK;
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     const struct named_bucket *named = &node->buckets.named[id - NODE_BUCKETS_NUMBERED];
     uint32_t wanted = is_there(named) ? named->generation : 0, found;
     /* a leader knows what the range has; a follower may have keys of buckets that are new to it */
-    bool known = group->raft.role == RAFT_LEADER && group->numbers_term == group->raft.term;
-    if (known && wanted <= group->numbers && group->numbers <= node->buckets.generation) return OK;
+    bool known =
+        group->raft.role == RAFT_LEADER && lead_of(group)->numbers_term == group->raft.term;
+    if (known && wanted <= lead_of(group)->numbers &&
+        lead_of(group)->numbers <= node->buckets.generation)
+        return OK;
     TRY(generation_of(node, view, range, &found));
-    if (view == NODE_COMMITTED && found > group->numbers) group->numbers = found;
+    if (view == NODE_COMMITTED && found > lead_of(group)->numbers) lead_of(group)->numbers = found;
     return found < wanted || found > node->buckets.generation ? ERR_NOT_FOUND : OK;
 }
 
@@ -80,14 +84,14 @@ bool numbers_ahead(const struct node *node, struct group *group)
 {
     uint32_t found;
     if (!has_numbers(node, group->id)) return false;
-    if (group->numbers_term != group->raft.term) {
+    if (lead_of(group)->numbers_term != group->raft.term) {
         /* from now on nobody but this node raises it; who has nobody to be behind goes on without */
-        enum err err = generation_of(group->node, NODE_COMMITTED, group->id, &found);
+        enum err err = generation_of(node_of(group->host), NODE_COMMITTED, group->id, &found);
         if (err != OK && !node->membership.alone) return true;
-        group->numbers_term = group->raft.term;
-        if (found > group->numbers) group->numbers = found;
+        lead_of(group)->numbers_term = group->raft.term;
+        if (found > lead_of(group)->numbers) lead_of(group)->numbers = found;
     }
-    return group->numbers > node->buckets.generation;
+    return lead_of(group)->numbers > node->buckets.generation;
 }
 
 /* In the open transaction; false: no room. */
@@ -131,9 +135,9 @@ bool numbers_enter(struct node *node, uint16_t range, uint16_t bucket)
 /* Keys of all kinds, whatever bucket they are of. */
 static bool has_keys(const struct node *node, uint16_t range, uint16_t id)
 {
-    return engine_count_range(node->engine, range, id) > 0 ||
-        engine_count_range(node->engine, range, NODE_VERTEX_BUCKETS + id) > 0 ||
-        engine_count_range(node->engine, range, NODE_HOME_BUCKETS + id) > 0;
+    return engine_count_range(node->host.engine, range, id) > 0 ||
+        engine_count_range(node->host.engine, range, NODE_VERTEX_BUCKETS + id) > 0 ||
+        engine_count_range(node->host.engine, range, NODE_HOME_BUCKETS + id) > 0;
 }
 
 /* What is left of dropped buckets in the range goes. The number of one that was dropped in an earlier generation may

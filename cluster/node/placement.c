@@ -28,7 +28,7 @@ bool placement_applied(struct node *node, struct bytes key, const struct bytes *
         ? ERR_NOT_FOUND
         : place_decode(*value, node->config.ranges, node->membership.placement);
     node->membership.placed = node->membership.placed || err == OK;
-    if (!node->opening) node->membership.placed_ns = node->now_ns;
+    if (!node->host.opening) node->membership.placed_ns = node->host.now_ns;
     if (err != OK) log_warn("the placement cannot be read", "error=%s", err_name(err));
     return true;
 }
@@ -100,9 +100,9 @@ static bool draft_make(struct node *node, const struct members *table, struct dr
         memcpy(draft.ranges, node->membership.placement, slots * sizeof *draft.ranges);
     } else if (ready) {
         uint64_t *since = &node->membership.stock_ns;
-        if (*since == 0) *since = node->now_ns;
+        if (*since == 0) *since = node->host.now_ns;
         /* a range without a majority must not hold up the others for ever */
-        bool patient = node->now_ns - *since < (uint64_t)STOCK_MS * 1000000;
+        bool patient = node->host.now_ns - *since < (uint64_t)STOCK_MS * 1000000;
         ready = take_stock(node, draft.ranges) || !patient;
     }
     if (!ready) {
@@ -155,7 +155,7 @@ bool placement_follow(struct node *node, const struct members_decision *decision
 bool placement_tend(struct node *node)
 {
     const struct members *table = &node->membership.table;
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     bool placed = node->membership.placed;
     if (placed && node->membership.tended_epoch == table->epoch) return false;
     if (!placed && members_present(table) <= 1) return false;

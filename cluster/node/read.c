@@ -22,7 +22,7 @@ static enum err get_raw(struct node *node, enum node_view view, uint16_t range, 
     struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= EFFECT_KEY_MAX); /* it is copied */
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     if (view == NODE_PENDING && group != NULL) {
         const struct pending_entry *entry;
         switch (pending_find(&group->pending, range, bucket, key, &entry)) {
@@ -36,7 +36,7 @@ static enum err get_raw(struct node *node, enum node_view view, uint16_t range, 
         }
     }
     uint8_t buffer[KEY_SIZE_MAX_STORED];
-    return engine_get(node->engine, range, effect_stored_key(buffer, bucket, key), value_out);
+    return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */
@@ -45,7 +45,7 @@ static bool has_expired(
 {
     if (bucket >= NODE_BUCKETS_DUE) return false; /* it stays */
     if (value->expires_ms == 0 || value->expires_ms > node->now_ms) return false;
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     if (group != NULL && value->expires_ms > group->told.gone_ms) {
         group->told.gone_ms = value->expires_ms;
         node->expiry.untold = true;
@@ -60,7 +60,7 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     enum err err = OK;
     if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
     if (err == OK) err = get_raw(node, view, range, bucket, key, &value);
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     if (err != OK && group != NULL) copy_note_damage(group, err);
     if (err != OK) return err;
     if (has_expired(node, range, bucket, &value)) return ERR_NOT_FOUND;
@@ -105,7 +105,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
     struct value shown = *value;
     if (walk->view == NODE_PENDING) {
         const struct pending_entry *entry;
-        const struct group *group = group_of(walk->node, walk->range);
+        const struct group *group = group_of(&walk->node->host, walk->range);
         switch (pending_find(&group->pending, walk->range, walk->bucket, key, &entry)) {
         case PENDING_GONE:
             return true;
@@ -154,7 +154,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
     uint32_t first = after ? position->range : only != 0 ? only : 1;
     uint32_t last = only != 0 ? only : node->config.ranges;
     for (uint32_t range = first; range <= last; range++) {
-        if (group_of(node, (uint16_t)range) == NULL) continue;
+        if (group_of(&node->host, (uint16_t)range) == NULL) continue;
         enum err shown = numbers_look(node, view, (uint16_t)range, bucket);
         if (shown == ERR_NOT_FOUND) continue;
         if (shown != OK) return shown;
@@ -162,13 +162,14 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         struct bytes from = effect_stored_key(
             buffer, bucket, bytes_of(position->key, here ? position->key_size : 0));
         walk.range = (uint16_t)range;
-        enum err err = engine_scan(node->engine, walk.range, from, here, walk_committed, &walk);
+        enum err err =
+            engine_scan(node->host.engine, walk.range, from, here, walk_committed, &walk);
         if (err == ERR_CORRUPT) damage = err;
         if (err != OK && err != ERR_CORRUPT) return err;
         if (walk.stopped) return damage;
     }
     for (uint32_t range = 1; range <= node->config.ranges && view == NODE_PENDING; range++) {
-        const struct group *group = group_of(node, (uint16_t)range);
+        const struct group *group = group_of(&node->host, (uint16_t)range);
         if (group == NULL || (only != 0 && range != only) ||
             numbers_look(node, view, (uint16_t)range, bucket) != OK)
             continue;
@@ -262,7 +263,7 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
         }
         struct page_source *source = &sources[opened];
         source->range = (uint16_t)range;
-        err = engine_cursor_open(node->engine, (uint16_t)range, from, resume, &source->cursor);
+        err = engine_cursor_open(node->host.engine, (uint16_t)range, from, resume, &source->cursor);
         if (err != OK) break;
         opened++;
         if (source_next(source, stored_prefix, &err)) heap[count++] = source;
@@ -290,25 +291,25 @@ static void count_pending(void *ctx, const struct pending_entry *entry)
     uint8_t buffer[KEY_SIZE_MAX_STORED];
     struct bytes key = effect_stored_key(buffer, count->bucket, entry->effect.key);
     bool before = !pending_cleared(&count->group->pending, count->bucket) &&
-        engine_has(count->node->engine, entry->effect.range, key);
+        engine_has(count->node->host.engine, entry->effect.range, key);
     count->keys += (entry->effect.kind == EFFECT_PUT ? 1 : 0) - (before ? 1 : 0);
 }
 
 /* what the pending effects of a range add to its number of keys */
 static int64_t pending_count(struct node *node, uint16_t range, uint16_t bucket)
 {
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     if (group == NULL) return 0;
     struct count count = {.node = node, .group = group, .bucket = bucket};
     if (pending_cleared(&group->pending, bucket))
-        count.keys = -(int64_t)engine_count_range(node->engine, range, bucket);
+        count.keys = -(int64_t)engine_count_range(node->host.engine, range, bucket);
     pending_each(&group->pending, bucket, count_pending, &count);
     return count.keys;
 }
 
 bool node_counted(struct node *node)
 {
-    if (engine_settle(node->engine)) return true;
+    if (engine_settle(node->host.engine)) return true;
     if (node->config.wake != NULL) node->config.wake(node->config.ctx);
     return false;
 }
@@ -322,7 +323,7 @@ static uint64_t count_older(
     uint32_t last = only_range == 0 ? node->config.ranges : only_range;
     for (uint32_t range = first; range <= last && bucket >= NODE_BUCKETS_NUMBERED; range++) {
         if (numbers_look(node, view, (uint16_t)range, bucket) == ERR_NOT_FOUND)
-            keys += engine_count_range(node->engine, (uint16_t)range, bucket);
+            keys += engine_count_range(node->host.engine, (uint16_t)range, bucket);
     }
     return keys;
 }
@@ -330,8 +331,8 @@ static uint64_t count_older(
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket)
 {
     int64_t keys =
-        (int64_t)(only_range == 0 ? engine_count(node->engine, bucket)
-                                  : engine_count_range(node->engine, only_range, bucket));
+        (int64_t)(only_range == 0 ? engine_count(node->host.engine, bucket)
+                                  : engine_count_range(node->host.engine, only_range, bucket));
     if (keys > 0) keys -= (int64_t)count_older(node, view, only_range, bucket);
     for (uint32_t range = 1; range <= node->config.ranges && view == NODE_PENDING; range++) {
         if ((only_range == 0 || range == only_range) &&
@@ -344,7 +345,7 @@ uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range,
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
 {
     const struct pending_entry *entry;
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     ASSERT(group != NULL);
     return pending_find(&group->pending, range, bucket, key, &entry) != PENDING_MISS;
 }

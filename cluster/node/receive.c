@@ -9,7 +9,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
 static void drop_parts(
     struct node *node, struct assembly *assembly, uint64_t id, enum node_drop reason)
 {
-    if (assembly->dropped != id) wire_dropped(node, reason);
+    if (assembly->dropped != id) wire_dropped(&node->host, reason);
     assembly->dropped = id;
 }
 
@@ -18,7 +18,7 @@ static void take_part(struct node *node, const struct net_peer *from, enum net_l
 {
     struct peer *peer = peer_of(node, from->node);
     if (peer == NULL || message->body.size <= WIRE_PART_HEADER) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     const uint8_t *at = message->body.at;
@@ -27,7 +27,7 @@ static void take_part(struct node *node, const struct net_peer *from, enum net_l
     struct assembly *assembly = &peer->assembly[lane];
     bool known = id != 0 && type != WIRE_PART && type <= UINT16_MAX;
     if (!known || total > (uint64_t)NODE_REQUEST_MAX + (8u << 20)) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (offset == 0) {
@@ -64,19 +64,19 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
     struct peer *peer = peer_of(node, from->node);
     bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
     if (raft && (peer == NULL || !peer->confirms)) {
-        wire_dropped(node, NODE_DROP_UNCONFIRMED);
+        wire_dropped(&node->host, NODE_DROP_UNCONFIRMED);
         return;
     }
     if (message->type >= WIRE_TYPES) {
-        wire_unknown(node, from->node, "message", message->type);
+        wire_unknown(&node->host, from->node, "message", message->type);
         return;
     }
     switch (message->type) {
     case WIRE_RAFT:
-        group_on_message(node, from->node, message);
+        group_on_message(&node->host, from->node, message);
         break;
     case WIRE_APPEND:
-        group_on_append(node, from->node, message);
+        group_on_append(&node->host, from->node, message);
         break;
     case WIRE_PART:
         take_part(node, from, lane, message);
@@ -88,7 +88,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
     case WIRE_SWIM:
         /* the message is padded to 8; the failure detector's codec knows its own end */
         table_copy_on_hint(node, from->node, message->group);
-        swim_step(&node->membership.swim, from->node, message->body, node->now_ns / 1000000);
+        swim_step(&node->membership.swim, from->node, message->body, node->host.now_ns / 1000000);
         detector_send(node);
         break;
     case WIRE_JOIN:
@@ -107,7 +107,8 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
         reports_on_address(node, from->node, message->body);
         break;
     case WIRE_LOAD:
-        if (!loads_take(node, from->node, message->body)) wire_dropped(node, NODE_DROP_MALFORMED);
+        if (!loads_take(node, from->node, message->body))
+            wire_dropped(&node->host, NODE_DROP_MALFORMED);
         break;
     case WIRE_TABLE_WANTED:
         table_copy_on_wanted(node, from->node, message->body);
@@ -122,7 +123,8 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
         digest_on_message(node, message->body);
         break;
     case WIRE_MOVES:
-        if (!moving_take(node, from->node, message->body)) wire_dropped(node, NODE_DROP_MALFORMED);
+        if (!moving_take(node, from->node, message->body))
+            wire_dropped(&node->host, NODE_DROP_MALFORMED);
         break;
     case WIRE_RING:
         routing_on_message(node, from->node, message);
@@ -131,7 +133,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
         if (peer != NULL) peer->stopping = true;
         break;
     case WIRE_JOIN_REPLY:
-        wire_dropped(node, NODE_DROP_LATE); /* an answer to an earlier question */
+        wire_dropped(&node->host, NODE_DROP_LATE); /* an answer to an earlier question */
         break;
     case WIRE_BACKUP:
         backup_on_message(node, from->node, message);
@@ -141,13 +143,13 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
             node->config.told(node->config.ctx, from->node, message->body);
         break;
     case WIRE_MEND:
-        if (message->group >= node->group_slots)
-            wire_dropped(node, NODE_DROP_UNKNOWN_RANGE);
-        else if (node->groups[message->group] != NULL)
-            mend_on_message(node->groups[message->group], from->node, message);
+        if (message->group >= node->host.group_slots)
+            wire_dropped(&node->host, NODE_DROP_UNKNOWN_RANGE);
+        else if (node->host.groups[message->group] != NULL)
+            mend_on_message(node->host.groups[message->group], from->node, message);
         break;
     default:
-        catchup_on_message(node, from->node, message);
+        catchup_on_message(&node->host, from->node, message);
         break;
     }
 }
@@ -156,20 +158,20 @@ static void on_frame(
     void *receiver, const struct net_peer *from, enum net_lane lane, struct bytes frame)
 {
     struct node *node = receiver;
-    if (node->failed || node->opening) return;
-    node->stats.frames_received++;
+    if (node->host.failed || node->host.opening) return;
+    node->host.stats.frames_received++;
     struct message message;
     if (from->node == 0) {
         /* a stranger may ask to join and nothing else */
         if (message_next(&frame, &message) == OK && message.type == WIRE_JOIN)
             announce_on_join(node, &message);
         else
-            wire_dropped(node, NODE_DROP_STRANGER);
+            wire_dropped(&node->host, NODE_DROP_STRANGER);
         return;
     }
     struct peer *peer = peer_of(node, from->node);
     if (peer == NULL || from->node == node->config.number) {
-        wire_dropped(node, NODE_DROP_STRANGER);
+        wire_dropped(&node->host, NODE_DROP_STRANGER);
         return;
     }
     if (peer->boot != from->boot) {
@@ -178,20 +180,20 @@ static void on_frame(
         peer->boot = from->boot;
         peer->stopping = false;
     }
-    peer->heard_ns = node->now_ns;
+    peer->heard_ns = node->host.now_ns;
     if (node->membership.table.count > 0 && from->node >= node->membership.table.next_number &&
         node_serves(node, META_RANGE))
         membership_outdated(node, from->node);
     enum err err;
     while ((err = message_next(&frame, &message)) == OK)
         dispatch(node, from, lane, &message);
-    if (err != ERR_NOT_FOUND) wire_dropped(node, NODE_DROP_MALFORMED);
+    if (err != ERR_NOT_FOUND) wire_dropped(&node->host, NODE_DROP_MALFORMED);
 }
 
 static void on_event(void *receiver, uint16_t number, enum net_event event)
 {
     struct node *node = receiver;
-    if (!node->failed && !node->opening) membership_event(node, number, event);
+    if (!node->host.failed && !node->host.opening) membership_event(node, number, event);
 }
 
 void receive_start(struct node *node)

@@ -123,7 +123,8 @@ static bool take_step(struct group *group, const struct reconcile_step *step)
     case RECONCILE_NONE:
         return false;
     case RECONCILE_TRANSFER:
-        group->transfer_ns = group->node->membership.handover_ns = group->node->now_ns;
+        lead_of(group)->transfer_ns = node_of(group->host)->membership.handover_ns =
+            group->host->now_ns;
         (void)group_transfer(group, step->node); /* else the next round looks again */
         return true;
     case RECONCILE_LEAVE_JOINT:
@@ -148,7 +149,7 @@ static bool is_active(
 
 static bool passed(const struct node *node, uint64_t since_ns, uint64_t ms)
 {
-    return since_ns == 0 || node->now_ns - since_ns >= ms * 1000000;
+    return since_ns == 0 || node->host.now_ns - since_ns >= ms * 1000000;
 }
 
 /* Another one as soon as home is another process, or whoever gave the lead away is, or is gone. */
@@ -162,10 +163,10 @@ static uint64_t boots_of(struct node *node, uint16_t home, uint16_t giver)
 static void keep(struct node *node, struct group *group, uint16_t giver)
 {
     uint16_t home = node->membership.placement[group->id].leader;
-    group->kept_from = home == node->config.number ? 0 : home;
-    group->kept_giver = giver;
-    group->kept_boots = boots_of(node, home, giver);
-    group->kept_ns = node->now_ns;
+    lead_of(group)->kept_from = home == node->config.number ? 0 : home;
+    lead_of(group)->kept_giver = giver;
+    lead_of(group)->kept_boots = boots_of(node, home, giver);
+    lead_of(group)->kept_ns = node->host.now_ns;
 }
 
 void reconciling_keep(struct node *node, struct group *group)
@@ -181,7 +182,7 @@ static void note_origin(struct node *node, struct group *group)
     const struct place_range *wanted = &node->membership.placement[group->id];
     bool called = group->called_ns != 0 && !passed(node, group->called_ns, CALLED_MS) &&
         passed(node, node->membership.placed_ns, PLACED_MS);
-    group->kept_from = 0;
+    lead_of(group)->kept_from = 0;
     if (called && place_has(wanted, group->called_by)) keep(node, group, group->called_by);
 }
 
@@ -189,8 +190,8 @@ static void note_origin(struct node *node, struct group *group)
  * alone. */
 static bool is_kept(struct node *node, const struct group *group, uint16_t home)
 {
-    return group->kept_from == home && !passed(node, group->kept_ns, KEEP_MS) &&
-        group->kept_boots == boots_of(node, home, group->kept_giver);
+    return lead_of(group)->kept_from == home && !passed(node, lead_of(group)->kept_ns, KEEP_MS) &&
+        lead_of(group)->kept_boots == boots_of(node, home, lead_of(group)->kept_giver);
 }
 
 /* A leader without room for anything new would only hand over again. */
@@ -204,11 +205,12 @@ static bool has_room(const struct node *node, uint16_t number)
 static bool may_go_home(struct node *node, struct group *group, const struct reconcile_input *input)
 {
     uint16_t home = input->preferred;
-    if (group->well_ns == 0) note_origin(node, group);
-    if (group->well_ns == 0 || !reconcile_is_well(input)) group->well_ns = node->now_ns;
+    if (lead_of(group)->well_ns == 0) note_origin(node, group);
+    if (lead_of(group)->well_ns == 0 || !reconcile_is_well(input))
+        lead_of(group)->well_ns = node->host.now_ns;
     if (home == 0 || home == node->config.number || is_kept(node, group, home)) return false;
-    return has_room(node, home) && passed(node, group->well_ns, WELL_MS) &&
-        passed(node, group->transfer_ns, HANDOVER_AGAIN_MS) &&
+    return has_room(node, home) && passed(node, lead_of(group)->well_ns, WELL_MS) &&
+        passed(node, lead_of(group)->transfer_ns, HANDOVER_AGAIN_MS) &&
         passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS);
 }
 
@@ -234,8 +236,8 @@ static void reconcile_group(struct node *node, struct group *group)
         .commit = raft->commit,
         .change_pending = raft->config_index > raft->commit || !raft_serving(raft),
         .may_add = moves_may_add(group),
-        .hurry = group->reconcile_ns != 0 &&
-            node->now_ns - group->reconcile_ns > (uint64_t)HURRY_MS * 1000000,
+        .hurry = lead_of(group)->reconcile_ns != 0 &&
+            node->host.now_ns - lead_of(group)->reconcile_ns > (uint64_t)HURRY_MS * 1000000,
     };
     fill_desired(node, group, &input, observers);
     memcpy(input.voters, config->voters, sizeof input.voters);
@@ -258,12 +260,12 @@ static void reconcile_group(struct node *node, struct group *group)
     /* how long it has been on the way somewhere */
     if (settled && step.kind == RECONCILE_NONE) {
         /* everybody is to know where it is now, and others arrive in the same moment */
-        uint64_t soon_ns = node->now_ns + (uint64_t)TOLD_MS * 1000000;
-        if (group->reconcile_ns != 0 && node->membership.report_ns > soon_ns)
+        uint64_t soon_ns = node->host.now_ns + (uint64_t)TOLD_MS * 1000000;
+        if (lead_of(group)->reconcile_ns != 0 && node->membership.report_ns > soon_ns)
             node->membership.report_ns = soon_ns;
-        group->reconcile_ns = 0;
-    } else if (group->reconcile_ns == 0) {
-        group->reconcile_ns = node->now_ns;
+        lead_of(group)->reconcile_ns = 0;
+    } else if (lead_of(group)->reconcile_ns == 0) {
+        lead_of(group)->reconcile_ns = node->host.now_ns;
     }
     if (take_step(group, &step) && step.kind == RECONCILE_PROMOTE)
         log_info("a learner became a voter", "range=%u member=%u", group->id, step.node);
@@ -272,11 +274,11 @@ static void reconcile_group(struct node *node, struct group *group)
 static void drop_stale(struct node *node, struct group *group)
 {
     if (group->id == META_RANGE || group->raft.leader != 0) return;
-    if (group->stale_ns == 0 || node->now_ns - group->stale_ns < (uint64_t)STALE_MS * 1000000)
+    if (group->stale_ns == 0 || node->host.now_ns - group->stale_ns < (uint64_t)STALE_MS * 1000000)
         return;
     /* who is cut off since may have been taken in again */
-    uint64_t told_ns = node->reports[group->id].heard_ns;
-    bool fresh = node->now_ns - told_ns <= (uint64_t)COPY_FRESH_MS * 1000000;
+    uint64_t told_ns = node->host.reports[group->id].heard_ns;
+    bool fresh = node->host.now_ns - told_ns <= (uint64_t)COPY_FRESH_MS * 1000000;
     if (!fresh) return;
     /* the store may have a part of a snapshot, left there by the last process */
     bool empty = group->applied == 0 && group->raft.last == 0;
@@ -286,14 +288,14 @@ static void drop_stale(struct node *node, struct group *group)
 
 void reconciling_tick(struct node *node)
 {
-    bool all = node->now_ns >= node->membership.reconcile_ns;
-    if (all) node->membership.reconcile_ns = node->now_ns + (uint64_t)RECONCILE_MS * 1000000;
-    for (uint32_t i = 0; i < node->group_slots && !node->handing_over; i++) {
-        if (node->membership.alone && node->at_rest[i]) continue; /* nobody could come or go */
-        struct group *group = node->groups[i];
+    bool all = node->host.now_ns >= node->membership.reconcile_ns;
+    if (all) node->membership.reconcile_ns = node->host.now_ns + (uint64_t)RECONCILE_MS * 1000000;
+    for (uint32_t i = 0; i < node->host.group_slots && !node->handing_over; i++) {
+        if (node->membership.alone && node->host.at_rest[i]) continue; /* nobody could come or go */
+        struct group *group = node->host.groups[i];
         if (group == NULL) continue;
         /* a group on its way goes on with the next step as soon as the last one is done */
-        if (!all && group->reconcile_ns == 0) continue;
+        if (!all && lead_of(group)->reconcile_ns == 0) continue;
         if (group->raft.role == RAFT_LEADER) {
             group->stale_ns = 0; /* whoever left it out leads no more */
             reconcile_group(node, group);

@@ -35,7 +35,7 @@ static uint32_t sort_in(
 static uint32_t replicas_of(struct group *group, struct node_replica *out, uint32_t max)
 {
     const struct raft *raft = &group->raft;
-    uint16_t self = group->node->config.number;
+    uint16_t self = group->host->config.number;
     bool named =
         raft_config_is_voter(&raft->config, self) || raft_config_is_learner(&raft->config, self);
     uint32_t count = 0;
@@ -90,7 +90,7 @@ static struct range_report report_of(struct group *group)
         .applied = group->applied,
         .committed = raft->commit,
         .config_index = raft->config_index,
-        .leader = group->node->config.number,
+        .leader = group->host->config.number,
         .settled = raft->config_index <= raft->commit,
         .joint = raft->config.old_count > 0};
     report.count = replicas_of(group, report.replicas, REPLICAS_TOLD);
@@ -123,7 +123,7 @@ void reports_on_address(struct node *node, uint16_t from, struct bytes address)
     const uint8_t *end = memchr(address.at, 0, address.size);
     if (end != NULL) address.size = (size_t)(end - address.at);
     if (address.size == 0 || address.size >= sizeof text) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     memcpy(text, address.at, address.size);
@@ -135,7 +135,7 @@ void reports_on_address(struct node *node, uint16_t from, struct bytes address)
  * everything. Others read it in a digest. */
 static bool concerns(const struct group *group, uint16_t number)
 {
-    const struct node *node = group->node;
+    const struct node *node = node_of(group->host);
     const struct place_range *wanted = &node->membership.placement[group->id];
     if (membership_informed(node, number) || place_has(wanted, number)) return true;
     const struct raft_config *config = &group->raft.config;
@@ -147,9 +147,9 @@ void reports_send(struct node *node)
     uint8_t bytes[REPORT_HEAD + REPLICAS_TOLD * REPORT_REPLICA];
     struct bytes address = bytes_of_text(text_or_empty(node->config.peer));
     bool told[MEMBERS_MAX] = {false};
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        if (node->membership.alone && node->at_rest[i]) continue; /* nobody listens */
-        struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        if (node->membership.alone && node->host.at_rest[i]) continue; /* nobody listens */
+        struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         size_t size = encode_report(group, bytes);
         for (uint32_t m = 0; m < node->membership.table.count; m++) {
@@ -157,13 +157,15 @@ void reports_send(struct node *node)
             if (member->state == MEMBER_REMOVED || member->number == node->config.number) continue;
             if (!concerns(group, member->number)) continue;
             told[m] = true;
-            wire_send(node, member->number, NET_CONTROL, WIRE_REPORT, i, bytes_of(bytes, size));
+            wire_send(
+                &node->host, member->number, NET_CONTROL, WIRE_REPORT, i, bytes_of(bytes, size));
         }
     }
     /* A node that was down while members came has a table without them, and could not answer a leader among them. */
     for (uint32_t m = 0; m < node->membership.table.count; m++) {
         if (!told[m]) continue;
-        wire_send(node, node->membership.table.at[m].number, NET_CONTROL, WIRE_ADDRESS, 0, address);
+        wire_send(&node->host, node->membership.table.at[m].number, NET_CONTROL, WIRE_ADDRESS, 0,
+            address);
     }
 }
 
@@ -177,7 +179,7 @@ static void compare_hash(
         if (group->hashes[i].hash != hash)
             log_error("this replica differs from its leader", "range=%u index=%llu", group->id,
                 (unsigned long long)index);
-        uint8_t *at = wire_add(node, from, NET_CONTROL, WIRE_HASH, group->id, 16);
+        uint8_t *at = wire_add(&node->host, from, NET_CONTROL, WIRE_HASH, group->id, 16);
         if (at == NULL) return;
         store_u64(at, index);
         store_u64(at + 8, group->hashes[i].hash);
@@ -203,7 +205,7 @@ static void look_for_self(
     if (named || !report->settled || !is_current(group, report)) {
         group->stale_ns = 0;
     } else if (group->stale_ns == 0) {
-        group->stale_ns = node->now_ns;
+        group->stale_ns = node->host.now_ns;
     }
 }
 
@@ -247,17 +249,17 @@ static bool names(const struct range_report *report, uint16_t number)
 
 void reports_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    bool known = message->group < node->group_slots;
+    bool known = message->group < node->host.group_slots;
     struct range_report told;
     if (!known || !decode(node, from, message->body, &told)) {
-        wire_dropped(node, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
+        wire_dropped(&node->host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
         return;
     }
-    struct range_report *report = &node->reports[message->group];
+    struct range_report *report = &node->host.reports[message->group];
     if (told.term < report->term) return;
     *report = told;
-    report->heard_ns = node->now_ns;
-    struct group *group = node->groups[message->group];
+    report->heard_ns = node->host.now_ns;
+    struct group *group = node->host.groups[message->group];
     if (group == NULL) return;
     bool named = names(report, node->config.number);
     const uint8_t *at = message->body.at;
@@ -268,10 +270,10 @@ void reports_on_message(struct node *node, uint16_t from, const struct message *
 
 void reports_copy(struct node *node, uint32_t range, struct buffer *out)
 {
-    struct group *group = node->groups[range];
+    struct group *group = node->host.groups[range];
     bool leads = group != NULL && group->raft.role == RAFT_LEADER;
-    struct range_report report = leads ? report_of(group) : node->reports[range];
-    uint64_t age_ms = leads ? 0 : (node->now_ns - report.heard_ns) / 1000000;
+    struct range_report report = leads ? report_of(group) : node->host.reports[range];
+    uint64_t age_ms = leads ? 0 : (node->host.now_ns - report.heard_ns) / 1000000;
     if (report.leader == 0 || report.count == 0 || age_ms > HEARSAY_MS) return;
     size_t size = REPORT_HEAD + (size_t)report.count * REPORT_REPLICA;
     uint8_t *at = digest_add(out, (uint16_t)range, report.leader, (uint16_t)age_ms, size);
@@ -282,14 +284,14 @@ bool reports_take(
     struct node *node, uint32_t range, uint16_t leader, uint32_t age_ms, struct bytes body)
 {
     struct range_report told;
-    if (range >= node->group_slots || leader == 0 || !decode(node, leader, body, &told))
+    if (range >= node->host.group_slots || leader == 0 || !decode(node, leader, body, &told))
         return false;
-    struct range_report *report = &node->reports[range];
+    struct range_report *report = &node->host.reports[range];
     uint64_t age_ns = (uint64_t)age_ms * 1000000;
-    told.heard_ns = node->now_ns > age_ns ? node->now_ns - age_ns : 1;
+    told.heard_ns = node->host.now_ns > age_ns ? node->host.now_ns - age_ns : 1;
     if (told.term < report->term || told.heard_ns <= report->heard_ns) return true;
     *report = told;
-    struct group *group = node->groups[range];
+    struct group *group = node->host.groups[range];
     if (group != NULL) look_for_self(node, group, report, names(report, node->config.number));
     return true;
 }
@@ -367,15 +369,15 @@ bool node_member_addresses(
 /* The others go on without this node, which has a copy for some seconds yet and hears no leader. */
 static bool is_left_out(const struct group *group, const struct range_report *report)
 {
-    return group->raft.leader == 0 && !names(report, group->node->config.number);
+    return group->raft.leader == 0 && !names(report, group->host->config.number);
 }
 
 void node_range_status(const struct node *node, uint16_t range, struct node_range *out)
 {
-    ASSERT(range < node->group_slots);
+    ASSERT(range < node->host.group_slots);
     *out = (struct node_range){.id = range, .catching_up = 1};
-    struct group *group = group_of(node, range);
-    const struct range_report *report = &node->reports[range];
+    struct group *group = group_of(&node->host, range);
+    const struct range_report *report = &node->host.reports[range];
     /* who was left out has the old configuration, and may have raised the term since in vain */
     bool told = group != NULL && report->count > 0 &&
         (report->term >= group->raft.term || report->config_index > group->raft.config_index);
@@ -388,7 +390,8 @@ void node_range_status(const struct node *node, uint16_t range, struct node_rang
         memcpy(out->replicas, report->replicas, sizeof out->replicas);
     }
     bool fresh = report->heard_ns != 0 &&
-        node->now_ns - report->heard_ns < UINT64_C(5000000000) + node->membership.digest_wait_ns;
+        node->host.now_ns - report->heard_ns <
+            UINT64_C(5000000000) + node->membership.digest_wait_ns;
     if (group != NULL && group->raft.last > 0 && !(told && is_left_out(group, report))) {
         out->term = group->raft.term;
         out->leader = group->raft.leader;
@@ -437,14 +440,14 @@ static bool range_known(
     const struct node *node, uint16_t id, struct node_range *out, bool *joint_out)
 {
     node_range_status(node, id, out);
-    const struct group *group = node->groups[id];
+    const struct group *group = node->host.groups[id];
     if (group != NULL && group->raft.role == RAFT_LEADER) {
         *joint_out = group->raft.config.old_count > 0;
         return raft_serving(&group->raft);
     }
-    const struct range_report *report = &node->reports[id];
+    const struct range_report *report = &node->host.reports[id];
     if (report->heard_ns == 0 ||
-        node->now_ns - report->heard_ns > (uint64_t)COPY_FRESH_MS * 1000000)
+        node->host.now_ns - report->heard_ns > (uint64_t)COPY_FRESH_MS * 1000000)
         return false;
     *joint_out = report->joint;
     out->replica_count = report->count;
@@ -456,9 +459,9 @@ static bool range_known(
 static uint32_t lost_voters(
     const struct node *node, const struct node_range *range, const char *names_out[16])
 {
-    const struct group *group = node->groups[range->id];
+    const struct group *group = node->host.groups[range->id];
     bool joint =
-        node->reports[range->id].joint || (group != NULL && group->raft.config.old_count > 0);
+        node->host.reports[range->id].joint || (group != NULL && group->raft.config.old_count > 0);
     uint32_t voters = 0, dead = 0;
     for (uint32_t i = 0; i < range->replica_count; i++) {
         const struct node_replica *replica = &range->replicas[i];
@@ -494,7 +497,7 @@ static bool copies_without(struct node *node, uint16_t number, char *detail, siz
 {
     const char *name = node_member_name(node, number);
     if (name == NULL) name = "the node";
-    for (uint32_t id = 0; id < node->group_slots; id++) {
+    for (uint32_t id = 0; id < node->host.group_slots; id++) {
         struct node_range range;
         bool joint = false;
         bool known = range_known(node, (uint16_t)id, &range, &joint);

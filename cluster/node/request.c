@@ -67,7 +67,7 @@ static struct execution_item *execution_new(struct node *node, uint16_t origin, 
         node->config.number); /* own ones are of 0: the reply does not go over the network */
     *item = (struct execution_item){
         .id = id, .origin = origin, .range = range, .flags = flags, .size = body.size};
-    item->deadline_ns = node->now_ns + (uint64_t)node->config.deadline_ms * 1000000;
+    item->deadline_ns = node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
     if (body.size > 0) memcpy(item->body, body.at, body.size);
     return item;
 }
@@ -104,7 +104,7 @@ static bool answers_as_copy(const struct node *node, const struct node_request *
 static void route(struct node *node, struct node_request *request)
 {
     ASSERT(request->state == REQUEST_WAITING);
-    struct group *group = group_of(node, request->range);
+    struct group *group = group_of(&node->host, request->range);
     struct bytes body = buffer_view(&request->body);
     bool copy = answers_as_copy(node, request);
     if (copy || (group != NULL && group->raft.role == RAFT_LEADER)) {
@@ -125,12 +125,12 @@ static void route(struct node *node, struct node_request *request)
     store_u64(head, request->id);
     store_u32(head + 8, flags_of(request) | request->generation << GENERATION_SHIFT);
     store_u32(head + 12, vouch(group, request, leader));
-    if (!wire_send_pieces(node, leader, NET_DATA, WIRE_REQUEST, request->range,
+    if (!wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
             bytes_of(head, sizeof head), body))
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
-    node->stats.forwarded++;
+    node->host.stats.forwarded++;
 }
 
 enum err node_request_start(
@@ -147,7 +147,7 @@ enum err node_request_start(
 enum err node_request_adopt(
     struct node *node, struct node_request *request, uint16_t range, struct buffer *body)
 {
-    ASSERT(range < node->group_slots && request->done != NULL);
+    ASSERT(range < node->host.group_slots && request->done != NULL);
     if (buffer_view(body).size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
     request->id = node->requests.next_id++;
     if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) return ERR_NOMEM;
@@ -158,7 +158,7 @@ enum err node_request_adopt(
     request->sent_to = 0;
     request->passed_ns = 0;
     request->state = REQUEST_WAITING;
-    request->deadline_ns = node->now_ns + (uint64_t)node->config.deadline_ms * 1000000;
+    request->deadline_ns = node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
     request->link = (struct list_link){0};
     list_prepend(&node->requests.all, &request->link);
     route(node, request);
@@ -187,7 +187,7 @@ static void settle(
     if (how == REPLY_DONE) {
         finish(node, request, NODE_REPLIED, reply);
     } else if (how == REPLY_UNKNOWN && !request->read_only) {
-        node->stats.unknown++;
+        node->host.stats.unknown++;
         finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
     } else {
         /* certainly nothing was changed: the next tick looks for the leader anew */
@@ -247,7 +247,7 @@ static void answer(struct node *node, struct execution_item *item, enum reply_ho
         store_u64(head, item->id);
         store_u32(head + 8, how);
         store_u16(head + 12, node_range_leader(node, item->range));
-        wire_send_pieces(node, item->origin, NET_DATA, WIRE_REPLY, item->range,
+        wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
             bytes_of(head, sizeof head), reply);
     }
     item_free(item);
@@ -307,7 +307,8 @@ bool node_awaited(const struct node *node, uint64_t awaits)
 static void awaiting_tick(struct node *node)
 {
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
-        if (node->now_ns >= late_ns(node, item) || (!item->copy && !node_serves(node, item->range)))
+        if (node->host.now_ns >= late_ns(node, item) ||
+            (!item->copy && !node_serves(node, item->range)))
             wake(node, item);
     }
 }
@@ -342,14 +343,14 @@ static bool evaluate(struct node *node, struct execution_item *item, uint64_t *a
         .origin = item->origin,
         .again = item->again,
         .copy = item->copy,
-        .late = node->now_ns >= late_ns(node, item),
+        .late = node->host.now_ns >= late_ns(node, item),
         .body = body,
         .generation = item->generation,
         .reply = &item->reply};
     if (node->config.execute == NULL) return true;
     const struct peer *peer = peer_find(node, item->origin);
     node->requests.vouched = item->vouched != 0 && peer != NULL && peer->confirms &&
-        raft_read_vouched(&group_of(node, item->range)->raft, item->origin, item->vouched);
+        raft_read_vouched(&group_of(&node->host, item->range)->raft, item->origin, item->vouched);
     bool done = node->config.execute(node->config.ctx, &execution);
     node->requests.vouched = false;
     if (done) item->ticket = execution.ticket;
@@ -377,14 +378,14 @@ static void run_executions(struct node *node)
         stop_awaiting(node, item);
         if (blocked(origins, origin_count, item->origin)) {
             enqueue_execution(node, item);
-        } else if (node->now_ns >= item->deadline_ns) {
-            if (item->origin != 0) wire_dropped(node, NODE_DROP_EXPIRED);
+        } else if (node->host.now_ns >= item->deadline_ns) {
+            if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_EXPIRED);
             answer(node, item, REPLY_REFUSED);
         } else if (!item->copy && !node_serves(node, item->range)) {
-            if (item->origin != 0) wire_dropped(node, NODE_DROP_NOT_LEADER);
+            if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_NOT_LEADER);
             answer(node, item, REPLY_NOT_LEADER);
         } else if (evaluate(node, item, &awaits)) {
-            node->stats.executed++;
+            node->host.stats.executed++;
             list_prepend(&node->requests.replies, &item->link);
         } else if (awaits != 0 && await(node, item, awaits)) {
             buffer_reset(&item->reply, 0);
@@ -425,22 +426,22 @@ void requests_turn(struct node *node)
 static bool is_silent(const struct node *node, uint16_t number)
 {
     const struct peer *peer = peer_find(node, number);
-    return peer == NULL || node->now_ns - peer->heard_ns > (uint64_t)PASSED_MS * 1000000;
+    return peer == NULL || node->host.now_ns - peer->heard_ns > (uint64_t)PASSED_MS * 1000000;
 }
 
 /* Somebody else leads the range now, and nothing has come for a while from the one that was asked: it hangs. */
 static bool passed_over(struct node *node, struct node_request *request)
 {
     uint64_t began_ns = request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000;
-    if (node->now_ns - began_ns > (uint64_t)PASSED_MS * 1000000)
+    if (node->host.now_ns - began_ns > (uint64_t)PASSED_MS * 1000000)
         routing_doubt(node, request->range);
     uint16_t leader = routing_known(node, request->range);
     if (leader == 0 || leader == request->sent_to || !is_silent(node, request->sent_to)) {
         request->passed_ns = 0;
         return false;
     }
-    if (request->passed_ns == 0) request->passed_ns = node->now_ns;
-    return node->now_ns - request->passed_ns > (uint64_t)PASSED_MS * 1000000;
+    if (request->passed_ns == 0) request->passed_ns = node->host.now_ns;
+    return node->host.now_ns - request->passed_ns > (uint64_t)PASSED_MS * 1000000;
 }
 
 void requests_tick(struct node *node)
@@ -448,13 +449,13 @@ void requests_tick(struct node *node)
     awaiting_tick(node);
     struct list late = {0};
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (node->now_ns >= request->deadline_ns) move_request(&late, request);
+        if (node->host.now_ns >= request->deadline_ns) move_request(&late, request);
     }
     /* done() may cancel others, also of these, and start new ones */
     while (late.count > 0) {
         struct node_request *request = LIST_HEAD_OF(&late, struct node_request, link);
         bool sure = request->state == REQUEST_WAITING || request->read_only;
-        if (!sure) node->stats.unknown++;
+        if (!sure) node->host.stats.unknown++;
         finish(node, request, sure ? NODE_UNAVAILABLE : NODE_UNKNOWN, bytes_of(NULL, 0));
     }
     struct list lost = {0};
@@ -470,9 +471,9 @@ void requests_tick(struct node *node)
 
 void requests_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    if (message->body.size < HEAD || message->group >= node->group_slots) {
-        bool known = message->group < node->group_slots;
-        wire_dropped(node, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
+    if (message->body.size < HEAD || message->group >= node->host.group_slots) {
+        bool known = message->group < node->host.group_slots;
+        wire_dropped(&node->host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
         return;
     }
     const uint8_t *at = message->body.at;
@@ -483,7 +484,7 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
         struct execution_item *item =
             execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
         if (item == NULL) {
-            wire_dropped(node, NODE_DROP_NO_MEMORY);
+            wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
             return;
         }
         item->generation =
@@ -495,11 +496,11 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
     uint32_t how = load_u32(at + 8);
     struct node_request *request = find_request(node, id);
     if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from) {
-        wire_dropped(node, NODE_DROP_LATE);
+        wire_dropped(&node->host, NODE_DROP_LATE);
         return;
     }
     if (how < REPLY_DONE || how > REPLY_REFUSED) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (how == REPLY_NOT_LEADER) routing_denied(node, request->range, from, load_u16(at + 12));

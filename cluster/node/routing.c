@@ -70,15 +70,16 @@ static void send_output(struct node *node)
         struct chord_message *message = &routing->out.messages[i];
         uint8_t bytes[CHORD_WIRE_MAX];
         if (!has_address(node, message->to)) {
-            chord_lost(&routing->chord, message->to, node->now_mono_ms);
+            chord_lost(&routing->chord, message->to, node->host.now_mono_ms);
             continue;
         }
         if (message->type == CHORD_FOUND)
             message->value = node_range_leader(node, range_at(node, message->key));
         size_t size = chord_wire_encode(bytes, message);
         bool lazy = message->type != CHORD_FIND && message->type != CHORD_FOUND;
-        uint8_t *at = lazy ? wire_add_lazy(node, (uint16_t)message->to, WIRE_RING, 0, size)
-                           : wire_add(node, (uint16_t)message->to, NET_CONTROL, WIRE_RING, 0, size);
+        uint8_t *at = lazy
+            ? wire_add_lazy(&node->host, (uint16_t)message->to, WIRE_RING, 0, size)
+            : wire_add(&node->host, (uint16_t)message->to, NET_CONTROL, WIRE_RING, 0, size);
         if (at != NULL) memcpy(at, bytes, size);
     }
 }
@@ -97,12 +98,12 @@ static void take_answer(struct node *node)
 {
     struct routing *routing = node->routing;
     const struct chord_message *answer = &routing->out.answer;
-    if (!routing->out.found || answer->request >= node->group_slots) return;
+    if (!routing->out.found || answer->request >= node->host.group_slots) return;
     struct range_hint *hint = &routing->hints[answer->request];
     uint16_t range = (uint16_t)answer->request, leader = (uint16_t)answer->value;
     if (answer->from == node->config.number) leader = node_range_leader(node, range);
     hint->attempt = 0;
-    hint->heard_ms = node->now_mono_ms;
+    hint->heard_ms = node->host.now_mono_ms;
     hint->hops = answer->count;
     for (uint32_t i = 0; i < answer->count; i++)
         hint->path[i] = (uint16_t)answer->nodes[i];
@@ -110,17 +111,17 @@ static void take_answer(struct node *node)
     if (may_lead(node, leader))
         hint->leader = leader;
     else
-        hint->next_ms = node->now_mono_ms + NO_LEADER_MS;
+        hint->next_ms = node->host.now_mono_ms + NO_LEADER_MS;
 }
 
 static void ask_ring(struct node *node, uint16_t range)
 {
     struct routing *routing = node->routing;
     struct range_hint *hint = &routing->hints[range];
-    if (node->now_mono_ms < hint->next_ms) return;
-    hint->next_ms = node->now_mono_ms + ASK_AGAIN_MS;
-    chord_find(&routing->chord, range_point(node, range), range, hint->attempt, node->now_mono_ms,
-        &routing->out);
+    if (node->host.now_mono_ms < hint->next_ms) return;
+    hint->next_ms = node->host.now_mono_ms + ASK_AGAIN_MS;
+    chord_find(&routing->chord, range_point(node, range), range, hint->attempt,
+        node->host.now_mono_ms, &routing->out);
     if (hint->attempt < UINT8_MAX) hint->attempt++;
     send_output(node);
     take_answer(node);
@@ -132,14 +133,14 @@ void routing_on_message(struct node *node, uint16_t from, const struct message *
     struct chord_message decoded;
     if (routing == NULL) return;
     if (chord_wire_decode(message->body, &decoded) != OK) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     decoded.from = from;
-    chord_step(&routing->chord, &decoded, node->now_mono_ms, &routing->out);
+    chord_step(&routing->chord, &decoded, node->host.now_mono_ms, &routing->out);
     send_output(node);
     take_answer(node);
-    if (routing->out.found && routing->out.answer.request < node->group_slots)
+    if (routing->out.found && routing->out.answer.request < node->host.group_slots)
         requests_route_again(node, (uint16_t)routing->out.answer.request);
 }
 
@@ -148,22 +149,22 @@ static void meet_next(struct node *node)
 {
     struct routing *routing = node->routing;
     const struct members *table = &node->membership.table;
-    if (node->now_mono_ms < routing->meet_ms || table->count == 0) return;
-    routing->meet_ms = node->now_mono_ms + MEET_MS;
+    if (node->host.now_mono_ms < routing->meet_ms || table->count == 0) return;
+    routing->meet_ms = node->host.now_mono_ms + MEET_MS;
     const struct member *member = &table->at[routing->meet_at++ % table->count];
     if (member->state == MEMBER_REMOVED || !membership_looks_alive(node, member->number)) return;
-    chord_meet(&routing->chord, member->number, node->now_mono_ms, &routing->out);
+    chord_meet(&routing->chord, member->number, node->host.now_mono_ms, &routing->out);
     send_output(node);
 }
 
 static struct routing *routing_new(struct node *node)
 {
     struct routing *routing =
-        calloc(1, sizeof *routing + node->group_slots * sizeof routing->hints[0]);
+        calloc(1, sizeof *routing + node->host.group_slots * sizeof routing->hints[0]);
     if (routing == NULL) return NULL;
     routing->settings = chord_settings_default();
     routing->settings.answer_ms = 1000; /* answers wait for company */
-    chord_init(&routing->chord, node->config.number, &routing->settings, node->now_mono_ms);
+    chord_init(&routing->chord, node->config.number, &routing->settings, node->host.now_mono_ms);
     return routing;
 }
 
@@ -173,7 +174,7 @@ void routing_tick(struct node *node)
     if (node->routing == NULL) node->routing = routing_new(node);
     if (node->routing == NULL) return; /* no memory now */
     meet_next(node);
-    chord_tick(&node->routing->chord, node->now_mono_ms, &node->routing->out);
+    chord_tick(&node->routing->chord, node->host.now_mono_ms, &node->routing->out);
     send_output(node);
 }
 
@@ -195,7 +196,7 @@ static uint16_t believed(const struct node *node, uint16_t range)
 {
     if (!asks_its_way(node, range)) return node_range_leader(node, range);
     const struct range_hint *hint = &node->routing->hints[range];
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     /* a replica knows its leader, unless it was left out since */
     bool knows = group != NULL && group->stale_ns == 0 &&
         raft_config_is_voter(&group->raft.config, node->config.number);
@@ -216,10 +217,11 @@ static uint16_t somebody_with(const struct node *node, uint16_t range)
 {
     enum { TURN_MS = 100 };
     const struct place_range *wanted = &node->membership.placement[range];
-    bool told = group_of(node, range) != NULL || membership_informed(node, node->config.number);
+    bool told =
+        group_of(&node->host, range) != NULL || membership_informed(node, node->config.number);
     if (told) return 0;
     for (uint32_t i = 0; i < wanted->count; i++) {
-        uint16_t number = wanted->nodes[(node->now_mono_ms / TURN_MS + i) % wanted->count];
+        uint16_t number = wanted->nodes[(node->host.now_mono_ms / TURN_MS + i) % wanted->count];
         if (may_lead(node, number)) return number;
     }
     return 0;
@@ -243,7 +245,8 @@ void routing_denied(struct node *node, uint16_t range, uint16_t from, uint16_t n
 {
     if (!asks_its_way(node, range)) {
         bool other = newer != from && newer != node->config.number;
-        if (group_of(node, range) == NULL) node->reports[range].leader = other ? newer : 0;
+        if (group_of(&node->host, range) == NULL)
+            node->host.reports[range].leader = other ? newer : 0;
         return;
     }
     struct range_hint *hint = &node->routing->hints[range];
@@ -255,8 +258,8 @@ void routing_peer_down(struct node *node, uint16_t number)
 {
     struct routing *routing = node->routing;
     if (routing == NULL) return;
-    chord_lost(&routing->chord, number, node->now_mono_ms);
-    for (uint32_t range = 0; range < node->group_slots; range++) {
+    chord_lost(&routing->chord, number, node->host.now_mono_ms);
+    for (uint32_t range = 0; range < node->host.group_slots; range++) {
         struct range_hint *hint = &routing->hints[range];
         if (hint->leader == number) hint->leader = 0;
     }
@@ -266,9 +269,10 @@ void routing_say_stopping(struct node *node)
 {
     if (node->said_stopping || node_level(node) < LEVEL_STOPPING) return;
     node->said_stopping = true;
-    for (uint16_t number = 1; number <= node->wire.peers_end; number++) {
-        if (has_address(node, number))
-            (void)wire_add(node, number, NET_CONTROL, WIRE_STOPPING, 0, 0); /* it is a hint */
+    PEER_EACH (node, peer) {
+        if (peer->addressed)
+            (void)wire_add(
+                &node->host, peer->number, NET_CONTROL, WIRE_STOPPING, 0, 0); /* a hint */
     }
 }
 
@@ -302,9 +306,9 @@ bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct nod
         return node->membership.alone;
     }
     struct range_hint *hint = &node->routing->hints[range];
-    bool fresh = hint->heard_ms != 0 && node->now_mono_ms - hint->heard_ms <= PATH_FRESH_MS;
+    bool fresh = hint->heard_ms != 0 && node->host.now_mono_ms - hint->heard_ms <= PATH_FRESH_MS;
     if (!fresh) ask_ring(node, range);
-    fresh = hint->heard_ms != 0 && node->now_mono_ms - hint->heard_ms <= PATH_FRESH_MS;
+    fresh = hint->heard_ms != 0 && node->host.now_mono_ms - hint->heard_ms <= PATH_FRESH_MS;
     for (uint32_t i = 0; fresh && i < hint->hops; i++)
         add_step(&out->ring, hint->path[i]);
     out->ring_known = fresh;

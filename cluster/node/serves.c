@@ -9,7 +9,7 @@
 static bool is_mistaken(const struct node *node)
 {
     return node->membership.mistaken_ns != 0 &&
-        node->now_ns - node->membership.mistaken_ns < MISTAKEN_NS;
+        node->host.now_ns - node->membership.mistaken_ns < MISTAKEN_NS;
 }
 
 bool node_alone(const struct node *node)
@@ -19,22 +19,22 @@ bool node_alone(const struct node *node)
 
 bool node_serves(const struct node *node, uint16_t range)
 {
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     /* of its own records nobody else can take care: these it serves until it ends */
     bool handed_over = node->handing_over && range != node_local_range(node);
-    return group != NULL && !node->failed && !handed_over && group_serves(group) &&
+    return group != NULL && !node->host.failed && !handed_over && group_serves(group) &&
         !is_mistaken(node) && !numbers_ahead(node, group);
 }
 
 uint64_t node_term(const struct node *node, uint16_t range)
 {
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     return group == NULL ? 0 : group->raft.term;
 }
 
 bool node_has(const struct node *node, uint16_t range)
 {
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     return group != NULL && group_readable(group) && group->applied > 0 && group->stale_ns == 0 &&
         (raft_config_is_voter(&group->raft.config, node->config.number) ||
             raft_config_is_learner(&group->raft.config, node->config.number));
@@ -57,7 +57,7 @@ uint16_t node_leader_elsewhere(struct node *node, uint16_t range)
 bool node_voters(const struct node *node, uint16_t range, struct node_voters *out)
 {
     _Static_assert((int)NODE_VOTERS_MAX == (int)RAFT_VOTERS_MAX, "all voters fit");
-    const struct group *group = group_of(node, range);
+    const struct group *group = group_of(&node->host, range);
     if (group == NULL) return false;
     const struct raft_config *config = &group->applied_config;
     if (!raft_config_is_voter(config, node->config.number)) return false;
@@ -72,7 +72,7 @@ bool node_voters(const struct node *node, uint16_t range, struct node_voters *ou
 
 void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes body)
 {
-    (void)wire_send_pieces(node, to, NET_DATA, WIRE_TOLD, 0, head, body);
+    (void)wire_send_pieces(&node->host, to, NET_DATA, WIRE_TOLD, 0, head, body);
 }
 
 uint32_t node_replicas(const struct node *node)

@@ -18,8 +18,9 @@ static void note(struct peer *peer, uint64_t number, uint64_t boot)
     peer->started_boot = boot;
 }
 
-void starts_logged(struct node *node, struct bytes data)
+void starts_logged(struct replica_host *host, struct bytes data)
 {
+    struct node *node = node_of(host);
     if (data.size < 8) return;
     struct bytes effects = bytes_of(data.at + 8, data.size - 8);
     struct effect effect;
@@ -69,14 +70,14 @@ bool starts_take(struct node *node, uint16_t number, const struct members_identi
 static bool acknowledged(const struct node *node, uint16_t range, uint16_t number,
     uint64_t *term_out, uint64_t *index_out)
 {
-    struct group *group = node->groups[range];
+    struct group *group = node->host.groups[range];
     if (group != NULL && group->raft.role == RAFT_LEADER) {
         const struct raft_progress *progress = raft_progress_of(&group->raft, number);
         *term_out = group->raft.term;
         *index_out = progress == NULL ? 0 : progress->match;
         if (*index_out > 0) return true;
     }
-    const struct range_report *report = &node->reports[range];
+    const struct range_report *report = &node->host.reports[range];
     for (uint32_t i = 0; i < report->count; i++) {
         if (report->replicas[i].number != number) continue;
         *term_out = report->term;
@@ -92,7 +93,7 @@ static bool take_stock(struct node *node, struct peer *peer)
     ASSERT(peer->number != node->config.number);
     struct buffer *out = &peer->acknowledged;
     buffer_reset(out, 0);
-    for (uint32_t i = 0; i < node->group_slots; i++) {
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
         uint64_t term, index;
         if (!acknowledged(node, (uint16_t)i, peer->number, &term, &index)) continue;
         uint8_t bytes[ACKNOWLEDGED_SIZE];
@@ -101,8 +102,8 @@ static bool take_stock(struct node *node, struct peer *peer)
         store_u64(bytes + 16, index);
         if (buffer_append(out, bytes, sizeof bytes) != OK) return false;
     }
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         group_peer_restarted(group, peer->number);
     }
@@ -121,10 +122,10 @@ enum err starts_replayed(struct node *node, struct bytes payload)
 
 static void log_start(struct node *node, struct peer *peer)
 {
-    uint8_t *at = wal_append(engine_wal(node->engine), WAL_RECORD_START, META_RANGE,
+    uint8_t *at = wal_append(engine_wal(node->host.engine), WAL_RECORD_START, META_RANGE,
         START_RECORD_SIZE, &peer->start_lsn);
     if (at == NULL) {
-        node_fail(node, "no memory for a log record");
+        host_fail(&node->host, "no memory for a log record");
         return;
     }
     start_record_encode(at,
@@ -135,13 +136,13 @@ static void log_start(struct node *node, struct peer *peer)
 
 void starts_keep(struct node *node, struct peer *peer)
 {
-    if (engine_checkpointed(node->engine) >= peer->start_lsn) log_start(node, peer);
+    if (engine_checkpointed(node->host.engine) >= peer->start_lsn) log_start(node, peer);
 }
 
 void starts_keep_all(struct node *node)
 {
-    for (uint32_t i = 0; i < node->wire.peers_end && !node->failed; i++) {
-        struct peer *peer = node->wire.peers[i];
+    for (uint32_t i = 0; i < node->peers.count && !node->host.failed; i++) {
+        struct peer *peer = node->peers.at[i];
         if (peer == NULL || peer->started == 0) continue;
         if (peer->logged_boot != peer->started_boot)
             log_start(node, peer);
@@ -152,14 +153,14 @@ void starts_keep_all(struct node *node)
 
 static void confirm(struct node *node, struct peer *peer)
 {
-    ASSERT(peer->confirming && node->wire.confirming > 0);
-    ASSERT(peer->start_lsn <= node->log.durable);
+    ASSERT(peer->confirming && node->confirming > 0);
+    ASSERT(peer->start_lsn <= node->host.log.durable);
     peer->confirming = false;
-    node->wire.confirming--;
+    node->confirming--;
     if (peer->confirmed_boot != peer->started_boot && !take_stock(node, peer)) return;
     uint8_t head[8];
     store_u64(head, peer->started_boot);
-    (void)wire_send_pieces(node, peer->number, NET_CONTROL, WIRE_CONFIRMED, 0,
+    (void)wire_send_pieces(&node->host, peer->number, NET_CONTROL, WIRE_CONFIRMED, 0,
         bytes_of(head, sizeof head), buffer_view(&peer->acknowledged));
 }
 
@@ -168,24 +169,23 @@ void starts_confirm(struct node *node, uint16_t number)
     struct peer *peer = peer_of(node, number);
     if (peer == NULL) return;
     if (peer->logged_boot != peer->started_boot) log_start(node, peer);
-    node->wire.confirming += !peer->confirming;
+    node->confirming += !peer->confirming;
     peer->confirming = true;
     starts_on_durable(node);
 }
 
 void starts_on_durable(struct node *node)
 {
-    for (uint32_t i = 0; i < node->wire.peers_end && node->wire.confirming > 0 && !node->failed;
-         i++) {
-        struct peer *peer = node->wire.peers[i];
-        if (peer != NULL && peer->confirming && peer->start_lsn <= node->log.durable)
+    for (uint32_t i = 0; i < node->peers.count && node->confirming > 0 && !node->host.failed; i++) {
+        struct peer *peer = node->peers.at[i];
+        if (peer != NULL && peer->confirming && peer->start_lsn <= node->host.log.durable)
             confirm(node, peer);
     }
 }
 
 static void compare(struct node *node, uint16_t range, uint64_t term, uint64_t index)
 {
-    struct group *group = group_make(node, range);
+    struct group *group = group_make(&node->host, range);
     if (group == NULL) return;
     const struct raft *raft = &group->raft;
     /* its log was given up for a snapshot, knowingly: incoming_on_begin() */
@@ -206,13 +206,13 @@ void starts_on_confirmed(struct node *node, uint16_t from, struct bytes body, ui
 {
     struct peer *peer = peer_of(node, from);
     if (body.size < 8) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (peer == NULL || peer->confirms || load_u64(body.at) != boot) return;
     for (size_t at = 8; at + ACKNOWLEDGED_SIZE <= body.size; at += ACKNOWLEDGED_SIZE) {
         uint64_t range = load_u64(body.at + at);
-        if (range >= node->group_slots) return;
+        if (range >= node->host.group_slots) return;
         compare(node, (uint16_t)range, load_u64(body.at + at + 8), load_u64(body.at + at + 16));
     }
     peer->confirms = true;

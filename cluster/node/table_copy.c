@@ -43,7 +43,7 @@ void table_copy_inform(struct node *node)
 /* Its own replica of range 0 gets what is new. */
 static bool is_replicating(const struct node *node)
 {
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     if (meta == NULL || meta->raft.config.voter_count == 0) return false;
     if (meta->raft.role == RAFT_LEADER) return true;
     return meta->raft.leader != 0 && meta->raft.now_ms - meta->raft.heard_ms < MISSED_MS;
@@ -56,16 +56,17 @@ uint64_t node_table_version(const struct node *node)
 
 static bool may_ask(const struct node *node, uint64_t pause_ms)
 {
-    return node->now_ns - node->membership.asked_ns >= pause_ms * 1000000;
+    return node->host.now_ns - node->membership.asked_ns >= pause_ms * 1000000;
 }
 
 static void ask(struct node *node, uint16_t number)
 {
     if (number == 0 || number == node->config.number || !may_ask(node, ASK_MS)) return;
-    node->membership.asked_ns = node->now_ns;
+    node->membership.asked_ns = node->host.now_ns;
     uint8_t version[8];
     store_u64(version, node->membership.version);
-    wire_send(node, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, bytes_of(version, sizeof version));
+    wire_send(
+        &node->host, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, bytes_of(version, sizeof version));
 }
 
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
@@ -85,9 +86,9 @@ void table_copy_tick(struct node *node)
     /* Nothing is known yet, not even to the failure detector: whoever has an address is asked, in turn. But whoever has
      * said that it knows something comes first. */
     if (!may_ask(node, 2 * ASK_MS)) return;
-    uint32_t end = node->wire.peers_end;
+    uint32_t end = (uint32_t)node->peers.count;
     for (uint32_t i = 0; i < end; i++) {
-        const struct peer *peer = node->wire.peers[(node->membership.ask_at + i) % end];
+        const struct peer *peer = node->peers.at[(node->membership.ask_at + i) % end];
         if (peer == NULL || !peer->addressed) continue;
         ask(node, peer->number);
         node->membership.ask_at = (node->membership.ask_at + i + 1) % end;
@@ -117,12 +118,13 @@ static bool copy_one(void *ctx, struct bytes key, const struct value *value)
 /* u64 index | the records as effects; false: not now. */
 static bool copy_replica(struct node *node, struct buffer *out)
 {
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     uint8_t index[8];
     store_u64(index, meta->applied);
     if (buffer_append(out, index, sizeof index) != OK) return false;
-    enum err err = engine_scan(node->engine, META_RANGE, bytes_of(NULL, 0), false, copy_one, out);
-    engine_read_done(node->engine);
+    enum err err =
+        engine_scan(node->host.engine, META_RANGE, bytes_of(NULL, 0), false, copy_one, out);
+    engine_read_done(node->host.engine);
     return err == OK && !out->failed;
 }
 
@@ -132,10 +134,10 @@ void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body)
     if (node->membership.version <= has) return;
     struct buffer made = {0};
     struct bytes copy = buffer_view(&node->membership.copy);
-    bool own = is_replicating(node) && group_readable(node->groups[META_RANGE]);
+    bool own = is_replicating(node) && group_readable(node->host.groups[META_RANGE]);
     if (own && copy_replica(node, &made)) copy = buffer_view(&made);
     if (copy.size > 0 && load_u64(copy.at) > has)
-        wire_send(node, from, NET_DATA, WIRE_TABLE, 0, copy);
+        wire_send(&node->host, from, NET_DATA, WIRE_TABLE, 0, copy);
     buffer_deinit(&made);
 }
 
@@ -169,24 +171,24 @@ void table_copy_on_table(struct node *node, struct bytes body)
     /* the message is padded to 8, as effects are */
     struct bytes effects = bytes_of(body.at + 8, body.size >= 8 ? body.size - 8 : 0);
     if (index == 0 || !is_sound(effects)) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     if (index <= node->membership.version || is_replicating(node)) return;
     buffer_reset(&node->membership.copy, SIZE_MAX);
     if (buffer_append(&node->membership.copy, body.at, body.size) != OK) {
         buffer_deinit(&node->membership.copy);
-        wire_dropped(node, NODE_DROP_NO_MEMORY);
+        wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
         return;
     }
     struct members *before = malloc(sizeof *before);
     if (before == NULL) return;
     *before = node->membership.table;
     members_init(&node->membership.table);
-    starts_logged(node, body);
+    starts_logged(&node->host, body);
     membership_take(node, index, effects);
     node->membership.copied = index;
-    node->stats.table_copies++;
+    node->host.stats.table_copies++;
     forget_missing(node, before);
     free(before);
     membership_table_changed(node);

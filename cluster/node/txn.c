@@ -25,30 +25,30 @@ static bool is_held(const struct node *node)
 
 enum err node_admit(struct node *node, size_t size)
 {
-    if (node->failed) return ERR_POISONED;
+    if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
-    enum err err = engine_admit(node->engine, logged_size(size));
+    enum err err = engine_admit(node->host.engine, logged_size(size));
     /* who waits for a log that the disk has no room for is refused as well, only later */
-    bool starved = err == ERR_AGAIN && wal_is_starved(engine_wal(node->engine));
+    bool starved = err == ERR_AGAIN && wal_is_starved(engine_wal(node->host.engine));
     if (err != ERR_FULL && !starved) return err;
-    if (node->now_mono_ms - node->log.refused_ms > REFUSED_AGAIN_MS ||
-        node->log.refusing_since_ms == 0)
-        node->log.refusing_since_ms = node->now_mono_ms;
-    node->log.refused_ms = node->now_mono_ms;
+    if (node->host.now_mono_ms - node->host.log.refused_ms > REFUSED_AGAIN_MS ||
+        node->host.log.refusing_since_ms == 0)
+        node->host.log.refusing_since_ms = node->host.now_mono_ms;
+    node->host.log.refused_ms = node->host.now_mono_ms;
     return err;
 }
 
 enum err node_admit_removal(struct node *node, size_t size)
 {
-    if (node->failed) return ERR_POISONED;
+    if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
-    return engine_admit_removal(node->engine, logged_size(size));
+    return engine_admit_removal(node->host.engine, logged_size(size));
 }
 
 void node_txn_begin(struct node *node)
 {
-    ASSERT(!node->txn.open);
-    node->txn.open = true;
+    ASSERT(!node->host.drafting);
+    node->host.drafting = true;
     node->txn.effects.count = 0;
     node->txn.touched_count = 0;
     node->txn.bytes = TIME_BYTES;
@@ -97,11 +97,19 @@ static void scratch_reset(struct node *node)
     if (node->txn.scratch != NULL) node->txn.scratch->used = 0;
 }
 
+void txn_deinit(struct node *node)
+{
+    scratch_reset(node);
+    free(node->txn.scratch);
+    free(node->txn.touched);
+    free(node->txn.effects.at);
+}
+
 /* room for one more effect of the transaction in every table; false: refuse it */
 static bool reserve_effect(struct node *node, struct group *group, size_t size)
 {
     size_t heads = (node->txn.touched_count + 1) * (size_t)64; /* of the record's parts */
-    if (node->txn.bytes + size + heads > wal_record_size_max(engine_wal(node->engine)))
+    if (node->txn.bytes + size + heads > wal_record_size_max(engine_wal(node->host.engine)))
         return false;
     return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending, 1) == OK;
 }
@@ -111,14 +119,14 @@ static void touch(struct node *node, uint16_t range)
     for (uint32_t i = node->txn.touched_count; i-- > 0;) {
         if (node->txn.touched[i] == range) return;
     }
-    ASSERT(node->txn.touched_count < node->group_slots);
+    ASSERT(node->txn.touched_count < node->host.group_slots);
     node->txn.touched[node->txn.touched_count++] = range;
 }
 
 static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
 {
-    ASSERT(node->txn.open);
-    struct group *group = group_of(node, effect->range);
+    ASSERT(node->host.drafting);
+    struct group *group = group_of(&node->host, effect->range);
     ASSERT(group != NULL);
     if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
         !numbers_enter(node, effect->range, effect->bucket))
@@ -204,8 +212,8 @@ static void repoint(struct txn_effect *effect, uint8_t *at)
 /* the entry will be proposed in this turn */
 static void put_time(struct group *group, struct entry *entry)
 {
-    store_u64(entry->data, (uint64_t)group->node->now_ms);
-    group->told.proposed_ms = group->node->now_ms;
+    store_u64(entry->data, (uint64_t)node_of(group->host)->now_ms);
+    group->told.proposed_ms = node_of(group->host)->now_ms;
 }
 
 /* the range's effects, in order, as its next entry; NULL: no memory */
@@ -253,7 +261,7 @@ static bool await_next(struct group *group, ticket_t ticket)
 
 static bool commit_one(struct node *node, ticket_t ticket)
 {
-    struct group *group = group_of(node, node->txn.touched[0]);
+    struct group *group = group_of(&node->host, node->txn.touched[0]);
     struct entry *entry = gather(node, group);
     return entry != NULL && await_next(group, ticket) && group_propose(group, entry);
 }
@@ -263,30 +271,30 @@ static bool commit_several(struct node *node, ticket_t ticket)
     struct entry **entries = calloc(node->txn.touched_count, sizeof(struct entry *));
     bool done = entries != NULL;
     for (uint32_t i = 0; done && i < node->txn.touched_count; i++) {
-        struct group *group = group_of(node, node->txn.touched[i]);
+        struct group *group = group_of(&node->host, node->txn.touched[i]);
         entries[i] = gather(node, group);
         done = entries[i] != NULL && await_next(group, ticket);
     }
-    done = done && groups_propose(node, node->txn.touched, entries, node->txn.touched_count);
+    done = done && groups_propose(&node->host, node->txn.touched, entries, node->txn.touched_count);
     free(entries); /* without memory the node stops, whatever became of the entries themselves */
     return done;
 }
 
 ticket_t node_txn_commit(struct node *node)
 {
-    ASSERT(node->txn.open);
-    node->txn.open = false;
+    ASSERT(node->host.drafting);
+    node->host.drafting = false;
     if (node->txn.effects.count == 0) return 0;
     node->backups.commits++;
     ASSERT(node->txn.touched_count == 1 || node->membership.alone);
-    ticket_t ticket = ticket_new(node, (uint16_t)node->txn.touched_count);
-    bool done = !node->failed &&
+    ticket_t ticket = ticket_new(&node->host, (uint16_t)node->txn.touched_count);
+    bool done = !node->host.failed &&
         (node->txn.touched_count == 1 ? commit_one(node, ticket) : commit_several(node, ticket));
     scratch_reset(node);
     if (!done) {
         /* the log has no memory although it admitted the write: stop rather than answer wrongly. The
          * ticket is never fulfilled, so no reply leaves */
-        node_fail(node, "no memory for a log record");
+        host_fail(&node->host, "no memory for a log record");
         return UINT64_MAX;
     }
     return ticket;
@@ -294,10 +302,10 @@ ticket_t node_txn_commit(struct node *node)
 
 void node_txn_abort(struct node *node)
 {
-    ASSERT(node->txn.open);
-    node->txn.open = false;
+    ASSERT(node->host.drafting);
+    node->host.drafting = false;
     for (uint32_t i = 0; i < node->txn.touched_count; i++)
-        pending_undo_all(&group_of(node, node->txn.touched[i])->pending);
+        pending_undo_all(&group_of(&node->host, node->txn.touched[i])->pending);
     node->buckets.count = node->txn.buckets_before;
     node->buckets.generation = node->txn.generation_before;
     if (node->txn.bucket_reused != 0)
@@ -323,16 +331,17 @@ ticket_t txn_end(struct node *node, bool complete)
 /* An entry that changes nothing but the time. */
 static void propose_time(struct group *group)
 {
-    struct node *node = group->node;
+    struct node *node = node_of(group->host);
     struct entry *entry = entry_new(0, group->raft.term, ENTRY_EFFECTS, TIME_BYTES);
     if (entry != NULL) put_time(group, entry);
-    if (entry == NULL || !await_next(group, ticket_new(node, 1)) || !group_propose(group, entry))
-        node_fail(node, "no memory for a log record");
+    if (entry == NULL || !await_next(group, ticket_new(&node->host, 1)) ||
+        !group_propose(group, entry))
+        host_fail(&node->host, "no memory for a log record");
 }
 
 void txn_seal(struct node *node, uint16_t range)
 {
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     const struct entry *last = entries_get(&group->entries, group->raft.last);
     bool changes = last != NULL && last->kind == ENTRY_EFFECTS && last->size > TIME_BYTES;
     if (changes && group->applied == last->index && node_admit(node, TIME_BYTES) == OK)
@@ -345,33 +354,33 @@ void txn_seal(struct node *node, uint16_t range)
  * is proposed, which has that time now. */
 static bool awaits_time(struct group *group)
 {
-    struct node *node = group->node;
+    struct node *node = node_of(group->host);
     if (group->told.gone_ms <= group->told.applied_ms) return false;
     if (!group_serves(group)) return false; /* its answer is refused */
     if (group->told.gone_ms <= group->told.proposed_ms) return true;
-    ASSERT(!node->txn.open && group->told.gone_ms <= node->now_ms);
+    ASSERT(!node->host.drafting && group->told.gone_ms <= node->now_ms);
     propose_time(group);
     return true;
 }
 
 ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view)
 {
-    struct group *group = group_of(node, range);
+    struct group *group = group_of(&node->host, range);
     ASSERT(group != NULL);
     bool waits = awaits_time(group) || view == NODE_PENDING;
     uint64_t index = waits ? group->raft.last : 0;
     bool pending = index > group->applied;
     /* the time is taken now, after the evaluation: nobody else led before this moment */
     if (raft_is_sole_voter(&group->raft) || node->requests.vouched ||
-        (node->config.leases && raft_lease_valid(&group->raft, node_lease_ms(node))))
+        (node->config.leases && raft_lease_valid(&group->raft, host_lease_ms(&node->host))))
         return pending && group->writes.count > 0 ? group->last_write : 0;
     if (group->turn_read == 0) {
-        group->turn_read = ticket_new(node, 1);
+        group->turn_read = ticket_new(&node->host, 1);
         group->turn_read_index = 0;
         /* a hand-over that came to nothing may have started the round of this turn's earlier reads */
         if (!group->reading) {
-            ASSERT(node->turn.reading_count < node->group_slots);
-            node->turn.reading[node->turn.reading_count++] = range;
+            ASSERT(node->host.turn.reading_count < node->host.group_slots);
+            node->host.turn.reading[node->host.turn.reading_count++] = range;
         }
         group->reading = true;
     }
@@ -383,12 +392,12 @@ ticket_t node_alone_ticket(struct node *node, enum node_view view)
 {
     if (!node->membership.alone) return 0;
     bool untold = false;
-    for (uint32_t i = 0; i < node->group_slots && node->expiry.untold; i++)
-        untold = (node->groups[i] != NULL && awaits_time(node->groups[i])) || untold;
+    for (uint32_t i = 0; i < node->host.group_slots && node->expiry.untold; i++)
+        untold = (node->host.groups[i] != NULL && awaits_time(node->host.groups[i])) || untold;
     node->expiry.untold = untold;
     if (!untold && view == NODE_COMMITTED) return 0;
     /* tickets of a lone node are done in order: all its ranges share one log */
-    ticket_t last = node->tickets.base + node->tickets.ring.count - 1;
+    ticket_t last = node->host.tickets.base + node->host.tickets.ring.count - 1;
     return node_ticket(node, last) == TICKET_WAITING ? last : 0;
 }
 
@@ -408,7 +417,7 @@ struct expiring {
 static void note_expired(void *ctx, uint16_t range, struct bytes stored)
 {
     struct expiring *expiring = ctx;
-    const struct group *group = group_of(expiring->node, range);
+    const struct group *group = group_of(&expiring->node->host, range);
     if (group == NULL || !group_serves(group)) return; /* its leader does it */
     struct bytes key = bytes_of(stored.at + 2, stored.size - 2);
     size_t i = expiring->count++;
@@ -462,18 +471,18 @@ void txn_remove_expired(struct node *node)
 {
     static _Thread_local struct expiring expiring;
     size_t each = effect_size(KEY_SIZE_MAX, 0);
-    size_t most = wal_record_size_max(engine_wal(node->engine)) / 2 / each;
+    size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;
     if (most == 0) return;
-    uint64_t started_ns = node_clock_ns(node);
+    uint64_t started_ns = host_clock_ns(&node->host);
     node->expiry.more = true;
     for (uint32_t round = 0; round < EXPIRED_ROUNDS && node->expiry.more; round++) {
         if (node_admit_removal(node, most * each) != OK) return;
         expiring.node = node;
         expiring.count = 0;
-        node->expiry.more =
-            engine_expired(node->engine, node->now_ms, (uint32_t)most, note_expired, &expiring);
+        node->expiry.more = engine_expired(
+            node->host.engine, node->now_ms, (uint32_t)most, note_expired, &expiring);
         remove_noted(&expiring);
-        if (node->failed || node_clock_ns(node) - started_ns > EXPIRED_NS) return;
+        if (node->host.failed || host_clock_ns(&node->host) - started_ns > EXPIRED_NS) return;
     }
 }

@@ -1,6 +1,6 @@
 #include "cluster/node/membership_internal.h"
 
-/* The cluster as this node sees it: members, their state, and leaders. Everything here only reads, and calls no other
+/* The cluster as this node sees it: members, leaders and tickets. Everything here only reads, and calls no other
  * file of the node, so that all of them may ask. */
 
 #define LEADER_FRESH_NS UINT64_C(3000000000)
@@ -12,7 +12,12 @@ uint16_t node_number(const struct node *node)
 
 uint16_t node_local_range(const struct node *node)
 {
-    return (uint16_t)node->group_slots;
+    return (uint16_t)node->host.group_slots;
+}
+
+enum ticket_state node_ticket(const struct node *node, ticket_t ticket)
+{
+    return ticket_outcome(&node->host, ticket);
 }
 
 uint16_t node_level(const struct node *node)
@@ -57,7 +62,7 @@ bool membership_informed(const struct node *node, uint16_t number)
 static bool may_still_lead(const struct node *node, const struct range_report *report)
 {
     const struct peer *peer = peer_find(node, report->leader);
-    uint64_t age_ns = node->now_ns - report->heard_ns;
+    uint64_t age_ns = node->host.now_ns - report->heard_ns;
     return peer != NULL && peer->up && age_ns < LEADER_FRESH_NS + node->membership.digest_wait_ns;
 }
 
@@ -65,10 +70,10 @@ static bool may_still_lead(const struct node *node, const struct range_report *r
  * may have gone on without this node. */
 uint16_t node_range_leader(const struct node *node, uint16_t range)
 {
-    ASSERT(range < node->group_slots);
-    const struct group *group = group_of(node, range);
-    const struct range_report *report = &node->reports[range];
-    uint64_t age_ns = node->now_ns - report->heard_ns;
+    ASSERT(range < node->host.group_slots);
+    const struct group *group = group_of(&node->host, range);
+    const struct range_report *report = &node->host.reports[range];
+    uint64_t age_ns = node->host.now_ns - report->heard_ns;
     bool fresh = report->leader != 0 && (age_ns < LEADER_FRESH_NS || may_still_lead(node, report));
     bool newer = group == NULL || report->term > group->raft.term ||
         (group->raft.leader == 0 &&
@@ -80,7 +85,7 @@ uint16_t node_range_leader(const struct node *node, uint16_t range)
 
 uint16_t membership_leader(const struct node *node)
 {
-    const struct group *meta = node->groups[META_RANGE];
+    const struct group *meta = node->host.groups[META_RANGE];
     if (meta != NULL && meta->raft.leader != 0) return meta->raft.leader;
     return node_range_leader(node, META_RANGE);
 }

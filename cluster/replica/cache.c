@@ -6,67 +6,67 @@
 
 enum { CACHE_TRIES = 64 }; /* looked at for each new entry */
 
-static bool evictable(const struct node *node, const struct group *group)
+static bool evictable(const struct replica_host *host, const struct group *group)
 {
     const struct entry *entry = entries_get(&group->entries, group->entries.first);
-    return entry != NULL && entry->index <= group->applied && entry->lsn <= node->log.durable;
+    return entry != NULL && entry->index <= group->applied && entry->lsn <= host->log.durable;
 }
 
 /* One more entry of this group is in memory. False: no memory to note that. */
-static bool cached_push(struct node *node, uint16_t id)
+static bool cached_push(struct replica_host *host, uint16_t id)
 {
-    uint16_t *cached = RING_ADD(&node->cache.order);
+    uint16_t *cached = RING_ADD(&host->cache.order);
     if (cached != NULL) *cached = id;
     return cached != NULL;
 }
 
-static void evict(struct node *node)
+static void evict(struct replica_host *host)
 {
     for (int tries = 0; tries < CACHE_TRIES; tries++) {
-        if (node->cache.bytes <= node->cache.max || node->cache.order.count == 0) return;
-        uint16_t id = *RING_FIRST(&node->cache.order);
-        RING_DROP(&node->cache.order);
-        struct group *group = node->groups[id];
+        if (host->cache.bytes <= host->cache.max || host->cache.order.count == 0) return;
+        uint16_t id = *RING_FIRST(&host->cache.order);
+        RING_DROP(&host->cache.order);
+        struct group *group = host->groups[id];
         if (group == NULL || group->entries.ring.count == 0) continue;
-        if (evictable(node, group)) {
+        if (evictable(host, group)) {
             size_t before = group->entries.bytes;
             entries_evict(&group->entries);
-            ASSERT(node->cache.bytes >= before);
-            node->cache.bytes -= before - group->entries.bytes;
+            ASSERT(host->cache.bytes >= before);
+            host->cache.bytes -= before - group->entries.bytes;
         } else {
-            (void)cached_push(node, id); /* there is room: one was just taken out */
+            (void)cached_push(host, id); /* there is room: one was just taken out */
         }
     }
 }
 
 void group_keep(struct group *group, struct entry *entry)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(entry->index > group->applied && entry->term > 0);
     if (group->id == META_RANGE && entry->kind == ENTRY_EFFECTS)
-        node->meta.logged(node, bytes_of(entry->data, entry->size));
+        host->config.hooks->logged(host, bytes_of(entry->data, entry->size));
     size_t before = group->entries.bytes;
     bool kept = entries_add(&group->entries, entry) == OK;
-    node->cache.bytes += group->entries.bytes - before;
-    if (!kept || !cached_push(node, group->id)) {
-        node_fail(node, "no memory for an entry");
+    host->cache.bytes += group->entries.bytes - before;
+    if (!kept || !cached_push(host, group->id)) {
+        host_fail(host, "no memory for an entry");
         return;
     }
-    evict(node);
+    evict(host);
 }
 
 void group_truncate(struct group *group, uint64_t index)
 {
     ASSERT(index > group->applied); /* what is committed is never void */
     size_t before = group->entries.bytes;
-    ASSERT(group->node->cache.bytes >= before);
+    ASSERT(group->host->cache.bytes >= before);
     entries_truncate(&group->entries, index);
-    group->node->cache.bytes -= before - group->entries.bytes;
+    group->host->cache.bytes -= before - group->entries.bytes;
 }
 
 void group_forget(struct group *group, uint64_t next)
 {
-    ASSERT(group->node->cache.bytes >= group->entries.bytes);
-    group->node->cache.bytes -= group->entries.bytes;
+    ASSERT(group->host->cache.bytes >= group->entries.bytes);
+    group->host->cache.bytes -= group->entries.bytes;
     entries_reset(&group->entries, next);
 }

@@ -27,8 +27,8 @@ static size_t size_of(const struct group *group)
 
 static void log_again(struct group *group)
 {
-    struct node *node = group->node;
-    struct wal *wal = engine_wal(node->engine);
+    struct replica_host *host = group->host;
+    struct wal *wal = engine_wal(host->engine);
     size_t size = size_of(group);
     if (size > wal_record_size_max(wal) || wal_admit(wal, size) != OK) return;
     lsn_t lsn;
@@ -54,16 +54,16 @@ static void settle(struct group *group)
     group->carried_lsn = 0;
 }
 
-void carry_tick(struct node *node)
+void carry_tick(struct replica_host *host)
 {
     struct wal_stats stats;
-    wal_stats(engine_wal(node->engine), &stats);
-    bool scarce = stats.bytes > node->config.log_bytes_max / 2 && stats.slots_spare < SPARE_LEAST;
-    lsn_t checkpointed = engine_checkpointed(node->engine);
-    for (uint32_t i = group_awake(node, 0); i < node->group_slots; i = group_awake(node, i + 1)) {
-        struct group *group = node->groups[i];
+    wal_stats(engine_wal(host->engine), &stats);
+    bool scarce = stats.bytes > host->config.log_bytes_max / 2 && stats.slots_spare < SPARE_LEAST;
+    lsn_t checkpointed = engine_checkpointed(host->engine);
+    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
+        struct group *group = host->groups[i];
         if (group == NULL) continue;
-        if (group->carried_lsn != 0 && group->carried_lsn <= node->log.durable) settle(group);
+        if (group->carried_lsn != 0 && group->carried_lsn <= host->log.durable) settle(group);
         if (scarce && group->carried_lsn == 0 && holds_up(group, checkpointed)) log_again(group);
     }
 }

@@ -12,8 +12,8 @@ enum {
 
 void catchup_start(struct group *group, const struct raft_append *append)
 {
-    struct node *node = group->node;
-    ASSERT(group->raft.role == RAFT_LEADER && append->to != node->config.number);
+    struct replica_host *host = group->host;
+    ASSERT(group->raft.role == RAFT_LEADER && append->to != host->config.number);
     ASSERT(append->first <= group->raft.last); /* what is missing is counted from there */
     /* A new replica far behind is faster filled by a snapshot than by repeating history */
     const struct raft_progress *progress = raft_progress_of(&group->raft, append->to);
@@ -25,7 +25,7 @@ void catchup_start(struct group *group, const struct raft_append *append)
         if (outgoing_start(group, append->to, append->first + behind / 2)) return;
     }
     bool on_disk = !append->snapshot && append->first >= group->raft.first &&
-        entries_lsn(&group->entries, append->first) > node->log.trimmed;
+        entries_lsn(&group->entries, append->first) > host->log.trimmed;
     if (!on_disk) {
         (void)outgoing_start(group, append->to, 0);
         return;
@@ -35,12 +35,12 @@ void catchup_start(struct group *group, const struct raft_append *append)
 
 void catchup_send(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
     for (uint32_t i = 0; i < raft->progress_count && raft->role == RAFT_LEADER; i++) {
         uint16_t to = raft->progress[i].node;
         struct raft_append append;
-        while (wire_queued(node, to, NET_DATA) < QUEUE_BYTES_MAX && moves_may_send(group, to) &&
+        while (wire_queued(host, to, NET_DATA) < QUEUE_BYTES_MAX && moves_may_send(group, to) &&
             raft_append_next(raft, to, &append)) {
             bool gone = append.last >= append.first && append.first < group->entries.first;
             if (gone || append.snapshot) {
@@ -51,7 +51,7 @@ void catchup_send(struct group *group)
         }
     }
     /* sending makes the core want nothing; a node that fails leaves things as they are */
-    ASSERT_IF(!node->failed, raft->message_count == 0 && !raft->hard_changed);
+    ASSERT_IF(!host->failed, raft->message_count == 0 && !raft->hard_changed);
 }
 
 /* The least that a message of this type has in it. SIZE_MAX: there is no such type. */
@@ -75,29 +75,29 @@ static size_t body_min(uint16_t type)
     }
 }
 
-void catchup_on_message(struct node *node, uint16_t from, const struct message *message)
+void catchup_on_message(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    if (message->group >= node->group_slots || message->body.size < body_min(message->type)) {
-        bool known = message->group < node->group_slots;
-        wire_dropped(node, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
+    if (message->group >= host->group_slots || message->body.size < body_min(message->type)) {
+        bool known = message->group < host->group_slots;
+        wire_dropped(host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
         return;
     }
-    struct group *group = node->groups[message->group];
+    struct group *group = host->groups[message->group];
     switch (message->type) {
     case WIRE_SNAPSHOT_BEGIN:
-        incoming_on_begin(node, from, message);
+        incoming_on_begin(host, from, message);
         break;
     case WIRE_SNAPSHOT_CHUNK:
-        incoming_on_chunk(node, from, message);
+        incoming_on_chunk(host, from, message);
         break;
     case WIRE_SNAPSHOT_END:
-        incoming_on_end(node, from, message);
+        incoming_on_end(host, from, message);
         break;
     case WIRE_SNAPSHOT_ACK:
-        outgoing_on_ack(node, from, message);
+        outgoing_on_ack(host, from, message);
         break;
     case WIRE_SNAPSHOT_DONE:
-        outgoing_on_done(node, from, message);
+        outgoing_on_done(host, from, message);
         break;
     case WIRE_SNAPSHOT_WANTED:
         if (group != NULL && group->raft.role == RAFT_LEADER &&
@@ -105,7 +105,7 @@ void catchup_on_message(struct node *node, uint16_t from, const struct message *
             outgoing_on_wanted(group, from, message);
         break;
     case WIRE_HASH:
-        repair_on_hash(node, from, message);
+        repair_on_hash(host, from, message);
         break;
     case WIRE_REFETCH:
         if (group != NULL && group->raft.leader == from) group_refetch(group);
@@ -115,36 +115,35 @@ void catchup_on_message(struct node *node, uint16_t from, const struct message *
     }
 }
 
-void catchup_turn(struct node *node)
+void catchup_turn(struct replica_host *host)
 {
-    outgoing_turn(node);
-    incoming_turn(node);
-    feeds_turn(node);
+    outgoing_turn(host);
+    incoming_turn(host);
+    feeds_turn(host);
 }
 
-void catchup_tick(struct node *node)
+void catchup_tick(struct replica_host *host)
 {
-    moves_tick(node);
-    outgoing_tick(node);
-    catchup_turn(node);
+    outgoing_tick(host);
+    catchup_turn(host);
 }
 
-void catchup_repair(struct node *node)
+void catchup_repair(struct replica_host *host)
 {
     /* of a group at rest nobody has another copy */
-    for (uint32_t i = group_awake(node, 0); i < node->group_slots; i = group_awake(node, i + 1)) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
+        struct group *group = host->groups[i];
         if (group == NULL) continue;
         repair_tick(group);
         incoming_tick(group);
     }
 }
 
-lsn_t catchup_keep_after(const struct node *node)
+lsn_t catchup_keep_after(const struct replica_host *host)
 {
-    lsn_t keep = feeds_keep_after(node);
-    for (uint32_t i = group_awake(node, 0); i < node->group_slots; i = group_awake(node, i + 1)) {
-        const struct group *group = node->groups[i];
+    lsn_t keep = feeds_keep_after(host);
+    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
+        const struct group *group = host->groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         for (uint32_t p = 0; p < group->raft.progress_count; p++) {
             const struct raft_progress *progress = &group->raft.progress[p];
@@ -157,13 +156,13 @@ lsn_t catchup_keep_after(const struct node *node)
     return keep;
 }
 
-void catchup_free(struct node *node)
+void catchup_free(struct replica_host *host)
 {
-    outgoing_free_all(node);
-    ASSERT(node->catchup.outgoing_count == 0);
-    moves_free(node);
-    feeds_free(node);
-    for (uint32_t i = 0; node->groups != NULL && i < node->group_slots; i++) {
-        if (node->groups[i] != NULL) incoming_free(node->groups[i]);
+    outgoing_free_all(host);
+    ASSERT(host->catchup.outgoing_count == 0);
+    moves_free(host);
+    feeds_free(host);
+    for (uint32_t i = 0; host->groups != NULL && i < host->group_slots; i++) {
+        if (host->groups[i] != NULL) incoming_free(host->groups[i]);
     }
 }

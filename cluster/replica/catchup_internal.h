@@ -28,25 +28,25 @@ struct chunk {
 /* A snapshot that reaches at least `index`, and to where the log still continues it; if none does, a checkpoint is
  * wanted first. True: it is on its way, or will be when there is room. */
 bool outgoing_start(struct group *group, uint16_t to, uint64_t index);
-void outgoing_on_ack(struct node *node, uint16_t from, const struct message *message);
+void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct message *message);
 /* What was read so far of the snapshot for that peer; false: there is none. */
-bool outgoing_progress(const struct node *node, uint16_t range, uint16_t to, uint64_t *entries_out,
-    uint64_t *bytes_out);
-void outgoing_on_done(struct node *node, uint16_t from, const struct message *message);
+bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t to,
+    uint64_t *entries_out, uint64_t *bytes_out);
+void outgoing_on_done(struct replica_host *host, uint16_t from, const struct message *message);
 /* The peer asks for one. */
 void outgoing_on_wanted(struct group *group, uint16_t from, const struct message *message);
 /* Sends what there is room for; each turn. */
-void outgoing_turn(struct node *node);
+void outgoing_turn(struct replica_host *host);
 /* Sends again what may be lost, and gives up what does not move; each tick. */
-void outgoing_tick(struct node *node);
-void outgoing_free_all(struct node *node);
+void outgoing_tick(struct replica_host *host);
+void outgoing_free_all(struct replica_host *host);
 
 /* incoming.c: snapshots that are taken, and data that is given up */
-void incoming_on_begin(struct node *node, uint16_t from, const struct message *message);
-void incoming_on_chunk(struct node *node, uint16_t from, const struct message *message);
-void incoming_on_end(struct node *node, uint16_t from, const struct message *message);
+void incoming_on_begin(struct replica_host *host, uint16_t from, const struct message *message);
+void incoming_on_chunk(struct replica_host *host, uint16_t from, const struct message *message);
+void incoming_on_end(struct replica_host *host, uint16_t from, const struct message *message);
 /* Gives the stores what has come; each turn. */
-void incoming_turn(struct node *node);
+void incoming_turn(struct replica_host *host);
 /* Time passes for a replica that waits for a snapshot, for more of it, or for what has to follow it. */
 void incoming_tick(struct group *group);
 /* The range's install is closed, whatever it has done: at the end of the process. */
@@ -55,15 +55,15 @@ void incoming_free(struct group *group);
 /* feed.c: the log, read once a peer for all ranges */
 /* The peer needs entries of this range that are in the log. */
 void feed_want(struct group *group, uint16_t peer);
-void feeds_turn(struct node *node);
+void feeds_turn(struct replica_host *host);
 /* The log has to keep what comes after this for them; UINT64_MAX: nothing. */
-lsn_t feeds_keep_after(const struct node *node);
-void feeds_free(struct node *node);
+lsn_t feeds_keep_after(const struct replica_host *host);
+void feeds_free(struct replica_host *host);
 
 /* repair.c: replicas that are damaged or differ */
 /* If its data is damaged: looks for a whole copy elsewhere, and fetches that. */
 void repair_tick(struct group *group);
 /* A replica tells its rolling hash. */
-void repair_on_hash(struct node *node, uint16_t from, const struct message *message);
+void repair_on_hash(struct replica_host *host, uint16_t from, const struct message *message);
 
 #endif

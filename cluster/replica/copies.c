@@ -36,7 +36,7 @@ bool copy_of_peer_is_whole(const struct group *group, const struct raft_progress
 
 uint16_t copy_elsewhere(const struct group *group)
 {
-    const struct node *node = group->node;
+    const struct replica_host *host = group->host;
     const struct raft *raft = &group->raft;
     for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->progress_count; i++) {
         const struct raft_progress *peer = &raft->progress[i];
@@ -44,12 +44,12 @@ uint16_t copy_elsewhere(const struct group *group)
             return peer->node;
     }
     if (raft->role == RAFT_LEADER) return 0;
-    const struct range_report *report = &node->reports[group->id];
+    const struct range_report *report = &host->reports[group->id];
     ASSERT(report->count <= sizeof report->replicas / sizeof *report->replicas);
-    if (node->now_ns - report->heard_ns > (uint64_t)COPY_FRESH_MS * 1000000) return 0;
+    if (host->now_ns - report->heard_ns > (uint64_t)COPY_FRESH_MS * 1000000) return 0;
     for (uint32_t i = 0; i < report->count; i++) {
         const struct node_replica *replica = &report->replicas[i];
-        if (replica->number != node->config.number && replica->voter && replica->whole)
+        if (replica->number != host->config.number && replica->voter && replica->whole)
             return replica->number;
     }
     return 0;

@@ -48,11 +48,11 @@ static void feed_close_reader(struct feed *feed)
     feed->reader = NULL;
 }
 
-static void feed_free(struct node *node, struct feed *feed)
+static void feed_free(struct replica_host *host, struct feed *feed)
 {
     list_remove(&feed->link);
     feed_close_reader(feed);
-    for (uint32_t i = 0; feed->runs != NULL && i < node->group_slots; i++) {
+    for (uint32_t i = 0; feed->runs != NULL && i < host->group_slots; i++) {
         if (feed->runs[i] != NULL) run_clear(feed->runs[i]);
         free(feed->runs[i]);
     }
@@ -62,38 +62,38 @@ static void feed_free(struct node *node, struct feed *feed)
     free(feed);
 }
 
-static struct feed *feed_of(struct node *node, uint16_t peer)
+static struct feed *feed_of(struct replica_host *host, uint16_t peer)
 {
-    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
+    LIST_EACH (&host->catchup.feeds, struct feed, link, feed) {
         if (feed->peer == peer) return feed;
     }
-    ASSERT(peer != node->config.number);
+    ASSERT(peer != host->config.number);
     struct feed *feed = calloc(1, sizeof *feed);
     if (feed == NULL) return NULL;
     feed->peer = peer;
-    list_prepend(&node->catchup.feeds, &feed->link);
-    feed->needs = calloc(node->group_slots, 1);
-    feed->missed = calloc(node->group_slots, 1);
-    feed->runs = calloc(node->group_slots, sizeof(struct run *));
+    list_prepend(&host->catchup.feeds, &feed->link);
+    feed->needs = calloc(host->group_slots, 1);
+    feed->missed = calloc(host->group_slots, 1);
+    feed->runs = calloc(host->group_slots, sizeof(struct run *));
     if (feed->needs == NULL || feed->missed == NULL || feed->runs == NULL) {
-        feed_free(node, feed);
+        feed_free(host, feed);
         return NULL;
     }
-    feed->moved_ns = node->now_ns;
-    node->stats.log_catch_ups++;
+    feed->moved_ns = host->now_ns;
+    host->stats.log_catch_ups++;
     return feed;
 }
 
 void feed_want(struct group *group, uint16_t peer)
 {
-    struct feed *feed = feed_of(group->node, peer);
+    struct feed *feed = feed_of(group->host, peer);
     if (feed != NULL) feed->needs[group->id] = 1;
 }
 
 /* The group still needs the log for this peer: it leads, and what comes next is not in memory. */
-static bool still_needs(struct node *node, struct feed *feed, uint32_t id)
+static bool still_needs(struct replica_host *host, struct feed *feed, uint32_t id)
 {
-    struct group *group = node->groups[id];
+    struct group *group = host->groups[id];
     if (feed->needs[id] == 0) return false;
     feed->needs[id] = 0;
     if (group == NULL || group->raft.role != RAFT_LEADER) return false;
@@ -109,38 +109,38 @@ static bool still_needs(struct node *node, struct feed *feed, uint32_t id)
 }
 
 /* It has to hear from the peer before it can take more. */
-static bool range_waits(struct node *node, const struct feed *feed, uint32_t id)
+static bool range_waits(struct replica_host *host, const struct feed *feed, uint32_t id)
 {
     const struct run *run = feed->runs[id];
-    const struct raft_progress *progress = raft_progress_of(&node->groups[id]->raft, feed->peer);
+    const struct raft_progress *progress = raft_progress_of(&host->groups[id]->raft, feed->peer);
     return (run != NULL && run->count > 0) ||
         (progress->state == RAFT_PROBE && progress->probe_sent);
 }
 
 /* Starts again from the first entry that some range could take. False: there is none. */
-static bool feed_open(struct node *node, struct feed *feed)
+static bool feed_open(struct replica_host *host, struct feed *feed)
 {
     ASSERT(feed->reader == NULL);
     lsn_t from = 0;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        if (!still_needs(node, feed, i)) continue;
-        if (range_waits(node, feed, i)) continue;
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (!still_needs(host, feed, i)) continue;
+        if (range_waits(host, feed, i)) continue;
         feed->missed[i] = 0;
-        struct group *group = node->groups[i];
+        struct group *group = host->groups[i];
         lsn_t lsn = entries_lsn(&group->entries, raft_progress_of(&group->raft, feed->peer)->next);
-        if (lsn > node->log.trimmed && (from == 0 || lsn < from)) from = lsn;
+        if (lsn > host->log.trimmed && (from == 0 || lsn < from)) from = lsn;
     }
     if (from == 0) return false;
     feed->after = from - 1;
-    return wal_reader_open(engine_wal(node->engine), from - 1, node->log.durable, &feed->reader) ==
+    return wal_reader_open(engine_wal(host->engine), from - 1, host->log.durable, &feed->reader) ==
         OK;
 }
 
 /* Sends what the window has room for; the rest waits. */
-static void run_send(struct node *node, struct feed *feed, uint32_t id)
+static void run_send(struct replica_host *host, struct feed *feed, uint32_t id)
 {
     struct run *run = feed->runs[id];
-    struct group *group = node->groups[id];
+    struct group *group = host->groups[id];
     if (run == NULL || run->count == 0) return;
     if (group == NULL || group->raft.role != RAFT_LEADER) {
         run_clear(run);
@@ -156,16 +156,16 @@ static void run_send(struct node *node, struct feed *feed, uint32_t id)
         if (append.snapshot) break;
         run->sent +=
             group_send_run(group, &append, run->entries + run->sent, run->count - run->sent);
-        feed->moved_ns = node->now_ns;
+        feed->moved_ns = host->now_ns;
     }
     run_clear(run);
-    (void)still_needs(node, feed, id);
+    (void)still_needs(host, feed, id);
 }
 
-static void runs_send(struct node *node, struct feed *feed)
+static void runs_send(struct replica_host *host, struct feed *feed)
 {
-    for (uint32_t i = 0; i < node->group_slots; i++)
-        run_send(node, feed, i);
+    for (uint32_t i = 0; i < host->group_slots; i++)
+        run_send(host, feed, i);
 }
 
 static bool run_is_full(const struct run *run)
@@ -173,11 +173,11 @@ static bool run_is_full(const struct run *run)
     return run->count == RUN_ENTRIES || run->bytes > RUN_BYTES;
 }
 
-static void feed_entry(
-    struct node *node, struct feed *feed, uint16_t id, lsn_t lsn, const struct entry_record *record)
+static void feed_entry(struct replica_host *host, struct feed *feed, uint16_t id, lsn_t lsn,
+    const struct entry_record *record)
 {
-    if (id >= node->group_slots || feed->needs[id] == 0 || feed->missed[id] != 0) return;
-    struct group *group = node->groups[id];
+    if (id >= host->group_slots || feed->needs[id] == 0 || feed->missed[id] != 0) return;
+    struct group *group = host->groups[id];
     if (group == NULL || group->raft.role != RAFT_LEADER) return;
     const struct raft_progress *progress = raft_progress_of(&group->raft, feed->peer);
     if (progress == NULL) return;
@@ -200,55 +200,55 @@ static void feed_entry(
     entry->lsn = lsn;
     run->entries[run->count++] = entry;
     run->bytes += entry->size + sizeof *entry;
-    if (run_is_full(run)) run_send(node, feed, id);
+    if (run_is_full(run)) run_send(host, feed, id);
 }
 
-static void feed_record(struct node *node, struct feed *feed, struct wal_record record)
+static void feed_record(struct replica_host *host, struct feed *feed, struct wal_record record)
 {
     struct entry_record entry;
     uint16_t id;
     feed->after = record.lsn;
     while (entry_record_next(&record, &id, &entry) == OK)
-        feed_entry(node, feed, id, feed->after, &entry);
+        feed_entry(host, feed, id, feed->after, &entry);
 }
 
 /* Some range takes what comes next. */
-static bool feed_is_read(struct node *node, struct feed *feed)
+static bool feed_is_read(struct replica_host *host, struct feed *feed)
 {
     if (feed->reader == NULL) return false;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        if (feed->missed[i] == 0 && still_needs(node, feed, i) && !range_waits(node, feed, i))
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (feed->missed[i] == 0 && still_needs(host, feed, i) && !range_waits(host, feed, i))
             return true;
     }
     return false;
 }
 
 /* Some range needs more, and will take it when the peer has answered. */
-static bool feed_waits(struct node *node, struct feed *feed)
+static bool feed_waits(struct replica_host *host, struct feed *feed)
 {
-    if (node->now_ns - feed->moved_ns > (uint64_t)FEED_IDLE_MS * 1000000) return false;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        if (still_needs(node, feed, i)) return true;
+    if (host->now_ns - feed->moved_ns > (uint64_t)FEED_IDLE_MS * 1000000) return false;
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (still_needs(host, feed, i)) return true;
     }
     return false;
 }
 
 /* one slice of reading; false: the feed has nothing more to do */
-static bool feed_turn(struct node *node, struct feed *feed)
+static bool feed_turn(struct replica_host *host, struct feed *feed)
 {
-    runs_send(node, feed);
-    if (wire_queued(node, feed->peer, NET_DATA) > QUEUE_BYTES) return true;
-    if (!feed_is_read(node, feed)) {
+    runs_send(host, feed);
+    if (wire_queued(host, feed->peer, NET_DATA) > QUEUE_BYTES) return true;
+    if (!feed_is_read(host, feed)) {
         feed_close_reader(feed);
-        if (!feed_open(node, feed)) return feed_waits(node, feed);
+        if (!feed_open(host, feed)) return feed_waits(host, feed);
     }
-    uint64_t started_ns = node_clock_ns(node);
+    uint64_t started_ns = host_clock_ns(host);
     size_t bytes = 0;
     while (bytes < FEED_BYTES) {
         struct wal_record record;
         enum err err = wal_reader_next(feed->reader, &record);
         if (err != OK) {
-            runs_send(node, feed);
+            runs_send(host, feed);
             feed_close_reader(feed);
             if (err != ERR_NOT_FOUND) {
                 log_warn("the log cannot be read back", "error=%s", err_name(err));
@@ -257,45 +257,45 @@ static bool feed_turn(struct node *node, struct feed *feed)
             return true; /* opened again from where it is still needed */
         }
         bytes += record.payload.size + 32;
-        feed_record(node, feed, record);
-        if (node_clock_ns(node) - started_ns > FEED_NS) break;
+        feed_record(host, feed, record);
+        if (host_clock_ns(host) - started_ns > FEED_NS) break;
     }
-    runs_send(node, feed);
+    runs_send(host, feed);
     return true;
 }
 
-void feeds_turn(struct node *node)
+void feeds_turn(struct replica_host *host)
 {
-    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
+    LIST_EACH (&host->catchup.feeds, struct feed, link, feed) {
         lsn_t before = feed->after;
-        if (!feed_turn(node, feed)) {
-            feed_free(node, feed);
-        } else if (feed->after != before && node->config.wake != NULL) {
-            node->config.wake(node->config.ctx); /* goes on in the next turn */
+        if (!feed_turn(host, feed)) {
+            feed_free(host, feed);
+        } else if (feed->after != before && host->config.wake != NULL) {
+            host->config.wake(host->config.ctx); /* goes on in the next turn */
         }
     }
 }
 
-void catchup_peer_down(struct node *node, uint16_t number)
+void catchup_peer_down(struct replica_host *host, uint16_t number)
 {
-    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
-        if (feed->peer == number) feed_free(node, feed);
+    LIST_EACH (&host->catchup.feeds, struct feed, link, feed) {
+        if (feed->peer == number) feed_free(host, feed);
     }
 }
 
-lsn_t feeds_keep_after(const struct node *node)
+lsn_t feeds_keep_after(const struct replica_host *host)
 {
     lsn_t keep = UINT64_MAX;
-    LIST_EACH (&node->catchup.feeds, struct feed, link, feed) {
+    LIST_EACH (&host->catchup.feeds, struct feed, link, feed) {
         if (feed->reader != NULL && feed->after < keep) keep = feed->after;
     }
     return keep;
 }
 
-void feeds_free(struct node *node)
+void feeds_free(struct replica_host *host)
 {
-    LIST_EACH (&node->catchup.feeds, struct feed, link, feed)
-        feed_free(node, feed);
+    LIST_EACH (&host->catchup.feeds, struct feed, link, feed)
+        feed_free(host, feed);
 }
 
 /* ---- own entries that are on disk only ---- */
@@ -317,15 +317,15 @@ static enum err apply_record(struct group *group, struct wal_record record)
 
 enum err catchup_apply_from_log(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     lsn_t lsn = entries_lsn(&group->entries, group->applied + 1);
-    if (lsn == 0 || lsn <= node->log.trimmed) {
+    if (lsn == 0 || lsn <= host->log.trimmed) {
         /* neither in memory nor in the log: only the others have it */
         group_refetch(group);
         return OK;
     }
     struct wal_reader *reader;
-    TRY(wal_reader_open(engine_wal(node->engine), lsn - 1, node->log.durable, &reader));
+    TRY(wal_reader_open(engine_wal(host->engine), lsn - 1, host->log.durable, &reader));
     enum err err = OK;
     while (err == OK && group->applied < group->raft.commit &&
         entries_get(&group->entries, group->applied + 1) == NULL) {

@@ -16,7 +16,7 @@ enum {
 
 static void group_ready(struct group *group);
 
-struct raft_settings group_settings(const struct node *node)
+static struct raft_settings group_settings(const struct replica_host *host)
 {
     return (struct raft_settings){
         .heartbeat_ms = 100,
@@ -24,36 +24,38 @@ struct raft_settings group_settings(const struct node *node)
         .hint_spread_ms = 100,
         .inflight_messages = 256,
         .inflight_bytes = 8 << 20,
-        .leases = node->config.leases,
+        .leases = host->config.leases,
         .pre_vote = true,
         .check_quorum = true,
     };
 }
 
-struct group *group_create(struct node *node, uint16_t id, const struct raft_restore *restore)
+struct group *group_create(
+    struct replica_host *host, uint16_t id, const struct raft_restore *restore)
 {
-    ASSERT(id <= node->group_slots && node->groups[id] == NULL);
+    ASSERT(id <= host->group_slots && host->groups[id] == NULL);
     struct group *group = malloc(sizeof *group);
     if (group == NULL) return NULL;
     memset(group, 0, offsetof(struct group, raft));
-    group->node = node;
+    group->host = host;
     group->id = id;
-    uint64_t seed = node->config.io->seed;
+    uint64_t seed = host->config.io->seed;
     if (pending_init(&group->pending, seed) != OK) {
         free(group);
         return NULL;
     }
-    struct raft_settings settings = group_settings(node);
-    uint64_t random = hash64(seed + node->config.number, bytes_of(&id, sizeof id));
-    uint64_t now_ms = settings.leases ? node_lease_ms(node) : node->now_mono_ms;
-    raft_init(&group->raft, node->config.number, &settings, restore, random, now_ms);
+    struct raft_settings settings = group_settings(host);
+    uint64_t random = hash64(seed + host->config.number, bytes_of(&id, sizeof id));
+    uint64_t now_ms = settings.leases ? host_lease_ms(host) : host->now_mono_ms;
+    raft_init(&group->raft, host->config.number, &settings, restore, random, now_ms);
     entries_init(&group->entries, restore->first);
     group->applied = restore->first - 1;
     group->applied_term = restore->first_term;
     group->applied_config = restore->config;
     group->applied_config_index = restore->config_index;
-    node->groups[id] = group;
-    node->at_rest[id] = false;
+    host->groups[id] = group;
+    host->at_rest[id] = false;
+    host->config.hooks->created(group);
     return group;
 }
 
@@ -78,9 +80,9 @@ bool group_serves(const struct group *group)
 void group_mark_dirty(struct group *group)
 {
     if (group->dirty) return;
-    ASSERT(group->node->turn.dirty_count <= group->node->group_slots);
+    ASSERT(group->host->turn.dirty_count <= group->host->group_slots);
     group->dirty = true;
-    group->node->turn.dirty[group->node->turn.dirty_count++] = group->id;
+    group->host->turn.dirty[group->host->turn.dirty_count++] = group->id;
 }
 
 /* ---- the log ---- */
@@ -88,27 +90,27 @@ void group_mark_dirty(struct group *group)
 /* Keeps an entry that the core has indexed and that is in the log at entry->lsn. False: no memory (the node fails). */
 static bool keep_logged(struct group *group, struct entry *entry)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(entry->lsn >= group->log_lsn);
     ASSERT(entry->lsn > 0 && entry->index <= group->raft.last);
     const struct durable_mark *last =
-        node->log.marks.count == 0 ? NULL : RING_AT(&node->log.marks, node->log.marks.count - 1);
+        host->log.marks.count == 0 ? NULL : RING_AT(&host->log.marks, host->log.marks.count - 1);
     ASSERT_IF(last != NULL,
         last->lsn <= entry->lsn); /* groups_on_durable() stops at the first that is not durable */
     group->log_lsn = entry->lsn;
     entries_logged(&group->entries, entry->index, entry->lsn);
-    struct durable_mark *mark = RING_ADD(&node->log.marks);
+    struct durable_mark *mark = RING_ADD(&host->log.marks);
     if (mark == NULL) {
-        node_fail(node, "no memory");
+        host_fail(host, "no memory");
         return false;
     }
     *mark = (struct durable_mark){.lsn = entry->lsn,
         .group = group->id,
         .index = entry->index,
         .term = entry->term,
-        .logged_ms = node->now_mono_ms};
+        .logged_ms = host->now_mono_ms};
     group_keep(group, entry);
-    return !node->failed;
+    return !host->failed;
 }
 
 static struct entry_record record_of(const struct group *group, const struct entry *entry)
@@ -129,12 +131,12 @@ uint8_t *group_put_part(const struct group *group, const struct entry *entry, ui
 
 bool group_log(struct group *group, struct entry *entry)
 {
-    struct node *node = group->node;
-    uint8_t *at = wal_append(engine_wal(node->engine), WAL_RECORD_ENTRY, group->id,
+    struct replica_host *host = group->host;
+    uint8_t *at = wal_append(engine_wal(host->engine), WAL_RECORD_ENTRY, group->id,
         entry_record_size(entry->size), &entry->lsn);
     if (at == NULL) {
         free(entry);
-        node_fail(node, "no memory for a log record");
+        host_fail(host, "no memory for a log record");
         return false;
     }
     struct entry_record record = record_of(group, entry);
@@ -145,12 +147,12 @@ bool group_log(struct group *group, struct entry *entry)
 
 static void log_hard(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     lsn_t lsn;
     uint8_t *at =
-        wal_append(engine_wal(node->engine), WAL_RECORD_HARD, group->id, HARD_RECORD_SIZE, &lsn);
+        wal_append(engine_wal(host->engine), WAL_RECORD_HARD, group->id, HARD_RECORD_SIZE, &lsn);
     if (at == NULL) {
-        node_fail(node, "no memory for a log record");
+        host_fail(host, "no memory for a log record");
         return;
     }
     ASSERT(lsn > group->log_lsn);
@@ -158,34 +160,34 @@ static void log_hard(struct group *group)
     group->log_lsn = lsn;
 }
 
-void groups_on_durable(struct node *node, lsn_t lsn)
+void groups_on_durable(struct replica_host *host, lsn_t lsn)
 {
-    ASSERT(lsn >= node->log.durable);
-    node->log.durable = lsn;
-    while (node->log.marks.count > 0) {
-        struct durable_mark mark = *RING_FIRST(&node->log.marks);
+    ASSERT(lsn >= host->log.durable);
+    host->log.durable = lsn;
+    while (host->log.marks.count > 0) {
+        struct durable_mark mark = *RING_FIRST(&host->log.marks);
         if (mark.lsn > lsn) break;
-        RING_DROP(&node->log.marks);
-        struct group *group = node->groups[mark.group];
+        RING_DROP(&host->log.marks);
+        struct group *group = host->groups[mark.group];
         if (group == NULL) continue;
         if (group->raft.role != RAFT_LEADER) continue;
         raft_persisted(&group->raft, mark.index, mark.term);
-        const struct durable_mark *next = RING_FIRST(&node->log.marks);
+        const struct durable_mark *next = RING_FIRST(&host->log.marks);
         bool more = next != NULL && next->lsn <= lsn && next->group == mark.group &&
             group->raft.role == RAFT_LEADER;
         if (!more) group_ready(group);
-        if (node->failed) return;
+        if (host->failed) return;
     }
-    while (node->log.awaiting.count > 0 && RING_FIRST(&node->log.awaiting)->lsn <= lsn) {
-        struct awaiting_log waiting = *RING_FIRST(&node->log.awaiting);
-        RING_DROP(&node->log.awaiting);
-        wire_send_raft(node, waiting.group, &waiting.message);
+    while (host->log.awaiting.count > 0 && RING_FIRST(&host->log.awaiting)->lsn <= lsn) {
+        struct awaiting_log waiting = *RING_FIRST(&host->log.awaiting);
+        RING_DROP(&host->log.awaiting);
+        wire_send_raft(host, waiting.group, &waiting.message);
     }
 }
 
 /* ---- applying ---- */
 
-void group_note_hash(struct group *group)
+static void group_note_hash(struct group *group)
 {
     if (group->applied % HASH_EVERY != 0) return;
     group->hash_at = (group->hash_at + 1) % HASHES_KEPT;
@@ -197,11 +199,11 @@ static enum err apply_effects(struct group *group, uint64_t index, struct bytes 
     ASSERT(group->incoming == NULL); /* the store is being filled */
     struct bytes effects = bytes_of(data.at + 8, data.size - 8);
     int64_t time_ms = (int64_t)load_u64(data.at);
-    hybrid_clock_heard(&group->node->clock, time_ms);
+    hybrid_clock_heard(&group->host->clock, time_ms);
     if (time_ms > group->told.applied_ms) group->told.applied_ms = time_ms;
-    TRY(engine_apply_entry(group->node->engine, group->id, index, effects));
+    TRY(engine_apply_entry(group->host->engine, group->id, index, effects));
     group->hash = hash64(group->hash + index, effects);
-    if (group->id == META_RANGE) group->node->meta.applied(group->node, effects);
+    if (group->id == META_RANGE) group->host->config.hooks->applied(group->host, effects);
     return OK;
 }
 
@@ -229,7 +231,7 @@ static void finish_writes(struct group *group)
     while ((first = RING_FIRST(&group->writes)) != NULL && first->index <= group->applied) {
         ticket_t ticket = first->ticket;
         RING_DROP(&group->writes);
-        ticket_part_done(group->node, ticket);
+        ticket_part_done(group->host, ticket);
     }
 }
 
@@ -240,13 +242,13 @@ static void finish_reads(struct group *group)
         first->round <= group->raft.round_confirmed && first->index <= group->applied) {
         ticket_t ticket = first->ticket;
         RING_DROP(&group->reads);
-        ticket_part_done(group->node, ticket);
+        ticket_part_done(group->host, ticket);
     }
 }
 
 static void apply(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     if (group->apply_paused || !health_trusts_data(group->health)) return;
     uint64_t before = group->applied;
     while (group->applied < group->raft.commit) {
@@ -266,7 +268,7 @@ static void apply(struct group *group)
         if (err != OK) {
             log_error("a committed entry cannot be applied", "range=%u index=%llu error=%s",
                 group->id, (unsigned long long)group->applied + 1, err_name(err));
-            node_fail(node, "a committed entry cannot be applied");
+            host_fail(host, "a committed entry cannot be applied");
             return;
         }
     }
@@ -282,45 +284,44 @@ static void apply(struct group *group)
 
 /* ---- leadership ---- */
 
-void group_lost_leadership(struct group *group)
+/* Gives up all that waits on this group as leader: entries that are proposed become UNKNOWN. */
+static void group_lost_leadership(struct group *group)
 {
-    ASSERT(!group->node->txn.open); /* its effects point into what is freed here */
-    struct node *node = group->node;
+    ASSERT(!group->host->drafting); /* its effects point into what is freed here */
+    struct replica_host *host = group->host;
     struct waiting *first;
     while ((first = RING_FIRST(&group->writes)) != NULL) {
-        ticket_fail(node, first->ticket, TICKET_UNKNOWN);
+        ticket_fail(host, first->ticket, TICKET_UNKNOWN);
         RING_DROP(&group->writes);
     }
     while ((first = RING_FIRST(&group->reads)) != NULL) {
-        ticket_fail(node, first->ticket, TICKET_REFUSED);
+        ticket_fail(host, first->ticket, TICKET_REFUSED);
         RING_DROP(&group->reads);
     }
-    if (group->turn_read != 0) ticket_fail(node, group->turn_read, TICKET_REFUSED);
+    if (group->turn_read != 0) ticket_fail(host, group->turn_read, TICKET_REFUSED);
     group->turn_read = 0;
-    uint64_t seed = node->config.io->seed;
+    uint64_t seed = host->config.io->seed;
     pending_deinit(&group->pending);
-    if (pending_init(&group->pending, seed) != OK) node_fail(node, "no memory");
+    if (pending_init(&group->pending, seed) != OK) host_fail(host, "no memory");
 }
 
 static void note_role(struct group *group, bool led)
 {
     bool leads = group->raft.role == RAFT_LEADER;
     if (led == leads) return;
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     if (group_is_local(group)) return; /* nobody else could lead it */
-    node->stats.leader_changes++;
+    host->stats.leader_changes++;
     if (leads) {
-        node->stats.led++;
-        node->membership.report_ns = 0; /* everybody should know at once */
-        group->well_ns = group->transfer_ns = 0; /* who leads looks anew how the others are */
+        host->stats.led++;
+        host->config.hooks->elected(group);
         group->told.proposed_ms = 0;
         /* the snapshot it waited for comes no more: it is the one to send them */
         if (group->incoming == NULL) group->apply_paused = false;
         group->hash_index = 0;
-        group->reconcile_ns = 0;
     } else {
-        ASSERT(node->stats.led > 0);
-        node->stats.led--;
+        ASSERT(host->stats.led > 0);
+        host->stats.led--;
         group_lost_leadership(group);
     }
 }
@@ -330,7 +331,7 @@ static void add_noop(struct group *group, uint64_t index)
     ASSERT(index == group->raft.last);
     struct entry *entry = entry_new(index, group->raft.term, ENTRY_NOOP, 0);
     if (entry == NULL) {
-        node_fail(group->node, "no memory for an entry");
+        host_fail(group->host, "no memory for an entry");
         return;
     }
     group_log(group, entry);
@@ -339,18 +340,18 @@ static void add_noop(struct group *group, uint64_t index)
 /* The core's time, which stood still if the group was at rest. */
 static void refresh_clock(struct group *group)
 {
-    const struct node *node = group->node;
-    if (!node->config.leases) {
-        raft_clock(&group->raft, node->now_mono_ms);
+    const struct replica_host *host = group->host;
+    if (!host->config.leases) {
+        raft_clock(&group->raft, host->now_mono_ms);
     } else {
-        raft_clock(&group->raft, node_lease_ms(node));
+        raft_clock(&group->raft, host_lease_ms(host));
     }
 }
 
 /* What is kept without a leader may be with a majority of the voters before only. */
 static bool may_leave(const struct group *group)
 {
-    const struct node_config *config = &group->node->config;
+    const struct replica_config *config = &group->host->config;
     return config->settled == NULL || config->settled(config->ctx, group->id);
 }
 
@@ -368,7 +369,7 @@ bool group_propose_config(struct group *group, const struct raft_config *config)
         return false;
     }
     ASSERT(entry->index == group->raft.last && entry->term == group->raft.term);
-    group->node->stats.config_changes++;
+    group->host->stats.config_changes++;
     bool done = group_log(group, entry);
     group_ready(group);
     return done;
@@ -376,23 +377,23 @@ bool group_propose_config(struct group *group, const struct raft_config *config)
 
 static void send_messages(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
     for (uint32_t i = 0; i < raft->message_count; i++) {
         struct raft_message *message = &raft->messages[i];
-        ASSERT(message->to != 0 && message->to != node->config.number);
+        ASSERT(message->to != 0 && message->to != host->config.number);
         /* the core knows nothing of damaged values */
         if (message->type == RAFT_HEARTBEAT_REPLY)
             message->whole = message->whole && copy_is_whole(group);
-        if (message->type == RAFT_PREVOTE || message->type == RAFT_VOTE) node->stats.elections++;
-        bool awaits = message->after_log && group->log_lsn > node->log.durable;
+        if (message->type == RAFT_PREVOTE || message->type == RAFT_VOTE) host->stats.elections++;
+        bool awaits = message->after_log && group->log_lsn > host->log.durable;
         if (!awaits) {
-            wire_send_raft(node, group->id, message);
-        } else if (RING_ROOM(&node->log.awaiting, 1)) {
-            *RING_ADD(&node->log.awaiting) = (struct awaiting_log){
+            wire_send_raft(host, group->id, message);
+        } else if (RING_ROOM(&host->log.awaiting, 1)) {
+            *RING_ADD(&host->log.awaiting) = (struct awaiting_log){
                 .lsn = group->log_lsn, .group = group->id, .message = *message};
         } else {
-            node_fail(node, "no memory");
+            host_fail(host, "no memory");
         }
     }
 }
@@ -400,14 +401,14 @@ static void send_messages(struct group *group)
 /* Does what the core wants: logs, sends messages or lets them wait, applies. After every call that steps it. */
 static void group_ready(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
-    node->at_rest[group->id] = false;
-    if (node->failed || node->opening) return;
+    host->at_rest[group->id] = false;
+    if (host->failed || host->opening) return;
     bool led = group->leading;
     group->leading = raft->role == RAFT_LEADER;
     if (raft->diverged) {
-        node_fail(node, "a leader contradicts what is committed here");
+        host_fail(host, "a leader contradicts what is committed here");
         return;
     }
     if (raft->hard_changed) log_hard(group);
@@ -421,12 +422,12 @@ static void group_ready(struct group *group)
     raft_ready_clear(raft);
     apply(group);
     if (group->reads.count > 0) finish_reads(group);
-    if (leave && raft->role == RAFT_LEADER && !node->failed) {
+    if (leave && raft->role == RAFT_LEADER && !host->failed) {
         struct raft_config next;
         raft_config_leave(&raft->config, &next);
         group_propose_config(group, &next);
     }
-    if (!node->failed) group_check(group);
+    if (!host->failed) group_check(group);
 }
 
 /* ---- steps of the core ---- */
@@ -434,7 +435,7 @@ static void group_ready(struct group *group)
 bool group_tick(struct group *group)
 {
     struct raft *raft = &group->raft;
-    raft_tick(raft, group->node->now_mono_ms);
+    raft_tick(raft, group->host->now_mono_ms);
     bool wants = raft->hard_changed || raft->message_count > 0 || raft->append_due ||
         raft->noop_index != 0 || raft->config_wanted ||
         (raft->role == RAFT_LEADER) != group->leading;
@@ -454,17 +455,17 @@ bool group_propose(struct group *group, struct entry *entry)
 }
 
 bool groups_propose(
-    struct node *node, const uint16_t *ranges, struct entry *const *entries, uint32_t count)
+    struct replica_host *host, const uint16_t *ranges, struct entry *const *entries, uint32_t count)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < count; i++)
         size += entry_part_size(entries[i]->size);
     lsn_t lsn = 0;
     uint8_t *at =
-        wal_append(engine_wal(node->engine), WAL_RECORD_ENTRIES, WAL_GROUP_MANY, size, &lsn);
+        wal_append(engine_wal(host->engine), WAL_RECORD_ENTRIES, WAL_GROUP_MANY, size, &lsn);
     if (at == NULL) return false;
     for (uint32_t i = 0; i < count; i++) {
-        struct group *group = node->groups[ranges[i]];
+        struct group *group = host->groups[ranges[i]];
         struct entry *entry = entries[i];
         ASSERT(entry->term == group->raft.term && entry->kind == ENTRY_EFFECTS);
         entry->index = raft_propose(&group->raft);
@@ -474,7 +475,7 @@ bool groups_propose(
         if (!keep_logged(group, entry)) return false;
     }
     for (uint32_t i = 0; i < count; i++)
-        group_ready(node->groups[ranges[i]]);
+        group_ready(host->groups[ranges[i]]);
     return true;
 }
 
@@ -528,7 +529,7 @@ void group_refetch(struct group *group)
 {
     if (!health_trusts_data(group->health)) return;
     log_warn("this replica's data is not to be trusted; it is fetched anew", "range=%u", group->id);
-    group->node->stats.repairs++;
+    group->host->stats.repairs++;
     bool log_goes_on = health_keeps_log(group->health);
     group_set_health(group, log_goes_on ? HEALTH_AWAITING_SNAPSHOT : HEALTH_EMPTIED);
     ASSERT(group->raft.role == RAFT_FOLLOWER);
@@ -545,7 +546,7 @@ void group_suspend_vote(struct group *group, uint64_t until)
 void group_installed(struct group *group, const struct range_meta *meta,
     const struct raft_config *config, uint64_t whole_from)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(group->incoming == NULL && health_is_filled(group->health));
     raft_installed(&group->raft, meta->index, meta->term, config, meta->config_index);
     if (group->raft.last == meta->index) group_forget(group, meta->index + 1);
@@ -562,7 +563,7 @@ void group_installed(struct group *group, const struct range_meta *meta,
      * snapshot covers beyond what this replica had acknowledged was committed by a majority without
      * it. Unless a restart has cost it its log: then it votes when it has what its leader had. */
     if (group->whole_from == 0) group->vote_suspended = false;
-    if (group->id == META_RANGE) node->meta.installed(node);
+    if (group->id == META_RANGE) host->config.hooks->installed(host);
     bool newer = meta->index >= group->emptied_at;
     group_set_health(group, newer ? HEALTH_WHOLE : HEALTH_AWAITING_LOG);
 }
@@ -577,7 +578,7 @@ void group_resume(struct group *group)
 
 void group_start_read(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ticket_t ticket = group->turn_read;
     if (ticket == 0) return;
     group->turn_read = 0;
@@ -587,12 +588,12 @@ void group_start_read(struct group *group)
     ASSERT_IF(
         last != NULL && round != 0, last->round <= round); /* they are answered in this order */
     if (round == 0) {
-        ticket_fail(node, ticket, TICKET_REFUSED);
+        ticket_fail(host, ticket, TICKET_REFUSED);
     } else if (RING_ROOM(&group->reads, 1)) {
         *RING_ADD(&group->reads) =
             (struct waiting){.ticket = ticket, .index = group->turn_read_index, .round = round};
     } else {
-        node_fail(node, "no memory");
+        host_fail(host, "no memory");
     }
     group_ready(group);
 }
@@ -607,12 +608,12 @@ bool group_transfer(struct group *group, uint16_t to)
 
 /* ---- messages in ---- */
 
-struct group *group_make(struct node *node, uint32_t id)
+struct group *group_make(struct replica_host *host, uint32_t id)
 {
-    if (id >= node->group_slots) return NULL;
-    if (node->groups[id] != NULL) return node->groups[id];
+    if (id >= host->group_slots) return NULL;
+    if (host->groups[id] != NULL) return host->groups[id];
     struct raft_restore restore = {.first = 1};
-    return group_create(node, (uint16_t)id, &restore);
+    return group_create(host, (uint16_t)id, &restore);
 }
 
 /* a message from a peer goes into the core */
@@ -626,28 +627,28 @@ static void step(struct group *group, const struct raft_message *message, const 
     if (group->raft.leader == message->from) group->stale_ns = 0;
 }
 
-static struct group *group_spoken_of(struct node *node, const struct message *message)
+static struct group *group_spoken_of(struct replica_host *host, const struct message *message)
 {
-    struct group *group = group_make(node, message->group);
-    bool exists = message->group < node->group_slots;
-    if (group == NULL) wire_dropped(node, exists ? NODE_DROP_NO_MEMORY : NODE_DROP_UNKNOWN_RANGE);
+    struct group *group = group_make(host, message->group);
+    bool exists = message->group < host->group_slots;
+    if (group == NULL) wire_dropped(host, exists ? NODE_DROP_NO_MEMORY : NODE_DROP_UNKNOWN_RANGE);
     return group;
 }
 
-void group_on_message(struct node *node, uint16_t from, const struct message *message)
+void group_on_message(struct replica_host *host, uint16_t from, const struct message *message)
 {
     struct raft_message raft_message;
     if (wire_decode_raft(message->body, &raft_message) != OK || raft_message.type == RAFT_APPEND) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(host, NODE_DROP_MALFORMED);
         return;
     }
-    struct group *group = group_spoken_of(node, message);
+    struct group *group = group_spoken_of(host, message);
     if (group == NULL) return;
     raft_message.from = from;
-    raft_message.to = node->config.number;
+    raft_message.to = host->config.number;
     if (raft_message.type == RAFT_TIMEOUT_NOW) {
         group->called_by = from;
-        group->called_ns = node->now_ns;
+        group->called_ns = host->now_ns;
     }
     struct raft_accept accept;
     step(group, &raft_message, NULL, NULL, 0, &accept);
@@ -656,9 +657,9 @@ void group_on_message(struct node *node, uint16_t from, const struct message *me
 
 /* How many of the entries there is room for. What is admitted at once is limited like a record of the log, which each
  * entry fits, but not every run. */
-static uint32_t admitted(struct node *node, const struct entry_run *run)
+static uint32_t admitted(struct replica_host *host, const struct entry_run *run)
 {
-    size_t most = wal_record_size_max(engine_wal(node->engine));
+    size_t most = wal_record_size_max(engine_wal(host->engine));
     size_t size = 0;
     uint32_t count = 0;
     while (count < run->count) {
@@ -667,7 +668,7 @@ static uint32_t admitted(struct node *node, const struct entry_run *run)
         size += next;
         count++;
     }
-    return count > 0 && engine_admit(node->engine, size) == OK ? count : 0;
+    return count > 0 && engine_admit(host->engine, size) == OK ? count : 0;
 }
 
 /* A leader sends again at once what was refused. Who has had no room for a while answers now and then: the leader takes
@@ -675,7 +676,7 @@ static uint32_t admitted(struct node *node, const struct entry_run *run)
 static bool keeps_silent(struct group *group, uint32_t offered, uint32_t taken)
 {
     enum { PATIENCE_MS = 200, AGAIN_MS = 1000 };
-    uint64_t now_ms = group->node->now_mono_ms;
+    uint64_t now_ms = group->host->now_mono_ms;
     if (offered == 0) return false;
     if (taken > 0) {
         group->cramped_ms = 0;
@@ -697,7 +698,7 @@ static void log_accepted(struct group *group, const struct raft_accept *accept, 
         ASSERT(i < run->count);
         struct entry *entry = entry_copy(index, run->terms[i], run->kinds[i], run->data[i]);
         if (entry == NULL) {
-            node_fail(group->node, "no memory for an entry");
+            host_fail(group->host, "no memory for an entry");
             return;
         }
         if (!group_log(group, entry)) return;
@@ -712,7 +713,7 @@ static bool takes_entries(const struct group *group)
     if (!health_keeps_log(group->health)) return false;
     /* What cannot be applied until a snapshot has come stays in memory: not without a limit. */
     bool waits = group->apply_paused || !health_trusts_data(group->health);
-    return !waits || group->entries.bytes <= group->node->cache.max;
+    return !waits || group->entries.bytes <= group->host->cache.max;
 }
 
 /* The message that comes before the entries, and these. */
@@ -726,26 +727,26 @@ static enum err decode_append(
     return entry_run_decode(rest, count, run_out);
 }
 
-void group_on_append(struct node *node, uint16_t from, const struct message *message)
+void group_on_append(struct replica_host *host, uint16_t from, const struct message *message)
 {
     struct raft_message raft_message;
     static _Thread_local struct entry_run run;
     if (decode_append(message->body, &raft_message, &run) != OK) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(host, NODE_DROP_MALFORMED);
         return;
     }
-    struct group *group = group_spoken_of(node, message);
+    struct group *group = group_spoken_of(host, message);
     if (group == NULL) return;
     /* No room: only what comes before the entries is looked at. It may let what is here already be committed, and
      * so make room; the leader sends the entries again. */
-    uint32_t count = admitted(node, &run);
+    uint32_t count = admitted(host, &run);
     bool takes = takes_entries(group);
     if (run.count > 0 && (count == 0 || !takes))
-        wire_dropped(node, takes ? NODE_DROP_NO_ROOM : NODE_DROP_AWAITS_SNAPSHOT);
+        wire_dropped(host, takes ? NODE_DROP_NO_ROOM : NODE_DROP_AWAITS_SNAPSHOT);
     if (keeps_silent(group, run.count, count)) return;
     if (!takes) count = 0;
     raft_message.from = from;
-    raft_message.to = node->config.number;
+    raft_message.to = host->config.number;
     struct raft_accept accept;
     step(group, &raft_message, run.terms, run.configs, count, &accept);
     if (accept.first <= accept.last) log_accepted(group, &accept, raft_message.index, &run);
@@ -769,7 +770,7 @@ static uint8_t *encode_entry(uint8_t *at, const struct entry *entry)
 uint32_t group_send_run(struct group *group, const struct raft_append *append,
     struct entry *const *entries, uint32_t most)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(!append->snapshot); /* the term before the first entry is not known */
     /* entries under another's index, or of a leader that has lost, would make the follower differ for good */
     ASSERT_IF(most > 0, entries[0]->index == append->first);
@@ -797,7 +798,7 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     store_u64(head + WIRE_RAFT_SIZE, count);
     bool fits = sizeof head + size <= APPEND_BYTES + 8192;
     uint8_t *body = fits
-        ? wire_add(node, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
+        ? wire_add(host, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
         : malloc(sizeof head + size);
     if (body != NULL) {
         memcpy(body, head, sizeof head);
@@ -807,7 +808,7 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     }
     if (body != NULL && !fits) {
         wire_send(
-            node, append->to, NET_DATA, WIRE_APPEND, group->id, bytes_of(body, sizeof head + size));
+            host, append->to, NET_DATA, WIRE_APPEND, group->id, bytes_of(body, sizeof head + size));
         free(body);
     }
     /* what was not sent for lack of memory is as lost as anything else */
@@ -834,16 +835,16 @@ void group_send_entries(struct group *group, const struct raft_append *append)
 
 /* Where there are peers also when the log has lost nothing more: what leaves memory it may have lost before, and a
  * leader that took it for readable would offer the same snapshot again and again. */
-void groups_trimmed(struct node *node)
+void groups_trimmed(struct replica_host *host)
 {
     struct wal_stats stats;
-    wal_stats(engine_wal(node->engine), &stats);
-    ASSERT(stats.trimmed >= node->log.trimmed); /* what is lost stays lost */
-    bool moved = stats.trimmed != node->log.trimmed;
-    node->log.trimmed = stats.trimmed;
-    for (uint32_t i = 0; i <= node->group_slots; i++) {
-        if (!moved && node->at_rest[i]) continue;
-        struct group *group = node->groups[i];
+    wal_stats(engine_wal(host->engine), &stats);
+    ASSERT(stats.trimmed >= host->log.trimmed); /* what is lost stays lost */
+    bool moved = stats.trimmed != host->log.trimmed;
+    host->log.trimmed = stats.trimmed;
+    for (uint32_t i = 0; i <= host->group_slots; i++) {
+        if (!moved && host->at_rest[i]) continue;
+        struct group *group = host->groups[i];
         if (group == NULL) continue;
         uint64_t lowest = entries_trimmed(&group->entries, stats.trimmed);
         uint64_t upto = lowest - 1 < group->applied ? lowest - 1 : group->applied;

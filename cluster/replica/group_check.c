@@ -45,7 +45,7 @@ static void check_waiting(struct group *group)
     ASSERT(group->leading == leads);
     if (!leads) {
         ASSERT(group->writes.count == 0 && group->reads.count == 0);
-        ASSERT_IF(!group->node->txn.open, group->pending.count == 0);
+        ASSERT_IF(!group->host->drafting, group->pending.count == 0);
         return;
     }
     ASSERT(group->applied == raft->commit);
@@ -85,7 +85,7 @@ static void check_outputs(const struct group *group)
 
 void group_check(struct group *group)
 {
-    ASSERT(group->node->groups[group->id] == group);
+    ASSERT(group->host->groups[group->id] == group);
     check_outputs(group);
     check_applied(group);
     check_entries(group);

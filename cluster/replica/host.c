@@ -1,52 +1,174 @@
+#include <stdlib.h>
+
 #include "cluster/replica/replica.h"
 
-/* The node as its replicas see it: which there are, its clock, and whether it has failed. */
+/* All groups of a node together: which there are, their clock and ticks, and the end of a turn. */
 
-struct group *group_of(const struct node *node, uint16_t range)
+enum { CACHE_SHARE = 8, TICK_LIMIT_MS = 50, SLOW_LOG_MS = 2000 };
+
+enum err host_init(struct replica_host *host, const struct replica_config *config)
 {
-    return range <= node->group_slots ? node->groups[range] : NULL;
+    host->config = *config;
+    host->opening = true;
+    host->cache.max = config->memory / CACHE_SHARE;
+    host->tickets.base = 1;
+    host->now_ns = host->ticked_ns = host_clock_ns(host);
+    hybrid_clock_init(&host->clock, &config->io->clock);
+    host->now_mono_ms = 1000;
+    host->group_slots = config->ranges + 1;
+    uint32_t groups = host->group_slots + 1;
+    host->groups = calloc(groups, sizeof(struct group *));
+    host->reports = calloc(host->group_slots, sizeof *host->reports);
+    host->turn.dirty = calloc(groups, sizeof *host->turn.dirty);
+    host->turn.reading = calloc(groups, sizeof *host->turn.reading);
+    host->at_rest = calloc(groups, sizeof *host->at_rest);
+    bool all = host->groups != NULL && host->reports != NULL && host->turn.dirty != NULL &&
+        host->turn.reading != NULL && host->at_rest != NULL;
+    return all ? OK : ERR_NOMEM;
+}
+
+void host_deinit(struct replica_host *host)
+{
+    catchup_free(host);
+    for (uint32_t i = 0; host->groups != NULL && i <= host->group_slots; i++) {
+        if (host->groups[i] != NULL) group_free(host->groups[i]);
+    }
+    wire_free(host);
+    free(host->groups);
+    free(host->reports);
+    free(host->turn.dirty);
+    free(host->turn.reading);
+    free(host->at_rest);
+    free(host->log.marks.at);
+    free(host->log.awaiting.at);
+    free(host->cache.order.at);
+    free(host->tickets.ring.at);
+    free(host->tickets.lost.at);
+}
+
+struct group *group_of(const struct replica_host *host, uint16_t range)
+{
+    return range <= host->group_slots ? host->groups[range] : NULL;
 }
 
 bool group_is_local(const struct group *group)
 {
-    return group->id == group->node->group_slots;
+    return group->id == group->host->group_slots;
 }
 
-uint32_t group_awake(const struct node *node, uint32_t slot)
+uint32_t group_awake(const struct replica_host *host, uint32_t slot)
 {
-    if (slot >= node->group_slots) return node->group_slots;
-    const bool *awake = memchr(node->at_rest + slot, false, node->group_slots - slot);
-    return awake == NULL ? node->group_slots : (uint32_t)(awake - node->at_rest);
+    if (slot >= host->group_slots) return host->group_slots;
+    const bool *awake = memchr(host->at_rest + slot, false, host->group_slots - slot);
+    return awake == NULL ? host->group_slots : (uint32_t)(awake - host->at_rest);
 }
 
-uint64_t node_clock_ns(const struct node *node)
+uint64_t host_clock_ns(const struct replica_host *host)
 {
-    const struct clock *clock = &node->config.io->clock;
+    const struct clock *clock = &host->config.io->clock;
     return clock->monotonic_ns(clock->ctx);
 }
 
-uint64_t node_lease_ms(const struct node *node)
+uint64_t host_lease_ms(const struct replica_host *host)
 {
-    return node->now_mono_ms + (node_clock_ns(node) - node->ticked_ns) / 1000000;
+    return host->now_mono_ms + (host_clock_ns(host) - host->ticked_ns) / 1000000;
 }
 
-void node_fail(struct node *node, const char *why)
+void host_fail(struct replica_host *host, const char *why)
 {
-    if (!node->failed) log_error(why, "node=%s", node->name);
-    node->failed = true;
+    if (!host->failed) log_error(why, "node=%s", host->config.name);
+    host->failed = true;
 }
 
 static void checkpoint_done(void *ctx, enum err err)
 {
     (void)err; /* whoever needed it looks again */
-    struct node *node = ctx;
-    ASSERT(node->catchup.checkpointing);
-    node->catchup.checkpointing = false;
+    struct replica_host *host = ctx;
+    ASSERT(host->catchup.checkpointing);
+    host->catchup.checkpointing = false;
 }
 
-void node_want_checkpoint(struct node *node)
+void host_want_checkpoint(struct replica_host *host)
 {
-    if (node->catchup.checkpointing) return;
-    node->catchup.checkpointing = true;
-    engine_checkpoint(node->engine, checkpoint_done, node);
+    if (host->catchup.checkpointing) return;
+    host->catchup.checkpointing = true;
+    engine_checkpoint(host->engine, checkpoint_done, host);
+}
+
+void host_start_reads(struct replica_host *host)
+{
+    for (uint32_t i = 0; i < host->turn.reading_count; i++) {
+        struct group *group = host->groups[host->turn.reading[i]];
+        group->reading = false;
+        group_start_read(group);
+    }
+    host->turn.reading_count = 0;
+}
+
+void host_send_dirty(struct replica_host *host)
+{
+    for (uint32_t i = 0; i < host->turn.dirty_count; i++) {
+        struct group *group = host->groups[host->turn.dirty[i]];
+        ASSERT(group != NULL && group->dirty);
+        group->dirty = false;
+        catchup_send(group);
+        if (host->failed) break;
+    }
+    host->turn.dirty_count = 0;
+}
+
+/* How long the log's oldest record that is not durable has waited. All ranges share the log. */
+static uint64_t log_stalled_ms(const struct replica_host *host)
+{
+    const struct durable_mark *oldest = RING_FIRST(&host->log.marks);
+    return oldest == NULL ? 0 : host->now_mono_ms - oldest->logged_ms;
+}
+
+/* Another's disk may have the room that this one lacks: its followers would take what this leader refuses. */
+static bool refuses_writes(const struct replica_host *host)
+{
+    if (host->log.refusing_since_ms == 0) return false;
+    return host->log.refused_ms - host->log.refusing_since_ms >= SLOW_LOG_MS &&
+        host->now_mono_ms - host->log.refused_ms < SLOW_LOG_MS;
+}
+
+/* A leader whose disk takes nothing hands over or, at last, steps down. */
+static void watch_disk(struct group *group, uint64_t stalled_ms)
+{
+    const struct raft *raft = &group->raft;
+    if (raft->role != RAFT_LEADER || raft->progress_count == 0 || raft->transfer_to != 0) return;
+    if (stalled_ms <= 2 * SLOW_LOG_MS) {
+        (void)group_transfer(group, 0); /* if nobody suits now, somebody may in the next tick */
+        return;
+    }
+    group_step_down(group);
+}
+
+/* Returns false if the node has failed. */
+static bool tick_group(struct replica_host *host, uint32_t id)
+{
+    struct group *group = host->groups[id];
+    if (group == NULL || host->at_rest[id]) return true;
+    (void)group_tick(group);
+    if (log_stalled_ms(host) >= SLOW_LOG_MS)
+        watch_disk(group, log_stalled_ms(host));
+    else if (refuses_writes(host))
+        watch_disk(group, SLOW_LOG_MS);
+    host->at_rest[id] = !host->failed && raft_is_at_rest(&group->raft);
+    return !host->failed;
+}
+
+void host_tick(struct replica_host *host)
+{
+    /* A process that was kept waiting does not count that time against its leaders; what they sent meanwhile was
+     * taken in first. With leases time is time. */
+    uint64_t passed_ms = (host->now_ns - host->ticked_ns) / 1000000;
+    if (passed_ms == 0) return;
+    host->ticked_ns += passed_ms * 1000000;
+    if (passed_ms > TICK_LIMIT_MS && !host->config.leases) passed_ms = TICK_LIMIT_MS;
+    host->now_mono_ms += passed_ms;
+    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
+        if (!tick_group(host, i)) return;
+    }
+    (void)tick_group(host, host->group_slots);
 }

@@ -21,10 +21,10 @@ struct incoming {
     uint64_t begun_ms; /* of data that goes: by the core's time */
 };
 
-static void send_ack(struct node *node, uint16_t to, uint16_t group, uint64_t id, uint64_t taken,
-    enum ack_state state)
+static void send_ack(struct replica_host *host, uint16_t to, uint16_t group, uint64_t id,
+    uint64_t taken, enum ack_state state)
 {
-    uint8_t *at = wire_add(node, to, NET_CONTROL, WIRE_SNAPSHOT_ACK, group, 24);
+    uint8_t *at = wire_add(host, to, NET_CONTROL, WIRE_SNAPSHOT_ACK, group, 24);
     if (at == NULL) return;
     store_u64(at, id);
     store_u64(at + 8, taken);
@@ -32,9 +32,9 @@ static void send_ack(struct node *node, uint16_t to, uint16_t group, uint64_t id
 }
 
 static void send_done(
-    struct node *node, uint16_t to, uint16_t group, uint64_t id, uint64_t index, bool done)
+    struct replica_host *host, uint16_t to, uint16_t group, uint64_t id, uint64_t index, bool done)
 {
-    uint8_t *at = wire_add(node, to, NET_CONTROL, WIRE_SNAPSHOT_DONE, group, 24);
+    uint8_t *at = wire_add(host, to, NET_CONTROL, WIRE_SNAPSHOT_DONE, group, 24);
     if (at == NULL) return;
     store_u64(at, id);
     store_u64(at + 8, index);
@@ -45,9 +45,9 @@ void incoming_free(struct group *group)
 {
     struct incoming *in = group->incoming;
     if (in == NULL) return;
-    ASSERT(group->node->catchup.incoming_count > 0);
+    ASSERT(group->host->catchup.incoming_count > 0);
     group->incoming = NULL;
-    group->node->catchup.incoming_count--;
+    group->host->catchup.incoming_count--;
     for (int i = 0; i < WINDOW; i++)
         buffer_deinit(&in->queued[i].bytes);
     install_close(in->install);
@@ -63,12 +63,12 @@ static void incoming_give_up(struct group *group)
 }
 
 /* Those that are complete only wait for the store, which limits what it takes. */
-static bool has_place(const struct node *node)
+static bool has_place(const struct replica_host *host)
 {
     uint32_t coming = 0;
-    if (node->catchup.incoming_count < INCOMING_MAX) return true;
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        const struct group *group = node->groups[i];
+    if (host->catchup.incoming_count < INCOMING_MAX) return true;
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        const struct group *group = host->groups[i];
         if (group != NULL && group->incoming != NULL && !group->incoming->finishing) coming++;
     }
     return coming < INCOMING_MAX;
@@ -78,7 +78,7 @@ static void incoming_add(struct group *group, struct incoming *in)
 {
     ASSERT(group->incoming == NULL && group->apply_paused);
     group->incoming = in;
-    group->node->catchup.incoming_count++;
+    group->host->catchup.incoming_count++;
 }
 
 /* The store has no longer what the log continues. */
@@ -86,7 +86,7 @@ static void store_emptied(struct group *group)
 {
     ASSERT(group->raft.role != RAFT_LEADER && group->incoming != NULL);
     if (group->emptied_at < group->applied) group->emptied_at = group->applied;
-    engine_checkpoint_forget(group->node->engine, group);
+    engine_checkpoint_forget(group->host->engine, group);
     bool faulty = health_is_faulty(group->health);
     group_set_health(group, faulty ? HEALTH_REPLACING : HEALTH_INSTALLING);
 }
@@ -138,7 +138,7 @@ static bool is_possible(const struct raft *raft, const struct range_meta *meta)
 static void on_installed(void *ctx, enum err result)
 {
     struct group *group = ctx;
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     struct incoming *in = group->incoming;
     ASSERT(in != NULL);
     ASSERT_IF(result == OK, in->finishing);
@@ -154,12 +154,12 @@ static void on_installed(void *ctx, enum err result)
         log_warn(
             "a snapshot could not be installed", "range=%u error=%s", group->id, err_name(result));
         incoming_give_up(group);
-        send_done(node, from, group->id, id, 0, false);
+        send_done(host, from, group->id, id, 0, false);
         return;
     }
     incoming_free(group);
-    send_done(node, from, group->id, id, meta.index, true);
-    node->stats.snapshots_received++;
+    send_done(host, from, group->id, id, meta.index, true);
+    host->stats.snapshots_received++;
     group_installed(group, &meta, &config, whole_from);
 }
 
@@ -193,7 +193,7 @@ static bool incoming_give(struct group *group, struct bytes chunk, bool *full_ou
     *full_out = err == ERR_AGAIN;
     if (err == OK) in->taken++;
     if (err == OK || err == ERR_AGAIN || err == ERR_CORRUPT) return err == OK;
-    send_ack(group->node, in->from, group->id, in->id, in->taken, ACK_FAILED);
+    send_ack(group->host, in->from, group->id, in->id, in->taken, ACK_FAILED);
     incoming_give_up(group);
     return false;
 }
@@ -215,7 +215,7 @@ static void incoming_pump(struct group *group, uint64_t before)
         if (!given) break;
     }
     if (in->taken != before)
-        send_ack(group->node, in->from, group->id, in->id, in->taken, ACK_GOING);
+        send_ack(group->host, in->from, group->id, in->id, in->taken, ACK_GOING);
     finish_if_whole(group);
 }
 
@@ -239,59 +239,59 @@ static void incoming_refill(struct group *group)
     if (group->health != HEALTH_AWAITING_LOG || group->applied < group->emptied_at) return;
     group_set_health(group, HEALTH_AWAITING_CHECKPOINT);
     ASSERT(group->incoming == NULL);
-    engine_checkpoint(group->node->engine, on_refilled, group);
+    engine_checkpoint(group->host->engine, on_refilled, group);
 }
 
-void incoming_on_begin(struct node *node, uint16_t from, const struct message *message)
+void incoming_on_begin(struct replica_host *host, uint16_t from, const struct message *message)
 {
     struct range_meta meta;
     uint64_t id = load_u64(message->body.at);
     if (range_meta_decode(bytes_of(message->body.at + 8, message->body.size - 8), &meta) != OK) {
-        wire_dropped(node, NODE_DROP_MALFORMED);
+        wire_dropped(host, NODE_DROP_MALFORMED);
         return;
     }
-    hybrid_clock_heard(&node->clock, meta.time_ms);
-    struct group *group = group_make(node, message->group);
+    hybrid_clock_heard(&host->clock, meta.time_ms);
+    struct group *group = group_make(host, message->group);
     if (group == NULL || !is_possible(&group->raft, &meta)) {
-        wire_dropped(node, group == NULL ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
+        wire_dropped(host, group == NULL ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
         return;
     }
     if (group->raft.role == RAFT_LEADER) return;
     struct incoming *in = group->incoming;
     if (in != NULL && in->id == id && in->from == from) {
-        send_ack(node, from, group->id, id, in->taken, ACK_GOING);
+        send_ack(host, from, group->id, id, in->taken, ACK_GOING);
         return;
     }
     if (meta.index <= group->applied && !health_is_faulty(group->health)) {
-        send_done(node, from, group->id, id, group->applied, true);
+        send_done(host, from, group->id, id, group->applied, true);
         return;
     }
-    if (in != NULL && (in->finishing || node->now_ns - in->heard_ns < 3000000000ull)) {
-        send_ack(node, from, group->id, id, 0, ACK_BUSY);
+    if (in != NULL && (in->finishing || host->now_ns - in->heard_ns < 3000000000ull)) {
+        send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
     if (in != NULL) incoming_give_up(group);
-    if (!has_place(node)) {
-        send_ack(node, from, group->id, id, 0, ACK_BUSY);
+    if (!has_place(host)) {
+        send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
     /* what the memtables have of the range must not come down over the snapshot later */
     group->apply_paused = true;
-    group->paused_ns = node->now_ns;
-    if (engine_range_in_memory(node->engine, group->id)) {
-        node_want_checkpoint(node);
-        send_ack(node, from, group->id, id, 0, ACK_BUSY);
+    group->paused_ns = host->now_ns;
+    if (engine_range_in_memory(host->engine, group->id)) {
+        host_want_checkpoint(host);
+        send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
     in = calloc(1, sizeof *in);
     if (in == NULL) {
-        wire_dropped(node, NODE_DROP_NO_MEMORY);
+        wire_dropped(host, NODE_DROP_NO_MEMORY);
         return;
     }
     in->from = from;
     in->id = id;
     in->meta = meta;
-    in->heard_ns = node->now_ns;
+    in->heard_ns = host->now_ns;
     incoming_add(group, in);
     struct range_meta votes = meta_of_votes(group);
     /* A crash in the middle costs this replica its log. What is beyond all it ever had is committed by a majority
@@ -302,38 +302,39 @@ void incoming_on_begin(struct node *node, uint16_t from, const struct message *m
     if (matters) catchup_note_loss(group, &votes);
     if (!matters) note_last_entry(group, &votes);
     enum err err =
-        install_begin(node->engine, group->id, &votes, on_installed, group, &in->install);
+        install_begin(host->engine, group->id, &votes, on_installed, group, &in->install);
     if (err != OK) {
         incoming_free(group);
-        send_ack(node, from, group->id, id, 0, err == ERR_AGAIN ? ACK_BUSY : ACK_FAILED);
+        send_ack(host, from, group->id, id, 0, err == ERR_AGAIN ? ACK_BUSY : ACK_FAILED);
         return;
     }
     store_emptied(group);
-    send_ack(node, from, group->id, id, 0, ACK_GOING);
+    send_ack(host, from, group->id, id, 0, ACK_GOING);
 }
 
 /* What a chunk or an end belongs to. If an earlier process began it, the sender begins anew. */
-static struct incoming *incoming_of(struct node *node, uint16_t from, const struct message *message)
+static struct incoming *incoming_of(
+    struct replica_host *host, uint16_t from, const struct message *message)
 {
     uint64_t id = load_u64(message->body.at);
-    const struct group *group = node->groups[message->group];
+    const struct group *group = host->groups[message->group];
     struct incoming *in = group == NULL ? NULL : group->incoming;
     if (in != NULL && in->from == from && in->id == id) {
-        in->heard_ns = node->now_ns;
+        in->heard_ns = host->now_ns;
         return in;
     }
-    send_ack(node, from, (uint16_t)message->group, id, 0, ACK_FAILED);
+    send_ack(host, from, (uint16_t)message->group, id, 0, ACK_FAILED);
     return NULL;
 }
 
-void incoming_on_chunk(struct node *node, uint16_t from, const struct message *message)
+void incoming_on_chunk(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    struct incoming *in = incoming_of(node, from, message);
+    struct incoming *in = incoming_of(host, from, message);
     if (in == NULL) return;
-    struct group *group = node->groups[message->group];
+    struct group *group = host->groups[message->group];
     uint64_t number = load_u64(message->body.at + 8);
     if (number <= in->taken) {
-        send_ack(node, from, group->id, in->id, in->taken, ACK_GOING);
+        send_ack(host, from, group->id, in->id, in->taken, ACK_GOING);
         return;
     }
     if (number > in->taken + WINDOW) return;
@@ -353,15 +354,15 @@ void incoming_on_chunk(struct node *node, uint16_t from, const struct message *m
     incoming_pump(group, before);
 }
 
-void incoming_on_end(struct node *node, uint16_t from, const struct message *message)
+void incoming_on_end(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    struct incoming *in = incoming_of(node, from, message);
+    struct incoming *in = incoming_of(host, from, message);
     if (in == NULL) return;
     /* asked again: it is still being written */
-    if (in->finishing) send_ack(node, from, (uint16_t)message->group, in->id, in->taken, ACK_GOING);
+    if (in->finishing) send_ack(host, from, (uint16_t)message->group, in->id, in->taken, ACK_GOING);
     in->total = load_u64(message->body.at + 8) + 1;
     in->whole_from = load_u64(message->body.at + 16);
-    finish_if_whole(node->groups[message->group]);
+    finish_if_whole(host->groups[message->group]);
 }
 
 double catchup_progress(const struct group *group)
@@ -379,17 +380,17 @@ double catchup_progress(const struct group *group)
  * the old one had nothing there is nothing to wait for. */
 static void start_anew(struct group *group, uint64_t whole_from)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(group->raft.role == RAFT_FOLLOWER && group->incoming == NULL);
     struct raft_restore restore = {.term = group->raft.term, .vote = group->raft.vote, .first = 1};
     uint16_t id = group->id;
     group_forget(group, 1);
     bool dirty = group->dirty, reading = group->reading;
-    node->groups[id] = NULL;
-    engine_checkpoint_forget(node->engine, group);
+    host->groups[id] = NULL;
+    engine_checkpoint_forget(host->engine, group);
     group_free(group);
-    group = group_create(node, id, &restore);
-    if (group == NULL) node_fail(node, "no memory for a range");
+    group = group_create(host, id, &restore);
+    if (group == NULL) host_fail(host, "no memory for a range");
     if (group == NULL) return;
     group->dirty = dirty;
     group->reading = reading;
@@ -413,13 +414,13 @@ static void on_dropped(void *ctx, enum err result)
 /* A snapshot without anything in it empties the store, in another thread: a large range takes seconds. */
 void catchup_drop_data(struct group *group)
 {
-    struct node *node = group->node;
+    struct replica_host *host = group->host;
     ASSERT(group->id != META_RANGE && group->raft.role != RAFT_LEADER);
     if (group->incoming != NULL) return;
     group->apply_paused = true;
-    group->paused_ns = node->now_ns;
-    if (engine_range_in_memory(node->engine, group->id)) {
-        node_want_checkpoint(node);
+    group->paused_ns = host->now_ns;
+    if (engine_range_in_memory(host->engine, group->id)) {
+        host_want_checkpoint(host);
         return;
     }
     struct incoming *in = calloc(1, sizeof *in);
@@ -430,9 +431,9 @@ void catchup_drop_data(struct group *group)
     catchup_note_loss(group, &votes);
     incoming_add(group, in);
     in->whole_from = votes.whole_from;
-    in->begun_ms = node->now_mono_ms;
+    in->begun_ms = host->now_mono_ms;
     in->finishing = true;
-    if (install_begin(node->engine, group->id, &votes, on_dropped, group, &in->install) != OK) {
+    if (install_begin(host->engine, group->id, &votes, on_dropped, group, &in->install) != OK) {
         incoming_free(group);
         return;
     }
@@ -447,16 +448,16 @@ void catchup_drop_data(struct group *group)
 static void incoming_ask(struct group *group)
 {
     ASSERT(!health_trusts_data(group->health));
-    ASSERT(group->raft.leader != group->node->config.number);
+    ASSERT(group->raft.leader != group->host->config.number);
     uint8_t *at =
-        wire_add(group->node, group->raft.leader, NET_CONTROL, WIRE_SNAPSHOT_WANTED, group->id, 8);
+        wire_add(group->host, group->raft.leader, NET_CONTROL, WIRE_SNAPSHOT_WANTED, group->id, 8);
     if (at != NULL) store_u64(at, group->entries.first - 1);
 }
 
-void incoming_turn(struct node *node)
+void incoming_turn(struct replica_host *host)
 {
-    for (uint32_t i = 0; i < node->group_slots && node->catchup.incoming_count > 0; i++) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = 0; i < host->group_slots && host->catchup.incoming_count > 0; i++) {
+        struct group *group = host->groups[i];
         if (group != NULL && group->incoming != NULL && group->incoming->install != NULL)
             incoming_pump(group, group->incoming->taken);
     }
@@ -464,14 +465,14 @@ void incoming_turn(struct node *node)
 
 void incoming_tick(struct group *group)
 {
-    const struct node *node = group->node;
+    const struct replica_host *host = group->host;
     bool idle = group->incoming == NULL;
     if (idle && group->apply_paused &&
-        node->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000) {
+        host->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000) {
         group_resume(group);
     }
     if (group->incoming != NULL && !group->incoming->finishing &&
-        node->now_ns - group->incoming->heard_ns > (uint64_t)GIVE_UP_MS * 1000000)
+        host->now_ns - group->incoming->heard_ns > (uint64_t)GIVE_UP_MS * 1000000)
         incoming_give_up(group);
     bool waits = idle && !health_trusts_data(group->health);
     if (waits && group->raft.leader != 0) incoming_ask(group);

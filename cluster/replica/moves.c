@@ -33,12 +33,12 @@ struct move {
 
 static struct moves *moves_of(const struct group *group)
 {
-    return &group->node->catchup.moves;
+    return &group->host->catchup.moves;
 }
 
-static bool is_voter(const struct group *group, uint16_t node)
+static bool is_voter(const struct group *group, uint16_t number)
 {
-    return raft_config_is_voter(&group->raft.config, node);
+    return raft_config_is_voter(&group->raft.config, number);
 }
 
 /* ---- which there are ---- */
@@ -59,14 +59,14 @@ static void restart(struct group *group, struct move *move)
         .to = move->to,
         .goal = group->raft.last,
         .asked = progress != NULL && progress->next > 1 ? progress->next : 0,
-        .begun_ns = group->node->now_ns};
+        .begun_ns = group->host->now_ns};
 }
 
 /* NULL: no memory, or the node has hardly started; then nothing is held back. */
 static struct move *begin(struct group *group, uint16_t to)
 {
     struct moves *moves = moves_of(group);
-    ASSERT(group->raft.role == RAFT_LEADER && to != group->node->config.number);
+    ASSERT(group->raft.role == RAFT_LEADER && to != group->host->config.number);
     struct move *move = find(moves, group->id, to);
     if (move != NULL && !move->ended) return move;
     if (moves->ranges == NULL) return NULL;
@@ -114,13 +114,13 @@ static uint32_t voters_that_answer(const struct group *group)
 /* Only where it matters: of an idle node with thousands of ranges nobody wants to know it ten times a second. */
 static void look_for_losses(struct group *group, struct range_moves *range)
 {
-    const struct node *node = group->node;
-    uint32_t wanted = node->membership.placement[group->id].count;
+    const struct replica_host *host = group->host;
+    uint32_t wanted = host->config.hooks->voters_wanted(group);
     bool matters = range->all.count > 0 || moves_of(group)->settings.paused;
     if (!matters || voters_that_answer(group) >= wanted) {
         range->thin_ns = 0;
     } else if (range->thin_ns == 0) {
-        range->thin_ns = node->now_ns;
+        range->thin_ns = host->now_ns;
     }
 }
 
@@ -128,10 +128,10 @@ static void look_for_losses(struct group *group, struct range_moves *range)
 static bool lacks_copies(const struct group *group)
 {
     const struct moves *moves = moves_of(group);
-    const struct node *node = group->node;
-    if (group->raft.config.voter_count < node->membership.placement[group->id].count) return true;
+    const struct replica_host *host = group->host;
+    if (group->raft.config.voter_count < host->config.hooks->voters_wanted(group)) return true;
     uint64_t since_ns = moves->ranges == NULL ? 0 : moves->ranges[group->id].thin_ns;
-    return since_ns != 0 && node->now_ns - since_ns >= (uint64_t)THIN_MS * 1000000;
+    return since_ns != 0 && host->now_ns - since_ns >= (uint64_t)THIN_MS * 1000000;
 }
 
 static bool is_urgent(const struct group *group, uint16_t to)
@@ -156,7 +156,7 @@ static bool note_stopped(const struct group *group, struct move *move)
 {
     bool stopped = is_stopped(group, move->to);
     if (!stopped) move->stopped_ns = 0;
-    if (stopped && move->stopped_ns == 0) move->stopped_ns = group->node->now_ns;
+    if (stopped && move->stopped_ns == 0) move->stopped_ns = group->host->now_ns;
     return stopped;
 }
 
@@ -164,7 +164,7 @@ static bool may_go(struct group *group, struct move *move)
 {
     struct moves *moves = moves_of(group);
     move->held = note_stopped(group, move) ||
-        (is_paced(group, move->to) && !pace_may_send(&moves->pace, group->node->now_ns));
+        (is_paced(group, move->to) && !pace_may_send(&moves->pace, group->host->now_ns));
     moves->held = moves->held || move->held;
     return !move->held;
 }
@@ -182,7 +182,7 @@ bool moves_may_begin(struct group *group, uint16_t to)
     struct move *move = begin(group, to);
     if (is_stopped(group, to)) return move != NULL && may_go(group, move);
     return is_urgent(group, to) ||
-        group->node->catchup.outgoing_count < moves_of(group)->settings.at_once;
+        group->host->catchup.outgoing_count < moves_of(group)->settings.at_once;
 }
 
 bool moves_may_send(struct group *group, uint16_t to)
@@ -215,7 +215,7 @@ bool moves_are_shelved(const struct group *group, uint16_t to)
 {
     const struct move *move = find(moves_of(group), group->id, to);
     return move != NULL && move->stopped_ns != 0 &&
-        group->node->now_ns - move->stopped_ns > (uint64_t)SHELVE_MS * 1000000;
+        group->host->now_ns - move->stopped_ns > (uint64_t)SHELVE_MS * 1000000;
 }
 
 /* ---- what was sent ---- */
@@ -253,25 +253,17 @@ void moves_sent_chunk(struct group *group, uint16_t to, uint64_t number, size_t 
 
 /* ---- how far they are ---- */
 
-static uint64_t keys_of(const struct node *node, uint16_t range)
-{
-    uint64_t keys = 0;
-    for (uint32_t bucket = 0; bucket < node->buckets.count + NODE_BUCKETS_NUMBERED; bucket++)
-        keys += engine_count_range(node->engine, range, (uint16_t)bucket);
-    return keys;
-}
-
 /* What a key takes here, with its value: for moves that have sent nothing yet. */
-static uint64_t bytes_of_a_key(struct node *node)
+static uint64_t bytes_of_a_key(struct replica_host *host)
 {
-    struct moves *moves = &node->catchup.moves;
-    if (moves->key_ns != 0 && node->now_ns - moves->key_ns < (uint64_t)KEY_MS * 1000000)
+    struct moves *moves = &host->catchup.moves;
+    if (moves->key_ns != 0 && host->now_ns - moves->key_ns < (uint64_t)KEY_MS * 1000000)
         return moves->key_bytes;
     struct engine_stats stats;
-    engine_stats(node->engine, &stats);
+    engine_stats(host->engine, &stats);
     uint64_t keys = stats.kv.entries + stats.memtable_entries + stats.sealed_entries;
     uint64_t bytes = stats.kv.used_bytes + stats.memtable_bytes + stats.sealed_bytes;
-    moves->key_ns = node->now_ns;
+    moves->key_ns = host->now_ns;
     moves->key_bytes = keys == 0 ? 0 : bytes / keys;
     return moves->key_bytes;
 }
@@ -292,14 +284,14 @@ static uint64_t size_of_entries(const struct group *group, uint64_t first, uint6
 static uint64_t estimate_left(
     struct group *group, const struct raft_progress *progress, const struct move *move)
 {
-    struct node *node = group->node;
-    uint64_t keys = keys_of(node, group->id), read_keys = 0, read_bytes = 0;
-    if (outgoing_progress(node, group->id, move->to, &read_keys, &read_bytes)) {
+    struct replica_host *host = group->host;
+    uint64_t keys = host->config.hooks->count_keys(group), read_keys = 0, read_bytes = 0;
+    if (outgoing_progress(host, group->id, move->to, &read_keys, &read_bytes)) {
         uint64_t unsent = read_bytes > move->done ? read_bytes - move->done : 0;
-        uint64_t each = read_keys > 0 ? read_bytes / read_keys : bytes_of_a_key(node);
+        uint64_t each = read_keys > 0 ? read_bytes / read_keys : bytes_of_a_key(host);
         return unsent + (keys > read_keys ? keys - read_keys : 0) * each;
     }
-    uint64_t stored = keys * bytes_of_a_key(node), since = move->done - move->done_before;
+    uint64_t stored = keys * bytes_of_a_key(host), since = move->done - move->done_before;
     /* of a snapshot that is not read any more: as before, but for what was sent since */
     if (progress->state == RAFT_SNAPSHOT && move->chunk > 0)
         return move->left > since ? move->left - since : 0;
@@ -313,7 +305,7 @@ static uint64_t estimate_left(
 
 static void measure(struct group *group, const struct raft_progress *progress, struct move *move)
 {
-    uint64_t now_ns = group->node->now_ns;
+    uint64_t now_ns = group->host->now_ns;
     uint64_t passed_ms = (now_ns - move->measured_ns) / 1000000;
     bool first = move->measured_ns == 0;
     if (!first && passed_ms < MEASURE_MS) return;
@@ -362,24 +354,24 @@ static void look_at(struct group *group, struct range_moves *range)
     }
 }
 
-static void look(struct node *node)
+static void look(struct replica_host *host)
 {
-    struct moves *moves = &node->catchup.moves;
-    if (node->now_ns - moves->looked_ns < (uint64_t)LOOK_MS * 1000000) return;
-    moves->looked_ns = node->now_ns;
-    for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
-        if (node->groups[i] != NULL) look_at(node->groups[i], &moves->ranges[i]);
+    struct moves *moves = &host->catchup.moves;
+    if (host->now_ns - moves->looked_ns < (uint64_t)LOOK_MS * 1000000) return;
+    moves->looked_ns = host->now_ns;
+    for (uint32_t i = META_RANGE + 1; i < host->group_slots; i++) {
+        if (host->groups[i] != NULL) look_at(host->groups[i], &moves->ranges[i]);
     }
 }
 
 /* What was held back and may go on is sent at the end of this turn. */
-static void let_go(struct node *node)
+static void let_go(struct replica_host *host)
 {
-    struct moves *moves = &node->catchup.moves;
+    struct moves *moves = &host->catchup.moves;
     if (!moves->held) return;
     moves->held = false;
-    for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
-        struct group *group = node->groups[i];
+    for (uint32_t i = META_RANGE + 1; i < host->group_slots; i++) {
+        struct group *group = host->groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         LIST_EACH (&moves->ranges[i].all, struct move, link, move) {
             if (move->held && may_go(group, move)) group_mark_dirty(group);
@@ -387,27 +379,26 @@ static void let_go(struct node *node)
     }
 }
 
-void moves_tick(struct node *node)
+void moves_tick(struct replica_host *host)
 {
-    struct moves *moves = &node->catchup.moves;
-    if (node->membership.alone) return;
-    if (moves->ranges == NULL) moves->ranges = calloc(node->group_slots, sizeof *moves->ranges);
+    struct moves *moves = &host->catchup.moves;
+    if (moves->ranges == NULL) moves->ranges = calloc(host->group_slots, sizeof *moves->ranges);
     if (moves->ranges == NULL) return;
-    look(node);
-    let_go(node);
+    look(host);
+    let_go(host);
 }
 
-void moves_set(struct node *node, const struct move_settings *settings)
+void moves_set(struct replica_host *host, const struct move_settings *settings)
 {
-    struct moves *moves = &node->catchup.moves;
+    struct moves *moves = &host->catchup.moves;
     moves->settings = *settings;
-    pace_set(&moves->pace, settings->rate, node->now_ns);
+    pace_set(&moves->pace, settings->rate, host->now_ns);
 }
 
-void moves_free(struct node *node)
+void moves_free(struct replica_host *host)
 {
-    struct moves *moves = &node->catchup.moves;
-    for (uint32_t i = 0; moves->ranges != NULL && i < node->group_slots; i++) {
+    struct moves *moves = &host->catchup.moves;
+    for (uint32_t i = 0; moves->ranges != NULL && i < host->group_slots; i++) {
         LIST_EACH (&moves->ranges[i].all, struct move, link, move)
             free(move);
     }
@@ -415,31 +406,32 @@ void moves_free(struct node *node)
     moves->ranges = NULL;
 }
 
-static struct node_move describe(const struct node *node, uint16_t range, const struct move *move)
+static struct node_move describe(
+    const struct replica_host *host, uint16_t range, const struct move *move)
 {
     return (struct node_move){
         .range = range,
-        .from = node->config.number,
+        .from = host->config.number,
         .to = move->to,
         .paused = move->stopped_ns != 0,
-        .repair = is_urgent(node->groups[range], move->to),
+        .repair = is_urgent(host->groups[range], move->to),
         .bytes_done = move->done,
         .bytes_left = move->left,
         .rate = move->stopped_ns != 0 ? 0 : move->rate,
-        .seconds = (uint32_t)((node->now_ns - move->begun_ns) / 1000000000),
+        .seconds = (uint32_t)((host->now_ns - move->begun_ns) / 1000000000),
     };
 }
 
-uint32_t moves_list(const struct node *node, struct node_move *out, uint32_t max)
+uint32_t moves_list(const struct replica_host *host, struct node_move *out, uint32_t max)
 {
-    const struct moves *moves = &node->catchup.moves;
+    const struct moves *moves = &host->catchup.moves;
     uint32_t count = 0;
     for (int pass = 0; moves->ranges != NULL && pass < 2; pass++) {
-        for (uint32_t i = META_RANGE + 1; i < node->group_slots; i++) {
-            if (node->groups[i] == NULL) continue;
+        for (uint32_t i = META_RANGE + 1; i < host->group_slots; i++) {
+            if (host->groups[i] == NULL) continue;
             LIST_EACH (&moves->ranges[i].all, struct move, link, move) {
                 if (move->ended || move->asked != 0 || (move->done > 0) != (pass == 0)) continue;
-                if (count < max) out[count] = describe(node, (uint16_t)i, move);
+                if (count < max) out[count] = describe(host, (uint16_t)i, move);
                 count++;
             }
         }

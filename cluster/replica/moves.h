@@ -12,6 +12,7 @@
  * held back. Nor, unless the operator says so, is what a range lacks that has fewer live voters than it should. */
 
 struct group;
+struct replica_host;
 struct raft_append;
 struct raft_progress;
 
@@ -34,10 +35,10 @@ struct moves {
 };
 
 /* The operator's settings have changed. */
-void moves_set(struct node *node, const struct move_settings *settings);
-/* Looks how far they are, and lets go on what waited for its time; each tick. */
-void moves_tick(struct node *node);
-void moves_free(struct node *node);
+void moves_set(struct replica_host *host, const struct move_settings *settings);
+/* Looks how far they are, and lets go on what waited for its time; each tick, if there are peers. */
+void moves_tick(struct replica_host *host);
+void moves_free(struct replica_host *host);
 
 /* The range may take another node in, which will have to be filled. */
 bool moves_may_add(const struct group *group);
@@ -56,6 +57,6 @@ void moves_sent_entries(
 void moves_sent_chunk(struct group *group, uint16_t to, uint64_t number, size_t bytes);
 
 /* The moves from this node; returns how many there are, and fills in at most `max`, those under way first. */
-uint32_t moves_list(const struct node *node, struct node_move *out, uint32_t max);
+uint32_t moves_list(const struct replica_host *host, struct node_move *out, uint32_t max);
 
 #endif

@@ -24,47 +24,47 @@ struct outgoing {
     uint64_t moved_ns, resent_ns;
 };
 
-static void outgoing_close(struct node *node, struct outgoing *out)
+static void outgoing_close(struct replica_host *host, struct outgoing *out)
 {
     for (int i = 0; i < WINDOW; i++)
         buffer_deinit(&out->window[i].bytes);
     out->accepted = false;
     if (out->source == NULL) return;
-    ASSERT(node->catchup.outgoing_count > 0);
+    ASSERT(host->catchup.outgoing_count > 0);
     snapshot_close(out->source);
     out->source = NULL;
-    node->catchup.outgoing_count--;
+    host->catchup.outgoing_count--;
 }
 
-static void outgoing_free(struct node *node, struct outgoing *out)
+static void outgoing_free(struct replica_host *host, struct outgoing *out)
 {
     list_remove(&out->link);
-    outgoing_close(node, out);
+    outgoing_close(host, out);
     free(out);
 }
 
-static struct outgoing *outgoing_find(const struct node *node, uint16_t group, uint16_t to)
+static struct outgoing *outgoing_find(const struct replica_host *host, uint16_t group, uint16_t to)
 {
-    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
+    LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out) {
         if (out->group == group && out->to == to) return out;
     }
     return NULL;
 }
 
-static void send_begin(struct node *node, struct outgoing *out)
+static void send_begin(struct replica_host *host, struct outgoing *out)
 {
     ASSERT(out->source != NULL);
     uint8_t bytes[8 + RANGE_META_BYTES_MAX];
     store_u64(bytes, out->id);
     size_t size = range_meta_encode(bytes + 8, &out->meta);
-    wire_send(node, out->to, NET_BULK, WIRE_SNAPSHOT_BEGIN, out->group, bytes_of(bytes, 8 + size));
+    wire_send(host, out->to, NET_BULK, WIRE_SNAPSHOT_BEGIN, out->group, bytes_of(bytes, 8 + size));
 }
 
-static void send_end(struct node *node, struct outgoing *out)
+static void send_end(struct replica_host *host, struct outgoing *out)
 {
     ASSERT(out->ended &&
         out->whole_from >= out->meta.index); /* before that it is no state of the range */
-    uint8_t *at = wire_add(node, out->to, NET_BULK, WIRE_SNAPSHOT_END, out->group, 24);
+    uint8_t *at = wire_add(host, out->to, NET_BULK, WIRE_SNAPSHOT_END, out->group, 24);
     if (at == NULL) return;
     store_u64(at, out->id);
     store_u64(at + 8, out->made);
@@ -73,54 +73,54 @@ static void send_end(struct node *node, struct outgoing *out)
 
 bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
 {
-    struct node *node = group->node;
-    ASSERT(group->raft.role == RAFT_LEADER && to != node->config.number);
-    if (outgoing_find(node, group->id, to) != NULL || node->catchup.outgoing_count >= OUTGOING_MAX)
+    struct replica_host *host = group->host;
+    ASSERT(group->raft.role == RAFT_LEADER && to != host->config.number);
+    if (outgoing_find(host, group->id, to) != NULL || host->catchup.outgoing_count >= OUTGOING_MAX)
         return true;
     if (!health_trusts_data(group->health) || group->apply_paused) return false;
     if (!moves_may_begin(group, to)) return true;
     if (index < group->raft.first - 1) index = group->raft.first - 1;
     struct outgoing *out = calloc(1, sizeof *out);
     if (out == NULL) return false;
-    enum err err = snapshot_open(node->engine, group->id, &out->meta, &out->source);
+    enum err err = snapshot_open(host->engine, group->id, &out->meta, &out->source);
     if (err == OK && (out->meta.flags & RANGE_META_INSTALLING) != 0) err = ERR_AGAIN;
     if (err == OK && (out->meta.index == 0 || out->meta.index < index)) err = ERR_NOT_FOUND;
     if (err != OK) {
         if (out->source != NULL) snapshot_close(out->source);
         free(out);
-        if (err == ERR_NOT_FOUND) node_want_checkpoint(node);
+        if (err == ERR_NOT_FOUND) host_want_checkpoint(host);
         return err == ERR_NOT_FOUND;
     }
     out->group = group->id;
     out->to = to;
-    out->id = ++node->catchup.next_id ^ (node->config.starts.count << 40);
-    out->moved_ns = out->resent_ns = node->now_ns;
-    list_prepend(&node->catchup.outgoing, &out->link);
-    node->catchup.outgoing_count++;
-    node->stats.snapshots_sent++;
+    out->id = ++host->catchup.next_id ^ (host->config.starts << 40);
+    out->moved_ns = out->resent_ns = host->now_ns;
+    list_prepend(&host->catchup.outgoing, &out->link);
+    host->catchup.outgoing_count++;
+    host->stats.snapshots_sent++;
     group_snapshot_begun(group, to, out->meta.index);
     /* what the store lacks is sent as log behind it: those that come next shall have less of that */
-    if (group->raft.last - out->meta.index > MUCH_LOG) node_want_checkpoint(node);
+    if (group->raft.last - out->meta.index > MUCH_LOG) host_want_checkpoint(host);
     log_debug("a snapshot is offered", "range=%u to=%u index=%llu", group->id, to,
         (unsigned long long)out->meta.index);
-    send_begin(node, out);
+    send_begin(host, out);
     return true;
 }
 
-static void send_chunk(struct node *node, struct outgoing *out, const struct chunk *chunk)
+static void send_chunk(struct replica_host *host, struct outgoing *out, const struct chunk *chunk)
 {
     ASSERT(chunk->number > out->acked && chunk->number <= out->made);
     struct bytes frame = buffer_view(&chunk->bytes);
-    wire_send_frame(node, out->to, NET_BULK, frame);
-    node->stats.snapshot_bytes += frame.size;
-    moves_sent_chunk(node->groups[out->group], out->to, chunk->number, frame.size);
+    wire_send_frame(host, out->to, NET_BULK, frame);
+    host->stats.snapshot_bytes += frame.size;
+    moves_sent_chunk(host->groups[out->group], out->to, chunk->number, frame.size);
 }
 
 /* Nothing is missing, and more has to wait: a chunk that the peer has, without anything in it, keeps both ends from
  * giving up. */
-static void send_pulse(struct node *node, const struct outgoing *out)
+static void send_pulse(struct replica_host *host, const struct outgoing *out)
 {
-    uint8_t *at = wire_add(node, out->to, NET_BULK, WIRE_SNAPSHOT_CHUNK, out->group, 16);
+    uint8_t *at = wire_add(host, out->to, NET_BULK, WIRE_SNAPSHOT_CHUNK, out->group, 16);
     if (at == NULL) return;
     store_u64(at, out->id);
     store_u64(at + 8, 0);
@@ -140,165 +140,165 @@ static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct byt
     return OK;
 }
 
-static void outgoing_failed(struct node *node, struct outgoing *out, enum err err)
+static void outgoing_failed(struct replica_host *host, struct outgoing *out, enum err err)
 {
-    struct group *group = group_of(node, out->group);
+    struct group *group = group_of(host, out->group);
     log_warn("a snapshot could not be sent", "range=%u to=%u error=%s", out->group, out->to,
         err_name(err));
     uint16_t to = out->to;
-    outgoing_free(node, out);
+    outgoing_free(host, out);
     if (group == NULL) return;
     copy_note_damage(group, err);
     group_snapshot_ended(group, to, false, 0);
 }
 
 /* false: it is gone */
-static bool outgoing_pump(struct node *node, struct outgoing *out)
+static bool outgoing_pump(struct replica_host *host, struct outgoing *out)
 {
     if (!out->accepted) return true;
     ASSERT(out->source != NULL);
     ASSERT(out->acked <= out->made && out->made - out->acked <= WINDOW);
     while (!out->ended && out->made - out->acked < WINDOW &&
-        wire_queued(node, out->to, NET_BULK) < QUEUE_BYTES &&
-        moves_may_stream(node->groups[out->group], out->to)) {
+        wire_queued(host, out->to, NET_BULK) < QUEUE_BYTES &&
+        moves_may_stream(host->groups[out->group], out->to)) {
         struct bytes bytes;
         enum err err = snapshot_next(out->source, &bytes);
         if (err == ERR_AGAIN) break;
         if (err == ERR_NOT_FOUND) {
             out->ended = true;
-            const struct group *group = group_of(node, out->group);
+            const struct group *group = group_of(host, out->group);
             out->whole_from =
                 group->applied > group->whole_from ? group->applied : group->whole_from;
-            send_end(node, out);
+            send_end(host, out);
             break;
         }
         struct chunk *chunk = &out->window[(out->made + 1) % WINDOW];
         ASSERT(chunk->number <= out->acked); /* the peer may ask for the others again */
         if (err == OK) err = chunk_fill(out, chunk, bytes);
         if (err != OK) {
-            outgoing_failed(node, out, err);
+            outgoing_failed(host, out, err);
             return false;
         }
-        send_chunk(node, out, chunk);
+        send_chunk(host, out, chunk);
     }
     return true;
 }
 
-static void outgoing_wait(struct node *node, struct outgoing *out, uint64_t ms);
+static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms);
 
 /* others may have waited for the place */
-static void outgoing_place_free(struct node *node)
+static void outgoing_place_free(struct replica_host *host)
 {
-    for (uint32_t i = 0; i < node->group_slots; i++) {
-        if (node->groups[i] != NULL && node->groups[i]->raft.role == RAFT_LEADER)
-            group_mark_dirty(node->groups[i]);
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (host->groups[i] != NULL && host->groups[i]->raft.role == RAFT_LEADER)
+            group_mark_dirty(host->groups[i]);
     }
 }
 
 /* Sends what there is room for. False: it is gone. */
-static bool outgoing_go_on(struct node *node, struct outgoing *out)
+static bool outgoing_go_on(struct replica_host *host, struct outgoing *out)
 {
-    if (!outgoing_pump(node, out)) return false;
+    if (!outgoing_pump(host, out)) return false;
     if (out->source == NULL || !out->ended || out->acked < out->made) return true;
-    outgoing_close(node, out);
+    outgoing_close(host, out);
     out->taken = true;
-    outgoing_place_free(node);
+    outgoing_place_free(host);
     return true;
 }
 
-static void outgoing_look(struct node *node, struct outgoing *out)
+static void outgoing_look(struct replica_host *host, struct outgoing *out)
 {
-    struct group *group = group_of(node, out->group);
+    struct group *group = group_of(host, out->group);
     if (group == NULL || group->raft.role != RAFT_LEADER) {
-        outgoing_free(node, out);
+        outgoing_free(host, out);
         return;
     }
     if (out->source == NULL && !out->taken) {
-        if (node->now_ns < out->retry_ns) return;
+        if (host->now_ns < out->retry_ns) return;
         uint16_t to = out->to;
-        outgoing_free(node, out);
+        outgoing_free(host, out);
         group_snapshot_ended(group, to, false, 0);
         return;
     }
-    if (node->now_ns - out->moved_ns > (uint64_t)GIVE_UP_MS * 1000000) {
-        outgoing_failed(node, out, ERR_CLOSED);
+    if (host->now_ns - out->moved_ns > (uint64_t)GIVE_UP_MS * 1000000) {
+        outgoing_failed(host, out, ERR_CLOSED);
         return;
     }
     if (out->source != NULL && moves_are_shelved(group, out->to)) {
-        outgoing_wait(node, out, BUSY_MS);
+        outgoing_wait(host, out, BUSY_MS);
         return;
     }
-    if (node->now_ns - out->resent_ns < (uint64_t)RESEND_MS * 1000000) return;
-    out->resent_ns = node->now_ns;
-    bool stalled = node->now_ns - out->moved_ns >= (uint64_t)RESEND_MS * 1000000;
+    if (host->now_ns - out->resent_ns < (uint64_t)RESEND_MS * 1000000) return;
+    out->resent_ns = host->now_ns;
+    bool stalled = host->now_ns - out->moved_ns >= (uint64_t)RESEND_MS * 1000000;
     if (out->taken) {
-        send_end(node, out);
+        send_end(host, out);
     } else if (!out->accepted) {
-        send_begin(node, out);
+        send_begin(host, out);
     } else if (stalled) {
         for (uint64_t number = out->acked + 1; number <= out->made; number++)
-            send_chunk(node, out, &out->window[number % WINDOW]);
-        if (out->ended) send_end(node, out);
+            send_chunk(host, out, &out->window[number % WINDOW]);
+        if (out->ended) send_end(host, out);
         if (out->acked == out->made && !out->ended && !moves_may_stream(group, out->to))
-            send_pulse(node, out);
+            send_pulse(host, out);
     }
 }
 
-static void outgoing_wait(struct node *node, struct outgoing *out, uint64_t ms)
+static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms)
 {
     ASSERT(out->source != NULL || out->taken); /* else it waits already */
     log_debug("a snapshot is put off", "range=%u to=%u ms=%llu", out->group, out->to,
         (unsigned long long)ms);
-    out->retry_ns = node->now_ns + ms * 1000000;
+    out->retry_ns = host->now_ns + ms * 1000000;
     out->taken = false;
-    outgoing_close(node, out);
-    outgoing_place_free(node);
+    outgoing_close(host, out);
+    outgoing_place_free(host);
 }
 
-void outgoing_on_ack(struct node *node, uint16_t from, const struct message *message)
+void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    struct outgoing *out = outgoing_find(node, (uint16_t)message->group, from);
+    struct outgoing *out = outgoing_find(host, (uint16_t)message->group, from);
     if (out == NULL || (out->source == NULL && !out->taken)) return;
     if (out->id != load_u64(message->body.at)) return;
     uint64_t taken = load_u64(message->body.at + 8), state = load_u64(message->body.at + 16);
     /* a process that has taken less than it had is another one, which knows nothing of the begin */
     if (state == ACK_FAILED || taken < out->acked) {
-        outgoing_wait(node, out, RESEND_MS);
+        outgoing_wait(host, out, RESEND_MS);
         return;
     }
     if (state == ACK_BUSY) {
-        outgoing_wait(node, out, BUSY_MS);
+        outgoing_wait(host, out, BUSY_MS);
         return;
     }
     if (taken > out->made) return;
-    out->moved_ns = node->now_ns;
+    out->moved_ns = host->now_ns;
     if (out->taken) return;
     out->accepted = true;
     out->acked = taken;
-    (void)outgoing_go_on(node, out);
+    (void)outgoing_go_on(host, out);
 }
 
-void outgoing_on_done(struct node *node, uint16_t from, const struct message *message)
+void outgoing_on_done(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    struct outgoing *out = outgoing_find(node, (uint16_t)message->group, from);
+    struct outgoing *out = outgoing_find(host, (uint16_t)message->group, from);
     if (out == NULL || (out->source == NULL && !out->taken)) return;
     if (out->id != load_u64(message->body.at)) return;
     if (load_u64(message->body.at + 16) == 0) {
-        outgoing_wait(node, out, RESEND_MS);
+        outgoing_wait(host, out, RESEND_MS);
         return;
     }
     log_debug("a snapshot has arrived", "range=%u to=%u", out->group, out->to);
-    outgoing_free(node, out);
-    struct group *group = group_of(node, (uint16_t)message->group);
+    outgoing_free(host, out);
+    struct group *group = group_of(host, (uint16_t)message->group);
     if (group == NULL) return;
     group_snapshot_ended(group, from, true, load_u64(message->body.at + 8));
-    outgoing_place_free(node);
+    outgoing_place_free(host);
 }
 
-bool outgoing_progress(const struct node *node, uint16_t range, uint16_t to, uint64_t *entries_out,
-    uint64_t *bytes_out)
+bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t to,
+    uint64_t *entries_out, uint64_t *bytes_out)
 {
-    const struct outgoing *out = outgoing_find(node, range, to);
+    const struct outgoing *out = outgoing_find(host, range, to);
     if (out == NULL || out->source == NULL) return false;
     snapshot_progress(out->source, entries_out, bytes_out);
     return true;
@@ -312,22 +312,22 @@ void outgoing_on_wanted(struct group *group, uint16_t from, const struct message
     (void)outgoing_start(group, from, least);
 }
 
-void outgoing_turn(struct node *node)
+void outgoing_turn(struct replica_host *host)
 {
-    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
-        (void)outgoing_go_on(node, out);
+    LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out) {
+        (void)outgoing_go_on(host, out);
     }
 }
 
-void outgoing_tick(struct node *node)
+void outgoing_tick(struct replica_host *host)
 {
-    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out) {
-        outgoing_look(node, out);
+    LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out) {
+        outgoing_look(host, out);
     }
 }
 
-void outgoing_free_all(struct node *node)
+void outgoing_free_all(struct replica_host *host)
 {
-    LIST_EACH (&node->catchup.outgoing, struct outgoing, link, out)
-        outgoing_free(node, out);
+    LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out)
+        outgoing_free(host, out);
 }

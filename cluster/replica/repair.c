@@ -16,7 +16,7 @@ void repair_tick(struct group *group)
     const struct raft_config *config = &group->raft.config;
     if (config->voter_count < 2 && config->old_count == 0 && config->learner_count == 0) return;
     /* Another replica may have found damage at the same moment: what it says of itself has to be newer than that. */
-    uint64_t now_ms = group->node->now_mono_ms;
+    uint64_t now_ms = group->host->now_mono_ms;
     if (group->repair.noted_ms == 0) group->repair.noted_ms = now_ms;
     if (now_ms - group->repair.noted_ms < COPY_FRESH_MS) return;
     uint16_t whole = copy_elsewhere(group);
@@ -42,9 +42,9 @@ static uint64_t own_hash(const struct group *group, uint64_t index)
 }
 
 /* The majority is right. */
-void repair_on_hash(struct node *node, uint16_t from, const struct message *message)
+void repair_on_hash(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    struct group *group = group_of(node, (uint16_t)message->group);
+    struct group *group = group_of(host, (uint16_t)message->group);
     if (group == NULL || group->raft.role != RAFT_LEADER) return;
     uint64_t index = load_u64(message->body.at), hash = load_u64(message->body.at + 8);
     uint64_t own = own_hash(group, index);
@@ -68,13 +68,13 @@ void repair_on_hash(struct node *node, uint16_t from, const struct message *mess
     uint32_t majority = group->raft.config.voter_count / 2u + 1;
     if (same >= majority) {
         for (uint32_t i = 0; i < odd_count; i++) {
-            node->stats.divergences++;
+            host->stats.divergences++;
             log_error("a replica differs from the others", "range=%u member=%u", group->id, odd[i]);
-            (void)wire_add(node, odd[i], NET_CONTROL, WIRE_REFETCH, group->id, 0);
+            (void)wire_add(host, odd[i], NET_CONTROL, WIRE_REFETCH, group->id, 0);
         }
         memset(group->peer_hash, 0, sizeof group->peer_hash);
     } else if (hash != own && as_this >= majority) {
-        node->stats.divergences++;
+        host->stats.divergences++;
         log_error("this leader differs from the others", "range=%u", group->id);
         group->damage = DAMAGE_RANGE;
     }

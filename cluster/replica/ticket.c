@@ -8,113 +8,113 @@
 enum { LOST_MAX = 4096 };
 
 /* NULL: it is not in the ring */
-static struct ticket_slot *slot_of(const struct node *node, ticket_t ticket)
+static struct ticket_slot *slot_of(const struct replica_host *host, ticket_t ticket)
 {
-    if (ticket < node->tickets.base) return NULL;
-    uint64_t number = ticket - node->tickets.base;
-    return number < node->tickets.ring.count ? RING_AT(&node->tickets.ring, number) : NULL;
+    if (ticket < host->tickets.base) return NULL;
+    uint64_t number = ticket - host->tickets.base;
+    return number < host->tickets.ring.count ? RING_AT(&host->tickets.ring, number) : NULL;
 }
 
-ticket_t ticket_new(struct node *node, uint16_t parts)
+ticket_t ticket_new(struct replica_host *host, uint16_t parts)
 {
     ASSERT(parts > 0);
-    struct ticket_slot *slot = RING_ADD(&node->tickets.ring);
+    struct ticket_slot *slot = RING_ADD(&host->tickets.ring);
     if (slot == NULL) {
         /* a ticket that never is done: no reply leaves */
-        node_fail(node, "no memory for a ticket");
+        host_fail(host, "no memory for a ticket");
         return UINT64_MAX;
     }
     *slot = (struct ticket_slot){
-        .started_ns = node->now_ns, .state = TICKET_WAITING, .remaining = parts};
-    return node->tickets.base + node->tickets.ring.count - 1;
+        .started_ns = host->now_ns, .state = TICKET_WAITING, .remaining = parts};
+    return host->tickets.base + host->tickets.ring.count - 1;
 }
 
 /* the outcome of a ticket that has left the ring */
-static enum ticket_state remembered(const struct node *node, ticket_t ticket)
+static enum ticket_state remembered(const struct replica_host *host, ticket_t ticket)
 {
     size_t low = 0,
-           high = node->tickets.lost.count; /* the first run that ends at or after the ticket */
+           high = host->tickets.lost.count; /* the first run that ends at or after the ticket */
     while (low < high) {
         size_t middle = (low + high) / 2;
-        if (node->tickets.lost.at[middle].last < ticket) {
+        if (host->tickets.lost.at[middle].last < ticket) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    bool lost = low < node->tickets.lost.count && node->tickets.lost.at[low].first <= ticket;
-    return lost ? (enum ticket_state)node->tickets.lost.at[low].state : TICKET_DONE;
+    bool lost = low < host->tickets.lost.count && host->tickets.lost.at[low].first <= ticket;
+    return lost ? (enum ticket_state)host->tickets.lost.at[low].state : TICKET_DONE;
 }
 
-enum ticket_state node_ticket(const struct node *node, ticket_t ticket)
+enum ticket_state ticket_outcome(const struct replica_host *host, ticket_t ticket)
 {
-    if (ticket < node->tickets.base) return remembered(node, ticket);
-    const struct ticket_slot *slot = slot_of(node, ticket);
+    if (ticket < host->tickets.base) return remembered(host, ticket);
+    const struct ticket_slot *slot = slot_of(host, ticket);
     return slot == NULL ? TICKET_WAITING : (enum ticket_state)slot->state;
 }
 
 /* false: no memory */
-static bool remember(struct node *node, ticket_t ticket, uint8_t state)
+static bool remember(struct replica_host *host, ticket_t ticket, uint8_t state)
 {
     struct lost_run *last =
-        node->tickets.lost.count > 0 ? &node->tickets.lost.at[node->tickets.lost.count - 1] : NULL;
+        host->tickets.lost.count > 0 ? &host->tickets.lost.at[host->tickets.lost.count - 1] : NULL;
     ASSERT_IF(last != NULL, last->last < ticket); /* remembered() searches by halves */
     if (last != NULL && last->last + 1 == ticket && last->state == state) {
         last->last = ticket;
         return true;
     }
-    if (node->tickets.lost.count == LOST_MAX) {
-        node->tickets.lost.at[1].first = node->tickets.lost.at[0].first;
-        node->tickets.lost.at[1].state = TICKET_UNKNOWN;
-        memmove(node->tickets.lost.at, node->tickets.lost.at + 1,
-            (LOST_MAX - 1) * sizeof *node->tickets.lost.at);
-        node->tickets.lost.count--;
+    if (host->tickets.lost.count == LOST_MAX) {
+        host->tickets.lost.at[1].first = host->tickets.lost.at[0].first;
+        host->tickets.lost.at[1].state = TICKET_UNKNOWN;
+        memmove(host->tickets.lost.at, host->tickets.lost.at + 1,
+            (LOST_MAX - 1) * sizeof *host->tickets.lost.at);
+        host->tickets.lost.count--;
     }
-    struct lost_run *run = ARRAY_ADD(&node->tickets.lost);
+    struct lost_run *run = ARRAY_ADD(&host->tickets.lost);
     if (run == NULL) return false;
     *run = (struct lost_run){.first = ticket, .last = ticket, .state = state};
     return true;
 }
 
-static void advance(struct node *node)
+static void advance(struct replica_host *host)
 {
     const struct ticket_slot *slot;
-    while ((slot = RING_FIRST(&node->tickets.ring)) != NULL && slot->state != TICKET_WAITING) {
+    while ((slot = RING_FIRST(&host->tickets.ring)) != NULL && slot->state != TICKET_WAITING) {
         ASSERT_IF(slot->state == TICKET_DONE, slot->remaining == 0); /* replies leave with this */
         /* without memory it stays where it is, for the next time */
-        if (slot->state != TICKET_DONE && !remember(node, node->tickets.base, slot->state)) return;
-        RING_DROP(&node->tickets.ring);
-        node->tickets.base++;
+        if (slot->state != TICKET_DONE && !remember(host, host->tickets.base, slot->state)) return;
+        RING_DROP(&host->tickets.ring);
+        host->tickets.base++;
     }
 }
 
-void ticket_part_done(struct node *node, ticket_t ticket)
+void ticket_part_done(struct replica_host *host, ticket_t ticket)
 {
-    struct ticket_slot *slot = slot_of(node, ticket);
+    struct ticket_slot *slot = slot_of(host, ticket);
     if (slot == NULL || slot->state != TICKET_WAITING) return;
     ASSERT(slot->remaining > 0);
     if (--slot->remaining > 0) return;
     slot->state = TICKET_DONE;
-    node->tickets.moved = true;
-    advance(node);
+    host->tickets.moved = true;
+    advance(host);
 }
 
-void ticket_fail(struct node *node, ticket_t ticket, enum ticket_state state)
+void ticket_fail(struct replica_host *host, ticket_t ticket, enum ticket_state state)
 {
     ASSERT(state == TICKET_UNKNOWN || state == TICKET_REFUSED);
-    struct ticket_slot *slot = slot_of(node, ticket);
+    struct ticket_slot *slot = slot_of(host, ticket);
     if (slot == NULL || slot->state != TICKET_WAITING) return;
-    if (state == TICKET_UNKNOWN) node->stats.unknown++;
+    if (state == TICKET_UNKNOWN) host->stats.unknown++;
     slot->state = (uint8_t)state;
-    node->tickets.moved = true;
+    host->tickets.moved = true;
 }
 
-void tickets_tick(struct node *node)
+void tickets_tick(struct replica_host *host)
 {
-    uint64_t deadline_ns = (uint64_t)node->config.deadline_ms * 1000000;
-    for (size_t i = 0; i < node->tickets.ring.count; i++) {
-        if (node->now_ns - RING_AT(&node->tickets.ring, i)->started_ns < deadline_ns) break;
-        ticket_fail(node, node->tickets.base + i, TICKET_UNKNOWN);
+    uint64_t deadline_ns = (uint64_t)host->config.deadline_ms * 1000000;
+    for (size_t i = 0; i < host->tickets.ring.count; i++) {
+        if (host->now_ns - RING_AT(&host->tickets.ring, i)->started_ns < deadline_ns) break;
+        ticket_fail(host, host->tickets.base + i, TICKET_UNKNOWN);
     }
-    advance(node);
+    advance(host);
 }

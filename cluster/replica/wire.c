@@ -12,6 +12,18 @@ enum {
     LAZY_MS = 120,
 };
 
+struct lane_buffer {
+    struct buffer frame; /* messages that leave at the end of the turn */
+    bool urgent; /* something other than lazy messages is in it */
+};
+
+struct outbox {
+    uint16_t number; /* of the peer */
+    struct lane_buffer lanes[NET_LANES];
+    uint64_t lazy_ns; /* since when something lazy waits */
+    uint64_t part_id; /* of the last message in parts */
+};
+
 const char *node_drop_name(enum node_drop reason)
 {
     static const char *const names[NODE_DROP_REASONS] = {
@@ -34,132 +46,115 @@ const char *node_drop_name(enum node_drop reason)
     return names[reason];
 }
 
-void wire_dropped(struct node *node, enum node_drop reason)
+void wire_dropped(struct replica_host *host, enum node_drop reason)
 {
     ASSERT(reason < NODE_DROP_REASONS);
-    node->stats.dropped[reason]++;
+    host->stats.dropped[reason]++;
 }
 
-void wire_unknown(struct node *node, uint16_t from, const char *what, uint32_t kind)
+void wire_unknown(struct replica_host *host, uint16_t from, const char *what, uint32_t kind)
 {
-    struct node_wire *wire = &node->wire;
+    struct host_wire *wire = &host->wire;
     uint64_t id = hash64(kind, bytes_of_text(what));
-    wire_dropped(node, NODE_DROP_UNKNOWN_KIND);
+    wire_dropped(host, NODE_DROP_UNKNOWN_KIND);
     for (uint32_t i = 0; i < wire->unknown_count; i++) {
         if (wire->unknown[i] == id) return;
     }
     if (wire->unknown_count == sizeof wire->unknown / sizeof *wire->unknown) return;
     wire->unknown[wire->unknown_count++] = id;
     log_warn("a node of another version says something that this one does not know",
-        "member=%u what=%s kind=%u version=%s", from, what, kind, node->config.release->version);
+        "member=%u what=%s kind=%u version=%s", from, what, kind, host->config.version);
 }
 
-static bool make_room(struct node_wire *wire, uint16_t number)
+/* Makes it if there was none. NULL: no network, no such peer, or no memory. */
+static struct outbox *outbox_of(struct replica_host *host, uint16_t number)
 {
-    if (number <= wire->peers_room) return true;
-    uint32_t room = wire->peers_room == 0 ? 16 : wire->peers_room;
-    while (room < number)
-        room *= 2;
-    struct peer **peers = realloc(wire->peers, room * sizeof *peers);
-    if (peers == NULL) return false;
-    memset(peers + wire->peers_room, 0, (room - wire->peers_room) * sizeof *peers);
-    wire->peers = peers;
-    wire->peers_room = room;
-    return true;
-}
-
-struct peer *peer_of(struct node *node, uint16_t number)
-{
-    if (number == 0 || number > NODE_NUMBERS_MAX || !make_room(&node->wire, number)) return NULL;
-    if (node->wire.peers[number - 1] == NULL) {
-        struct peer *peer = calloc(1, sizeof *peer);
-        if (peer == NULL) return NULL;
-        peer->number = number;
-        node->wire.peers[number - 1] = peer;
-        if (number > node->wire.peers_end) node->wire.peers_end = number;
+    struct host_wire *wire = &host->wire;
+    if (host->config.io->net.ctx == NULL || number == host->config.number) return NULL;
+    if (number == 0 || number >= NET_BY_ADDRESS) return NULL;
+    while (wire->outboxes.count <= number) {
+        if (!ARRAY_ROOM(&wire->outboxes, 1)) return NULL;
+        wire->outboxes.at[wire->outboxes.count++] = NULL;
     }
-    return node->wire.peers[number - 1];
-}
-
-const struct peer *peer_find(const struct node *node, uint32_t number)
-{
-    return number == 0 || number > node->wire.peers_end ? NULL : node->wire.peers[number - 1];
+    struct outbox **place = &wire->outboxes.at[number];
+    if (*place == NULL && (*place = calloc(1, sizeof **place)) != NULL) (*place)->number = number;
+    return *place;
 }
 
 static void hand_over(
-    struct node *node, const struct peer *peer, enum net_lane lane, struct bytes frame)
+    struct replica_host *host, const struct outbox *outbox, enum net_lane lane, struct bytes frame)
 {
-    ASSERT(peer->number != node->config.number);
-    const struct net *net = &node->config.io->net;
-    enum err err = net->send(net->ctx, peer->number, lane, frame);
+    ASSERT(outbox->number != host->config.number);
+    const struct net *net = &host->config.io->net;
+    enum err err = net->send(net->ctx, outbox->number, lane, frame);
     /* a full queue or a peer without a connection: what was in it is lost, which every protocol expects */
     if (err == OK) {
-        node->stats.frames_sent++;
-        node->stats.frame_bytes_sent += frame.size;
+        host->stats.frames_sent++;
+        host->stats.frame_bytes_sent += frame.size;
     } else {
-        node->stats.frames_dropped++;
-        wire_dropped(node, err == ERR_NOT_FOUND ? NODE_DROP_NO_ADDRESS : NODE_DROP_QUEUE_FULL);
+        host->stats.frames_dropped++;
+        wire_dropped(host, err == ERR_NOT_FOUND ? NODE_DROP_NO_ADDRESS : NODE_DROP_QUEUE_FULL);
     }
 }
 
-static void send_frame(struct node *node, struct peer *peer, enum net_lane lane)
+static void send_frame(struct replica_host *host, struct outbox *outbox, enum net_lane lane)
 {
-    struct lane_buffer *buffer = &peer->lanes[lane];
+    struct lane_buffer *buffer = &outbox->lanes[lane];
     struct bytes frame = buffer_view(&buffer->frame);
     if (frame.size == 0) return;
-    hand_over(node, peer, lane, frame);
+    hand_over(host, outbox, lane, frame);
     buffer_reset(&buffer->frame, 2 * FRAME_BYTES);
     buffer->urgent = false;
-    if (lane == NET_CONTROL) peer->lazy_ns = 0;
+    if (lane == NET_CONTROL) outbox->lazy_ns = 0;
 }
 
 /* Returns the frame that a message of this size goes into; NULL: there is no such peer. */
-static struct buffer *frame_for(struct node *node, uint16_t to, enum net_lane lane, size_t size)
+static struct buffer *frame_for(
+    struct replica_host *host, uint16_t to, enum net_lane lane, size_t size)
 {
     ASSERT(message_size(size) <= NET_FRAME_MAX);
-    if (node->config.io->net.ctx == NULL || to == node->config.number) return NULL;
-    struct peer *peer = peer_of(node, to);
-    if (peer == NULL) return NULL;
-    struct lane_buffer *buffer = &peer->lanes[lane];
+    struct outbox *outbox = outbox_of(host, to);
+    if (outbox == NULL) return NULL;
+    struct lane_buffer *buffer = &outbox->lanes[lane];
     size_t used = buffer_view(&buffer->frame).size;
-    if (used > 0 && used + message_size(size) > FRAME_BYTES) send_frame(node, peer, lane);
+    if (used > 0 && used + message_size(size) > FRAME_BYTES) send_frame(host, outbox, lane);
     buffer->urgent = true;
     return &buffer->frame;
 }
 
-uint8_t *wire_add(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+uint8_t *wire_add(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, size_t size)
 {
-    struct buffer *frame = frame_for(node, to, lane, size);
+    struct buffer *frame = frame_for(host, to, lane, size);
     uint8_t *at = frame == NULL ? NULL : message_add(frame, (uint16_t)type, group, size);
-    if (frame != NULL && at == NULL) wire_dropped(node, NODE_DROP_NO_MEMORY);
+    if (frame != NULL && at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
     return at;
 }
 
 uint8_t *wire_add_lazy(
-    struct node *node, uint16_t to, enum wire_type type, uint32_t group, size_t size)
+    struct replica_host *host, uint16_t to, enum wire_type type, uint32_t group, size_t size)
 {
-    struct peer *peer = peer_of(node, to);
-    if (peer == NULL) return NULL;
-    bool urgent = peer->lanes[NET_CONTROL].urgent;
-    uint8_t *at = wire_add(node, to, NET_CONTROL, type, group, size);
+    struct outbox *outbox = outbox_of(host, to);
+    if (outbox == NULL) return NULL;
+    bool urgent = outbox->lanes[NET_CONTROL].urgent;
+    uint8_t *at = wire_add(host, to, NET_CONTROL, type, group, size);
     if (at == NULL) return NULL;
-    peer->lanes[NET_CONTROL].urgent = urgent;
-    if (peer->lazy_ns == 0) peer->lazy_ns = node->now_ns == 0 ? 1 : node->now_ns;
+    outbox->lanes[NET_CONTROL].urgent = urgent;
+    if (outbox->lazy_ns == 0) outbox->lazy_ns = host->now_ns == 0 ? 1 : host->now_ns;
     return at;
 }
 
-static bool send_parts(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
-    uint32_t group, struct bytes head, struct bytes body)
+static bool send_parts(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, struct bytes head, struct bytes body)
 {
-    struct peer *peer = peer_of(node, to);
-    if (peer == NULL) return false;
+    struct outbox *outbox = outbox_of(host, to);
+    if (outbox == NULL) return false;
     ASSERT(head.size <= PART_BYTES);
-    uint64_t id = ++peer->part_id;
+    uint64_t id = ++outbox->part_id;
     size_t total = head.size + body.size;
     for (size_t offset = 0; offset < total;) {
         size_t size = total - offset < PART_BYTES ? total - offset : PART_BYTES;
-        uint8_t *at = wire_add(node, to, lane, WIRE_PART, group, WIRE_PART_HEADER + size);
+        uint8_t *at = wire_add(host, to, lane, WIRE_PART, group, WIRE_PART_HEADER + size);
         if (at == NULL) return false;
         store_u64(at, id);
         store_u64(at + 8, total);
@@ -174,21 +169,21 @@ static bool send_parts(struct node *node, uint16_t to, enum net_lane lane, enum 
     return true;
 }
 
-bool wire_send_pieces(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
-    uint32_t group, struct bytes head, struct bytes body)
+bool wire_send_pieces(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, struct bytes head, struct bytes body)
 {
     if (head.size + body.size > PART_BYTES)
-        return send_parts(node, to, lane, type, group, head, body);
-    struct buffer *frame = frame_for(node, to, lane, head.size + body.size);
+        return send_parts(host, to, lane, type, group, head, body);
+    struct buffer *frame = frame_for(host, to, lane, head.size + body.size);
     bool put = frame != NULL && message_put(frame, (uint16_t)type, group, head, body);
-    if (frame != NULL && !put) wire_dropped(node, NODE_DROP_NO_MEMORY);
+    if (frame != NULL && !put) wire_dropped(host, NODE_DROP_NO_MEMORY);
     return put;
 }
 
-void wire_send(struct node *node, uint16_t to, enum net_lane lane, enum wire_type type,
+void wire_send(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, struct bytes body)
 {
-    (void)wire_send_pieces(node, to, lane, type, group, bytes_of(NULL, 0), body);
+    (void)wire_send_pieces(host, to, lane, type, group, bytes_of(NULL, 0), body);
 }
 
 void wire_encode_raft(uint8_t *at, const struct raft_message *message)
@@ -243,62 +238,51 @@ static enum net_lane lane_of(const struct raft_message *message)
     }
 }
 
-void wire_send_raft(struct node *node, uint16_t group, const struct raft_message *message)
+void wire_send_raft(struct replica_host *host, uint16_t group, const struct raft_message *message)
 {
     ASSERT(message->type != RAFT_APPEND); /* it has entries: group_send_run() */
     enum net_lane lane = lane_of(message);
     bool lazy = message->lazy && lane == NET_CONTROL;
-    uint8_t *at = lazy ? wire_add_lazy(node, message->to, WIRE_RAFT, group, WIRE_RAFT_SIZE)
-                       : wire_add(node, message->to, lane, WIRE_RAFT, group, WIRE_RAFT_SIZE);
+    uint8_t *at = lazy ? wire_add_lazy(host, message->to, WIRE_RAFT, group, WIRE_RAFT_SIZE)
+                       : wire_add(host, message->to, lane, WIRE_RAFT, group, WIRE_RAFT_SIZE);
     if (at != NULL) wire_encode_raft(at, message);
 }
 
-void wire_flush(struct node *node, bool lazy_too)
+void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too)
 {
-    if (node->config.io->net.ctx == NULL) return;
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        struct peer *peer = node->wire.peers[i];
-        if (peer == NULL || !peer->addressed) continue;
-        bool lazy_due = lazy_too && peer->lazy_ns != 0 &&
-            node->now_ns - peer->lazy_ns >= (uint64_t)LAZY_MS * 1000000;
-        for (int lane = 0; lane < NET_LANES; lane++) {
-            if (peer->lanes[lane].urgent || (lane == NET_CONTROL && lazy_due))
-                send_frame(node, peer, (enum net_lane)lane);
-        }
+    struct outbox *outbox = to < host->wire.outboxes.count ? host->wire.outboxes.at[to] : NULL;
+    if (outbox == NULL) return;
+    bool lazy_due = lazy_too && outbox->lazy_ns != 0 &&
+        host->now_ns - outbox->lazy_ns >= (uint64_t)LAZY_MS * 1000000;
+    for (int lane = 0; lane < NET_LANES; lane++) {
+        if (outbox->lanes[lane].urgent || (lane == NET_CONTROL && lazy_due))
+            send_frame(host, outbox, (enum net_lane)lane);
     }
 }
 
-void wire_send_frame(struct node *node, uint16_t to, enum net_lane lane, struct bytes frame)
+void wire_send_frame(struct replica_host *host, uint16_t to, enum net_lane lane, struct bytes frame)
 {
-    if (node->config.io->net.ctx == NULL || to == node->config.number) return;
-    struct peer *peer = peer_of(node, to);
-    if (peer == NULL) return;
-    send_frame(node, peer, lane); /* what was said before it goes first */
-    hand_over(node, peer, lane, frame);
+    struct outbox *outbox = outbox_of(host, to);
+    if (outbox == NULL) return;
+    send_frame(host, outbox, lane); /* what was said before it goes first */
+    hand_over(host, outbox, lane, frame);
 }
 
-size_t wire_queued(struct node *node, uint16_t to, enum net_lane lane)
+size_t wire_queued(struct replica_host *host, uint16_t to, enum net_lane lane)
 {
-    const struct net *net = &node->config.io->net;
-    struct peer *peer = peer_of(node, to);
-    if (peer == NULL) return SIZE_MAX;
-    return net->queued(net->ctx, to, lane) + buffer_view(&peer->lanes[lane].frame).size;
+    const struct net *net = &host->config.io->net;
+    struct outbox *outbox = outbox_of(host, to);
+    if (outbox == NULL) return SIZE_MAX;
+    return net->queued(net->ctx, to, lane) + buffer_view(&outbox->lanes[lane].frame).size;
 }
 
-void wire_free(struct node *node)
+void wire_free(struct replica_host *host)
 {
-    for (uint32_t i = 0; i < node->wire.peers_end; i++) {
-        struct peer *peer = node->wire.peers[i];
-        if (peer == NULL) continue;
-        for (int lane = 0; lane < NET_LANES; lane++) {
-            buffer_deinit(&peer->lanes[lane].frame);
-            buffer_deinit(&peer->assembly[lane].body);
-        }
-        buffer_deinit(&peer->acknowledged);
-        buffer_deinit(&peer->question);
-        free(peer->moves);
-        free(peer->busy);
-        free(peer);
+    for (size_t i = 0; i < host->wire.outboxes.count; i++) {
+        struct outbox *outbox = host->wire.outboxes.at[i];
+        for (int lane = 0; outbox != NULL && lane < NET_LANES; lane++)
+            buffer_deinit(&outbox->lanes[lane].frame);
+        free(outbox);
     }
-    free(node->wire.peers);
+    free(host->wire.outboxes.at);
 }

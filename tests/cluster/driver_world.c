@@ -75,7 +75,7 @@ void restart(void)
 
 struct group *group(void)
 {
-    return world.node->groups[1];
+    return world.node->host.groups[1];
 }
 
 void pass(uint64_t ms)
@@ -161,14 +161,14 @@ static void ignore(void *ctx, enum err err)
 
 void end_checkpoint(void)
 {
-    while (engine_checkpoint_step(world.node->engine))
+    while (engine_checkpoint_step(world.node->host.engine))
         turn();
     settle();
 }
 
 void checkpoint(void)
 {
-    engine_checkpoint(world.node->engine, ignore, NULL);
+    engine_checkpoint(world.node->host.engine, ignore, NULL);
     end_checkpoint();
 }
 

@@ -71,7 +71,7 @@ static void start(void)
 
 static void run(uint64_t ms)
 {
-    for (uint64_t passed = 0; passed < ms && !world.node->failed; passed += 50) {
+    for (uint64_t passed = 0; passed < ms && !world.node->host.failed; passed += 50) {
         sim_clock_advance(&world.clock, 50 * MILLISECOND);
         sim_disk_run_until(world.disk, world.clock.true_ns);
         node_tick(world.node);
@@ -90,7 +90,7 @@ static void make_peers(void)
     world.node->membership.table.next_number = PEERS + 1; /* else they are strangers */
     for (uint16_t peer = 1; peer <= PEERS; peer++)
         peer_of(world.node, peer)->addressed = peer_of(world.node, peer)->confirms = true;
-    struct group *group = world.node->groups[1];
+    struct group *group = world.node->host.groups[1];
     struct raft_config next = group->raft.config;
     next.learners[next.learner_count++] = 2;
     next.learners[next.learner_count++] = 3;

@@ -136,13 +136,13 @@ Test(backup_share, who_asks_lets_nobody_wait_in_silence)
     lead();
     world.node->membership.table.next_number = ASKER + 1;
     peer_of(world.node, ASKER)->addressed = true;
-    struct range_report *report = &world.node->reports[1];
+    struct range_report *report = &world.node->host.reports[1];
     struct node_backup *backup;
     cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
     for (uint64_t ms = 0; ms < 3 * BACKUP_SILENCE_MS; ms += 100) {
         /* it leads range 1 in a later term */
-        *report =
-            (struct range_report){.leader = ASKER, .term = 1000, .heard_ns = world.node->now_ns};
+        *report = (struct range_report){
+            .leader = ASKER, .term = 1000, .heard_ns = world.node->host.now_ns};
         uint8_t head[BACKUP_HEAD];
         struct bytes rest = buffer_view(&world.sent[0]);
         struct message message;

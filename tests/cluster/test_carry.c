@@ -23,7 +23,7 @@ static void fill_log(int i)
     enum err err;
     for (int tries = 0; (err = node_admit(world.node, 16000)) != OK; tries++) {
         cr_assert_lt(tries, 500, "write %d: %s", i, err_name(err));
-        (void)engine_checkpoint_step(world.node->engine);
+        (void)engine_checkpoint_step(world.node->host.engine);
         run(10);
     }
     (void)put(key_in(2, i % 50), 16000);
@@ -46,7 +46,7 @@ Test(carry, a_range_without_a_majority_does_not_fill_the_log_of_all)
         fill_log(i);
     cr_assert_eq(group()->raft.last, last);
     cr_assert_eq(group()->applied, applied);
-    cr_assert_gt(world.node->log.trimmed, 400);
+    cr_assert_gt(world.node->host.log.trimmed, 400);
     restart();
     cr_assert_eq(group()->raft.last, last, "what was carried forward is there after a restart");
     /* a leader comes to be, and says that it is committed */
@@ -76,7 +76,7 @@ Test(carry, entries_stay_where_they_are_when_what_was_carried_forward_was_applie
     /* the peers have all of it, and much more, before the copy is on this node's disk */
     silence(false);
     lsn_t carried = group()->carried_lsn;
-    cr_assert_gt(carried, world.node->log.durable);
+    cr_assert_gt(carried, world.node->host.log.durable);
     for (int i = 0; i < 200; i++)
         (void)put(key_in(1, i), 10);
     settle();

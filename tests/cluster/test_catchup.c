@@ -40,10 +40,10 @@ static void begin_with_learners(uint16_t ranges)
     lead();
     silence(true);
     for (uint16_t i = 1; i <= ranges; i++) {
-        struct raft_config next = world.node->groups[i]->raft.config;
+        struct raft_config next = world.node->host.groups[i]->raft.config;
         next.learners[next.learner_count++] = 2;
         next.learners[next.learner_count++] = 3;
-        cr_assert(group_propose_config(world.node->groups[i], &next));
+        cr_assert(group_propose_config(world.node->host.groups[i], &next));
     }
     settle();
 }
@@ -54,7 +54,7 @@ Test(catchup, the_next_snapshot_starts_while_the_peer_still_writes_the_last_ones
     checkpoint();
     for (uint16_t i = 1; i <= PLACES + 1; i++) {
         struct raft_append append = {.to = 2, .first = 1, .last = 1, .snapshot = true};
-        catchup_start(world.node->groups[i], &append);
+        catchup_start(world.node->host.groups[i], &append);
     }
     turn();
     cr_assert_eq(offered(2, PLACES + 1), 0);
@@ -62,7 +62,7 @@ Test(catchup, the_next_snapshot_starts_while_the_peer_still_writes_the_last_ones
         say_three(i, 2, WIRE_SNAPSHOT_ACK, offered(2, i), 0, 0);
     settle(); /* these ranges are empty: all of them is there, and no answer says that they are written */
     struct raft_append append = {.to = 2, .first = 1, .last = 1, .snapshot = true};
-    catchup_start(world.node->groups[PLACES + 1], &append);
+    catchup_start(world.node->host.groups[PLACES + 1], &append);
     turn();
     cr_assert_neq(offered(2, PLACES + 1), 0);
     uint64_t was = offered(2, 1);
@@ -89,19 +89,20 @@ Test(catchup, snapshots_that_are_complete_take_no_place_of_others)
     for (uint16_t i = 1; i <= PLACES; i++)
         offer(i);
     offer(PLACES + 1);
-    cr_assert(
-        world.node->groups[PLACES + 1] == NULL || world.node->groups[PLACES + 1]->incoming == NULL);
+    cr_assert(world.node->host.groups[PLACES + 1] == NULL ||
+        world.node->host.groups[PLACES + 1]->incoming == NULL);
     for (uint16_t i = 1; i <= PLACES; i++)
         say_three(i, 1, WIRE_SNAPSHOT_END, i, 0, 9);
     for (uint16_t i = 1; i <= PLACES; i++)
-        cr_assert_not_null(world.node->groups[i]->incoming, "the store has not written it yet");
+        cr_assert_not_null(
+            world.node->host.groups[i]->incoming, "the store has not written it yet");
     offer(PLACES + 1);
-    cr_assert_not_null(world.node->groups[PLACES + 1]->incoming);
+    cr_assert_not_null(world.node->host.groups[PLACES + 1]->incoming);
     say_three(PLACES + 1, 1, WIRE_SNAPSHOT_END, PLACES + 1, 0, 9);
     settle();
     for (uint16_t i = 1; i <= PLACES + 1; i++) {
-        cr_assert_null(world.node->groups[i]->incoming);
-        cr_assert_eq(world.node->groups[i]->applied, 9);
+        cr_assert_null(world.node->host.groups[i]->incoming);
+        cr_assert_eq(world.node->host.groups[i]->applied, 9);
     }
 }
 
@@ -120,13 +121,13 @@ Test(catchup, a_new_replica_far_behind_gets_no_history)
     peer->active = false;
     struct raft_append append = {.to = 2, .first = 1, .last = group()->raft.last};
     catchup_start(group(), &append);
-    cr_assert_null(world.node->catchup.feeds.first);
+    cr_assert_null(world.node->host.catchup.feeds.first);
     checkpoint();
     peer->active = true;
     catchup_start(group(), &append);
     turn();
     cr_assert_neq(offered(2, 1), 0);
-    cr_assert_null(world.node->catchup.feeds.first);
+    cr_assert_null(world.node->host.catchup.feeds.first);
 }
 
 static const char *key_of(uint16_t range)
@@ -142,14 +143,14 @@ Test(catchup, a_range_that_a_follower_is_slow_with_hinders_no_other)
 {
     enum { ENTRIES = 300 };
     begin_with_learners(2);
-    world.node->cache.max = 0;
+    world.node->host.cache.max = 0;
     for (int i = 0; i < ENTRIES; i++) {
         (void)put(key_of(1), 600);
         (void)put(key_of(2), 600);
         settle();
     }
     for (uint16_t range = 1; range <= 2; range++) {
-        struct group *behind = world.node->groups[range];
+        struct group *behind = world.node->host.groups[range];
         cr_assert_gt(behind->entries.first, ENTRIES / 2, "memory has forgotten the others");
         struct raft_progress *peer = raft_progress_of(&behind->raft, 2);
         peer->next = 1;
@@ -160,7 +161,7 @@ Test(catchup, a_range_that_a_follower_is_slow_with_hinders_no_other)
     world.silent[2] = false;
     run(3000);
     cr_assert_eq(raft_progress_of(&group()->raft, 2)->match, group()->raft.last);
-    cr_assert_eq(raft_progress_of(&world.node->groups[2]->raft, 2)->match, 0);
+    cr_assert_eq(raft_progress_of(&world.node->host.groups[2]->raft, 2)->match, 0);
 }
 
 /* For some seconds a node still has the copy of a range that others hold now. */

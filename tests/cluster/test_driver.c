@@ -67,14 +67,14 @@ Test(driver, very_many_failures_are_remembered_as_unknown_at_least)
     begin(SELF_LEADS, false);
     struct node *node = world.node;
     enum { MANY = 20000 };
-    ticket_t first = ticket_new(node, 1);
+    ticket_t first = ticket_new(&node->host, 1);
     for (int i = 1; i < MANY; i++)
-        (void)ticket_new(node, 1);
+        (void)ticket_new(&node->host, 1);
     for (ticket_t i = 0; i < MANY; i++) {
         if (i % 2 == 0) {
-            ticket_fail(node, first + i, i % 4 == 0 ? TICKET_REFUSED : TICKET_UNKNOWN);
+            ticket_fail(&node->host, first + i, i % 4 == 0 ? TICKET_REFUSED : TICKET_UNKNOWN);
         } else {
-            ticket_part_done(node, first + i);
+            ticket_part_done(&node->host, first + i);
         }
     }
     for (ticket_t i = 0; i < MANY; i++) {
@@ -98,12 +98,12 @@ Test(driver, a_change_of_range_0_that_was_sent_to_another_range_changes_nothing)
     store_u16(request + 16, NODE_MOVES_CHANGE);
     memcpy(request + 20, "pause", 5);
     deliver(2, WIRE_REQUEST, bytes_of(request, sizeof request), bytes_of(NULL, 0));
-    group_step_down(world.node->groups[META_RANGE]);
+    group_step_down(world.node->host.groups[META_RANGE]);
     cr_assert_not(node_serves(world.node, META_RANGE));
     cr_assert(node_serves(world.node, 1));
     turn();
     cr_assert(has_sent(2, WIRE_REPLY, 0), "it is answered");
-    cr_assert_not(world.node->catchup.moves.settings.paused);
+    cr_assert_not(world.node->host.catchup.moves.settings.paused);
 }
 
 /* ---- leases ---- */
@@ -156,11 +156,11 @@ Test(driver, a_lease_does_not_outlast_a_sleep)
 {
     begin_as_leader(true);
     run(200);
-    cr_assert(raft_lease_valid(&group()->raft, node_lease_ms(world.node)));
+    cr_assert(raft_lease_valid(&group()->raft, host_lease_ms(&world.node->host)));
     silence(true);
     pass(5000);
     node_tick(world.node);
-    cr_assert_not(raft_lease_valid(&group()->raft, node_lease_ms(world.node)));
+    cr_assert_not(raft_lease_valid(&group()->raft, host_lease_ms(&world.node->host)));
 }
 
 Test(driver, a_vote_outlives_the_process)
@@ -361,7 +361,7 @@ Test(driver, an_append_that_follows_nothing_known_contradicts_nothing)
     run.count = 0;
     buffer_reset(&run.bytes, 0);
     run_send(&run, 3, 0); /* the leader has forgotten the term of entry 3 */
-    cr_assert_not(world.node->failed);
+    cr_assert_not(world.node->host.failed);
     run_send(&run, 3, 1);
     cr_assert_eq(group()->raft.last, 3);
     buffer_deinit(&run.bytes);
@@ -477,8 +477,8 @@ Test(driver, what_is_neither_in_memory_nor_in_the_log_is_not_offered_from_there)
     settle();
     struct entries *entries = &group()->entries;
     (void)entries_trimmed(
-        entries, world.node->log.durable); /* the log has lost these, memory has them */
-    world.node->cache.max = 0;
+        entries, world.node->host.log.durable); /* the log has lost these, memory has them */
+    world.node->host.cache.max = 0;
     (void)put("a", 3);
     settle();
     run(200);
@@ -513,16 +513,16 @@ Test(driver, a_peer_that_cannot_take_snapshots_does_not_keep_others_from_theirs)
     lead();
     silence(true);
     for (uint16_t i = 1; i <= world.ranges; i++) {
-        struct raft_config next = world.node->groups[i]->raft.config;
+        struct raft_config next = world.node->host.groups[i]->raft.config;
         next.learners[next.learner_count++] = 2;
         next.learners[next.learner_count++] = 3;
-        cr_assert(group_propose_config(world.node->groups[i], &next));
+        cr_assert(group_propose_config(world.node->host.groups[i], &next));
     }
     settle();
     checkpoint();
     for (uint16_t i = 1; i <= PLACES; i++) {
         struct raft_append append = {.to = 2, .first = 1, .last = 1, .snapshot = true};
-        catchup_start(world.node->groups[i], &append);
+        catchup_start(world.node->host.groups[i], &append);
     }
     turn();
     for (uint16_t i = 1; i <= PLACES; i++) {
@@ -533,16 +533,16 @@ Test(driver, a_peer_that_cannot_take_snapshots_does_not_keep_others_from_theirs)
         deliver_to(i, 2, WIRE_SNAPSHOT_ACK, bytes_of(body, sizeof body), bytes_of(NULL, 0));
     }
     struct raft_append append = {.to = 3, .first = 1, .last = 1, .snapshot = true};
-    catchup_start(world.node->groups[PLACES + 1], &append);
+    catchup_start(world.node->host.groups[PLACES + 1], &append);
     turn();
     cr_assert_neq(offered(3, PLACES + 1), 0);
     /* and the other is asked again */
     uint64_t before = offered(2, 1);
     for (uint16_t i = 1; i <= PLACES; i++)
-        world.node->groups[i]->raft.progress[0].active = true;
+        world.node->host.groups[i]->raft.progress[0].active = true;
     run(500);
     catchup_start(
-        world.node->groups[1], &(struct raft_append){.to = 2, .first = 1, .snapshot = true});
+        world.node->host.groups[1], &(struct raft_append){.to = 2, .first = 1, .snapshot = true});
     turn();
     cr_assert_neq(offered(2, 1), before);
 }
@@ -703,8 +703,8 @@ Test(driver, a_replica_that_waits_for_a_snapshot_keeps_only_so_much_in_memory)
         (void)append_padding();
         say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .commit = group()->raft.last});
     }
-    cr_assert_gt(group()->entries.bytes, world.node->cache.max);
-    cr_assert_lt(group()->entries.bytes, world.node->cache.max + SLOT_SIZE);
+    cr_assert_gt(group()->entries.bytes, world.node->host.cache.max);
+    cr_assert_lt(group()->entries.bytes, world.node->host.cache.max + SLOT_SIZE);
 }
 
 Test(driver, a_read_of_what_is_pending_waits_until_it_is_committed)
@@ -1199,7 +1199,7 @@ static void log_start(uint64_t incarnation)
     members_key(3, key);
     struct effect effect = {.kind = EFFECT_PUT, .bucket = MEMBER_BUCKET, .key = bytes_of_text(key)};
     memcpy(effect_encode(data + 8, &effect, size), value, size);
-    starts_logged(world.node, bytes_of(data, 8 + effect_size(effect.key.size, size)));
+    starts_logged(&world.node->host, bytes_of(data, 8 + effect_size(effect.key.size, size)));
 }
 
 Test(driver, the_newest_start_of_a_member_is_the_one_that_counts)

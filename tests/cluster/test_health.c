@@ -65,7 +65,7 @@ Test(health, who_is_only_behind_is_not_faulty)
 
 Test(health, a_change_that_is_not_allowed_stops_the_process, .signal = SIGABRT)
 {
-    struct node node = {.opening = true};
-    struct group group = {.node = &node, .health = HEALTH_AWAITING_SNAPSHOT};
+    struct replica_host host = {.opening = true};
+    struct group group = {.host = &host, .health = HEALTH_AWAITING_SNAPSHOT};
     group_set_health(&group, HEALTH_WHOLE);
 }

@@ -16,7 +16,7 @@ static void want(const char *change)
 {
     char detail[200];
     cr_assert(move_settings_change(&settings, change, detail, sizeof detail), "%s", detail);
-    moves_set(world.node, &settings);
+    moves_set(&world.node->host, &settings);
 }
 
 /* Leads range 1, which has some entries and enough copies, in a cluster with others. */
@@ -48,7 +48,7 @@ static void add_learner(void)
 static struct node_move the_move(void)
 {
     struct node_move move = {0};
-    cr_assert_eq(moves_list(world.node, &move, 1), 1);
+    cr_assert_eq(moves_list(&world.node->host, &move, 1), 1);
     cr_assert(move.range == 1 && move.from == SELF_LEADS && move.to == LEARNER);
     return move;
 }
@@ -69,7 +69,7 @@ Test(moves, a_pause_holds_the_log_back_and_no_more_nodes_are_taken_in)
     run(300);
     cr_assert_eq(world.has[LEARNER], group()->raft.last);
     cr_assert(moves_may_add(group()));
-    cr_assert_eq(moves_list(world.node, NULL, 0), 0, "it has ended");
+    cr_assert_eq(moves_list(&world.node->host, NULL, 0), 0, "it has ended");
 }
 
 Test(moves, a_range_that_lacks_copies_gets_them_in_a_pause_unless_all_is_paused)
@@ -189,7 +189,7 @@ Test(moves, a_long_pause_gives_the_place_to_others)
     want("pause");
     acknowledge(id, 0);
     hold(id, 65);
-    cr_assert_eq(world.node->catchup.outgoing_count, 0);
+    cr_assert_eq(world.node->host.catchup.outgoing_count, 0);
     (void)take_last(WIRE_SNAPSHOT_BEGIN);
     run(3000);
     cr_assert_eq(take_last(WIRE_SNAPSHOT_BEGIN).size, 0);
@@ -210,7 +210,7 @@ Test(moves, chunks_keep_to_the_limit)
     }
     cr_assert_eq(sent, 1, "one chunk of 256 KiB is what may go in 13 seconds: %llu",
         (unsigned long long)sent);
-    cr_assert_eq(world.node->catchup.outgoing_count, 1, "and nobody gives up");
+    cr_assert_eq(world.node->host.catchup.outgoing_count, 1, "and nobody gives up");
 }
 
 /* ---- what is told ---- */
@@ -259,7 +259,7 @@ Test(moves, clients_that_wait_for_them_slow_them_down)
     struct node_moving moving;
     begin_without_an_end();
     want("limit 16777216");
-    world.node->catchup.moves.watch.calm_ns = MILLISECOND; /* as it was before */
+    world.node->host.catchup.moves.watch.calm_ns = MILLISECOND; /* as it was before */
     run(1100);
     node_moving(world.node, &moving);
     cr_assert_eq(moving.rate, 16 << 20);

@@ -99,13 +99,13 @@ Test(numbers, a_new_bucket_with_an_old_number_is_empty)
     cr_assert_eq(id, NUMBER);
     put_into(id, "old");
     drop(id);
-    cr_assert_gt(engine_count_range(world.node->engine, 1, NUMBER), 0, "nobody has swept yet");
+    cr_assert_gt(engine_count_range(world.node->host.engine, 1, NUMBER), 0, "nobody has swept yet");
     cr_assert_eq(create("ben", BUCKET_LEADER, &other), OK);
     cr_assert_eq(other, NUMBER);
     expect_keys(other, 0);
     put_into(other, "new");
     expect_keys(other, 1);
-    cr_assert_eq(engine_count_range(world.node->engine, 1, NUMBER), 1);
+    cr_assert_eq(engine_count_range(world.node->host.engine, 1, NUMBER), 1);
     checkpoint();
     restart();
     lead();
@@ -128,8 +128,8 @@ Test(numbers, what_an_old_bucket_has_left_goes_although_nobody_writes)
     expect_keys(id, 0);
     cr_assert_eq(node_count(world.node, NODE_PENDING, 1, NODE_VERTEX_BUCKETS + id), 0);
     run(2500);
-    cr_assert_eq(engine_count_range(world.node->engine, 1, NUMBER), 0);
-    cr_assert_eq(engine_count_range(world.node->engine, 1, NODE_VERTEX_BUCKETS + NUMBER), 0);
+    cr_assert_eq(engine_count_range(world.node->host.engine, 1, NUMBER), 0);
+    cr_assert_eq(engine_count_range(world.node->host.engine, 1, NODE_VERTEX_BUCKETS + NUMBER), 0);
     put_into(id, "new");
     run(2500);
     expect_keys(id, 1);
@@ -175,7 +175,7 @@ Test(numbers, a_leader_that_has_not_heard_of_its_range_s_generation_does_not_ser
     cr_assert(node_serves(world.node, 1));
     /* as if its table were of before, and it had just begun to lead */
     world.node->buckets.generation--;
-    group()->numbers_term = 0;
+    lead_of(group())->numbers_term = 0;
     cr_assert(!node_serves(world.node, 1));
     world.node->buckets.generation++;
     cr_assert(node_serves(world.node, 1));

@@ -70,7 +70,7 @@ static void expect_refusal(const struct join_request *request, const char *why)
 static void a_copy_is_given_up_only_if_the_others_are_whole(void)
 {
     three_voters();
-    struct raft *filling = &machines[2].node->groups[1]->raft;
+    struct raft *filling = &machines[2].node->host.groups[1]->raft;
     raft_set_passive(filling, true);
     machine_stop(&machines[1]);
     world_wait(5000); /* until the others see that it is gone, and have said what they have */
@@ -129,7 +129,7 @@ static void a_running_member_is_not_replaced_by_its_copy(void)
 
 static bool is_mended(const struct machine *machine)
 {
-    return copy_is_whole(machine->node->groups[1]);
+    return copy_is_whole(machine->node->host.groups[1]);
 }
 
 /* Two of three copies have a damaged value each, and the third is away: the range is served, and mended when the third
@@ -140,13 +140,13 @@ static void damaged_copies_serve_until_another_is_whole(void)
     machine_stop(&machines[2]);
     world_wait(2500);
     for (int i = 0; i < 2; i++) {
-        machines[i].node->groups[1]->damage = DAMAGE_RANGE;
+        machines[i].node->host.groups[1]->damage = DAMAGE_RANGE;
         /* both act in the next turn, before either can hear of the other's damage */
         machines[i].node->mend.due_ns = machines[i].next_tick_ns = 0;
     }
     world_wait(8000); /* time for each to lead, and to hand over to the other */
     for (int i = 0; i < 2; i++) {
-        if (machines[i].node->groups[1]->damage != DAMAGE_RANGE)
+        if (machines[i].node->host.groups[1]->damage != DAMAGE_RANGE)
             world_fail("a copy was given up, and no other is whole");
     }
     world_write(20, 40, 2);
@@ -210,7 +210,8 @@ static bool all_mended(uint16_t range)
     struct damage_place place;
     for (int i = 0; i < 3; i++) {
         const struct node *node = machines[i].node;
-        if (engine_damaged(node->engine, 0, &place) || !copy_is_whole(node->groups[range]))
+        if (engine_damaged(node->host.engine, 0, &place) ||
+            !copy_is_whole(node->host.groups[range]))
             return false;
     }
     return true;
@@ -239,7 +240,8 @@ static void lose_and_mend(const uint8_t lost[3])
         machine_restart(&machines[i]);
     struct damage_place place;
     for (int i = 0; i < 3; i++) {
-        if (!engine_damaged(machines[i].node->engine, 0, &place)) world_fail("nothing is damaged");
+        if (!engine_damaged(machines[i].node->host.engine, 0, &place))
+            world_fail("nothing is damaged");
     }
     uint64_t end_ns = world_now_ns() + PATIENCE_NS;
     while (!all_mended(1)) {

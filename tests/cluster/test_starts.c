@@ -97,8 +97,8 @@ static void a_log_that_is_short_is_caught_up_before_it_votes(void)
     for (uint64_t end_ns = world_now_ns() + PATIENCE_NS; !noticed;) {
         world_turn();
         for (uint16_t r = 0; r <= RANGES; r++)
-            noticed =
-                noticed || (old->node->groups[r] != NULL && old->node->groups[r]->vote_suspended);
+            noticed = noticed ||
+                (old->node->host.groups[r] != NULL && old->node->host.groups[r]->vote_suspended);
         world_give_up_after(end_ns, "nobody says what it had");
     }
     world_check(60, 2);

@@ -2,7 +2,7 @@
 #define TESTS_NEXT_GROW_H
 
 #include "cluster/net/message.h"
-#include "cluster/replica/replica.h"
+#include "cluster/net/message_type.h"
 
 /* Plays what a later version may do: it adds a field at the end of messages. */
 

@@ -39,7 +39,7 @@ FOLDERS = {
     "cluster/directory": "",
     "cluster/gossip": "",
     "cluster/quorum": "cluster/gossip/record.h",
-    "cluster/replica": STORE + CORES,
+    "cluster/replica": STORE + "cluster/raft cluster/net cluster/map/move_settings.h",
     "cluster/node": STORE + CORES + "cluster/ring cluster/gossip cluster/replica",
     "cluster/own": STORE + "cluster/codec cluster/directory cluster/node/node.h",
     "cluster/leaderless": STORE + "cluster/codec cluster/gossip cluster/quorum cluster/node/node.h",
@@ -134,8 +134,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
 NAMES_ELSEWHERE = set(
     "COOP_TASKRUN MSG_PEEK SINGLE_ISSUER nng_stream nni_aio_begin submit_and_wait_timeout "  # the system's, libraries'
     "--pipe "  # flags of other programs
-    "size_max snake_case x_internal.h x_internal "  # examples of docs/STYLE.md
-    "node_flush node_damage".split()  # are left in cluster/node/node.h: to go with them
+    "size_max snake_case x_internal.h x_internal".split()  # examples of docs/STYLE.md
 )
 
 COMMENT_OR_STRING = r"(/\*.*?\*/|//[^\n]*)|\"(?:\\.|[^\"\\\n])*\"|'(?:\\.|[^'\\\n])*'"
