@@ -54,17 +54,17 @@ struct op_client *request_client(struct request *request)
 {
     struct commands *commands = &request->commands;
     struct server *server = request->http->server;
-    if (commands->client.host == NULL)
-        commands->client = (struct op_client){.host = &server->op,
-            .door = &door,
-            .out = &commands->reply,
-            .dialect = RESP_EXACT,
-            .id = ++server->next_session_id,
-            .address = "http",
-            .name = "",
-            .bucket = request->bucket,
-            .generation = node_bucket_generation(server->node),
-            .known = true};
+    if (commands->client.host != NULL) return &commands->client;
+    commands->client = (struct op_client){.host = &server->op,
+        .door = &door,
+        .out = &commands->reply,
+        .dialect = RESP_EXACT,
+        .id = ++server->next_session_id,
+        .address = "http",
+        .name = "",
+        .bucket = request->bucket,
+        .generation = node_bucket_generation(server->node),
+        .known = true};
     return &commands->client;
 }
 

@@ -172,10 +172,11 @@ static void end_response(struct connection *connection)
     connection->streamed = false;
     connection->served = true;
     enter(connection, PHASE_HEAD);
-    if (connection->last || http->stopping)
+    if (connection->last || http->stopping) {
         linger(connection);
-    else if (connection->in.size > 0 || connection->ended)
+    } else if (connection->in.size > 0 || connection->ended) {
         connection_wake(connection); /* others go before the next request of a pipeline */
+    }
 }
 
 /* ---- input ---- */
@@ -256,10 +257,11 @@ void connection_advance(struct connection *connection)
         list_remove(&connection->ready);
         if (send_response(connection)) end_response(connection);
     }
-    if (buffer_view(in).size >= INPUT_MAX)
+    if (buffer_view(in).size >= INPUT_MAX) {
         loop_pause(&connection->stream);
-    else
+    } else {
         loop_resume(&connection->stream);
+    }
     count_memory(connection);
 }
 
@@ -391,10 +393,11 @@ void connection_accept(void *ctx, int fd)
 static void time_out(struct connection *connection, const char *reason)
 {
     connection->http->stats.timed_out++;
-    if (reason == NULL)
+    if (reason == NULL) {
         connection_close(connection);
-    else
+    } else {
         refuse(connection, 408, reason);
+    }
     connection_wake(connection);
 }
 

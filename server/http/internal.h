@@ -72,15 +72,16 @@ struct commands {
 struct request {
     struct http *http; /* NULL: ended */
     const struct http_head *head;
-    enum http_method method;
     const struct route *route; /* NULL: there is none, and the outcome says so */
     struct list_link link; /* among the deferred, or the followers of the status */
     bool uses_body;
     bool runnable;
+    bool remote_active;
     bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;
     bool writes; /* something may have changed if the ticket's fate is unknown */
     enum auth_result auth;
+    enum http_method method;
     struct web_asset asset;
     bool has_bucket; /* named; bucket_known: `bucket` is its id */
     bool bucket_known;
@@ -92,7 +93,6 @@ struct request {
     size_t counted; /* of server.client_bytes */
     struct buffer value; /* of an answer that has to wait, or came from another node */
     char code[64], message[256]; /* of an answer from another node */
-    bool remote_active;
     struct node_request remote;
     struct entry_request entry;
     struct bucket_request bucket_request;
@@ -224,7 +224,7 @@ static inline bool request_is_older(const struct request *request, uint64_t age_
 
 /* ---- server/http/connection.c ---- */
 
-void connection_accept(void *http, int fd);
+void connection_accept(void *ctx, int fd);
 /* Parses, runs and sends as far as it can; from the loop's own calls only. */
 void connection_advance(struct connection *connection);
 /* It advances at the end of the turn. */

@@ -42,9 +42,10 @@ void copy_text(char *target, size_t size, struct bytes text)
 
 struct outcome outcome_error(enum node_outcome outcome, bool writes)
 {
-    if (outcome == NODE_UNKNOWN && writes)
+    if (outcome == NODE_UNKNOWN && writes) {
         return outcome_of(
             504, "unknown", "the outcome is not known: it may or may not have been applied");
+    }
     return outcome_of(
         503, "unavailable", "no majority of the replicas can be reached; nothing was changed");
 }

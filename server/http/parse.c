@@ -516,8 +516,8 @@ enum err http_base64_append(struct buffer *out, struct bytes bytes, bool url)
         if (left > 2) group |= bytes.at[i + 2];
         *at++ = alphabet[group >> 18];
         *at++ = alphabet[group >> 12 & 63];
-        if (left > 1 || !url) *at++ = left > 1 ? alphabet[group >> 6 & 63] : '=';
-        if (left > 2 || !url) *at++ = left > 2 ? alphabet[group & 63] : '=';
+        if (left > 1 || !url) *at++ = (char)(left > 1 ? alphabet[group >> 6 & 63] : '=');
+        if (left > 2 || !url) *at++ = (char)(left > 2 ? alphabet[group & 63] : '=');
     }
     buffer_wrote(out, (size_t)(at - start));
     return OK;

@@ -134,10 +134,11 @@ static void end_head(struct request *request, unsigned status, const char *type,
         put(out, "Transfer-Encoding: chunked\r\n");
     put(out, "\r\n");
     if (request->method == METHOD_HEAD || status == 204 || status == 304) body.size = 0;
-    if (body.size > COPIED_MAX)
+    if (body.size > COPIED_MAX) {
         connection->body = body;
-    else
+    } else {
         (void)!buffer_append(out, body.at, body.size); /* out->failed */
+    }
     connection_respond(connection);
 }
 
@@ -182,10 +183,11 @@ void request_answer(struct request *request)
     if (outcome->page && !outcome->whatever_it_takes)
         (void)request_has_room(request, request->value.capacity, 0); /* the outcome says so */
     if (outcome->status == 304) value.size = outcome->size;
-    if (outcome->value || outcome->status == 304)
+    if (outcome->value || outcome->status == 304) {
         request_answer_cached(request, "", "application/octet-stream", value);
-    else
+    } else {
         answer_plain(request);
+    }
     request_count_bytes(request);
 }
 
