@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/thread.h"
 #include "cluster/node/node.h"
 #include "storage/folder.h"
 
@@ -35,7 +36,7 @@ struct store {
     struct node *node;
     struct folder folder;
     struct io io;
-    pthread_t ticker;
+    struct thread ticker; /* its own lock is only for its rest: `lock` above is an adaptive one */
     uint64_t open_batch; /* number of the batch that appends go to */
     uint64_t durable_batches;
     ticket_t durable_then; /* at the last tick */
@@ -146,15 +147,14 @@ static void set_open(struct store *store, bool open)
     pthread_mutex_unlock(&store->lock);
 }
 
-static void *tick_until_closed(void *ctx)
+static bool tick_and_rest(void *ctx)
 {
     struct store *store = ctx;
-    struct timespec pause = {.tv_nsec = TICK_MS * 1000000};
-    while (store->open) {
-        take_turn(store, true);
-        nanosleep(&pause, NULL);
-    }
-    return NULL;
+    thread_unlock(&store->ticker);
+    take_turn(store, true);
+    thread_lock(&store->ticker);
+    (void)thread_rest(&store->ticker, TICK_MS * UINT64_C(1000000));
+    return true;
 }
 
 /* A single node elects itself, once its vote is durable. */
@@ -221,7 +221,8 @@ static enum err open_node(struct store *store, const struct store_config *config
 static enum err start_ticker(struct store *store)
 {
     set_open(store, true);
-    if (pthread_create(&store->ticker, NULL, tick_until_closed, store) == 0) return OK;
+    struct thread_config config = {.name = "ticker", .step = tick_and_rest, .ctx = store};
+    if (thread_start(&store->ticker, config) == OK) return OK;
     set_open(store, false);
     return ERR_NOMEM;
 }
@@ -285,7 +286,7 @@ void store_close(struct store *store)
         futex_wait(&store->any, atomic_load(&store->any));
     }
     set_open(store, false);
-    pthread_join(store->ticker, NULL);
+    thread_stop(&store->ticker);
     store_free(store, atomic_load(&store->failed) == OK);
 }
 
