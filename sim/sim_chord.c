@@ -386,6 +386,25 @@ static void pass_time(struct chord_world *world)
     if (world->now_ms % ALL_LOOK_MS == 0) monitor_all(world);
 }
 
+/* Counts the different nodes that one keeps. */
+static uint32_t chord_entries(const struct chord *chord)
+{
+    uint32_t nodes[1 + CHORD_SUCCESSORS + CHORD_FINGERS], count = 0;
+    nodes[count++] = chord->predecessor.node;
+    for (uint32_t i = 0; i < chord->successor_count; i++)
+        nodes[count++] = chord->successors[i].node;
+    for (uint32_t i = 0; i < chord->finger_count; i++)
+        nodes[count++] = chord->fingers[i].node;
+    uint32_t different = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bool seen = nodes[i] == 0;
+        for (uint32_t k = 0; k < i && !seen; k++)
+            seen = nodes[k] == nodes[i];
+        different += !seen;
+    }
+    return different;
+}
+
 static void count_state(struct chord_world *world)
 {
     double sum = 0;

@@ -200,8 +200,5 @@ bool members_decide_level(const struct members *members, const struct release *o
 /* The program speaks what the cluster does. False: `detail` says which version to install. */
 bool members_understand(
     const struct members *members, const struct release *program, char detail[MEMBERS_DETAIL_MAX]);
-/* Replicas wanted per range, 1 to MEMBERS_REPLICAS_MAX. */
-bool members_decide_replicas(
-    const struct members *members, uint8_t replicas, struct members_decision *decision_out);
 
 #endif

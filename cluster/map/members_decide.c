@@ -46,14 +46,6 @@ static void change(struct members_decision *decision, const struct member *membe
     decision->changed[decision->changed_count++] = *member;
 }
 
-static void change_cluster(
-    struct members_decision *decision, uint16_t next_number, uint8_t replicas)
-{
-    decision->cluster_changed = true;
-    decision->next_number = next_number;
-    decision->replicas = replicas;
-}
-
 static bool looks_alive(struct members_alive alive, uint16_t number)
 {
     for (uint32_t i = 0; i < alive.count; i++) {
@@ -247,7 +239,9 @@ static bool admit(const struct members *members, const struct members_identity *
         old.replaceable = false;
         change(decision, &old);
     }
-    change_cluster(decision, (uint16_t)(members->next_number + 1), members->replicas);
+    decision->cluster_changed = true;
+    decision->next_number = (uint16_t)(members->next_number + 1);
+    decision->replicas = members->replicas;
     return accept(decision, member.number, "%s is member %u%s", member.name,
         (unsigned)member.number, replaced != NULL ? ", in the place of the one before" : "");
 }
@@ -555,15 +549,4 @@ bool members_decide_gone(const struct members *members, uint16_t number, bool na
         return refuse(decision_out, "number %u is not leaving", (unsigned)number);
     if (named) return refuse(decision_out, "%s still has replicas", member->name);
     return set_state(member, MEMBER_REMOVED, decision_out);
-}
-
-bool members_decide_replicas(
-    const struct members *members, uint8_t replicas, struct members_decision *decision_out)
-{
-    begin(decision_out);
-    if (replicas < 1 || replicas > MEMBERS_REPLICAS_MAX) {
-        return refuse(decision_out, "replicas are from 1 to %u", (unsigned)MEMBERS_REPLICAS_MAX);
-    }
-    if (replicas != members->replicas) change_cluster(decision_out, members->next_number, replicas);
-    return accept(decision_out, 0, "%u replicas of each range", (unsigned)replicas);
 }

@@ -540,19 +540,11 @@ static bool is_active(void *ctx, raft_node node)
     return node == raft->self || raft_progress_find(raft, node)->active;
 }
 
-static bool was_heard(void *ctx, raft_node node)
+static bool was_heard(const struct raft *raft, raft_node node)
 {
-    const struct raft *raft = ctx;
     if (node == raft->self) return true;
     uint64_t heard_ms = raft_progress_find(raft, node)->heard_ms;
     return heard_ms > 0 && raft->now_ms - heard_ms < raft->settings.election_ms;
-}
-
-bool raft_quorum_active(const struct raft *raft)
-{
-    /* the callback only reads */
-    return raft->role == RAFT_LEADER &&
-        raft_config_majority(&raft->config, was_heard, (void *)raft);
 }
 
 /* False: no majority answered for a whole window, and the role is given up. */
@@ -680,7 +672,7 @@ static raft_node most_advanced(const struct raft *raft)
         raft_node node = raft->config.voters[i];
         if (node == raft->self) continue;
         const struct raft_progress *peer = raft_progress_find(raft, node);
-        if (!peer->active && !was_heard((void *)raft, node)) continue;
+        if (!peer->active && !was_heard(raft, node)) continue;
         if (best != 0 && peer->match <= match) continue;
         best = node;
         match = peer->match;

@@ -53,7 +53,6 @@ enum err raft_config_decode(struct bytes bytes, struct raft_config *config_out) 
 /* Questions about a configuration; while it is joint, both old and new voters are voters. */
 bool raft_config_is_voter(const struct raft_config *config, raft_node node);
 bool raft_config_is_learner(const struct raft_config *config, raft_node node);
-bool raft_config_equal(const struct raft_config *a, const struct raft_config *b);
 /* True if the nodes for which has() says yes are a majority (of both sets while joint). */
 bool raft_config_majority(
     const struct raft_config *config, bool (*has)(void *ctx, raft_node node), void *ctx);
@@ -329,8 +328,6 @@ uint64_t raft_term_at(const struct raft *raft, uint64_t index);
 struct raft_progress *raft_progress_of(struct raft *raft, raft_node node);
 /* Leader with a committed entry of its own term. */
 bool raft_serving(const struct raft *raft);
-/* A majority answered within the last election_ms. */
-bool raft_quorum_active(const struct raft *raft);
 /* The driver has done what messages and flags asked for: they are empty again. */
 void raft_ready_clear(struct raft *raft);
 

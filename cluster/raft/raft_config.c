@@ -38,13 +38,6 @@ bool raft_config_is_learner(const struct raft_config *config, raft_node node)
     return contains(config->learners, config->learner_count, node);
 }
 
-bool raft_config_equal(const struct raft_config *a, const struct raft_config *b)
-{
-    return same_set(a->voters, a->voter_count, b->voters, b->voter_count) &&
-        same_set(a->old_voters, a->old_count, b->old_voters, b->old_count) &&
-        same_set(a->learners, a->learner_count, b->learners, b->learner_count);
-}
-
 bool raft_config_valid(const struct raft_config *config)
 {
     if (config->voter_count == 0 || config->voter_count > RAFT_VOTERS_MAX) return false;

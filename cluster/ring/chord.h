@@ -134,7 +134,5 @@ void chord_find(struct chord *chord, uint64_t key, uint32_t request, uint32_t at
 
 /* This node owns the key, as far as it knows. */
 bool chord_owns(const struct chord *chord, uint64_t key);
-/* Different nodes that it keeps. */
-uint32_t chord_entries(const struct chord *chord);
 
 #endif

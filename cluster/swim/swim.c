@@ -190,19 +190,6 @@ enum swim_state swim_state(const struct swim *swim, uint16_t node)
     return peer == NULL ? SWIM_DEAD : (enum swim_state)peer->state;
 }
 
-uint64_t swim_incarnation(const struct swim *swim, uint16_t node)
-{
-    if (node == swim->self) return swim->incarnation;
-    const struct swim_peer *peer = peer_find(swim, node);
-    return peer == NULL ? 0 : peer->incarnation;
-}
-
-uint32_t swim_rtt_ms(const struct swim *swim, uint16_t node)
-{
-    const struct swim_peer *peer = peer_find(swim, node);
-    return peer == NULL ? 0 : peer->rtt_ms;
-}
-
 /* Lifeguard's local health: how much this node trusts its own sense of time. */
 
 static void health_worsen(struct swim *swim, unsigned by)

@@ -169,10 +169,6 @@ void swim_leave(struct swim *swim, uint64_t now_ms);
 
 /* For the node itself: ALIVE until it left. For nodes that are not members: DEAD. */
 enum swim_state swim_state(const struct swim *swim, uint16_t node);
-/* Newest incarnation known of a member or of this node; 0: never heard of it. */
-uint64_t swim_incarnation(const struct swim *swim, uint16_t node);
-/* Smoothed round trip time to a member; 0: not known. */
-uint32_t swim_rtt_ms(const struct swim *swim, uint16_t node);
 /* "alive", "suspect", "dead" or "left". */
 const char *swim_state_name(enum swim_state state);
 

@@ -4,6 +4,7 @@
 #include "cluster/node/join.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/replica/records.h"
+#include "tests/cluster/raft_view.h"
 
 /* What members say to each other about replication and joining, and the log's records of it. Whatever the bytes are,
  * they are refused, or they mean something that is within its bounds, borrows only from them and is the same when it

@@ -3,6 +3,7 @@
 
 #include "cluster/raft/raft.h"
 #include "sim/raft_monitor.h"
+#include "tests/cluster/raft_view.h"
 
 /* A network of Raft replicas for tests: a host for each that keeps entries, a log that is durable when the test
  * says so, and messages that arrive in the order the test says. Nodes are 1..WORLD_NODES. */

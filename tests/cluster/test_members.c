@@ -739,14 +739,14 @@ Test(members, equal_zones_have_equal_numbers)
     cr_assert_neq(zones[1], zones[3]);
 }
 
-Test(members, the_number_of_replicas_has_bounds)
+Test(members, the_number_of_replicas_is_kept_in_the_table)
 {
     struct table table;
     found(&table, 1);
-    cr_assert(!members_decide_replicas(&table.members, 0, &table.decision));
-    refused(&table, "from 1 to 7");
-    cr_assert(!members_decide_replicas(&table.members, 8, &table.decision));
-    cr_assert(members_decide_replicas(&table.members, 5, &table.decision));
+    table.decision = (struct members_decision){.accepted = true,
+        .cluster_changed = true,
+        .next_number = table.members.next_number,
+        .replicas = 5};
     commit(&table);
     cr_assert_eq(table.members.replicas, 5);
     cr_assert_eq(table.members.next_number, 2);

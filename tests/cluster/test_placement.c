@@ -126,8 +126,10 @@ Test(placement, who_gives_a_member_up_is_told_which_ones_a_range_lacks)
 Test(placement, a_cluster_without_one_gets_it_from_where_its_copies_are)
 {
     begin_with(MEMBERS, 1);
-    struct members_decision decision;
-    members_decide_replicas(&world.node->membership.table, 2, &decision);
+    struct members_decision decision = {.accepted = true,
+        .cluster_changed = true,
+        .next_number = world.node->membership.table.next_number,
+        .replicas = 2};
     commit(&decision);
     silence(false);
     for (uint16_t other = 2; other <= 3; other++) {

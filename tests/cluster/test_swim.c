@@ -2,6 +2,7 @@
 
 #include "cluster/swim/swim.h"
 #include "cluster/swim/wire.h"
+#include "tests/cluster/swim_view.h"
 
 /* One node, 1, and packets made by hand. */
 
@@ -310,7 +311,7 @@ Test(swim, helpers_are_asked_and_their_ack_counts)
     give(helper, &ack);
     for (unsigned i = 0; i < SWIM_PROBES_MAX; i++)
         cr_assert_neq(swim.probes[i].target, 2);
-    cr_assert_eq(swim_rtt_ms(&swim, 2), 0, "a detour says nothing of the way");
+    cr_assert_eq(swim_peer_of(&swim, 2).rtt_ms, 0, "a detour says nothing of the way");
 }
 
 Test(swim, an_ack_counts_only_for_its_probe)

@@ -3,6 +3,7 @@
 
 #include "cluster/swim/swim.h"
 #include "cluster/swim/wire.h"
+#include "tests/cluster/swim_view.h"
 
 /* Many nodes and a network that loses, delays and cuts. Nodes may be down or stalled: a stalled node does
  * nothing, and when it runs again its timers fire before it reads what has come meanwhile, as an event loop

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "cluster/swim/swim.h"
 #include "cluster/swim/wire.h"
+#include "tests/cluster/swim_view.h"
 
 /* Packets from a hostile member: whatever arrives, no member is added, knowledge only moves up and the answer
  * is at most one message. The first byte of a packet chooses who sends it and its second how much time passes;
