@@ -62,3 +62,12 @@ bool bytes_integer(struct bytes text, int64_t *value_out)
     }
     return true;
 }
+
+void bytes_hex(struct bytes bytes, char *text_out)
+{
+    for (size_t i = 0; i < bytes.size; i++) {
+        *text_out++ = "0123456789abcdef"[bytes.at[i] >> 4];
+        *text_out++ = "0123456789abcdef"[bytes.at[i] & 15];
+    }
+    *text_out = '\0';
+}

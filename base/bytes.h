@@ -63,6 +63,8 @@ struct bytes bytes_trim(struct bytes text);
 bool bytes_decimal(struct bytes text, uint64_t max, uint64_t *value_out);
 /* Strict decimal as Redis's string2ll: no spaces, no plus, no leading zeros; false if not or out of range. */
 bool bytes_integer(struct bytes text, int64_t *value_out);
+/* Writes two lower-case digits for each byte, and a NUL. */
+void bytes_hex(struct bytes bytes, char *text_out);
 
 /* Little-endian scalars at any alignment: the byte order of every disk and wire format of ours. */
 static inline uint16_t load_u16(const void *at)

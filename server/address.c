@@ -11,7 +11,7 @@
 
 enum { EXIT_FAILED = 1, EXIT_USAGE = 2 };
 
-static bool is_off(const char *text)
+bool address_is_off(const char *text)
 {
     return text == NULL || text[0] == '\0' || strcmp(text, "off") == 0;
 }
@@ -101,7 +101,7 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
 {
     *fd_out = -1;
     snprintf(shown, shown_size, "off");
-    if (is_off(text)) return 0;
+    if (address_is_off(text)) return 0;
     struct addrinfo *addresses;
     int code = resolve(flag, text, &addresses);
     if (code != 0) return code;

@@ -10,5 +10,7 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
     struct sockaddr_storage *bound, char *shown, size_t shown_size);
 /* Whether only this machine reaches it, and whether it stands for all addresses that the machine has. */
 int address_check(const char *flag, const char *text, bool *loopback_out, bool *wildcard_out);
+/* The setting of an address is absent, empty or "off". */
+bool address_is_off(const char *text);
 
 #endif

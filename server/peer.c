@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
@@ -35,11 +36,6 @@ struct peers {
     struct join_result joined;
 };
 
-static bool is_off(const char *text)
-{
-    return text == NULL || text[0] == '\0' || strcmp(text, "off") == 0;
-}
-
 static bool is_set(const char *text)
 {
     return text != NULL && text[0] != '\0';
@@ -63,33 +59,24 @@ static void warn_of_unseen(const char *path, struct bytes secret)
         "cluster-secret-file=%s", path);
 }
 
-/* As much as there is, up to SECRET_MAX; below 0: an error. */
-static ssize_t read_all(int fd, uint8_t *at)
-{
-    ssize_t size = 0, got;
-    while (size < SECRET_MAX && (got = read(fd, at + size, (size_t)(SECRET_MAX - size))) != 0) {
-        if (got > 0) size += got;
-        if (got < 0 && errno != EINTR) return -1;
-    }
-    return size;
-}
-
 /* The file's bytes without the line end; others must not be able to read it. */
 static int read_secret(const char *path, uint8_t *at, size_t *size_out)
 {
     struct stat status;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t got = fd < 0 || fstat(fd, &status) != 0 ? -1 : read_all(fd, at);
-    if (got < 0) server_complain("--cluster-secret-file %s cannot be read: %m", path);
+    size_t size = 0;
+    bool read =
+        fd >= 0 && fstat(fd, &status) == 0 && file_read_all(fd, at, SECRET_MAX, &size) == OK;
+    if (!read) server_complain("--cluster-secret-file %s cannot be read: %m", path);
     if (fd >= 0) close(fd);
-    if (got < 0) return EXIT_USAGE;
+    if (!read) return EXIT_USAGE;
     if (!is_private(&status)) {
         server_complain(
             "--cluster-secret-file %s can be read by other users; make it private: chmod 600 %s",
             path, path);
         return EXIT_USAGE;
     }
-    struct bytes secret = text_without_end(bytes_of(at, (size_t)got));
+    struct bytes secret = text_without_end(bytes_of(at, size));
     if (secret.size < SECRET_MIN) {
         server_complain("--cluster-secret-file %s must hold at least %d bytes; make one with: head "
                         "-c 32 /dev/urandom | base64 > %s",
@@ -140,7 +127,7 @@ int peer_open(struct server *server)
     int code = cut_seeds(server);
     if (code != 0) return code;
     snprintf(server->peer_text, sizeof server->peer_text, "off");
-    if (is_off(text)) {
+    if (address_is_off(text)) {
         if (!is_set(config->join)) return 0;
         server_complain(
             "--join %s needs --peer, the address other nodes reach this one by", config->join);
@@ -255,6 +242,14 @@ static int ask_to_join(struct server *server, struct join *join)
     }
 }
 
+static int write_identity(struct folder *folder, const struct folder_identity *identity)
+{
+    enum err err = folder_rewrite_identity(folder, identity);
+    if (err == OK) return 0;
+    server_complain("%s: who this node is cannot be written down: %s", folder->path, err_text(err));
+    return EXIT_FAILED;
+}
+
 static int join_cluster(struct server *server, struct folder *folder)
 {
     const struct server_config *config = &server->config;
@@ -270,27 +265,20 @@ static int join_cluster(struct server *server, struct folder *folder)
     memcpy(request.store_id, folder->identity.node_id, sizeof request.store_id);
     join_start(join, &server->io, &request);
     int code = ask_to_join(server, join);
-    server->peers->joined = join->result;
-    if (code == 0) {
-        struct folder_identity identity = folder->identity;
-        memcpy(identity.cluster_id, join->result.cluster_id, sizeof identity.cluster_id);
-        snprintf(identity.name, sizeof identity.name, "%s", join->result.name);
-        identity.ranges = join->result.ranges;
-        identity.node_number = join->result.number;
-        enum err err = folder_rewrite_identity(folder, &identity);
-        if (err == OK) {
-            folder->identity = identity;
-            log_info("joined", "cluster=%02x%02x%02x%02x number=%u name=%s", identity.cluster_id[0],
-                identity.cluster_id[1], identity.cluster_id[2], identity.cluster_id[3],
-                identity.node_number, identity.name);
-        } else {
-            server_complain(
-                "%s: who this node is cannot be written down: %s", folder->path, err_text(err));
-            code = EXIT_FAILED;
-        }
-    }
+    struct join_result *joined = &server->peers->joined;
+    *joined = join->result;
     free(join);
-    return code;
+    if (code != 0) return code;
+    struct folder_identity identity = folder->identity;
+    memcpy(identity.cluster_id, joined->cluster_id, sizeof identity.cluster_id);
+    snprintf(identity.name, sizeof identity.name, "%s", joined->name);
+    identity.ranges = joined->ranges;
+    identity.node_number = joined->number;
+    if (write_identity(folder, &identity) != 0) return EXIT_FAILED;
+    char cluster[9];
+    bytes_hex(bytes_of(identity.cluster_id, 4), cluster);
+    log_info("joined", "cluster=%s number=%u name=%s", cluster, joined->number, identity.name);
+    return 0;
 }
 
 static bool has_data(const struct folder *folder)
@@ -332,12 +320,5 @@ int peer_settle(struct server *server, struct folder *folder)
     /* a restored folder has the name of the node that sent the backup */
     if (is_set(server->config.name))
         snprintf(identity.name, sizeof identity.name, "%s", server->config.name);
-    enum err err = folder_rewrite_identity(folder, &identity);
-    if (err != OK) {
-        server_complain(
-            "%s: who this node is cannot be written down: %s", folder->path, err_text(err));
-        return EXIT_FAILED;
-    }
-    folder->identity = identity;
-    return 0;
+    return write_identity(folder, &identity);
 }

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/hash.h"
 #include "base/logger.h"
 #include "cluster/node/join.h"
@@ -106,14 +107,6 @@ static bool ask(struct server *server, const struct join_request *request, bool 
     return err == OK;
 }
 
-static bool sync_folder(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool done = fd >= 0 && fsync(fd) == 0;
-    if (fd >= 0) close(fd);
-    return done;
-}
-
 bool rejoin_unfinished(const struct folder *folder)
 {
     char aside[PATH_SIZE];
@@ -129,7 +122,7 @@ static bool set_aside(struct folder *folder, uint16_t number)
     snprintf(aside, sizeof aside, "%s/damaged-%u", folder->path, number);
     snprintf(witness, sizeof witness, "%s/witness", folder->path);
     if (mkdir(aside, 0700) != 0 && errno != EEXIST) return false;
-    if (!sync_folder(folder->path)) return false;
+    if (file_sync_folder(AT_FDCWD, folder->path) != OK) return false;
     snprintf(to, sizeof to, "%s/wal", aside);
     if (rename(folder->wal, to) != 0 && errno != ENOENT) return false;
     snprintf(to, sizeof to, "%s/db", aside);

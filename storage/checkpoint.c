@@ -151,14 +151,6 @@ double checkpoint_progress(const struct checkpoint *checkpoint)
     return total == 0 ? 0.0 : (double)atomic_load(&checkpoint->merged) / (double)total;
 }
 
-static enum err put_number(
-    const struct kv_ops *ops, struct kv_write *write, const char *name, uint64_t number)
-{
-    uint8_t bytes[8];
-    store_u64(bytes, number);
-    return ops->meta_put(write, name, bytes_of(bytes, sizeof bytes));
-}
-
 /* where a step got to; becomes the checkpoint's position once its transaction is committed */
 struct step {
     struct kv_write *write;
@@ -273,9 +265,9 @@ static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
         TRY(step_put_range(checkpoint, step));
     if (step->range < checkpoint->config.ranges) return OK;
     TRY(step_metas(checkpoint, step));
-    TRY(put_number(ops, step->write, META_APPLIED, checkpoint->job.lsn));
-    TRY(put_number(ops, step->write, META_PROMISED, checkpoint->job.promised));
-    TRY(put_number(ops, step->write, META_SEGMENT, checkpoint->job.segment));
+    TRY(meta_put_number(ops, step->write, META_APPLIED, 8, checkpoint->job.lsn));
+    TRY(meta_put_number(ops, step->write, META_PROMISED, 8, checkpoint->job.promised));
+    TRY(meta_put_number(ops, step->write, META_SEGMENT, 8, checkpoint->job.segment));
     step->finished = true;
     return OK;
 }
@@ -329,18 +321,11 @@ static enum err step_run(struct checkpoint *checkpoint)
     };
     memcpy(step.key, checkpoint->key, checkpoint->key_size);
     TRY(ops->write_begin(checkpoint->config.kv, &step.write));
-    enum err err = step_fill(checkpoint, &step);
-    if (err != OK) {
-        ops->abort(step.write);
-        return err;
-    }
-    err = ops->commit(step.write);
-    if (err == OK) {
-        atomic_store(&checkpoint->failing, false);
-        step_learn(checkpoint, OK); /* when the job is done, the owner may begin the next one */
-        step_publish(checkpoint, &step);
-    }
-    return err;
+    TRY(kv_finish(ops, step.write, step_fill(checkpoint, &step)));
+    atomic_store(&checkpoint->failing, false);
+    step_learn(checkpoint, OK); /* when the job is done, the owner may begin the next one */
+    step_publish(checkpoint, &step);
+    return OK;
 }
 
 enum err checkpoint_step(struct checkpoint *checkpoint)

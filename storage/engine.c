@@ -407,11 +407,9 @@ void engine_tick(struct engine *engine)
     if (!wal_in_flight(engine->wal)) wal_idle(engine->wal);
 }
 
-static enum err apply_effect(struct engine *engine, const struct effect *effect, uint64_t version)
+enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
+    const struct effect *effect, uint64_t version)
 {
-    struct memtable *memtable = engine->active.memtable;
-    if (effect->range > engine->config.ranges) return ERR_CORRUPT;
-    engine->range_applied[effect->range] = version;
     if (effect->kind == EFFECT_CLEAR_BUCKET)
         return memtable_clear_bucket(memtable, effect->range, effect->bucket);
 
@@ -427,8 +425,8 @@ static enum err apply_effect(struct engine *engine, const struct effect *effect,
         .flags = effect->flags,
     };
     TRY(memtable_put(memtable, effect->range, key, &value));
-    if (effect->expires_ms == 0) return OK;
-    return expiry_heap_add(&engine->active.expiry, effect->expires_ms, effect->range, key);
+    if (expiry == NULL || effect->expires_ms == 0) return OK;
+    return expiry_heap_add(expiry, effect->expires_ms, effect->range, key);
 }
 
 static void note_use(struct engine *engine)
@@ -454,7 +452,8 @@ enum err engine_apply_entry(
     struct effect effect;
     enum err err;
     while ((err = effect_next(&effects, &effect)) == OK) {
-        err = effect.range == range ? apply_effect(engine, &effect, index) : ERR_CORRUPT;
+        if (effect.range != range) return engine->failed = ERR_CORRUPT;
+        err = layer_apply(engine->active.memtable, &engine->active.expiry, &effect, index);
         if (err != OK) break;
         if (engine->image != NULL) image_on_effect(engine->image, &effect, index);
     }
@@ -547,11 +546,6 @@ struct wal *engine_wal(struct engine *engine)
 struct kv *engine_kv(struct engine *engine)
 {
     return engine->kv;
-}
-
-const struct kv_ops *engine_kv_ops(const struct engine *engine)
-{
-    return engine->config.kv;
 }
 
 lsn_t engine_checkpointed(const struct engine *engine)

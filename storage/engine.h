@@ -93,7 +93,6 @@ void engine_close(struct engine *engine, bool checkpoint);
 /* The engine's parts; they stay its own. */
 struct wal *engine_wal(struct engine *engine);
 struct kv *engine_kv(struct engine *engine);
-const struct kv_ops *engine_kv_ops(const struct engine *engine);
 /* Everything up to here is in the bottom store. */
 lsn_t engine_checkpointed(const struct engine *engine);
 

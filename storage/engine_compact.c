@@ -75,7 +75,8 @@ bool engine_is_compacting(const struct engine *engine)
         atomic_load(&engine->checkpoint.room_asked);
 }
 
-bool engine_wants_compaction(const struct kv_stats *stats)
+/* Whether an idle node gives disk space back. */
+static bool wants_compaction(const struct kv_stats *stats)
 {
     uint64_t taken = stats->used_bytes + stats->spare_bytes;
     return stats->spare_bytes >= SPARE_LEAST && stats->spare_bytes > taken / SPARE_PART;
@@ -109,5 +110,5 @@ void engine_compact_tick(struct engine *engine)
     struct kv_stats stats;
     ops->stats(engine->kv, &stats);
     /* if it cannot begin, there is another time */
-    if (engine_wants_compaction(&stats)) (void)!begin(engine, true);
+    if (wants_compaction(&stats)) (void)!begin(engine, true);
 }

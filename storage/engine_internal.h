@@ -39,7 +39,6 @@ struct engine {
     struct memtable
         *spare; /* emptied, with its pages: touching fresh ones costs more than an insert */
     struct checkpoint checkpoint;
-    bool checkpoint_ready;
     struct scrub scrub;
     struct compaction compaction;
     uint32_t compact_checkpoints; /* that are still to come before it */
@@ -89,6 +88,9 @@ enum err layer_open(struct engine *engine, struct layer *layer) MUST_CHECK;
 void layer_close(struct layer *layer);
 /* Memory of the layer; 0 if there is none. */
 size_t layer_bytes(const struct layer *layer);
+/* Applies an effect of the entry `version` to the memtable; with `expiry`, notes there when a new value expires. */
+enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
+    const struct effect *effect, uint64_t version) MUST_CHECK;
 /* Monotonic time. */
 uint64_t engine_now_ns(const struct engine *engine);
 /* The store can take no more checkpoints, whatever thread has found that out. */
@@ -107,8 +109,6 @@ void engine_publish(struct engine *engine);
 void engine_compact_tick(struct engine *engine);
 /* Also while room is still to be reserved anew after it. */
 bool engine_is_compacting(const struct engine *engine);
-/* Whether an idle node gives disk space back. */
-bool engine_wants_compaction(const struct kv_stats *stats);
 
 /* ---- engine_read.c ---- */
 

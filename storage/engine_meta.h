@@ -1,6 +1,9 @@
 #ifndef STORAGE_ENGINE_META_H
 #define STORAGE_ENGINE_META_H
 
+#include "storage/kv.h"
+#include "storage/range_meta.h"
+
 /* Names in the bottom store's meta database. Numbers are little-endian. */
 
 /* u64: every record up to this LSN is in the bottom store. During a checkpoint some later ones are too;
@@ -19,5 +22,17 @@
 /* u8 1: restored from a backup; the log is absent until the first start, which removes the mark by
  * writing 0. */
 #define META_LOG_ABSENT "log_absent"
+
+/* Numbers of `size` bytes, at most 8. An absent one is 0. One of another size is ERR_CORRUPT, never 0: the log would
+ * be read from a wrong place. */
+enum err meta_get_number(const struct kv_ops *ops, struct kv_read *read, const char *name,
+    size_t size, uint64_t *number_out) MUST_CHECK;
+enum err meta_put_number(const struct kv_ops *ops, struct kv_write *write, const char *name,
+    size_t size, uint64_t number) MUST_CHECK;
+/* The meta of a range; ERR_NOT_FOUND: none was ever written. */
+enum err meta_get_range(const struct kv_ops *ops, struct kv_read *read, uint32_t range,
+    struct range_meta *meta_out) MUST_CHECK;
+enum err meta_put_range(const struct kv_ops *ops, struct kv_write *write, uint32_t range,
+    const struct range_meta *meta) MUST_CHECK;
 
 #endif

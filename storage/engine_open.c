@@ -15,37 +15,22 @@ enum {
     CLOSE_ATTEMPTS = 3,
 };
 
-/* Absent: 0. What is there and is no number is damage, and never 0: the log would be read from a wrong place. */
 static enum err meta_number(
     struct engine *engine, const char *name, size_t size, uint64_t *number_out)
 {
-    struct bytes value;
-    uint8_t number[8] = {0};
-    *number_out = 0;
-    enum err err = engine->config.kv->meta_get(engine->read, name, &value);
-    if (err == ERR_NOT_FOUND) return OK;
-    if (err == OK && value.size != size) err = ERR_CORRUPT;
-    if (err == OK) memcpy(number, value.at, size);
-    *number_out = load_u64(number);
-    return err;
+    return meta_get_number(engine->config.kv, engine->read, name, size, number_out);
 }
 
 /* Says whose store it is and how many ranges it has. */
 static enum err meta_create(struct engine *engine)
 {
     const struct kv_ops *ops = engine->config.kv;
-    uint8_t ranges[4];
-    store_u32(ranges, engine->config.ranges + 1);
     struct kv_write *write;
     ops->read_reset(engine->read);
     TRY(ops->write_begin(engine->kv, &write));
     enum err err = ops->meta_put(write, META_STORE, bytes_of(engine->config.store_id, 16));
-    if (err == OK) err = ops->meta_put(write, META_RANGES, bytes_of(ranges, sizeof ranges));
-    if (err != OK) {
-        ops->abort(write);
-        return err;
-    }
-    TRY(ops->commit(write));
+    if (err == OK) err = meta_put_number(ops, write, META_RANGES, 4, engine->config.ranges + 1);
+    TRY(kv_finish(ops, write, err));
     return ops->read_renew(engine->read);
 }
 
@@ -211,13 +196,9 @@ static void on_durable(void *ctx, lsn_t lsn)
 static enum err clear_log_absent(struct engine *engine)
 {
     const struct kv_ops *ops = engine->config.kv;
-    uint8_t zero = 0;
     struct kv_write *write;
     TRY(ops->write_begin(engine->kv, &write));
-    enum err err = ops->meta_put(write, META_LOG_ABSENT, bytes_of(&zero, 1));
-    if (err == OK) return ops->commit(write);
-    ops->abort(write);
-    return err;
+    return kv_finish(ops, write, meta_put_number(ops, write, META_LOG_ABSENT, 1, 0));
 }
 
 static uint64_t slot_size(const struct engine *engine)
@@ -265,11 +246,9 @@ static void engine_free(struct engine *engine)
     if (engine->wal != NULL) wal_close(engine->wal);
     sources_free(engine->sources);
     sinks_free(engine->sinks);
-    if (engine->checkpoint_ready) {
-        compaction_deinit(&engine->compaction);
-        scrub_deinit(&engine->scrub);
-        checkpoint_deinit(&engine->checkpoint);
-    }
+    compaction_deinit(&engine->compaction);
+    scrub_deinit(&engine->scrub);
+    checkpoint_deinit(&engine->checkpoint);
     layer_close(&engine->active);
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
@@ -283,9 +262,9 @@ static void engine_free(struct engine *engine)
     free(engine);
 }
 
-static struct streams_config streams_config(const struct engine *engine)
+static enum err open_streams(struct engine *engine)
 {
-    return (struct streams_config){
+    struct streams_config config = {
         .ops = engine->config.kv,
         .kv = engine->kv,
         .table = engine->table,
@@ -295,11 +274,6 @@ static struct streams_config streams_config(const struct engine *engine)
         .wake_ctx = engine->config.wake_ctx,
         .wake = engine->config.wake,
     };
-}
-
-static enum err open_streams(struct engine *engine)
-{
-    struct streams_config config = streams_config(engine);
     TRY(sources_new(&config, &engine->sources));
     return sinks_new(&config, &engine->sinks);
 }
@@ -341,7 +315,6 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
         .wake = config->wake,
     };
     TRY(checkpoint_init(&engine->checkpoint, &checkpoint_config));
-    engine->checkpoint_ready = true;
     compaction_init(&engine->compaction, ops, engine->kv);
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
     TRY(open_streams(engine));

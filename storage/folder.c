@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "storage/cut_off.h"
 #include "storage/folder_text.h"
 
@@ -54,14 +55,7 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
         return err;
     }
     size_t size = 0;
-    ssize_t got = 1;
-    while (size < sizeof text && got != 0) {
-        got = read(fd, text + size, sizeof text - size);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0) break;
-        size += (size_t)got;
-    }
-    enum err err = got < 0 ? err_from_errno(errno) : OK;
+    enum err err = file_read_all(fd, text, sizeof text, &size);
     close(fd);
     if (err != OK) {
         snprintf(detail, detail_size, "%s/identity cannot be read: %s.", path, err_text(err));
@@ -89,7 +83,7 @@ enum err folder_read_identity(
     const char *path, struct folder_identity *identity_out, char *detail, size_t detail_size)
 {
     if (detail_size > 0) detail[0] = 0;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) {
         enum err err = err_from_errno(errno);
         snprintf(detail, detail_size, "%s cannot be opened: %s.", path, strerror(errno));
@@ -101,18 +95,6 @@ enum err folder_read_identity(
             "%s has no identity file: it is not a Duramen data folder, or the file is lost.", path);
     close(fd);
     return err;
-}
-
-static enum err write_all(int fd, const char *at, size_t size)
-{
-    while (size > 0) {
-        ssize_t wrote = write(fd, at, size);
-        if (wrote < 0 && errno == EINTR) continue;
-        if (wrote < 0) return err_from_errno(errno);
-        at += wrote;
-        size -= (size_t)wrote;
-    }
-    return OK;
 }
 
 static enum err make_subfolder(int folder_fd, const char *name)
@@ -130,7 +112,7 @@ static enum err replace_file(int folder_fd, const char *name, const char *text, 
     (void)unlinkat(folder_fd, fresh, 0);
     int fd = openat(folder_fd, fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) return err_from_errno(errno);
-    enum err err = write_all(fd, text, size);
+    enum err err = file_write_all(fd, bytes_of(text, size));
     if (err == OK && fsync(fd) != 0) err = err_from_errno(errno);
     if (close(fd) != 0 && err == OK) err = err_from_errno(errno);
     if (err == OK && renameat(folder_fd, fresh, folder_fd, name) != 0) err = err_from_errno(errno);
@@ -146,7 +128,7 @@ static enum err replace_in_turn(int folder_fd, const char *name, const char *tex
     snprintf(other, sizeof other, "%s.new", name);
     int fd = openat(folder_fd, other, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) return err_from_errno(errno);
-    enum err err = write_all(fd, text, size);
+    enum err err = file_write_all(fd, bytes_of(text, size));
     if (err == OK && (ftruncate(fd, (off_t)size) != 0 || fsync(fd) != 0))
         err = err_from_errno(errno);
     close(fd);
@@ -163,7 +145,7 @@ static enum err overwrite_file(int folder_fd, const char *name, const char *text
 {
     int fd = openat(folder_fd, name, O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) return ERR_FULL;
-    enum err err = write_all(fd, text, size);
+    enum err err = file_write_all(fd, bytes_of(text, size));
     if (err == OK && fsync(fd) != 0) err = err_from_errno(errno);
     close(fd);
     return err;
@@ -181,7 +163,7 @@ static enum err write_identity(int folder_fd, const struct folder_identity *iden
 
 enum err folder_write_identity(const char *path, const struct folder_identity *identity)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return err_from_errno(errno);
     enum err err = write_identity(fd, identity);
     close(fd);
@@ -210,7 +192,7 @@ enum err folder_raise_format(struct folder *folder)
     if (identity.format >= FOLDER_FORMAT) return OK;
     identity.format = FOLDER_FORMAT;
     size_t size = folder_identity_encode(text, &identity);
-    int fd = open(folder->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, folder->path);
     if (fd < 0) return err_from_errno(errno);
     enum err err = replace_file(fd, "identity", text, size);
     if (err == ERR_FULL) err = overwrite_file(fd, "identity", text, size);
@@ -229,7 +211,7 @@ static enum err make_new(int folder_fd)
 
 enum err folder_set_new(struct folder *folder, bool new)
 {
-    int fd = open(folder->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, folder->path);
     if (fd < 0) return err_from_errno(errno);
     enum err err = OK;
     if (new)
@@ -263,7 +245,7 @@ static enum err incarnation_read(int folder_fd, struct start_history *history_ou
 
 enum err folder_check_incarnation(const char *path)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return err_from_errno(errno);
     struct start_history history;
     enum err err = incarnation_read(fd, &history);
@@ -286,7 +268,7 @@ static enum err count_start(int folder_fd, struct start_history *history_out)
 
 enum err folder_count_start(struct folder *folder, struct start_history *history_out)
 {
-    int fd = open(folder->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, folder->path);
     if (fd < 0) return err_from_errno(errno);
     enum err err = count_start(fd, history_out);
     close(fd);
@@ -299,7 +281,7 @@ enum err folder_count_start(struct folder *folder, struct start_history *history
 static enum err look_around(
     int folder_fd, char *foreign, size_t foreign_size, bool *lost_out, bool *moved_out)
 {
-    int fd = openat(folder_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(folder_fd, ".");
     DIR *folder = fd < 0 ? NULL : fdopendir(fd);
     if (folder == NULL) {
         enum err err = err_from_errno(errno);
@@ -340,7 +322,7 @@ enum err folder_check_empty(const char *path)
 {
     char foreign[256];
     bool lost, moved;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return errno == ENOTDIR ? ERR_EXISTS : err_from_errno(errno);
     enum err err = look_around(fd, foreign, sizeof foreign, &lost, &moved);
     close(fd);
@@ -360,11 +342,7 @@ static enum err sync_parent(const char *path)
         snprintf(parent, sizeof parent, ".");
     else
         snprintf(parent, sizeof parent, "%.*s", (int)size, path);
-    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return err_from_errno(errno);
-    enum err err = fsync(fd) == 0 ? OK : err_from_errno(errno);
-    close(fd);
-    return err;
+    return file_sync_folder(AT_FDCWD, parent);
 }
 
 static enum err take_lock(
@@ -419,7 +397,7 @@ enum err folder_clear_restore(const char *path)
 {
     char foreign[256];
     bool lost, moved;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return err_from_errno(errno);
     enum err err = look_around(fd, foreign, sizeof foreign, &lost, &moved);
     if (err == OK && !lost && foreign[0] == 0) cut_off_remove(fd, "", moved);
@@ -467,7 +445,7 @@ static enum err create(int folder_fd, const char *path, const struct folder_iden
 static enum err open_path(
     const char *path, bool existing, int *fd_out, char *detail, size_t detail_size)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0 && errno == ENOENT && !existing) {
         if (mkdir(path, 0700) != 0 && errno != EEXIST) {
             enum err err = err_from_errno(errno);
@@ -476,7 +454,7 @@ static enum err open_path(
                                 : "check the permissions of the folder above it");
             return errno == EROFS ? ERR_PERMISSION : err;
         }
-        fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = file_open_folder(AT_FDCWD, path);
     }
     if (fd < 0) {
         enum err err = errno == ENOTDIR ? ERR_MISMATCH : err_from_errno(errno);
@@ -522,21 +500,27 @@ static enum err recognise(int fd, const char *path, bool existing,
     return OK;
 }
 
+bool folder_init(struct folder *folder, const char *path)
+{
+    *folder = (struct folder){.lock_fd = -1};
+    if (path[0] == 0 || strlen(path) >= sizeof folder->path) return false;
+    snprintf(folder->path, sizeof folder->path, "%s", path);
+    snprintf(folder->wal, sizeof folder->wal, "%s/wal", path);
+    snprintf(folder->db, sizeof folder->db, "%s/db", path);
+    return true;
+}
+
 enum err folder_open(const char *path, bool existing, const struct folder_identity *wanted,
     struct folder *folder_out, char *detail, size_t detail_size)
 {
     ASSERT(detail_size > 0);
     detail[0] = 0;
-    struct folder folder = {.lock_fd = -1};
-    if (path[0] == 0 || strlen(path) >= sizeof folder.path) {
+    struct folder folder;
+    if (!folder_init(&folder, path)) {
         snprintf(detail, detail_size, "The path of the data folder is %s; choose another.",
             path[0] == 0 ? "empty" : "too long");
         return ERR_INVALID;
     }
-    snprintf(folder.path, sizeof folder.path, "%s", path);
-    snprintf(folder.wal, sizeof folder.wal, "%s/wal", path);
-    snprintf(folder.db, sizeof folder.db, "%s/db", path);
-
     int fd = -1;
     TRY(open_path(path, existing, &fd, detail, detail_size));
     /* Before the lock, because making the lock file already would change somebody else's folder. */

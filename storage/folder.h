@@ -41,6 +41,8 @@ struct folder {
     bool new; /* nothing was ever served from it */
 };
 
+/* Fills in the paths of a folder that is not open. False: `path` is empty or too long. */
+bool folder_init(struct folder *folder, const char *path);
 /* Opens (creating if absent or empty, unless `existing`) and locks. On failure *detail is one
  * sentence that says what to do: ERR_BUSY (another process), ERR_MISMATCH (not our folder, or of a newer version),
  * ERR_PERMISSION, ERR_CORRUPT, ERR_NOT_FOUND. `wanted` gives name ("": one is made up) and ranges for creation;

@@ -17,12 +17,6 @@ static const char incarnation_line[] = "duramen incarnation\n";
 
 enum { CRC_LINE = 13 }; /* "crc 01234567\n" */
 
-static void to_hex(char *at, const uint8_t *bytes, size_t size)
-{
-    for (size_t i = 0; i < size; i++)
-        snprintf(at + 2 * i, 3, "%02x", bytes[i]);
-}
-
 static int hex_digit(char c)
 {
     if (c >= '0' && c <= '9') return c - '0';
@@ -58,9 +52,9 @@ size_t folder_identity_encode(char *at, const struct folder_identity *identity)
 {
     ASSERT(folder_name_valid(identity->name));
     char cluster[33], node[33], restored[33];
-    to_hex(cluster, identity->cluster_id, 16);
-    to_hex(node, identity->node_id, 16);
-    to_hex(restored, identity->restored_from, 16);
+    bytes_hex(bytes_of(identity->cluster_id, 16), cluster);
+    bytes_hex(bytes_of(identity->node_id, 16), node);
+    bytes_hex(bytes_of(identity->restored_from, 16), restored);
     int size = snprintf(at, FOLDER_IDENTITY_MAX,
         "%sformat %" PRIu32 "\ncluster %s\nnode %s\nname %s\nranges %" PRIu32 "\nnumber %u"
         "\nrestored_from %s %" PRIu64 "\n",

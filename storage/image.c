@@ -75,18 +75,11 @@ bool image_has(const struct image *image, uint16_t range)
     return !image->replaced[range];
 }
 
-static void add_count(void *ctx, uint16_t bucket, uint64_t count)
-{
-    uint64_t *sum = ctx;
-    (void)bucket;
-    *sum += count;
-}
-
 uint64_t image_estimate(const struct image *image, uint16_t range)
 {
     uint64_t sum = 0;
     const struct kv_ops *ops = image->engine->config.kv;
-    if (ops->counts(image->read, range, add_count, &sum) != OK) sum = 0;
+    if (ops->counts(image->read, range, kv_add_count, &sum) != OK) sum = 0;
     uint64_t later = memtable_range_count(image->later, range);
     return sum > later ? sum : later; /* most of what is written again was there before */
 }
@@ -102,28 +95,11 @@ void image_on_seal(struct image *image)
     if (image->later == NULL) image->failed = ERR_NOMEM;
 }
 
-static enum err follow(struct image *image, const struct effect *effect, uint64_t version)
-{
-    if (effect->kind == EFFECT_CLEAR_BUCKET)
-        return memtable_clear_bucket(image->later, effect->range, effect->bucket);
-    uint8_t stored[KEY_SIZE_MAX_STORED];
-    struct bytes key = effect_stored_key(stored, effect->bucket, effect->key);
-    if (effect->kind == EFFECT_DELETE)
-        return memtable_delete(image->later, effect->range, key, version);
-    struct value value = {
-        .bytes = effect->value,
-        .expires_ms = effect->expires_ms,
-        .version = version,
-        .flags = effect->flags,
-    };
-    return memtable_put(image->later, effect->range, key, &value);
-}
-
 void image_on_effect(struct image *image, const struct effect *effect, uint64_t version)
 {
     if (image->later == NULL || image->failed != OK) return;
     if (image->fixed) return;
-    image->failed = follow(image, effect, version);
+    image->failed = layer_apply(image->later, NULL, effect, version);
     if (image->failed == OK && memtable_bytes(image->later) > image->engine->config.memory)
         image->failed = ERR_FULL;
 }

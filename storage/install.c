@@ -81,12 +81,7 @@ static enum err in_transaction(const struct streams_config *config,
     do {
         err = config->ops->write_begin(config->kv, &write);
         if (err != OK) break;
-        err = fill(ctx, write);
-        if (err == OK) {
-            err = config->ops->commit(write);
-        } else {
-            config->ops->abort(write);
-        }
+        err = kv_finish(config->ops, write, fill(ctx, write));
         range_table_outcome(config->table, err == OK);
     } while (err == ERR_AGAIN); /* the map has grown, or room was found */
     if (err == OK && committed != NULL) committed(ctx);

@@ -164,6 +164,21 @@ struct kv_ops {
 
 extern const struct kv_ops kv_lmdb;
 
+/* Ends a write transaction whose calls came to `err`: commits it if that is OK, else aborts it and returns `err`. */
+static inline enum err kv_finish(const struct kv_ops *ops, struct kv_write *write, enum err err)
+{
+    if (err == OK) return ops->commit(write);
+    ops->abort(write);
+    return err;
+}
+
+/* For counts(): adds all of them to the uint64_t at `sum`. */
+static inline void kv_add_count(void *sum, uint16_t bucket, uint64_t count)
+{
+    (void)bucket;
+    *(uint64_t *)sum += count;
+}
+
 /* The stored form of a value (docs/formats/store.md):
  *   u32 crc32c over (u16 range, key, everything after this field) | u8 flags | u8 options |
  *   u48 version | [i64 expires_ms, if bit 0 of options] | bytes

@@ -90,18 +90,12 @@ static void check_count(struct walk *walk)
         walk->range, walk->bucket, walk->counted_bucket, count);
 }
 
-static void add_count(void *ctx, uint16_t bucket, uint64_t count)
-{
-    (void)bucket;
-    *(uint64_t *)ctx += count;
-}
-
 /* Buckets whose keys are all gone were not met by the walk: they show in the sum of all counts. */
 static void check_counts(struct walk *walk)
 {
     struct kv_check *check = walk->check;
     uint64_t total = 0;
-    enum err err = check->ops->counts(check->read, walk->range, add_count, &total);
+    enum err err = check->ops->counts(check->read, walk->range, kv_add_count, &total);
     if (err == OK && total == walk->counted) return;
     found(check, true, "range %u has %" PRIu64 " keys, but its counts say %" PRIu64, walk->range,
         walk->counted, total);

@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "storage/kv_lmdb_internal.h"
 
@@ -824,7 +825,7 @@ static enum err folder_prepare(struct kv *kv, const struct kv_config *config)
     if (kv->folder == NULL) return ERR_NOMEM;
     bool make = config->create && !config->read_only;
     if (make && mkdir(config->folder, 0700) != 0 && errno != EEXIST) return err_from_errno(errno);
-    kv->folder_fd = open(config->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    kv->folder_fd = file_open_folder(AT_FDCWD, config->folder);
     if (kv->folder_fd < 0) return err_from_errno(errno);
     if (flock(kv->folder_fd, LOCK_EX | LOCK_NB) != 0)
         return errno == EWOULDBLOCK ? ERR_BUSY : err_from_errno(errno);
@@ -854,11 +855,8 @@ static void lmdb_close(struct kv *kv)
 /* After a power cut the names of its files must be there, and its own. */
 static enum err sync_names(const struct kv *kv)
 {
-    int parent = openat(kv->folder_fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err =
-        parent < 0 || fsync(kv->folder_fd) != 0 || fsync(parent) != 0 ? err_from_errno(errno) : OK;
-    if (parent >= 0) close(parent);
-    return err;
+    return fsync(kv->folder_fd) == 0 ? file_sync_folder(kv->folder_fd, "..")
+                                     : err_from_errno(errno);
 }
 
 static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/array.h"
 #include "storage/fault.h"
 #include "storage/kv.h"
 #include "storage/lmdb_pages.h"
@@ -66,9 +67,7 @@ struct kv_write {
     struct range_write **ranges; /* by id; allocated at first use, kept */
     uint16_t *touched; /* ids of the ranges with a cursor */
     size_t touched_count;
-    struct count_change *changes; /* in order of time */
-    size_t change_count;
-    size_t change_capacity;
+    ARRAY(struct count_change) changes; /* in order of time */
 };
 
 struct kv {

@@ -26,7 +26,7 @@ static void write_forget(struct kv_write *write)
     for (size_t i = 0; i < write->touched_count; i++)
         write->ranges[write->touched[i]]->cursor = NULL; /* closed with the transaction */
     write->touched_count = 0;
-    write->change_count = 0;
+    write->changes.count = 0;
     write->expiry = NULL;
     write->swept = false;
     write->txn = NULL;
@@ -322,15 +322,9 @@ static int sums_write(struct kv_write *write)
 
 static int changes_add(struct kv_write *write, uint16_t range, uint16_t bucket, int64_t by)
 {
-    if (write->change_count == write->change_capacity) {
-        size_t capacity = write->change_capacity == 0 ? 64 : write->change_capacity * 2;
-        struct count_change *changes = realloc(write->changes, capacity * sizeof *changes);
-        if (changes == NULL) return ENOMEM;
-        write->changes = changes;
-        write->change_capacity = capacity;
-    }
-    write->changes[write->change_count++] =
-        (struct count_change){.range = range, .bucket = bucket, .by = by};
+    struct count_change *change = ARRAY_ADD(&write->changes);
+    if (change == NULL) return ENOMEM;
+    *change = (struct count_change){.range = range, .bucket = bucket, .by = by};
     return MDB_SUCCESS;
 }
 
@@ -674,10 +668,10 @@ static int counts_drop(struct kv_write *write, uint16_t range)
     struct range_write *state = write->ranges[range];
     state->keys = state->expiring = 0;
     size_t kept = 0;
-    for (size_t i = 0; i < write->change_count; i++) {
-        if (write->changes[i].range != range) write->changes[kept++] = write->changes[i];
+    for (size_t i = 0; i < write->changes.count; i++) {
+        if (write->changes.at[i].range != range) write->changes.at[kept++] = write->changes.at[i];
     }
-    write->change_count = kept;
+    write->changes.count = kept;
     MDB_cursor *cursor;
     int code = mdb_cursor_open(write->txn, write->kv->counts, &cursor);
     if (code != MDB_SUCCESS) return code;
@@ -770,8 +764,8 @@ static int counts_write(struct kv_write *write)
         if (code == MDB_SUCCESS) code = count_store(write, range, NULL, state->expiring);
         state->expiring = 0;
     }
-    for (size_t i = 0; i < write->change_count && code == MDB_SUCCESS; i++) {
-        const struct count_change *change = &write->changes[i];
+    for (size_t i = 0; i < write->changes.count && code == MDB_SUCCESS; i++) {
+        const struct count_change *change = &write->changes.at[i];
         code = count_store(write, change->range, &change->bucket, change->by);
     }
     return code;
@@ -801,5 +795,5 @@ void lmdb_write_free(struct kv_write *write)
         free(write->ranges[range]);
     free(write->ranges);
     free(write->touched);
-    free(write->changes);
+    free(write->changes.at);
 }

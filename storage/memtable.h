@@ -46,9 +46,6 @@ void memtable_reset(struct memtable *memtable, size_t keep);
  * ERR_NOMEM leaves it unchanged. */
 enum err memtable_put(struct memtable *memtable, uint16_t range, struct bytes key,
     const struct value *value) MUST_CHECK;
-/* Prefetches the memory that a put or get of the key will read first. Call it for several keys in advance,
- * so that their cache misses overlap. */
-void memtable_prefetch(const struct memtable *memtable, uint16_t range, struct bytes key);
 /* Records that the key is deleted, whatever older layers have. ERR_NOMEM leaves the memtable unchanged. */
 enum err memtable_delete(
     struct memtable *memtable, uint16_t range, struct bytes key, uint64_t version) MUST_CHECK;

@@ -1,6 +1,5 @@
 #include "storage/range_table.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -34,13 +33,9 @@ enum err range_table_load(struct range_table *table, const struct kv_ops *ops, s
 {
     for (uint32_t range = 0; range < table->ranges; range++) {
         struct range_slot *slot = &table->slots[range];
-        char name[32];
-        struct bytes bytes;
-        snprintf(name, sizeof name, META_RANGE_FORMAT, range);
-        enum err err = ops->meta_get(read, name, &bytes);
+        enum err err = meta_get_range(ops, read, range, &slot->stored);
         if (err == ERR_NOT_FOUND) continue;
         TRY(err);
-        TRY(range_meta_decode(bytes, &slot->stored));
         slot->wanted = slot->stored;
         slot->in_store = true;
     }
@@ -104,11 +99,7 @@ enum err range_table_write_as(struct range_table *table, const struct kv_ops *op
     struct range_slot *slot = &table->slots[range];
     const struct range_meta *now = slot->touched ? &slot->written : &slot->stored;
     if (same(now, meta)) return OK;
-    uint8_t encoded[RANGE_META_BYTES_MAX];
-    size_t size = range_meta_encode(encoded, meta);
-    char name[32];
-    snprintf(name, sizeof name, META_RANGE_FORMAT, range);
-    TRY(ops->meta_put(write, name, bytes_of(encoded, size)));
+    TRY(meta_put_range(ops, write, range, meta));
     slot->written = *meta;
     slot->touched = true;
     return OK;

@@ -1,7 +1,6 @@
 #include "storage/snapshot.h"
 
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -61,11 +60,7 @@ struct sources {
 static enum err usable(struct snapshot *snapshot, struct range_meta *meta_out)
 {
     const struct kv_ops *ops = snapshot->sources->config.ops;
-    char name[32];
-    struct bytes bytes;
-    snprintf(name, sizeof name, META_RANGE_FORMAT, snapshot->range);
-    TRY(ops->meta_get(snapshot->read, name, &bytes));
-    TRY(range_meta_decode(bytes, meta_out));
+    TRY(meta_get_range(ops, snapshot->read, snapshot->range, meta_out));
     return (meta_out->flags & RANGE_META_INSTALLING) != 0 ? ERR_CLOSED : OK;
 }
 

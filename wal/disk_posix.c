@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "base/thread.h"
 #include "wal/disk_files.h"
 
@@ -175,7 +176,7 @@ static enum err files_list(
 {
     struct disk_files *files = ctx;
     /* A descriptor of its own: the position in a folder belongs to the open file. */
-    int fd = openat(files->folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(files->folder, ".");
     if (fd < 0) return err_from_errno(errno);
     DIR *folder = fdopendir(fd);
     if (folder == NULL) {
@@ -217,14 +218,9 @@ enum err disk_files_init(struct disk_files *files, const char *folder, bool dire
     atomic_init(&files->sync_by_write, direct);
     bool made = mkdir(folder, 0700) == 0;
     if (!made && errno != EEXIST) return err_from_errno(errno);
-    files->folder = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    files->folder = file_open_folder(AT_FDCWD, folder);
     if (files->folder < 0) return err_from_errno(errno);
-    if (!made) return OK;
-    int parent = openat(files->folder, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = parent < 0 || fsync(parent) != 0 ? err_from_errno(errno) : OK;
-    if (parent >= 0) {
-        (void)close(parent);
-    }
+    enum err err = made ? file_sync_folder(files->folder, "..") : OK;
     if (err != OK) {
         (void)close(files->folder);
     }

@@ -240,15 +240,10 @@ enum err backup_part_next(struct backup_part *part, struct buffer *block_out)
     return err;
 }
 
-void backup_part_stop(struct backup_part *part)
-{
-    thread_ask_stop(&part->thread);
-}
-
 bool backup_part_close(struct backup_part *part, bool wait)
 {
     if (part->thread.started) {
-        backup_part_stop(part);
+        thread_ask_stop(&part->thread);
         thread_lock(&part->thread);
         bool ended = part->ended;
         thread_unlock(&part->thread);

@@ -30,8 +30,6 @@ enum err backup_part_open(
 /* The next block: `block_out`, which is empty, gets it and its memory. ERR_AGAIN: not yet, wake() follows;
  * ERR_NOT_FOUND: there are no more; else why it failed (ERR_CORRUPT: a damaged value). */
 enum err backup_part_next(struct backup_part *part, struct buffer *block_out) MUST_CHECK;
-/* Asks the thread to end, which may take as long as a block. */
-void backup_part_stop(struct backup_part *part);
 /* Frees the part if the thread has ended, or `wait`s for that. False: it has not. */
 bool backup_part_close(struct backup_part *part, bool wait) MUST_CHECK;
 

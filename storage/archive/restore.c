@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "base/hash.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
@@ -85,18 +86,11 @@ static enum err damaged(struct reader *reader, uint64_t offset, const char *what
 /* Exactly `size` bytes; ERR_TRUNCATED at the end of the file. */
 static enum err read_bytes(struct reader *reader, void *to, size_t size)
 {
-    uint8_t *at = to;
-    while (size > 0) {
-        ssize_t got = read(reader->fd, at, size);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0)
-            return explain(reader, err_from_errno(errno), "cannot be read (%s).", strerror(errno));
-        if (got == 0) return ERR_TRUNCATED;
-        at += got;
-        size -= (size_t)got;
-        reader->offset += (uint64_t)got;
-    }
-    return OK;
+    size_t got = 0;
+    enum err err = file_read_all(reader->fd, to, size, &got);
+    if (err != OK) return explain(reader, err, "cannot be read (%s).", strerror(errno));
+    reader->offset += got;
+    return got == size ? OK : ERR_TRUNCATED;
 }
 
 static enum err read_stored(struct reader *reader, size_t size)
@@ -344,40 +338,9 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .bytes = reader->offset,
         .checksum = reader->codec.chain,
     };
-    for (int i = 0; i < 16; i++)
-        snprintf(info_out->cluster_id + 2 * i, 3, "%02x", reader->header.cluster_id[i]);
+    bytes_hex(bytes_of(reader->header.cluster_id, 16), info_out->cluster_id);
     memcpy(info_out->name, reader->header.name, sizeof info_out->name);
     info_out->nodes = count_nodes(reader);
-}
-
-static enum err verify(const char *file, void (*progress)(void *ctx, uint64_t done, uint64_t total),
-    void *ctx, struct backup_info *info_out, char *detail, size_t detail_size)
-{
-    struct reader reader;
-    struct sink sink = {.progress = progress, .progress_ctx = ctx};
-    enum err err = reader_open(&reader, file, detail, detail_size);
-    if (err == OK) err = read_all(&reader, &sink);
-    if (err == OK) fill_info(&reader, info_out);
-    reader_close(&reader);
-    return err;
-}
-
-enum err backup_verify(
-    const char *file, struct backup_info *info_out, char *detail, size_t detail_size)
-{
-    return verify(file, NULL, NULL, info_out, detail, detail_size);
-}
-
-enum err backup_read(const char *file, enum err (*entries)(void *ctx, struct bytes raw), void *ctx,
-    struct backup_info *info_out, char *detail, size_t detail_size)
-{
-    struct reader reader;
-    struct sink sink = {.ctx = ctx, .batch = entries};
-    enum err err = reader_open(&reader, file, detail, detail_size);
-    if (err == OK) err = read_all(&reader, &sink);
-    if (err == OK) fill_info(&reader, info_out);
-    reader_close(&reader);
-    return err;
 }
 
 /* The new store while it is filled. */
@@ -430,14 +393,6 @@ static enum err put_entries(struct target *target, struct kv_write *write)
     }
 }
 
-static enum err put_number(
-    struct target *target, struct kv_write *write, const char *name, uint64_t number)
-{
-    uint8_t bytes[8];
-    store_u64(bytes, number);
-    return target->ops->meta_put(write, name, bytes_of(bytes, sizeof bytes));
-}
-
 /* The node that starts on it has the old cluster's time, or keys would live longer than they had left, and what is
  * numbered by the time would go back. */
 static enum err put_range(struct target *target, struct kv_write *write, uint32_t id,
@@ -451,11 +406,7 @@ static enum err put_range(struct target *target, struct kv_write *write, uint32_
         .time_ms = time_ms,
         .flags = RANGE_META_GENESIS,
     };
-    char name[32];
-    uint8_t encoded[RANGE_META_BYTES_MAX];
-    snprintf(name, sizeof name, META_RANGE_FORMAT, id);
-    size_t size = range_meta_encode(encoded, &meta);
-    return target->ops->meta_put(write, name, bytes_of(encoded, size));
+    return meta_put_range(target->ops, write, id, &meta);
 }
 
 static enum err put_ranges(
@@ -476,14 +427,13 @@ static enum err put_meta(struct target *target, struct kv_write *write, const ui
     const struct reader *reader)
 {
     lsn_t lsn = reader->header.lsn;
-    uint8_t ranges[4], absent = 1;
-    store_u32(ranges, target->config.ranges);
-    TRY(target->ops->meta_put(write, META_STORE, bytes_of(node_id, 16)));
-    TRY(target->ops->meta_put(write, META_RANGES, bytes_of(ranges, sizeof ranges)));
-    TRY(target->ops->meta_put(write, META_LOG_ABSENT, bytes_of(&absent, 1)));
+    const struct kv_ops *ops = target->ops;
+    TRY(ops->meta_put(write, META_STORE, bytes_of(node_id, 16)));
+    TRY(meta_put_number(ops, write, META_RANGES, 4, target->config.ranges));
+    TRY(meta_put_number(ops, write, META_LOG_ABSENT, 1, 1));
     TRY(put_ranges(target, write, reader));
-    TRY(put_number(target, write, META_PROMISED, lsn));
-    return put_number(target, write, META_APPLIED, lsn);
+    TRY(meta_put_number(ops, write, META_PROMISED, 8, lsn));
+    return meta_put_number(ops, write, META_APPLIED, 8, lsn);
 }
 
 /* The store gets a last range, for the node's own records. */
@@ -506,11 +456,7 @@ static enum err flush_batch(struct target *target)
         struct kv_write *write;
         err = target->ops->write_begin(target->kv, &write);
         if (err != OK) continue;
-        err = put_entries(target, write);
-        if (err == OK)
-            err = target->ops->commit(write);
-        else
-            target->ops->abort(write);
+        err = kv_finish(target->ops, write, put_entries(target, write));
         if (err == ERR_MISMATCH && target->local == 0) {
             TRY(add_local(target));
             err = ERR_AGAIN;
@@ -528,13 +474,6 @@ static enum err on_batch(void *ctx, struct bytes raw)
     return target->batch.size >= BATCH_BYTES ? flush_batch(target) : OK;
 }
 
-static void add_count(void *ctx, uint16_t bucket, uint64_t count)
-{
-    uint64_t *sum = ctx;
-    (void)bucket;
-    *sum += count;
-}
-
 /* The store has what it was given. */
 static enum err count_entries(struct target *target, struct reader *reader)
 {
@@ -543,7 +482,7 @@ static enum err count_entries(struct target *target, struct reader *reader)
     TRY(target->ops->read_begin(target->kv, &read));
     enum err err = OK;
     for (uint32_t range = 0; range < target->config.ranges && err == OK; range++)
-        err = target->ops->counts(read, (uint16_t)range, add_count, &count);
+        err = target->ops->counts(read, (uint16_t)range, kv_add_count, &count);
     target->ops->read_end(read);
     if (err != OK || count == target->given) return err;
     return explain(reader, ERR_IO,
@@ -557,19 +496,7 @@ static enum err finish_target(
     TRY(flush_batch(target));
     struct kv_write *write;
     TRY(target->ops->write_begin(target->kv, &write));
-    enum err err = put_meta(target, write, node_id, reader);
-    if (err == OK) return target->ops->commit(write);
-    target->ops->abort(write);
-    return err;
-}
-
-static enum err sync_folder(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return err_from_errno(errno);
-    enum err err = fsync(fd) == 0 ? OK : err_from_errno(errno);
-    close(fd);
-    return err;
+    return kv_finish(target->ops, write, put_meta(target, write, node_id, reader));
 }
 
 /* Fills the folder `path`, which exists and is empty. */
@@ -599,7 +526,7 @@ static enum err fill_folder(struct reader *reader, struct sink *sink, const char
     if (target.kv != NULL) target.ops->close(target.kv);
     buffer_deinit(&target.batch);
     identity.restored_lsn = reader->header.lsn;
-    if (err == OK) err = sync_folder(db);
+    if (err == OK) err = file_sync_folder(AT_FDCWD, db);
     if (err == OK) err = folder_write_identity(path, &identity);
     return err;
 }
@@ -616,7 +543,7 @@ static enum err move_in(const char *temporary, const char *target)
     while (err == OK && moved < PARTS) {
         snprintf(from, sizeof from, "%s/%s", temporary, parts[moved]);
         snprintf(to, sizeof to, "%s/%s", target, parts[moved]);
-        if (moved == PARTS - 1) err = sync_folder(target);
+        if (moved == PARTS - 1) err = file_sync_folder(AT_FDCWD, target);
         if (err == OK && rename(from, to) != 0) err = err_from_errno(errno);
         if (err == OK) moved++;
     }
@@ -635,7 +562,7 @@ static int make_temporary(const char *parent, const char *target, bool fresh, ch
     char front[3960] = "";
     const char *slash = strrchr(target, '/');
     if (fresh) snprintf(front, sizeof front, "%s.", slash == NULL ? target : slash + 1);
-    int above = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int above = file_open_folder(AT_FDCWD, parent);
     if (above < 0) return -1;
     if (fresh)
         cut_off_remove(above, front, false);
@@ -643,7 +570,7 @@ static int make_temporary(const char *parent, const char *target, bool fresh, ch
         (void)!folder_clear_restore(target); /* whatever cannot go is in nobody's way */
     close(above);
     if (mkdtemp(temporary) == NULL) return -1;
-    int fd = open(temporary, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = file_open_folder(AT_FDCWD, temporary);
     if (fd >= 0) (void)flock(fd, LOCK_EX | LOCK_NB); /* nobody else knows it */
     return fd;
 }
@@ -682,7 +609,7 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
             strerror(errno));
 
     err = fill_folder(reader, sink, temporary);
-    if (err == OK) err = sync_folder(temporary);
+    if (err == OK) err = file_sync_folder(AT_FDCWD, temporary);
     if (err == OK && !fresh) err = move_in(temporary, target);
     if (err == OK && fresh && rename(temporary, target) != 0) {
         int number = errno;
@@ -698,11 +625,37 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
                 err_text(err));
         return err;
     }
-    err = sync_folder(parent);
+    err = file_sync_folder(AT_FDCWD, parent);
     if (err != OK)
         explain(reader, err, "%s is restored, but %s cannot be synced: %s.", target, parent,
             err_text(err));
     return err;
+}
+
+/* Reads the whole file into the sink; with a `folder`, restores it there. */
+static enum err read_file(const char *file, struct sink sink, const char *folder,
+    struct backup_info *info_out, char *detail, size_t detail_size)
+{
+    struct reader reader;
+    enum err err = reader_open(&reader, file, detail, detail_size);
+    if (err == OK)
+        err = folder == NULL ? read_all(&reader, &sink) : restore_into(&reader, &sink, folder);
+    if (err == OK) fill_info(&reader, info_out);
+    reader_close(&reader);
+    return err;
+}
+
+enum err backup_verify(
+    const char *file, struct backup_info *info_out, char *detail, size_t detail_size)
+{
+    return read_file(file, (struct sink){0}, NULL, info_out, detail, detail_size);
+}
+
+enum err backup_read(const char *file, enum err (*entries)(void *ctx, struct bytes raw), void *ctx,
+    struct backup_info *info_out, char *detail, size_t detail_size)
+{
+    struct sink sink = {.ctx = ctx, .batch = entries};
+    return read_file(file, sink, NULL, info_out, detail, detail_size);
 }
 
 enum err backup_restore(const char *file, const char *folder, bool dry_run,
@@ -710,12 +663,6 @@ enum err backup_restore(const char *file, const char *folder, bool dry_run,
     struct backup_info *info_out, char *detail, size_t detail_size)
 {
     ASSERT(detail_size > 0);
-    if (dry_run) return verify(file, progress, ctx, info_out, detail, detail_size);
-    struct reader reader;
     struct sink sink = {.progress = progress, .progress_ctx = ctx};
-    enum err err = reader_open(&reader, file, detail, detail_size);
-    if (err == OK) err = restore_into(&reader, &sink, folder);
-    if (err == OK) fill_info(&reader, info_out);
-    reader_close(&reader);
-    return err;
+    return read_file(file, sink, dry_run ? NULL : folder, info_out, detail, detail_size);
 }

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "storage/archive/backup.h"
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
@@ -57,25 +58,15 @@ __attribute__((format(printf, 2, 3))) static void say(struct walk *walk, const c
     va_end(arguments);
     if (size >= (int)sizeof line - 1) size = (int)sizeof line - 2;
     line[size] = '\n';
-    size_t done = 0;
-    while (done < (size_t)size + 1) {
-        ssize_t wrote = write(walk->out, line + done, (size_t)size + 1 - done);
-        if (wrote < 0 && errno != EINTR) _exit(1);
-        if (wrote > 0) done += (size_t)wrote;
-    }
+    if (file_write_all(walk->out, bytes_of(line, (size_t)size + 1)) != OK) _exit(1);
 }
 
 static uint64_t meta_number(struct walk *walk, const char *name, size_t size)
 {
-    struct bytes value;
-    uint8_t number[8] = {0};
-    enum err err = walk->ops->meta_get(walk->read, name, &value);
-    if (err == ERR_NOT_FOUND) return 0;
-    if (err == OK && value.size == size)
-        memcpy(number, value.at, size);
-    else
+    uint64_t number;
+    if (meta_get_number(walk->ops, walk->read, name, size, &number) != OK)
         say(walk, "F db/data.mdb: what it says of itself (%s) is damaged", name);
-    return load_u64(number);
+    return number;
 }
 
 static void walk_meta(struct walk *walk)
@@ -83,8 +74,7 @@ static void walk_meta(struct walk *walk)
     char store[33] = "-";
     struct bytes value;
     if (walk->ops->meta_get(walk->read, META_STORE, &value) == OK && value.size == 16) {
-        for (int i = 0; i < 16; i++)
-            snprintf(store + 2 * i, 3, "%02x", value.at[i]);
+        bytes_hex(value, store);
         uint64_t ranges = meta_number(walk, META_RANGES, 4);
         /* the start that has added the last one may have ended before it could say so */
         bool adding = walk->grown && ranges == walk->ranges;
@@ -102,13 +92,9 @@ static void walk_meta(struct walk *walk)
 /* A range must not have values of entries that its meta knows nothing of. */
 static void check_range_meta(struct walk *walk, uint32_t range, uint64_t version)
 {
-    char name[32];
-    struct bytes value;
     struct range_meta meta;
-    snprintf(name, sizeof name, META_RANGE_FORMAT, range);
-    enum err err = walk->ops->meta_get(walk->read, name, &value);
+    enum err err = meta_get_range(walk->ops, walk->read, range, &meta);
     if (err == ERR_NOT_FOUND) return;
-    if (err == OK) err = range_meta_decode(value, &meta);
     if (err == ERR_MISMATCH) {
         say(walk, "N");
     } else if (err != OK) {
@@ -333,12 +319,6 @@ static bool is_folder(const char *path)
     return stat(path, &status) == 0 && S_ISDIR(status.st_mode);
 }
 
-static void hex_of(const uint8_t id[16], char at[33])
-{
-    for (int i = 0; i < 16; i++)
-        snprintf(at + 2 * i, 3, "%02x", id[i]);
-}
-
 static enum err inspect(struct inspection *inspection, const struct folder *folder,
     const struct io *io, uint64_t *records_out, char *detail, size_t detail_size)
 {
@@ -362,7 +342,7 @@ static enum err inspect(struct inspection *inspection, const struct folder *fold
         return OK;
     }
     char id[33];
-    hex_of(folder->identity.node_id, id);
+    bytes_hex(bytes_of(folder->identity.node_id, 16), id);
     if (strcmp(inspection->store, "-") == 0) {
         report(inspection, "db/data.mdb: it does not say which node it belongs to");
     } else if (strcmp(inspection->store, id) != 0) {
@@ -409,11 +389,8 @@ enum err folder_verify(const char *path, void (*found)(void *ctx, const char *se
     struct inspection inspection = {.found = found, .ctx = ctx};
     detail[0] = '\0';
     *values_out = *records_out = 0;
-    struct folder folder = {.lock_fd = -1};
-    if (path[0] == 0 || strlen(path) >= sizeof folder.path) return ERR_INVALID;
-    snprintf(folder.path, sizeof folder.path, "%s", path);
-    snprintf(folder.wal, sizeof folder.wal, "%s/wal", path);
-    snprintf(folder.db, sizeof folder.db, "%s/db", path);
+    struct folder folder;
+    if (!folder_init(&folder, path)) return ERR_INVALID;
     if (!is_folder(path)) return ERR_NOT_FOUND;
 
     char lock[4100];

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/hash.h"
+#include "storage/engine_internal.h"
 #include "storage/kv_check.h"
 
 static void apply(struct replica *replica, struct engine *engine, const struct wal_record *record)
@@ -300,9 +301,9 @@ static void found(void *ctx, bool missing, const char *sentence)
 
 void replica_check_store(struct replica *replica)
 {
-    const struct kv_ops *ops = engine_kv_ops(replica->engine);
+    const struct kv_ops *ops = replica->engine->config.kv;
     struct kv_read *read;
-    cr_assert_eq(ops->read_begin(engine_kv(replica->engine), &read), OK);
+    cr_assert_eq(ops->read_begin(replica->engine->kv, &read), OK);
     struct kv_check check = {
         .ops = ops, .read = read, .ranges = REPLICA_RANGES, .expiry = true, .found = found};
     cr_assert_eq(kv_check(&check), OK);

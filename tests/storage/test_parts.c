@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "storage/archive/backup.h"
+#include "storage/engine_internal.h"
 #include "storage/engine_meta.h"
 #include "tests/storage/harness.h"
 
@@ -115,8 +116,8 @@ Test(parts, a_number_of_the_store_that_cannot_be_read_is_damage_and_not_0)
     put(0, 20);
     harness_checkpoint(&store);
     struct kv_write *write;
-    const struct kv_ops *ops = engine_kv_ops(store.engine);
-    cr_assert_eq(ops->write_begin(engine_kv(store.engine), &write), OK);
+    const struct kv_ops *ops = store.engine->config.kv;
+    cr_assert_eq(ops->write_begin(store.engine->kv, &write), OK);
     cr_assert_eq(ops->meta_put(write, META_APPLIED, bytes_of("123", 3)), OK);
     cr_assert_eq(ops->commit(write), OK);
     harness_close(&store, false);

@@ -1,0 +1,41 @@
+#define _POSIX_C_SOURCE 200809L
+#include "base/file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+int file_open_folder(int at, const char *path)
+{
+    return openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+enum err file_sync_folder(int at, const char *path)
+{
+    int fd = file_open_folder(at, path);
+    enum err err = fd >= 0 && fsync(fd) == 0 ? OK : err_from_errno(errno);
+    if (fd >= 0) close(fd);
+    return err;
+}
+
+enum err file_write_all(int fd, struct bytes bytes)
+{
+    for (size_t done = 0; done < bytes.size;) {
+        ssize_t wrote = write(fd, bytes.at + done, bytes.size - done);
+        if (wrote < 0 && errno != EINTR) return err_from_errno(errno);
+        if (wrote > 0) done += (size_t)wrote;
+    }
+    return OK;
+}
+
+enum err file_read_all(int fd, void *at, size_t capacity, size_t *size_out)
+{
+    size_t done = 0;
+    for (ssize_t got = 1; done < capacity && got != 0;) {
+        got = read(fd, (uint8_t *)at + done, capacity - done);
+        if (got < 0 && errno != EINTR) return err_from_errno(errno);
+        if (got > 0) done += (size_t)got;
+    }
+    *size_out = done;
+    return OK;
+}

@@ -1,0 +1,19 @@
+#ifndef BASE_FILE_H
+#define BASE_FILE_H
+
+#include "base/bytes.h"
+#include "base/err.h"
+
+/* Blocking calls on real files, for what is not simulated. After an error errno has the reason. A `path` is relative to
+ * the folder `at`, as with openat(2). */
+
+/* Returns a descriptor of the folder, or -1. */
+int file_open_folder(int at, const char *path);
+/* Makes creations, renames and removals in the folder durable. */
+enum err file_sync_folder(int at, const char *path) MUST_CHECK;
+/* Writes all of it, but not durably. */
+enum err file_write_all(int fd, struct bytes bytes) MUST_CHECK;
+/* Reads `capacity` bytes, fewer only at the end of the file. */
+enum err file_read_all(int fd, void *at, size_t capacity, size_t *size_out) MUST_CHECK;
+
+#endif
