@@ -104,6 +104,7 @@ BANNED = {
     "gets": "fgets",
     "strtok": "strcspn: it keeps state",
     "alloca": "an array of fixed size, or the heap",
+    "pthread_create": "use base/thread.h",
     "system": "no shells",
     "popen": "no shells",
     "fork": "LMDB does not survive it: posix_spawn",
@@ -123,6 +124,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     # and posix_spawn cannot tie a command to its parent's life
     ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|server/cli/guard\.c|tests/.*"),
     ("vfork", r"server/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
+    ("pthread_create", r"base/thread\.c|tests/.*"),
     ("system", r"tests/.*"),
     ("popen", r"bench/\w+\.c|tests/.*"),
     ("atoi", r"tests/.*"),
