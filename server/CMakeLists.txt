@@ -1,7 +1,7 @@
 layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c USES base PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
-layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/moves.c ops/info.c ops/auth.c ops/clients.c
+layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/clients.c
           ops/buckets.c
   USES server_loop cluster_op PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis

@@ -62,35 +62,9 @@ void report_bucket(struct server *server, uint16_t bucket, struct buffer *out)
     buffer_printf(out,
         "\"keys\":%llu,\"replicas\":%u,\"reads_per_second\":%u,\"writes_per_second\":%u,"
         "\"errors_per_second\":%u",
-        (unsigned long long)server->report.keys[bucket], server->report.replicas, busy.reads,
-        busy.writes, busy.errors);
+        U(server->report.keys[bucket]), server->report.replicas, busy.reads, busy.writes,
+        busy.errors);
     if (settings == NULL || settings->mode != BUCKET_GOSSIP) return;
     uint64_t hints = node_hints(server->node);
-    buffer_printf(out, ",\"hints\":%llu,\"replicas_differ\":%s", (unsigned long long)hints,
-        hints > 0 ? "true" : "false");
-}
-
-static void metric(struct writer *writer, const struct server *server, const char *name,
-    const char *help, size_t field)
-{
-    writer_line(writer, "# HELP duramen_%s %s\n# TYPE duramen_%s counter\n", name, help, name);
-    for (uint32_t i = 0; i < node_bucket_count(server->node) && i < NODE_BUCKETS_MAX; i++) {
-        const struct bucket_counters *counters = &server->buckets[i];
-        const char *bucket = node_bucket_name(server->node, (uint16_t)i);
-        uint64_t value = *(const uint64_t *)(const void *)((const char *)counters + field);
-        if (bucket == NULL || counters->reads + counters->writes + counters->errors == 0) continue;
-        writer_line(
-            writer, "duramen_%s{bucket=\"%s\"} %llu\n", name, bucket, (unsigned long long)value);
-    }
-}
-
-void metrics_buckets(struct writer *writer, const struct server *server)
-{
-    metric(writer, server, "bucket_reads_total", "Commands that read keys of a bucket.",
-        offsetof(struct bucket_counters, reads));
-    metric(writer, server, "bucket_writes_total", "Commands that write keys of a bucket.",
-        offsetof(struct bucket_counters, writes));
-    metric(writer, server, "bucket_errors_total",
-        "Errors that clients of this node were answered, by their bucket.",
-        offsetof(struct bucket_counters, errors));
+    buffer_printf(out, ",\"hints\":%llu,\"replicas_differ\":%s", U(hints), BOOL(hints > 0));
 }

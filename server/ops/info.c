@@ -8,8 +8,7 @@
 
 /* INFO, as Redis has it. */
 
-#define FIELD(name, format, ...) writer_line(writer, name ":" format "\r\n", __VA_ARGS__)
-#define U(value) ((unsigned long long)(value))
+#define FIELD(name, format, ...) buffer_printf(out, name ":" format "\r\n", __VA_ARGS__)
 
 static void human(char *target, size_t size, uint64_t bytes)
 {
@@ -33,7 +32,7 @@ static int port_of(const char *address)
     return colon != NULL && bytes_decimal(bytes_of_text(colon + 1), 65535, &port) ? (int)port : 0;
 }
 
-static void info_server(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_server(struct buffer *out, struct server *server, const struct sample *sample)
 {
     struct utsname system;
     char run_id[49];
@@ -60,7 +59,7 @@ static void info_server(struct writer *writer, struct server *server, const stru
     FIELD("io", "%s", loop_name(server->loop));
 }
 
-static void info_clients(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_clients(struct buffer *out, struct server *server, const struct sample *sample)
 {
     FIELD("connected_clients", "%u", server->session_count);
     FIELD("cluster_connections", "%d", 0);
@@ -70,7 +69,7 @@ static void info_clients(struct writer *writer, struct server *server, const str
     FIELD("http_connections", "%u", sample->http.connections);
 }
 
-static void info_memory(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_memory(struct buffer *out, struct server *server, const struct sample *sample)
 {
     char text_[32];
     human(text_, sizeof text_, sample->used_memory);
@@ -99,8 +98,7 @@ static void info_memory(struct writer *writer, struct server *server, const stru
     FIELD("mem_allocator", "%s", "libc");
 }
 
-static void info_persistence(
-    struct writer *writer, struct server *server, const struct sample *sample)
+static void info_persistence(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct engine_stats *engine = &sample->engine;
     FIELD("loading", "%d", 0);
@@ -122,7 +120,7 @@ static void info_persistence(
     FIELD("aof_current_size", "%llu", U(engine->wal.bytes));
 }
 
-static void info_stats(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_stats(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct server_counters *counters = &server->counters;
     FIELD("total_connections_received", "%llu", U(counters->connections));
@@ -138,7 +136,7 @@ static void info_stats(struct writer *writer, struct server *server, const struc
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
     /* exporters ask for them; there is no PUBLISH, no fork and no replication of Redis's kind */
-    writer_line(writer,
+    buffer_printf(out,
         "pubsub_channels:0\r\npubsub_patterns:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
         "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n");
     FIELD("total_error_replies", "%llu", U(counters->errors));
@@ -150,8 +148,7 @@ static void info_stats(struct writer *writer, struct server *server, const struc
     FIELD("http_refused", "%llu", U(sample->http.refused));
 }
 
-static void info_replication(
-    struct writer *writer, struct server *server, const struct sample *sample)
+static void info_replication(struct buffer *out, struct server *server, const struct sample *sample)
 {
     FIELD("role", "%s", "master");
     struct node_cluster_stats stats;
@@ -165,7 +162,7 @@ static void info_replication(
     FIELD("cluster_members", "%u", count);
     FIELD("ranges_led", "%u", stats.led);
     for (uint32_t i = 0; i < listed; i++)
-        writer_line(writer, "member%u:name=%s,peer=%s,resp=%s,state=%s\r\n", i, members[i].name,
+        buffer_printf(out, "member%u:name=%s,peer=%s,resp=%s,state=%s\r\n", i, members[i].name,
             members[i].peer, members[i].resp, report_state_name(members[i].state));
     FIELD("master_failover_state", "%s", "no-failover");
     FIELD("master_replid", "%s00000000", node_cluster_id(server->node));
@@ -184,7 +181,7 @@ static void info_replication(
     FIELD("quorum_writes", "%llu", U(quorum.writes));
 }
 
-static void info_cpu(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_cpu(struct buffer *out, struct server *server, const struct sample *sample)
 {
     (void)server;
     FIELD("used_cpu_sys", "%.6f", (double)sample->cpu_system_us / 1e6);
@@ -192,7 +189,7 @@ static void info_cpu(struct writer *writer, struct server *server, const struct 
 }
 
 static void info_commandstats(
-    struct writer *writer, struct server *server, const struct sample *sample)
+    struct buffer *out, struct server *server, const struct sample *sample)
 {
     uint32_t count;
     const struct command *table = command_table(&count);
@@ -201,7 +198,7 @@ static void info_commandstats(
         const struct command_stats *stats = &server->command_stats[i];
         if (stats->calls == 0 && stats->rejected == 0) continue;
         double usec = (double)stats->ns / 1e3;
-        writer_line(writer,
+        buffer_printf(out,
             "cmdstat_%s:calls=%llu,usec=%.0f,usec_per_call=%.2f,rejected_calls=%llu,"
             "failed_calls=%llu\r\n",
             table[i].name, U(stats->calls), usec, stats->calls ? usec / (double)stats->calls : 0,
@@ -209,17 +206,16 @@ static void info_commandstats(
     }
 }
 
-static void info_errorstats(
-    struct writer *writer, struct server *server, const struct sample *sample)
+static void info_errorstats(struct buffer *out, struct server *server, const struct sample *sample)
 {
     (void)sample;
     for (const struct error_count *kind = server->error_counts;
          kind < server->error_counts + ERROR_WORDS_MAX && kind->count > 0; kind++)
-        writer_line(writer, "errorstat_%s:count=%llu\r\n", kind->word, U(kind->count));
+        buffer_printf(out, "errorstat_%s:count=%llu\r\n", kind->word, U(kind->count));
 }
 
 static void info_latencystats(
-    struct writer *writer, struct server *server, const struct sample *sample)
+    struct buffer *out, struct server *server, const struct sample *sample)
 {
     uint32_t count;
     const struct command *table = command_table(&count);
@@ -227,20 +223,20 @@ static void info_latencystats(
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         const struct histogram *latency = server->command_stats[i].latency_ns;
         if (latency == NULL || latency->count == 0) continue;
-        writer_line(writer, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f\r\n",
+        buffer_printf(out, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f\r\n",
             table[i].name, (double)histogram_quantile(latency, 0.5) / 1e3,
             (double)histogram_quantile(latency, 0.99) / 1e3,
             (double)histogram_quantile(latency, 0.999) / 1e3);
     }
 }
 
-static void info_cluster(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_cluster(struct buffer *out, struct server *server, const struct sample *sample)
 {
     (void)sample;
     FIELD("cluster_enabled", "%d", server->config.redis_cluster == REDIS_CLUSTER_YES);
 }
 
-static void info_keyspace(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_keyspace(struct buffer *out, struct server *server, const struct sample *sample)
 {
     report_count_keys(server);
     uint64_t expires = sample->engine.expires;
@@ -249,11 +245,11 @@ static void info_keyspace(struct writer *writer, struct server *server, const st
         if (keys == 0) continue;
         /* how many of them expire is known for the store as a whole only */
         uint64_t here = i == 0 ? (expires < keys ? expires : keys) : 0;
-        writer_line(writer, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys), U(here));
+        buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys), U(here));
     }
 }
 
-static void info_log(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_log(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct wal_stats *wal = &sample->engine.wal;
     FIELD("log_io", "%s", server->io.disk.name);
@@ -274,7 +270,7 @@ static void info_log(struct writer *writer, struct server *server, const struct 
         FIELD("log_batch_records_mean", "%.2f", histogram_mean(wal->batch_records));
 }
 
-static void info_engine(struct writer *writer, struct server *server, const struct sample *sample)
+static void info_engine(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct engine_stats *engine = &sample->engine;
     FIELD("ranges", "%u", node_ranges(server->node));
@@ -302,7 +298,7 @@ static void info_engine(struct writer *writer, struct server *server, const stru
     for (uint32_t i = NODE_BUCKETS_NUMBERED; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
         if (name != NULL)
-            writer_line(writer, "bucket_%s:keys=%llu\r\n", name, U(server->report.keys[i]));
+            buffer_printf(out, "bucket_%s:keys=%llu\r\n", name, U(server->report.keys[i]));
     }
 }
 
@@ -311,7 +307,7 @@ static const struct info_section {
     const char *name; /* lower case, as it is asked for */
     const char *title;
     bool on_demand;
-    void (*write)(struct writer *writer, struct server *server, const struct sample *sample);
+    void (*write)(struct buffer *out, struct server *server, const struct sample *sample);
 } info_sections[] = {
     {"server", "Server", false, info_server},
     {"clients", "Clients", false, info_clients},
@@ -346,7 +342,6 @@ static uint32_t info_meant(struct bytes name)
 enum err report_info(
     struct server *server, uint32_t count, const struct bytes *names, struct buffer *out)
 {
-    struct writer writer = {.out = out};
     struct sample sample;
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
@@ -355,8 +350,8 @@ enum err report_info(
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {
         const struct info_section *entry = &info_sections[i];
         if ((wanted & (UINT32_C(1) << i)) == 0) continue;
-        writer_line(&writer, "%s# %s\r\n", out->size == out->head ? "" : "\r\n", entry->title);
-        entry->write(&writer, server, &sample);
+        buffer_printf(out, "%s# %s\r\n", out->size == out->head ? "" : "\r\n", entry->title);
+        entry->write(out, server, &sample);
     }
-    return writer.err;
+    return out->failed ? ERR_NOMEM : OK;
 }

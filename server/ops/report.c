@@ -172,12 +172,3 @@ const char *report_state_name(enum node_state state)
     }
     return "dead";
 }
-
-void writer_line(struct writer *writer, const char *format, ...)
-{
-    va_list arguments;
-    if (writer->err != OK) return;
-    va_start(arguments, format);
-    writer->err = buffer_vprintf(writer->out, format, arguments);
-    va_end(arguments);
-}

@@ -5,9 +5,12 @@
 #include "cluster/op/leaderless.h"
 #include "server/ops/server.h"
 
-/* What the reports share: server/ops/{metrics,status,info}.c. */
+/* What the reports share: server/ops/{metrics,status,info}.c. They write without looking at errors, and ask the
+ * buffer at the end whether it has failed. */
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
+#define U(value) ((unsigned long long)(value)) /* for %llu */
+#define BOOL(value) ((value) ? "true" : "false")
 #define SECOND UINT64_C(1000000000) /* in ns */
 
 /* What the kernel and the engine say, gathered once a report. */
@@ -23,14 +26,6 @@ struct sample {
 };
 void sample_take(struct server *server, struct sample *sample);
 
-/* `out` and the first error; later calls do nothing. */
-struct writer {
-    struct buffer *out;
-    enum err err;
-};
-void writer_line(struct writer *writer, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
 uint64_t report_now_ns(const struct server *server);
 /* Counts the keys of each bucket, into server->report, unless that was done within the last second. */
 void report_count_keys(struct server *server);
@@ -39,11 +34,15 @@ uint64_t report_all_keys(struct server *server);
 const char *report_state_name(enum node_state state);
 /* Of buckets of mode quorum. */
 struct leaderless_stats report_quorum(const struct server *server);
-/* buckets.c: takes the rates of the last seconds, and tells the other members; metrics */
+/* buckets.c: takes the rates of the last seconds, and tells the other members. */
 void buckets_tell(struct server *server, double seconds);
-void metrics_buckets(struct writer *writer, const struct server *server);
-/* moves.c: further fields of /status, and metrics */
-void status_moves(struct writer *writer, struct server *server);
-void metrics_moves(struct writer *writer, struct server *server);
+
+enum { MOVES_SHOWN = 1024 };
+
+/* Of a move whose rate is not 0. */
+static inline uint64_t move_seconds_left(const struct node_move *move)
+{
+    return move->bytes_left / move->rate + (move->bytes_left % move->rate != 0);
+}
 
 #endif

@@ -8,219 +8,242 @@
 
 /* /status: the node and its ranges as JSON. */
 
-static void text(struct writer *writer, const char *name, const char *value)
+/* Writes the comma before a member or an element, unless that is the first. */
+static void separate(struct buffer *out)
 {
-    writer_line(writer, "\"%s\":", name);
-    if (writer->err == OK)
-        writer->err = json_quote(writer->out, bytes_of_text(value == NULL ? "" : value));
+    struct bytes before = buffer_view(out);
+    if (before.size > 0 && strchr("{[:", before.at[before.size - 1]) == NULL)
+        buffer_printf(out, ",");
+}
+
+static void begin_object(struct buffer *out)
+{
+    separate(out);
+    buffer_printf(out, "{");
+}
+
+/* Writes a member whose value is a string, or null for NULL. */
+static void text_or_null(struct buffer *out, const char *name, const char *value)
+{
+    separate(out);
+    buffer_printf(out, "\"%s\":%s", name, value == NULL ? "null" : "");
+    if (value != NULL) (void)!json_quote(out, bytes_of_text(value)); /* `out` remembers */
+}
+
+static void text(struct buffer *out, const char *name, const char *value)
+{
+    text_or_null(out, name, value == NULL ? "" : value);
+}
+
+/* Writes the name of a node, or its number if it has none. */
+static void name_of(struct buffer *out, struct server *server, const char *field, uint16_t number)
+{
+    const char *name = node_member_name(server->node, number);
+    char unknown[16];
+    snprintf(unknown, sizeof unknown, "#%u", number);
+    text(out, field, name == NULL ? unknown : name);
 }
 
 static void replica_of(
-    struct writer *writer, struct server *server, const struct node_replica *replica)
+    struct buffer *out, struct server *server, const struct node_replica *replica)
 {
-    const char *name = node_member_name(server->node, replica->number);
-    char number[16];
-    snprintf(number, sizeof number, "#%u", replica->number);
-    writer_line(writer, "{");
-    text(writer, "name", name == NULL ? number : name);
-    writer_line(writer, ",\"role\":\"%s\",\"match\":%llu,\"local\":%s,\"faulty\":%s}",
-        replica->voter ? "voter" : "learner", (unsigned long long)replica->match,
-        replica->local ? "true" : "false", replica->faulty ? "true" : "false");
+    begin_object(out);
+    name_of(out, server, "name", replica->number);
+    buffer_printf(out, ",\"role\":\"%s\",\"match\":%llu,\"local\":%s,\"faulty\":%s}",
+        replica->voter ? "voter" : "learner", U(replica->match), BOOL(replica->local),
+        BOOL(replica->faulty));
 }
 
-static void range_of(struct writer *writer, struct server *server, uint32_t id)
+static void range_of(struct buffer *out, struct server *server, uint32_t id)
 {
     struct node_range range;
     node_range_status(server->node, (uint16_t)id, &range);
     uint16_t number = node_range_leader(server->node, (uint16_t)id);
     const char *leader = number == 0 ? NULL : node_member_name(server->node, number);
-    writer_line(writer, "{\"id\":%u,", id);
-    if (leader == NULL) {
-        writer_line(writer, "\"leader\":null");
-    } else {
-        text(writer, "leader", leader);
-    }
-    writer_line(writer, ",\"term\":%llu,\"replicas\":[", (unsigned long long)range.term);
-    for (uint32_t i = 0; i < range.replica_count; i++) {
-        if (i > 0) writer_line(writer, ",");
-        replica_of(writer, server, &range.replicas[i]);
-    }
-    writer_line(writer,
+    begin_object(out);
+    buffer_printf(out, "\"id\":%u", id);
+    text_or_null(out, "leader", leader);
+    buffer_printf(out, ",\"term\":%llu,\"replicas\":[", U(range.term));
+    for (uint32_t i = 0; i < range.replica_count; i++)
+        replica_of(out, server, &range.replicas[i]);
+    buffer_printf(out,
         "],\"applied\":%llu,\"committed\":%llu,\"catching_up\":%.3f,\"changing\":%s}",
-        (unsigned long long)range.applied, (unsigned long long)range.committed, range.catching_up,
-        range.changing ? "true" : "false");
+        U(range.applied), U(range.committed), range.catching_up, BOOL(range.changing));
 }
 
 /* Absent: nothing was heard of it lately. */
-static void status_load(struct writer *writer, const struct node_load *load)
+static void status_load(struct buffer *out, const struct node_load *load)
 {
     if (load->disk_total == 0) return;
-    writer_line(writer,
+    buffer_printf(out,
         ",\"load\":{\"commands_per_second\":%u,\"p50_us\":%u,\"p99_us\":%u,\"disk_free\":%llu,"
         "\"disk_total\":%llu,\"disk_full\":%s,\"store_bytes\":%llu}",
-        load->commands_per_second, load->p50_us, load->p99_us, (unsigned long long)load->disk_free,
-        (unsigned long long)load->disk_total, load->disk_free == 0 ? "true" : "false",
-        (unsigned long long)load->store_bytes);
+        load->commands_per_second, load->p50_us, load->p99_us, U(load->disk_free),
+        U(load->disk_total), BOOL(load->disk_free == 0), U(load->store_bytes));
 }
 
 /* A program that does not say its version speaks the first protocol. */
-static void status_program(struct writer *writer, const struct release *program)
+static void status_program(struct buffer *out, const struct release *program)
 {
-    writer_line(writer, ",");
-    text(writer, "version", program->version);
-    writer_line(
-        writer, ",\"protocol\":%u", program->highest == 0 ? RELEASE_FIRST : program->highest);
+    text(out, "version", program->version);
+    buffer_printf(
+        out, ",\"protocol\":%u", program->highest == 0 ? RELEASE_FIRST : program->highest);
 }
 
-static void status_members(struct writer *writer, struct server *server)
+static void status_members(struct buffer *out, struct server *server)
 {
     struct node_member members[NODE_MEMBERS_MAX];
     uint32_t count = node_members(server->node, members, NODE_MEMBERS_MAX);
     if (count > NODE_MEMBERS_MAX) count = NODE_MEMBERS_MAX;
     for (uint32_t i = 0; i < count; i++) {
         const struct node_member *member = &members[i];
-        writer_line(writer, i == 0 ? "{" : ",{");
-        text(writer, "name", member->name);
-        writer_line(writer, ",");
-        text(writer, "peer", member->peer);
-        writer_line(writer, ",");
-        text(writer, "resp", member->resp);
-        writer_line(writer, ",");
-        text(writer, "http", member->http);
-        writer_line(writer, ",");
-        text(writer, "zone", member->zone);
-        writer_line(writer, ",\"weight\":%g", member->weight / 100.0);
-        writer_line(writer, ",");
-        text(writer, "state", report_state_name(member->state));
-        status_program(writer, &member->program);
-        status_load(writer, &member->load);
-        writer_line(writer, "}");
+        begin_object(out);
+        text(out, "name", member->name);
+        text(out, "peer", member->peer);
+        text(out, "resp", member->resp);
+        text(out, "http", member->http);
+        text(out, "zone", member->zone);
+        buffer_printf(out, ",\"weight\":%g", member->weight / 100.0);
+        text(out, "state", report_state_name(member->state));
+        status_program(out, &member->program);
+        status_load(out, &member->load);
+        buffer_printf(out, "}");
     }
 }
 
-static void status_replication(struct writer *writer, struct server *server)
+static void status_move(struct buffer *out, struct server *server, const struct node_move *move)
+{
+    begin_object(out);
+    buffer_printf(out, "\"range\":%u", move->range);
+    name_of(out, server, "from", move->from);
+    name_of(out, server, "to", move->to);
+    buffer_printf(out,
+        ",\"bytes_done\":%llu,\"bytes_left\":%llu,\"rate\":%llu,\"seconds\":%u,\"paused\":%s,"
+        "\"repair\":%s,\"eta_seconds\":",
+        U(move->bytes_done), U(move->bytes_left), U(move->rate), move->seconds, BOOL(move->paused),
+        BOOL(move->repair));
+    if (move->rate == 0)
+        buffer_printf(out, "null}");
+    else
+        buffer_printf(out, "%llu}", U(move_seconds_left(move)));
+}
+
+/* The moves of the whole cluster. */
+static void status_moves(struct buffer *out, struct server *server)
+{
+    struct node_move moves[MOVES_SHOWN];
+    struct node_moving moving;
+    uint32_t count = node_moves(server->node, moves, MOVES_SHOWN);
+    node_moving(server->node, &moving);
+    buffer_printf(out, ",\"moves\":[");
+    for (uint32_t i = 0; i < count && i < MOVES_SHOWN; i++)
+        status_move(out, server, &moves[i]);
+    buffer_printf(out,
+        "],\"move_settings\":{\"paused\":%s,\"paused_all\":%s,\"limit\":%llu,\"default\":%s,"
+        "\"at_once\":%u,\"rate_now\":%llu}",
+        BOOL(moving.settings.paused), BOOL(moving.settings.paused_all), U(moving.settings.rate),
+        BOOL(!moving.settings.chosen), moving.settings.at_once, U(moving.rate));
+}
+
+static void status_replication(struct buffer *out, struct server *server)
 {
     struct node_cluster_stats stats;
     node_cluster_stats(server->node, &stats);
-    writer_line(writer,
-        ",\"replication\":{\"led\":%u,\"elections\":%llu,\"leader_changes\":%llu,\"forwarded\":%"
-        "llu,"
-        "\"executed\":%llu,\"unknown\":%llu,\"snapshots_sent\":%llu,\"snapshots_received\":%llu,"
-        "\"snapshot_bytes\":%llu,\"log_catch_ups\":%llu,\"divergences\":%llu,\"repairs\":%llu}",
-        stats.led, (unsigned long long)stats.elections, (unsigned long long)stats.leader_changes,
-        (unsigned long long)stats.forwarded, (unsigned long long)stats.executed,
-        (unsigned long long)stats.unknown, (unsigned long long)stats.snapshots_sent,
-        (unsigned long long)stats.snapshots_received, (unsigned long long)stats.snapshot_bytes,
-        (unsigned long long)stats.log_catch_ups, (unsigned long long)stats.divergences,
-        (unsigned long long)stats.repairs);
+    buffer_printf(out,
+        ",\"replication\":{\"led\":%u,\"elections\":%llu,\"leader_changes\":%llu,"
+        "\"forwarded\":%llu,\"executed\":%llu,\"unknown\":%llu,\"snapshots_sent\":%llu,"
+        "\"snapshots_received\":%llu,\"snapshot_bytes\":%llu,\"log_catch_ups\":%llu,"
+        "\"divergences\":%llu,\"repairs\":%llu}",
+        stats.led, U(stats.elections), U(stats.leader_changes), U(stats.forwarded),
+        U(stats.executed), U(stats.unknown), U(stats.snapshots_sent), U(stats.snapshots_received),
+        U(stats.snapshot_bytes), U(stats.log_catch_ups), U(stats.divergences), U(stats.repairs));
 }
 
-static void status_store(struct writer *writer, const struct engine_stats *engine)
+static void status_store(struct buffer *out, const struct engine_stats *engine)
 {
-    writer_line(writer,
+    buffer_printf(out,
         ",\"store\":{\"file_bytes\":%llu,\"disk_bytes\":%llu,\"used_bytes\":%llu,"
         "\"map_bytes\":%llu,\"entries\":%llu",
-        (unsigned long long)engine->kv.file_bytes, (unsigned long long)engine->kv.disk_bytes,
-        (unsigned long long)engine->kv.used_bytes, (unsigned long long)engine->kv.map_bytes,
-        (unsigned long long)engine->kv.entries);
-    writer_line(writer, ",\"compacting\":%s,\"compactions\":%llu,\"given_back_bytes\":%llu",
-        engine->compacting ? "true" : "false", (unsigned long long)engine->compactions,
-        (unsigned long long)engine->given_bytes);
+        U(engine->kv.file_bytes), U(engine->kv.disk_bytes), U(engine->kv.used_bytes),
+        U(engine->kv.map_bytes), U(engine->kv.entries));
+    buffer_printf(out, ",\"compacting\":%s,\"compactions\":%llu,\"given_back_bytes\":%llu",
+        BOOL(engine->compacting), U(engine->compactions), U(engine->given_bytes));
     if (engine->compaction_result != OK)
-        writer_line(writer, ",\"compaction_error\":\"%s\"", err_text(engine->compaction_result));
-    writer_line(writer, "}");
+        buffer_printf(out, ",\"compaction_error\":\"%s\"", err_text(engine->compaction_result));
+    buffer_printf(out, "}");
 }
 
-static void status_storage(
-    struct writer *writer, struct server *server, const struct sample *sample)
+static void status_storage(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct engine_stats *engine = &sample->engine;
-    writer_line(writer,
+    buffer_printf(out,
         ",\"wal\":{\"last\":%llu,\"durable\":%llu,\"checkpoint\":%llu,\"bytes\":%llu,"
         "\"spare_slots\":%u,\"full\":%s}",
-        (unsigned long long)engine->wal.last, (unsigned long long)engine->wal.durable,
-        (unsigned long long)engine->checkpointed, (unsigned long long)engine->wal.bytes,
-        engine->wal.slots_spare, engine->full ? "true" : "false");
-    writer_line(writer,
+        U(engine->wal.last), U(engine->wal.durable), U(engine->checkpointed), U(engine->wal.bytes),
+        engine->wal.slots_spare, BOOL(engine->full));
+    buffer_printf(out,
         ",\"memory\":{\"rss\":%llu,\"memtable\":%llu,\"sealed\":%llu,\"limit\":%llu,"
         "\"clients\":%llu}",
-        (unsigned long long)sample->rss, (unsigned long long)engine->memtable_bytes,
-        (unsigned long long)engine->sealed_bytes, (unsigned long long)engine->memory_limit,
-        (unsigned long long)sample->clients);
-    writer_line(writer,
+        U(sample->rss), U(engine->memtable_bytes), U(engine->sealed_bytes), U(engine->memory_limit),
+        U(sample->clients));
+    buffer_printf(out,
         ",\"checkpoint\":{\"running\":%s,\"completed\":%llu,\"failures\":%llu,\"puts\":%llu,"
         "\"last_seconds\":%.6f,\"lag\":%llu}",
-        engine->checkpoint_running ? "true" : "false", (unsigned long long)engine->checkpoints,
-        (unsigned long long)engine->checkpoint_failures,
-        (unsigned long long)engine->checkpoint_puts, (double)engine->checkpoint_ns / 1e9,
-        (unsigned long long)(engine->applied - engine->checkpointed));
-    status_store(writer, engine);
-    writer_line(writer, ",\"disk\":{\"free\":%llu,\"total\":%llu,\"full\":%s}",
-        (unsigned long long)sample->disk_free, (unsigned long long)sample->disk_total,
-        engine->full ? "true" : "false");
+        BOOL(engine->checkpoint_running), U(engine->checkpoints), U(engine->checkpoint_failures),
+        U(engine->checkpoint_puts), (double)engine->checkpoint_ns / 1e9,
+        U(engine->applied - engine->checkpointed));
+    status_store(out, engine);
+    buffer_printf(out, ",\"disk\":{\"free\":%llu,\"total\":%llu,\"full\":%s}", U(sample->disk_free),
+        U(sample->disk_total), BOOL(engine->full));
     const char *why = report_unready(server, true);
-    writer_line(
-        writer, ",\"health\":{\"live\":true,\"ready\":%s,\"reason\":", why ? "false" : "true");
-    if (writer->err == OK && why != NULL) writer->err = json_quote(writer->out, bytes_of_text(why));
-    if (why == NULL) writer_line(writer, "null");
-    writer_line(writer, ",\"damaged\":%llu,\"scrub_rounds\":%llu}",
-        (unsigned long long)engine->damaged, (unsigned long long)engine->scrub_rounds);
+    buffer_printf(out, ",\"health\":{\"live\":true,\"ready\":%s", BOOL(why == NULL));
+    text_or_null(out, "reason", why);
+    buffer_printf(out, ",\"damaged\":%llu,\"scrub_rounds\":%llu}", U(engine->damaged),
+        U(engine->scrub_rounds));
 }
 
-static void status_buckets(struct writer *writer, struct server *server)
+static void status_buckets(struct buffer *out, struct server *server)
 {
-    bool first = true;
     report_count_keys(server);
-    writer_line(
-        writer, ",\"keys\":%llu,\"buckets\":[", (unsigned long long)report_all_keys(server));
+    buffer_printf(out, ",\"keys\":%llu,\"buckets\":[", U(report_all_keys(server)));
     for (uint32_t i = 0; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
         if (name == NULL || (server->report.keys[i] == 0 && i < NODE_BUCKETS_NUMBERED)) continue;
-        writer_line(writer, first ? "{" : ",{");
-        first = false;
-        text(writer, "name", name);
-        writer_line(writer, ",");
-        text(writer, "mode",
-            bucket_mode_name(node_bucket_settings(server->node, (uint16_t)i)->mode));
-        writer_line(writer, ",");
-        report_bucket(server, (uint16_t)i, writer->out);
-        writer_line(writer, "}");
+        begin_object(out);
+        text(out, "name", name);
+        text(out, "mode", bucket_mode_name(node_bucket_settings(server->node, (uint16_t)i)->mode));
+        buffer_printf(out, ",");
+        report_bucket(server, (uint16_t)i, out);
+        buffer_printf(out, "}");
     }
-    writer_line(writer, "]");
+    buffer_printf(out, "]");
 }
 
 enum err report_status(struct server *server, struct buffer *out)
 {
-    struct writer writer = {.out = out};
     struct sample sample;
     sample_take(server, &sample);
-    writer_line(&writer, "{");
-    text(&writer, "node", node_name(server->node));
-    writer_line(&writer, ",");
-    text(&writer, "cluster_id", node_cluster_id(server->node));
-    writer_line(&writer, ",");
-    text(&writer, "version", release_own.version);
-    writer_line(&writer, ",\"level\":%u", node_level(server->node));
-    writer_line(&writer, ",\"members\":[");
-    status_members(&writer, server);
-    writer_line(&writer, "],\"ranges\":[");
-    for (uint32_t id = 1; id <= node_ranges(server->node); id++) {
-        if (id > 1) writer_line(&writer, ",");
-        range_of(&writer, server, id);
-    }
-    writer_line(&writer, "],\"meta\":");
-    range_of(&writer, server, 0);
-    writer_line(&writer, ",");
-    text(&writer, "io", loop_name(server->loop));
-    writer_line(&writer, ",");
-    text(&writer, "log_io", server->io.disk.name);
-    writer_line(&writer, ",\"uptime_seconds\":%llu", (unsigned long long)sample.uptime_s);
-    writer_line(&writer, ",\"connections\":{\"resp\":%u,\"http\":%u}", server->session_count,
+    buffer_printf(out, "{");
+    text(out, "node", node_name(server->node));
+    text(out, "cluster_id", node_cluster_id(server->node));
+    text(out, "version", release_own.version);
+    buffer_printf(out, ",\"level\":%u", node_level(server->node));
+    buffer_printf(out, ",\"members\":[");
+    status_members(out, server);
+    buffer_printf(out, "],\"ranges\":[");
+    for (uint32_t id = 1; id <= node_ranges(server->node); id++)
+        range_of(out, server, id);
+    buffer_printf(out, "],\"meta\":");
+    range_of(out, server, 0);
+    text(out, "io", loop_name(server->loop));
+    text(out, "log_io", server->io.disk.name);
+    buffer_printf(out, ",\"uptime_seconds\":%llu", U(sample.uptime_s));
+    buffer_printf(out, ",\"connections\":{\"resp\":%u,\"http\":%u}", server->session_count,
         sample.http.connections);
-    status_moves(&writer, server);
-    status_replication(&writer, server);
-    status_storage(&writer, server, &sample);
-    status_buckets(&writer, server);
-    writer_line(&writer, "}\n");
-    return writer.err;
+    status_moves(out, server);
+    status_replication(out, server);
+    status_storage(out, server, &sample);
+    status_buckets(out, server);
+    buffer_printf(out, "}\n");
+    return out->failed ? ERR_NOMEM : OK;
 }
