@@ -432,6 +432,7 @@ void operations_renew(struct leaderless *leaderless)
 void operations_turn(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->by_age, struct operation, by_age, operation) {
+        if (list_is_linked(&operation->in_ended)) continue; /* it is told of when this turn ends */
         bool late = has_passed(leaderless, operation->started_ns, DEADLINE_MS);
         if (operation->held) {
             bool gone = is_gone(leaderless, operation);
