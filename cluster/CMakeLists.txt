@@ -18,10 +18,10 @@ layer(cluster_node
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
 layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c USES base)
-layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c USES cluster_codec cluster_directory cluster_node)
+layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c own/check.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
-  SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c
+  SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c leaderless/check.c
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_op
   SOURCES op/table.c op/call.c op/run.c op/state.c op/string.c op/key.c op/expire.c op/transaction.c op/once.c

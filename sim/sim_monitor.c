@@ -4,6 +4,7 @@
 
 #include "base/buffer.h"
 #include "cluster/leaderless/leaderless.h"
+#include "cluster/own/own.h"
 #include "sim/sim_cluster_internal.h"
 
 /* What must hold at every moment, and what must hold once everything is healed. */
@@ -111,6 +112,8 @@ static void check_level(struct machine *machine)
 
 void monitor_machine(struct machine *machine)
 {
+    if (machine->op.own != NULL) own_check(machine->op.own);
+    if (machine->op.leaderless != NULL) leaderless_check(machine->op.leaderless);
     check_level(machine);
     for (uint16_t group = 0; group <= machine->cluster->ranges; group++)
         check_group(machine, group);

@@ -74,6 +74,7 @@ uint64_t clock_bound(struct leaderless *leaderless)
 
 struct stamp stamp_after(struct leaderless *leaderless, const struct stamp *after, bool adds)
 {
+    ASSERT(leaderless->stamped_most >= leaderless->promised);
     uint64_t now = stamp_time(clock_ns(leaderless));
     uint64_t time = now > after->time ? now : after->time + 1;
     bool ahead = time > clock_bound(leaderless);
@@ -175,6 +176,7 @@ void clock_turn(struct leaderless *leaderless)
     int64_t middle_ns = offsets[(count - 1) / 2];
     while (offsets[count - 1] - middle_ns > BOUND_NS)
         count--;
+    ASSERT(count > 0 && offsets[count - 1] >= middle_ns);
     leaderless->correction_ns = offsets[count - 1];
     return_stamps(leaderless);
     note_correction(leaderless, middle_ns);
@@ -223,6 +225,7 @@ static int64_t limited(int64_t ns)
 static void compare_clocks(
     struct leaderless *leaderless, struct acquaintance *at, const struct telling *telling)
 {
+    ASSERT(telling->kind == TELL_CLOCK);
     bool fine = telling->record.size >= TOLD_SIZE;
     int64_t theirs_ns = telling->stamp.time < ANY_NS / MILLISECOND
         ? (int64_t)telling->stamp.time * MILLISECOND
@@ -283,6 +286,7 @@ void clock_settle(struct leaderless *leaderless)
 
 void clock_open(struct leaderless *leaderless)
 {
+    ASSERT(leaderless->stamped_most == 0); /* before any stamp is given */
     struct node *node = leaderless->node;
     uint64_t monotonic_ns, correction, stamped, most, promised;
     leaderless->opened_index = node_local_index(node);

@@ -21,6 +21,7 @@ bool doubt_is(struct leaderless *leaderless, uint16_t range)
 
 static bool set(struct leaderless *leaderless, uint16_t range, bool doubt)
 {
+    ASSERT(range > 0 && range <= node_ranges(leaderless->node));
     if (!local_begin(leaderless, NOTES_BYTES)) return false;
     /* below its floor a replica has all: this one may not */
     bool room = local_set_note(leaderless, range, DOUBT, doubt) &&

@@ -79,6 +79,7 @@ struct visit {
 static bool walk(struct visit *visit, struct node_position *position,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), bool *end_out)
 {
+    ASSERT(position->only_range == visit->leaderless->local);
     enum err err = node_walk(visit->leaderless->node, NODE_COMMITTED, visit->range, position,
         VISITS_MAX, end_out, each, visit);
     *end_out = *end_out || visit->passed;
@@ -127,6 +128,7 @@ static bool put_keys(struct leaderless *leaderless, struct exchange *exchange, s
 /* Appends the body of TREE. False: some leaves cannot be read. */
 static bool put_tree(struct leaderless *leaderless, struct exchange *exchange, struct buffer *out)
 {
+    ASSERT(exchange->after.key_size == 0); /* leaves are compared before keys */
     uint64_t leaves[LEAVES];
     exchange->floor = floor_of(leaderless, exchange->range);
     if (!local_leaves(leaderless, exchange->range, leaves)) return false;
@@ -141,6 +143,7 @@ static bool put_tree(struct leaderless *leaderless, struct exchange *exchange, s
 
 static void ask(struct leaderless *leaderless, struct exchange *exchange)
 {
+    ASSERT(exchange->merging == 0 && !exchange->end);
     struct buffer out = {0};
     exchange->asked_ns = leaderless->now_ns;
     if (!generation_is_present(leaderless)) return;
@@ -163,6 +166,8 @@ struct exchange *exchange_start(struct leaderless *leaderless, uint16_t range, u
     enum exchange_way way, uint64_t least, uint64_t index,
     void (*done)(void *ctx, uint16_t member, bool complete), void *ctx)
 {
+    ASSERT(done != NULL);
+    ASSERT_IF(least > 0, way != EXCHANGE_BRINGS); /* a floor needs what the member has */
     struct exchange *exchange = calloc(1, sizeof *exchange);
     if (exchange == NULL) return NULL;
     *exchange = (struct exchange){.id = ++leaderless->next_id,
@@ -182,12 +187,14 @@ struct exchange *exchange_start(struct leaderless *leaderless, uint16_t range, u
 
 void exchange_cancel(struct exchange *exchange)
 {
+    ASSERT(list_is_linked(&exchange->link));
     list_remove(&exchange->link);
     free(exchange);
 }
 
 static void finish(struct leaderless *leaderless, struct exchange *exchange, bool complete)
 {
+    ASSERT_IF(complete, exchange->compares && exchange->end && exchange->merging == 0);
     struct exchange ended = *exchange;
     exchange_cancel(exchange);
     if (complete && ended.way == EXCHANGE_BOTH)
@@ -206,6 +213,7 @@ static struct exchange *find(const struct leaderless *leaderless, uint64_t id)
 /* The next keys, when all records so far are on disks. */
 static void go_on(struct leaderless *leaderless, struct exchange *exchange)
 {
+    ASSERT(exchange->compares);
     exchange->heard_ns = leaderless->now_ns;
     if (exchange->merging > 0) return;
     if (exchange->end)
@@ -237,6 +245,7 @@ static void on_leaves(
 
 static void give(struct leaderless *leaderless, struct exchange *exchange, struct bytes key)
 {
+    ASSERT(exchange->compares && !exchange->end);
     struct bytes record;
     if (local_get(leaderless, exchange->range, key, &record) != OK || record.size == 0) return;
     exchange->merging++;
@@ -417,6 +426,7 @@ static void on_keys(struct leaderless *leaderless, uint16_t from, const struct t
 void exchange_on_message(
     struct leaderless *leaderless, uint16_t from, const struct telling *telling)
 {
+    ASSERT(telling->kind >= TELL_TREE && telling->kind <= TELL_RECORDS);
     bool asks = telling->kind == TELL_TREE || telling->kind == TELL_KEYS;
     if (asks && telling->index != 0 && !replica_is_current(leaderless, from, telling)) return;
     if (telling->kind == TELL_TREE) on_tree(leaderless, from, telling);
@@ -443,4 +453,13 @@ void exchanges_free(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->exchanges, struct exchange, link, exchange)
         exchange_cancel(exchange);
+}
+
+void exchanges_check(const struct leaderless *leaderless)
+{
+    LIST_EACH (&leaderless->exchanges, struct exchange, link, exchange) {
+        ASSERT(exchange->id <= leaderless->next_id);
+        ASSERT_IF(!exchange->compares, exchange->merging == 0 && !exchange->end);
+        ASSERT_IF(exchange->end, exchange->merging > 0); /* else it has ended */
+    }
 }

@@ -80,6 +80,7 @@ static bool look_at(void *ctx, struct bytes key, const struct value *value)
 /* Goes on with the walk over the range; true: that was its end. */
 static bool walk_on(struct leaderless *leaderless, struct renewal *renewal)
 {
+    ASSERT(renewal->range > 0 && renewal->range <= node_ranges(leaderless->node));
     struct look look = {.leaderless = leaderless, .range = renewal->range};
     bool done = false;
     enum err err = node_walk(leaderless->node, NODE_PENDING, look.range, &renewal->position, VISITS,
@@ -96,6 +97,7 @@ static bool walk_on(struct leaderless *leaderless, struct renewal *renewal)
 /* Writes the note, and waits until it is there: then all that was written before is. False: not now. */
 static bool note(struct leaderless *leaderless, uint32_t generation)
 {
+    ASSERT(generation >= leaderless->generation); /* records never go back to an earlier one */
     ticket_t ticket = local_write_note(leaderless, 0, GENERATION, generation + UINT64_C(1));
     if (ticket == 0) return false;
     leaderless->renewal.ticket = ticket;
@@ -114,6 +116,7 @@ static void begin_walk(const struct leaderless *leaderless, struct renewal *rene
 static void walk(struct leaderless *leaderless)
 {
     struct renewal *renewal = &leaderless->renewal;
+    ASSERT(renewal->step == RENEWAL_WALKS && renewal->noted);
     uint32_t ranges = node_ranges(leaderless->node);
     for (int i = 0; i < TURN_WALKS && renewal->range <= ranges; i++) {
         if (buffer_view(&leaderless->drops).size > TURN_DROPS) return;
@@ -148,6 +151,7 @@ void generation_turn(struct leaderless *leaderless)
     if (state != TICKET_DONE) {
         renewal->step = RENEWAL_NONE;
     } else if (renewal->step == RENEWAL_ENDS) {
+        ASSERT(renewal->wanted > leaderless->generation && !renewal->found);
         leaderless->generation = renewal->wanted;
         renewal->step = RENEWAL_NONE;
     } else {

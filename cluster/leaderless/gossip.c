@@ -35,6 +35,7 @@ static void add_listener(
  * are none, and it is tried again. */
 static void find_listeners(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->listeners == NULL && operation->listener_count == 0);
     struct replica_set set = replica_set_of(leaderless, operation->range);
     if (!set.known) return;
     uint32_t count = operation->needs == NEEDS_ALL ? node_members(leaderless->node, NULL, 0) : 0;
@@ -65,6 +66,7 @@ static void look_at(struct leaderless *leaderless, struct operation *operation, 
  * for a while. */
 static void look(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->needs != NEEDS_NOBODY && !operation->decided);
     operation->again_ns = leaderless->now_ns + NEXT_MS * UINT64_C(1000000);
     if (operation->listeners == NULL) find_listeners(leaderless, operation);
     bool one = operation->needs == NEEDS_ONE;
@@ -117,6 +119,7 @@ static bool is_enough(struct leaderless *leaderless, const struct operation *ope
 
 static void go_on_here(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(!operation->decided); /* a change is made once */
     operation->decided = true;
     if (operation->writes) {
         list_append(&leaderless->changes, &operation->in_changes);
@@ -132,6 +135,7 @@ static void go_on_here(struct leaderless *leaderless, struct operation *operatio
 
 void gossip_start(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->gossips && !operation->held);
     struct replica_set set = replica_set_of(leaderless, operation->range);
     operation->votes = set.known && set.votes;
     /* who was left out is told of nothing any more, and may not know it yet */
@@ -151,6 +155,7 @@ void gossip_start(struct leaderless *leaderless, struct operation *operation)
 void gossip_on_record(
     struct leaderless *leaderless, struct operation *operation, uint16_t from, struct bytes record)
 {
+    ASSERT(operation->gossips && !operation->held);
     if (operation->decided) return; /* enough have answered */
     if (operation_learn(operation, record) != OK) return; /* it is asked again */
     for (uint32_t i = 0; i < operation->listener_count; i++) {
@@ -193,6 +198,7 @@ void gossip_stored(struct leaderless *leaderless, struct operation *operation)
 
 void gossip_turn(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(!operation->starting);
     if (operation->stored_ns != 0) {
         if (has_told(leaderless, operation)) operation_finish(leaderless, operation, NODE_REPLIED);
         return;

@@ -71,6 +71,8 @@ static void move_to(struct list *list, struct hint *hint)
 
 static void drop(struct neighbour *neighbour, struct hint *hint)
 {
+    ASSERT(hint->link.list == &neighbour->waiting || hint->link.list == &neighbour->flying);
+    ASSERT(neighbour->bytes >= sizeof *hint + hint->key_size);
     list_remove(&hint->link);
     table_remove(&neighbour->by_key, &hint->by_key);
     neighbour->bytes -= sizeof *hint + hint->key_size;
@@ -83,6 +85,7 @@ static void drop_all(struct neighbour *neighbour)
         drop(neighbour, hint);
     LIST_EACH (&neighbour->flying, struct hint, link, hint)
         drop(neighbour, hint);
+    ASSERT(neighbour->by_key.count == 0);
 }
 
 static struct neighbour *neighbour_of(struct leaderless *leaderless, uint16_t number)
@@ -128,6 +131,7 @@ static void send(struct neighbour *neighbour, struct hint *hint)
     hint->again = false;
     uint64_t count = (hint->id + 1) & ((1u << SENT_BITS) - 1);
     hint->id = hint->id >> SENT_BITS << SENT_BITS | count;
+    ASSERT((hint->id & HINT_BIT) != 0); /* its confirmation is not taken for that of an exchange */
     /* one that cannot be read is not told of: the others have it, or this node hears of it from them */
     if (local_get(leaderless, hint->range, key, &record) != OK || record.size == 0) {
         drop(neighbour, hint);
@@ -147,6 +151,7 @@ static void send(struct neighbour *neighbour, struct hint *hint)
 static void hint_add(struct leaderless *leaderless, uint16_t member, uint16_t range,
     struct bytes key, uint64_t index, bool written)
 {
+    ASSERT(key.size >= 2 && key.size <= LOCAL_KEY_MAX);
     if (member == node_number(leaderless->node)) return;
     struct neighbour *neighbour = neighbour_of(leaderless, member);
     if (neighbour == NULL) return;
@@ -252,6 +257,7 @@ void hint_heard(struct leaderless *leaderless, uint16_t member)
 
 static void send_due(struct neighbour *neighbour)
 {
+    ASSERT(neighbour->reached);
     const struct leaderless *leaderless = neighbour->leaderless;
     struct hint *hint = oldest_of(&neighbour->flying);
     if (hint == NULL || has_passed(leaderless, hint->sent_ns, GATHER_MS)) send_waiting(neighbour);
@@ -267,7 +273,8 @@ static void send_due(struct neighbour *neighbour)
 static void on_exchanged(void *ctx, uint16_t member, bool complete)
 {
     struct neighbour *neighbour = ctx;
-    (void)member;
+    ASSERT(member == neighbour->number);
+    ASSERT(neighbour->compares && neighbour->running > 0);
     neighbour->running--;
     neighbour->incomplete = neighbour->incomplete || !complete;
 }
@@ -275,6 +282,7 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
 /* Of two replicas the one with the lower number begins. */
 static void go_round(struct neighbour *neighbour)
 {
+    ASSERT(neighbour->compares && neighbour->running <= EXCHANGES_MAX);
     struct leaderless *leaderless = neighbour->leaderless;
     uint16_t self = node_number(leaderless->node);
     while (neighbour->range != 0 && neighbour->running < EXCHANGES_MAX) {
@@ -317,6 +325,7 @@ static bool is_told(const struct quorum_config *config, uint16_t member)
 static void pass_on(struct neighbour *neighbour)
 {
     enum { MOST = 10000 };
+    ASSERT(!neighbour->reached); /* its hints are taken out of flight */
     struct leaderless *leaderless = neighbour->leaderless;
     LIST_EACH (&neighbour->flying, struct hint, link, flying)
         move_to(&neighbour->waiting, flying);
@@ -441,4 +450,34 @@ void hints_free(struct leaderless *leaderless)
         buffer_deinit(&neighbour->merged);
         free(neighbour);
     }
+}
+
+/* Checks the oldest hints of a list, and returns their bytes. */
+static size_t check_hints(const struct neighbour *neighbour, const struct list *list)
+{
+    size_t bytes = 0, count = 0;
+    uint64_t sent_ns = 0;
+    LIST_EACH (list, struct hint, link, hint) {
+        if (count++ == CHECK_WALK_MAX) break;
+        ASSERT(find(neighbour, hint->id) == hint);
+        /* only the oldest is looked at for what is to be sent again */
+        ASSERT_IF(list == &neighbour->flying, hint->sent_ns >= sent_ns);
+        sent_ns = hint->sent_ns;
+        bytes += sizeof *hint + hint->key_size;
+    }
+    return bytes;
+}
+
+size_t hints_check(const struct leaderless *leaderless)
+{
+    size_t exchanges = 0;
+    LIST_EACH (&leaderless->neighbours, struct neighbour, link, at) {
+        ASSERT(at->by_key.count == at->waiting.count + at->flying.count);
+        ASSERT(at->flying.count <= FLIGHT_MAX);
+        size_t bytes = check_hints(at, &at->waiting) + check_hints(at, &at->flying);
+        ASSERT_IF(at->by_key.count <= CHECK_WALK_MAX, bytes == at->bytes);
+        ASSERT_IF(!at->compares, at->running == 0 && at->range == 0);
+        exchanges += at->running;
+    }
+    return exchanges;
 }

@@ -389,6 +389,15 @@ bool generation_takes(const struct leaderless *leaderless, const struct telling 
 void generation_open(struct leaderless *leaderless);
 void generation_turn(struct leaderless *leaderless);
 
+/* ---- parts of leaderless_check(), beside the structs that they look into ---- */
+
+enum { CHECK_WALK_MAX = 16 }; /* elements of a list that may be long */
+void exchanges_check(const struct leaderless *leaderless);
+/* Each returns how many exchanges it waits for. */
+size_t hints_check(const struct leaderless *leaderless);
+size_t sweeps_check(const struct leaderless *leaderless);
+size_t tend_check(const struct leaderless *leaderless);
+
 /* ---- message.c ---- */
 
 enum message_kind {

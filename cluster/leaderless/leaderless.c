@@ -21,6 +21,7 @@ bool leaderless_is_used(const struct node *node)
 
 struct leaderless *leaderless_new(struct node *node, uint32_t forget_after_ms)
 {
+    ASSERT(forget_after_ms > 0);
     struct leaderless *leaderless = calloc(1, sizeof *leaderless);
     if (leaderless == NULL) return NULL;
     leaderless->node = node;
@@ -130,6 +131,7 @@ void leaderless_ending(struct leaderless *leaderless)
 
 void leaderless_turn(struct leaderless *leaderless, uint64_t now_ns)
 {
+    ASSERT(now_ns >= leaderless->now_ns);
     leaderless->now_ns = now_ns;
     local_turn(leaderless);
     generation_turn(leaderless);

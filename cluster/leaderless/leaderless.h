@@ -34,6 +34,9 @@ bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t
 /* Goes on with what has become durable, or has waited for long enough; in every turn, after node_poll(). */
 void leaderless_turn(struct leaderless *leaderless, uint64_t now_ns);
 
+/* Asserts the invariants between two turns. For the simulator and tests: it trusts peers, and that there is memory. */
+void leaderless_check(const struct leaderless *leaderless);
+
 /* All that was written here is known to others, as far as these can be reached: who stops on purpose waits for that. */
 bool leaderless_has_spread(const struct leaderless *leaderless);
 

@@ -10,6 +10,7 @@ enum { AGAIN_MS = 20, AGAIN_MAX_MS = 320, DEADLINE_MS = 2000 };
 
 struct bytes operation_key(const struct operation *operation)
 {
+    ASSERT(operation->key_size >= 2); /* the number of its bucket */
     return bytes_of(operation->key, operation->key_size);
 }
 
@@ -20,6 +21,8 @@ static struct operation *find(const struct leaderless *leaderless, uint64_t id)
 
 static void leave(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->request->operation == operation);
+    ASSERT(!operation->starting); /* its caller still uses it */
     operation->request->operation = NULL;
     list_remove(&operation->in_changes);
     list_remove(&operation->in_ended);
@@ -34,6 +37,8 @@ void operation_finish(
     struct leaderless *leaderless, struct operation *operation, enum node_outcome outcome)
 {
     struct leaderless_request *request = operation->request;
+    ASSERT_IF(outcome == NODE_UNKNOWN, operation->writes);
+    ASSERT_IF(outcome == NODE_REPLIED && !operation->gossips, operation->core.phase == QUORUM_DONE);
     operation->outcome = outcome;
     if (operation->starting) {
         list_prepend(&leaderless->ended, &operation->in_ended);
@@ -67,6 +72,7 @@ bool applied_config(
 
 struct replica_set replica_set_of(const struct leaderless *leaderless, uint16_t range)
 {
+    ASSERT(range <= node_ranges(leaderless->node));
     const struct quorum_config *told = &leaderless->configs[range];
     struct replica_set set = {.known = true};
     set.votes = applied_config(leaderless, range, &set.config);
@@ -151,6 +157,7 @@ static bool takes_part(struct leaderless *leaderless, const struct operation *op
 
 static void ask_member(struct leaderless *leaderless, struct operation *operation, uint16_t node)
 {
+    ASSERT(node != node_number(leaderless->node));
     bool stores = operation->core.phase == QUORUM_STORES;
     struct telling telling = {.kind = stores ? TELL_STORE : TELL_ASK,
         .range = operation->range,
@@ -166,6 +173,7 @@ static void ask_member(struct leaderless *leaderless, struct operation *operatio
 
 static void store_here(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->core.phase == QUORUM_STORES);
     if (!takes_part(leaderless, operation)) return;
     struct receipt receipt = {.node = node_number(leaderless->node),
         .range = operation->range,
@@ -199,6 +207,7 @@ static void begin_storing(
 static void go_on(struct leaderless *leaderless, struct operation *operation)
 {
     struct quorum *core = &operation->core;
+    ASSERT(core->phase != QUORUM_STORES && quorum_has_majority(core));
     if (core->phase == QUORUM_DONE) {
         leaderless->stats.fast_reads++;
         operation_finish(leaderless, operation, NODE_REPLIED);
@@ -220,6 +229,7 @@ static void go_on(struct leaderless *leaderless, struct operation *operation)
 static void on_stamp(struct leaderless *leaderless, struct operation *operation, uint16_t node,
     const struct stamp *stamp, struct bytes record)
 {
+    ASSERT(!operation->gossips);
     if (!quorum_awaits(&operation->core, node)) return; /* it does not count twice */
     if (!operation->core.writes && stamp_compare(stamp, &operation->known) > 0) {
         if (record.size == 0) return; /* nothing but the stamp came: it is asked again */
@@ -245,6 +255,7 @@ static void ask_here(struct leaderless *leaderless, struct operation *operation)
 
 static void begin(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->core.count == 0 && !operation->decided); /* it begins once */
     uint16_t bucket = load_u16_be(operation->key);
     operation->held = !generation_is_heard(leaderless) ||
         (!generation_has(leaderless, bucket) && node_bucket_name(leaderless->node, bucket) != NULL);
@@ -265,6 +276,7 @@ static void begin(struct leaderless *leaderless, struct operation *operation)
 
 enum err operation_learn(struct operation *operation, struct bytes record)
 {
+    ASSERT(operation->gossips); /* by quorum the newest record wins whole */
     struct buffer merged = {0};
     enum err err = record_merge(buffer_view(&operation->record), record, &merged);
     if (err != OK || merged.size == 0) {
@@ -290,6 +302,7 @@ static void prepare_gossip(struct operation *operation, enum leaderless_kind kin
 enum err leaderless_start(struct leaderless *leaderless, struct leaderless_request *request,
     enum leaderless_kind kind, uint16_t bucket, struct bytes key)
 {
+    ASSERT(request->done != NULL && request->operation == NULL);
     struct operation *operation = calloc(1, sizeof *operation);
     if (operation == NULL) return ERR_NOMEM;
     operation->generation = node_bucket_generation(leaderless->node);
@@ -307,6 +320,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     list_append(&leaderless->by_age, &operation->by_age);
     operation->request = request;
     operation->writes = kind == LEADERLESS_WRITE || kind == LEADERLESS_REMOVE;
+    ASSERT_IF(operation->writes, request->change != NULL);
     *(operation->writes ? &leaderless->stats.writes : &leaderless->stats.reads) += 1;
     operation->gossips = kind == LEADERLESS_READ_LOCAL ||
         node_bucket_settings(leaderless->node, bucket)->mode == BUCKET_GOSSIP;
@@ -337,6 +351,7 @@ void operation_refused(struct leaderless *leaderless, uint64_t id)
 {
     struct operation *operation = find(leaderless, id);
     if (operation == NULL || !operation->writes) return;
+    ASSERT(operation->gossips || operation->offers > 0); /* each is refused once */
     if (!operation->gossips && --operation->offers > 0) return;
     operation->request->disk_full = true;
     operation->starting = true; /* a transaction is open */
@@ -347,12 +362,13 @@ void operation_refused(struct leaderless *leaderless, uint64_t id)
 void operation_on_stamp(struct leaderless *leaderless, uint16_t from, const struct telling *telling)
 {
     struct operation *operation = find(leaderless, telling->id);
-    if (operation != NULL && operation->gossips) {
+    if (operation == NULL || operation->held) return;
+    if (operation->gossips) {
         if (telling->stamp.time > operation->known.time) operation->known = telling->stamp;
         gossip_on_record(leaderless, operation, from, telling->record);
         return;
     }
-    if (operation == NULL || operation->core.phase != QUORUM_ASKS) return;
+    if (operation->core.phase != QUORUM_ASKS) return;
     if (telling->index != operation->core.config.index) return;
     on_stamp(leaderless, operation, from, &telling->stamp, telling->record);
 }
@@ -387,6 +403,8 @@ static void ask_who_votes(struct leaderless *leaderless, const struct operation 
 /* Asks those again that have not answered, this replica among them. */
 static void ask_again(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(!operation->gossips && !operation->held);
+    ASSERT(operation->pause_ms <= AGAIN_MAX_MS);
     reconfigure(leaderless, operation);
     if (operation->pause_ms < AGAIN_MAX_MS) operation->pause_ms *= 2;
     ask(leaderless, operation);
@@ -405,8 +423,9 @@ void operation_on_config(struct leaderless *leaderless, const struct telling *te
     if (config.index > leaderless->configs[telling->range].index)
         leaderless->configs[telling->range] = config;
     struct operation *operation = find(leaderless, telling->id);
-    if (operation != NULL && config.index > operation->core.config.index)
-        ask_again(leaderless, operation);
+    if (operation == NULL || operation->gossips || operation->held)
+        return; /* it has asked for none */
+    if (config.index > operation->core.config.index) ask_again(leaderless, operation);
 }
 
 static bool is_gone(const struct leaderless *leaderless, const struct operation *operation)
@@ -464,6 +483,7 @@ void operations_free(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->by_age, struct operation, by_age, operation)
         leave(leaderless, operation);
+    ASSERT(leaderless->operations.count + leaderless->changes.count + leaderless->ended.count == 0);
     table_deinit(&leaderless->operations);
 }
 

@@ -192,6 +192,8 @@ struct put {
 void local_put(struct leaderless *leaderless, struct bytes key, struct bytes record,
     const struct receipt *receipt)
 {
+    ASSERT(!receipt->gossips); /* only changes made here are spread from here */
+    ASSERT(receipt->kind == 0 || receipt->kind == TELL_STORED || receipt->kind == TELL_MERGED);
     struct buffer *puts = &leaderless->puts;
     size_t size = PUT_HEAD + key.size + record.size;
     /* it comes again */
@@ -211,6 +213,7 @@ static struct put first_put(const struct buffer *puts)
     const uint8_t *at = puts->at + puts->head;
     struct put_head head;
     memcpy(&head, at, PUT_HEAD);
+    ASSERT(puts->size - puts->head >= (size_t)PUT_HEAD + head.key_size + head.record_size);
     return (struct put){.receipt = head.receipt,
         .key = bytes_of(at + PUT_HEAD, head.key_size),
         .record = bytes_of(at + PUT_HEAD + head.key_size, head.record_size)};
@@ -262,6 +265,7 @@ enum { DROP_HEAD = 12, DROPS_MAX = 256 << 10 };
 
 void local_forget(struct leaderless *leaderless, uint16_t range, struct bytes key, uint64_t digest)
 {
+    ASSERT(range <= node_ranges(leaderless->node));
     struct buffer *drops = &leaderless->drops;
     size_t size = DROP_HEAD + key.size;
     uint8_t *at = buffer_view(drops).size > DROPS_MAX ? NULL : buffer_reserve(drops, size);
@@ -281,6 +285,7 @@ static void drop_all(struct leaderless *leaderless)
     while (rest.size > 0 && err == OK) {
         size_t size = load_u16(rest.at + 10);
         uint16_t range = load_u16(rest.at + 8);
+        ASSERT(rest.size >= DROP_HEAD + size);
         /* without its sums a range is not changed */
         if (leaderless->tended[range].summed)
             err = drop(leaderless, range, bytes_of(rest.at + DROP_HEAD, size), load_u64(rest.at));
@@ -343,6 +348,8 @@ static enum err merge_put(struct leaderless *leaderless, const struct put *put)
 /* The change may be refused: then request->err says why, and nothing is stored. */
 static enum err make_change(struct leaderless *leaderless, struct operation *operation)
 {
+    ASSERT(operation->gossips && operation->writes && operation->decided);
+    ASSERT(leaderless->tended[operation->range].summed);
     struct buffer *changed = &leaderless->merged;
     struct leaderless_request *request = operation->request;
     struct bytes key = operation_key(operation), stored;
@@ -444,6 +451,7 @@ static bool write_some(struct leaderless *leaderless)
     if (wrote && changes != leaderless->changes.count && !stamps_keep(leaderless)) err = ERR_NOMEM;
     if (err == ERR_NOMEM || (err == ERR_FULL && !wrote)) {
         node_txn_abort(node);
+        ASSERT(receipts <= leaderless->receipts.count);
         leaderless->receipts.count -= receipts;
         leaderless->puts.head = leaderless->puts.size; /* all of it is asked for again */
         return false;
@@ -493,6 +501,7 @@ static void give_receipts(struct leaderless *leaderless)
             first->ticket == 0 ? TICKET_DONE : node_ticket(leaderless->node, first->ticket);
         if (state == TICKET_WAITING) return;
         size_t count = first->receipts;
+        ASSERT(count <= leaderless->receipts.count);
         RING_DROP(&leaderless->written);
         for (; count > 0; count--) {
             struct receipt receipt = *RING_FIRST(&leaderless->receipts);

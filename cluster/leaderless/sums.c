@@ -40,6 +40,7 @@ static bool write(struct leaderless *leaderless, uint16_t range, const struct su
 /* Of the pending view, in one turn: nothing is written meanwhile. Damaged records are left out. */
 static bool make(struct leaderless *leaderless, uint16_t range)
 {
+    ASSERT(leaderless->renewal.noted); /* sums without that note stand for the first generation */
     struct node *node = leaderless->node;
     struct sums *sums = calloc(1, sizeof *sums);
     struct node_position position = {.only_range = leaderless->local};

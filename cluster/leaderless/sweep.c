@@ -60,6 +60,7 @@ static void sweep_free(struct sweep *sweep)
  * sweep that fetches needs both majorities, and another one first that of the old voters, then that of the new. */
 static void begin_step(struct sweep *sweep)
 {
+    ASSERT(!sweep->done && !(sweep->fetches && sweep->gives));
     struct quorum_config config = sweep->voters;
     if (!sweep->fetches && !sweep->gives) {
         memcpy(config.voters, config.before, sizeof config.voters);
@@ -73,6 +74,7 @@ static void begin_step(struct sweep *sweep)
 
 static void begin(struct sweep *sweep, const struct quorum_config *voters)
 {
+    ASSERT(sweep->fetches || voters->before_count > 0);
     sweep->voters = *voters;
     sweep->gives = sweep->done = false;
     begin_step(sweep);
@@ -108,6 +110,7 @@ static void look_at(struct sweep *sweep)
 static void on_exchanged(void *ctx, uint16_t member, bool complete)
 {
     struct sweep *sweep = ctx;
+    ASSERT(!sweep->done && quorum_awaits(&sweep->quorum, member));
     for (uint32_t i = 0; i < sweep->quorum.count; i++) {
         /* if it failed, the next turn begins another */
         if (sweep->quorum.members[i].node == member) sweep->exchanges[i] = NULL;
@@ -195,4 +198,22 @@ void sweeps_free(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep)
         sweep_free(sweep);
+}
+
+size_t sweeps_check(const struct leaderless *leaderless)
+{
+    size_t exchanges = 0;
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        const struct quorum *quorum = &sweep->quorum;
+        ASSERT(quorum->config.index == sweep->voters.index);
+        ASSERT_IF(sweep->done && !sweep->any, quorum_has_majority(quorum));
+        /* the old voters may go only when the new ones have what they had */
+        for (uint8_t i = 0; sweep->done && i < sweep->voters.count; i++)
+            ASSERT(quorum_votes(&quorum->config, sweep->voters.voters[i]));
+        for (uint32_t i = 0; i < quorum->count; i++) {
+            ASSERT_IF(sweep->exchanges[i] != NULL, !sweep->done && !quorum->members[i].heard);
+            exchanges += sweep->exchanges[i] != NULL;
+        }
+    }
+    return exchanges;
 }

@@ -131,6 +131,8 @@ struct errand {
 static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, enum errand_aim aim,
     const struct quorum_config *config)
 {
+    ASSERT(leaderless->errand == NULL);
+    ASSERT(config->index > 0 && config->before_count == 0); /* its voters are known, and stay */
     struct node *node = leaderless->node;
     bool floor = aim == AIM_FLOOR;
     uint32_t all = floor ? node_members(node, NULL, 0) : config->count;
@@ -180,6 +182,8 @@ static bool is_settled(const struct errand *errand)
 
 static void succeed(struct errand *errand)
 {
+    ASSERT(errand->running == 0 && errand->done >= errand->needed);
+    ASSERT_IF(errand->aim == AIM_FLOOR, errand->round == 2);
     struct leaderless *leaderless = errand->leaderless;
     struct tended *tended = &leaderless->tended[errand->range];
     if (errand->aim == AIM_BRING && !tended->written) {
@@ -202,6 +206,7 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
 {
     struct errand *errand = ctx;
     (void)member;
+    ASSERT(errand == errand->leaderless->errand && errand->running > 0);
     errand->running--;
     errand->done += complete;
 }
@@ -317,6 +322,7 @@ static void begin_errand(struct leaderless *leaderless, uint16_t range)
 
 static void begin_walk(struct leaderless *leaderless, uint16_t range)
 {
+    ASSERT(range > 0 && range <= node_ranges(leaderless->node));
     leaderless->tending = (struct tending){
         .range = range, .position = node_position_behind(leaderless->local, (struct bytes){0})};
 }
@@ -347,6 +353,7 @@ void tend_turn(struct leaderless *leaderless)
     leaderless->tended_ns = leaderless->now_ns;
     if (!node_serves(leaderless->node, leaderless->local)) return;
     if (leaderless->errand != NULL && errand_go_on(leaderless->errand)) {
+        ASSERT(leaderless->errand->running == 0); /* no exchange points to it */
         free(leaderless->errand);
         leaderless->errand = NULL;
     }
@@ -355,4 +362,15 @@ void tend_turn(struct leaderless *leaderless)
     uint32_t visits = 0;
     for (uint32_t i = 0; i < RANGES && i < node_ranges(leaderless->node) && visits < VISITS; i++)
         visits += walk_on(leaderless);
+}
+
+size_t tend_check(const struct leaderless *leaderless)
+{
+    const struct errand *errand = leaderless->errand;
+    if (errand == NULL) return 0;
+    ASSERT(errand->done + errand->running <= errand->next && errand->next <= errand->count);
+    ASSERT(errand->running <= AT_ONCE);
+    /* a floor needs every member */
+    ASSERT_IF(errand->aim == AIM_FLOOR, errand->needed == errand->count && errand->round < 2);
+    return errand->running;
 }

@@ -80,10 +80,15 @@ void channel_send(struct step *step, uint16_t to, const struct own_message *mess
 
 /* ---- lanes of ranges that are led here ---- */
 
+static uint64_t lane_hash(uint16_t from, uint16_t to)
+{
+    return (uint64_t)from << 16 | to;
+}
+
 /* NULL: no memory. */
 static struct lane *lane_of(struct own *own, uint16_t from, uint16_t to)
 {
-    uint64_t hash = (uint64_t)from << 16 | to; /* no two have the same */
+    uint64_t hash = lane_hash(from, to); /* no two have the same */
     struct table_link *link = table_find(&own->lanes_by_ends, hash);
     if (link != NULL) return CONTAINER_OF(link, struct lane, by_ends);
     struct lane *lane = calloc(1, sizeof *lane);
@@ -100,6 +105,7 @@ static struct lane *lane_of(struct own *own, uint16_t from, uint16_t to)
 
 static void lane_free(struct lane *lane)
 {
+    ASSERT(lane->link.list == &lane->own->lanes);
     if (lane->active) node_request_cancel(lane->own->node, &lane->request);
     table_remove(&lane->own->lanes_by_ends, &lane->by_ends);
     list_remove(&lane->link);
@@ -108,6 +114,7 @@ static void lane_free(struct lane *lane)
 
 void channel_note(struct own *own, uint16_t from, const struct lane_end *end)
 {
+    if (end->last == 0) return; /* no message has this number, whatever a stored key says */
     struct lane *lane = lane_of(own, from, end->to);
     if (lane == NULL) {
         own->terms[from] = 0; /* without memory: the range is looked at anew */
@@ -116,6 +123,7 @@ void channel_note(struct own *own, uint16_t from, const struct lane_end *end)
     bool first = lane->last == 0 || end->last <= lane->trimmed;
     if (first) lane->taken = lane->trimmed = end->last - 1;
     if (end->last > lane->last) lane->last = end->last;
+    ASSERT(lane->trimmed <= lane->taken && lane->taken <= lane->last);
 }
 
 static bool find_message(void *ctx, struct bytes key, const struct value *value)
@@ -130,6 +138,7 @@ static bool find_message(void *ctx, struct bytes key, const struct value *value)
 
 void channel_begin(struct own *own, uint16_t range)
 {
+    ASSERT(!own->step.has_vertex && !own->step.has_home); /* the walk borrows the step's range */
     struct node_position position = {.only_range = range};
     bool done = false;
     own->step.range = range;
@@ -142,6 +151,7 @@ void channel_begin(struct own *own, uint16_t range)
 
 void channel_end(struct own *own, uint16_t range)
 {
+    ASSERT(own->terms[range] == 0); /* else its lanes would not be looked for again */
     LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (lane->from == range) lane_free(lane);
     }
@@ -151,6 +161,7 @@ void channel_free(struct own *own)
 {
     LIST_EACH (&own->lanes, struct lane, link, lane)
         lane_free(lane);
+    ASSERT(own->lanes_by_ends.count == 0);
     table_deinit(&own->lanes_by_ends);
 }
 
@@ -160,6 +171,7 @@ static void on_taken(struct node_request *request, enum node_outcome outcome, st
 {
     struct lane *lane = request->ctx;
     struct forward_reader reader = {.rest = reply};
+    ASSERT(lane->active && request == &lane->request);
     lane->active = false;
     bool done = outcome == NODE_REPLIED && forward_get_u8(&reader) == FORWARD_DONE;
     uint64_t taken = done ? forward_get_u64(&reader) : 0;
@@ -172,12 +184,13 @@ static void on_taken(struct node_request *request, enum node_outcome outcome, st
     if (lane->trim_ns == 0) lane->trim_ns = lane->own->now_ns;
 }
 
-static enum err get_message(
-    const struct lane *lane, enum node_view view, uint64_t number, struct value *value_out)
+static enum err get_message(const struct lane *lane, uint64_t number, struct value *value_out)
 {
+    ASSERT(number > lane->taken && number <= lane->last);
     uint8_t at[OWN_LANE_KEY_SIZE];
     struct bytes key = own_lane_key(at, OWN_LANE_MESSAGE, lane->to, number);
-    return node_get_in(lane->own->node, view, lane->from, OWN_LANE_BUCKET, key, value_out);
+    return node_get_in(
+        lane->own->node, NODE_COMMITTED, lane->from, OWN_LANE_BUCKET, key, value_out);
 }
 
 /* What is committed and not taken yet, as far as it goes together; returns how many. */
@@ -191,7 +204,7 @@ static uint32_t gather(const struct lane *lane, struct buffer *body)
     forward_put_u32(body, 0);
     while (lane->taken + count < lane->last && count < BATCH_COUNT && !body->failed) {
         struct value value;
-        enum err err = get_message(lane, NODE_COMMITTED, lane->taken + 1 + count, &value);
+        enum err err = get_message(lane, lane->taken + 1 + count, &value);
         if (err != OK || (count > 0 && body->size + value.bytes.size > BATCH_BYTES)) break;
         forward_put_text(body, value.bytes);
         count++;
@@ -202,6 +215,7 @@ static uint32_t gather(const struct lane *lane, struct buffer *body)
 
 static void send(struct lane *lane)
 {
+    ASSERT(!lane->active); /* the node has its request */
     struct buffer body = {0};
     if (gather(lane, &body) > 0) {
         /* it may be evaluated twice */
@@ -227,6 +241,7 @@ static void trim(struct own *own, uint16_t range)
     node_txn_begin(own->node);
     LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (lane->from != range) continue;
+        ASSERT(lane->trimmed <= lane->taken); /* only what was taken is removed */
         while (lane->trimmed < lane->taken && count < TRIM_COUNT &&
             node_delete_in(own->node, range, OWN_LANE_BUCKET,
                 own_lane_key(at, OWN_LANE_MESSAGE, lane->to, lane->trimmed + 1))) {
@@ -251,7 +266,7 @@ static void suspect(struct lane *lane)
     for (uint64_t i = 1; i <= SUSPECTS && lane->taken + i <= lane->last; i++) {
         struct value value;
         struct own_message message;
-        if (get_message(lane, NODE_COMMITTED, lane->taken + i, &value) != OK ||
+        if (get_message(lane, lane->taken + i, &value) != OK ||
             own_get_message(value.bytes, &message) != OK || message.kind != OWN_MESSAGE_CORE ||
             node_bucket_state(own->node, message.bucket, message.generation) != NODE_BUCKET_THERE)
             continue;
@@ -267,6 +282,7 @@ static void suspect(struct lane *lane)
 
 void channel_turn(struct own *own)
 {
+    ASSERT(own->lanes.count == own->lanes_by_ends.count);
     LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (!lane->active && lane->taken < lane->last && own->now_ns >= lane->again_ns) send(lane);
         if (lane->silent_ns != 0 && own->now_ns - lane->silent_ns > SUSPECT_MS * UINT64_C(1000000))
@@ -274,6 +290,19 @@ void channel_turn(struct own *own)
         if (lane->trim_ns != 0 && own->now_ns - lane->trim_ns > TRIM_MS * UINT64_C(1000000))
             trim(own, lane->from);
         if (!lane->active && lane->trimmed >= lane->last) lane_free(lane);
+    }
+}
+
+void channel_check(const struct own *own)
+{
+    LIST_EACH (&own->lanes, struct lane, link, lane) {
+        ASSERT(lane->from != lane->to && lane->to > 0 && lane->to <= node_ranges(own->node));
+        ASSERT(table_find(&own->lanes_by_ends, lane_hash(lane->from, lane->to)) == &lane->by_ends);
+        ASSERT(lane->trimmed <= lane->taken && lane->taken <= lane->last);
+        /* a timer runs for all that waits: for an answer, and to be removed */
+        ASSERT_IF(lane->active, lane->silent_ns != 0);
+        ASSERT_IF(lane->trimmed < lane->taken, lane->trim_ns != 0);
+        ASSERT(lane->silent_ns <= own->now_ns && lane->trim_ns <= own->now_ns);
     }
 }
 

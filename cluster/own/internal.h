@@ -30,6 +30,7 @@ struct step {
     struct own_object object; /* that is looked at */
     bool has_vertex, has_home; /* these are read */
     bool stored, home_stored; /* and were there */
+    bool wrote_vertex, wrote_home; /* these are as they were last written: for own_check() */
     struct own_vertex vertex;
     struct own_home home;
     RING(struct directory_message) here; /* from the range to itself */
@@ -132,5 +133,7 @@ void channel_turn(struct own *own);
 void channel_begin(struct own *own, uint16_t range);
 void channel_end(struct own *own, uint16_t range);
 void channel_free(struct own *own);
+/* A part of own_check(). */
+void channel_check(const struct own *own);
 
 #endif

@@ -30,6 +30,7 @@ static bool is_eligible(
     const struct step *step, const struct directory_home *home, uint32_t index, enum own_tree tree)
 {
     enum { TRIES = 3 };
+    ASSERT(index < home->count);
     if (tree == OWN_STAR) return index == 0;
     if (tree == OWN_MST || home->count <= TRIES) return true;
     if (tree == OWN_ZONESTAR) {
@@ -51,6 +52,8 @@ static bool is_eligible(
 uint32_t near_entrance(void *ctx, const struct directory_home *home, uint32_t vertex)
 {
     const struct step *step = ctx;
+    ASSERT(step->has_home && home == &step->home.core);
+    ASSERT(home->phase == DIRECTORY_ACTIVE); /* a repair gives links itself */
     const struct bucket_settings *bucket = node_bucket_settings(step->node, step->object.bucket);
     uint32_t best = home->end, best_cost = UINT32_MAX;
     for (uint32_t i = 0; i < home->count; i++) {

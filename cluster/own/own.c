@@ -40,6 +40,7 @@ uint16_t own_vertex_of(struct own *own, const struct own_object *object)
     uint16_t home = node_range_of(own->node, object->tag);
     if (node_preferred_leader(own->node, home) == node_number(own->node)) return home;
     look_for_vertices(own);
+    ASSERT(own->vertex_count <= node_ranges(own->node));
     uint16_t best = 0;
     uint64_t most = 0, hash = hash64(object->bucket, object->tag);
     for (uint32_t i = 0; i < own->vertex_count; i++) {
@@ -175,6 +176,7 @@ void own_due(struct own *own, uint16_t range, uint16_t bucket, struct bytes key)
 
 void own_put_ask(struct buffer *body, enum own_ask what, const struct own_object *object)
 {
+    ASSERT(what >= OWN_ACQUIRE && what <= OWN_FIND_HELD);
     forward_put_head(body, FORWARD_OWN);
     forward_put_u8(body, (uint8_t)what);
     forward_put_u16(body, object->bucket);
@@ -191,6 +193,7 @@ struct asked {
 static void answer(
     struct node_execution *execution, enum own_result result, uint64_t epoch, int64_t left_ms)
 {
+    ASSERT_IF(result == OWN_WAITS, execution->late && epoch == 0);
     forward_put_u8(execution->reply, FORWARD_DONE);
     forward_put_u8(execution->reply, (uint8_t)result);
     forward_put_u64(execution->reply, epoch);
@@ -207,6 +210,8 @@ static bool has(const struct own *own, const struct own_vertex *vertex, uint64_t
 static bool change(
     struct own *own, struct step *step, const struct asked *asked, struct node_execution *execution)
 {
+    ASSERT(step->range == execution->range);
+    ASSERT(asked->what < OWN_CHECK); /* these need no transaction */
     int64_t now_ms = node_now_ms(own->node);
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return true;
@@ -349,6 +354,7 @@ static void look_at_ranges(struct own *own)
 void own_turn(struct own *own, uint64_t now_ns)
 {
     enum { LOOK_MS = 50 };
+    ASSERT(now_ns >= own->now_ns);
     own->now_ns = now_ns;
     if (now_ns - own->looked_ns >= LOOK_MS * UINT64_C(1000000)) {
         own->looked_ns = now_ns;

@@ -24,6 +24,8 @@ struct own *own_new(struct node *node);
 void own_free(struct own *own);
 /* Sends what ranges have to say to each other; in every turn, before its end. now_ns: monotonic. */
 void own_turn(struct own *own, uint64_t now_ns);
+/* Asserts the invariants between two turns. For the simulator and tests: it trusts peers and stored records. */
+void own_check(const struct own *own);
 /* As node_config.due. */
 void own_due(struct own *own, uint16_t range, uint16_t bucket, struct bytes key);
 

@@ -24,6 +24,7 @@ static uint8_t flags_of(const struct own_vertex *vertex)
 void own_put_vertex(struct buffer *out, const struct own_vertex *vertex)
 {
     const struct directory_vertex *core = &vertex->core;
+    ASSERT(core->turn_count <= DIRECTORY_TURNS_MAX);
     forward_put_u8(out, RECORD_VERSION);
     forward_put_u8(out, flags_of(vertex));
     forward_put_u64(out, core->fence);
@@ -134,6 +135,7 @@ enum member_flag {
 void own_put_home(struct buffer *out, const struct own_home *home)
 {
     const struct directory_home *core = &home->core;
+    ASSERT(core->count <= home->capacity);
     forward_put_u8(out, RECORD_VERSION);
     forward_put_u8(out, core->phase);
     forward_put_u8(out, core->hurries);
@@ -171,6 +173,7 @@ static bool reserve(struct own_home *home, uint32_t count)
 
 bool own_home_reserve(struct own_home *home)
 {
+    ASSERT(home->core.members == home->members);
     return reserve(home, home->core.count + 1);
 }
 
@@ -213,6 +216,7 @@ enum err own_get_home(struct bytes record, struct own_home *home)
 struct bytes own_lane_key(
     uint8_t at[OWN_LANE_KEY_SIZE], enum own_lane_key kind, uint16_t other, uint64_t number)
 {
+    ASSERT_IF(kind != OWN_LANE_MESSAGE, number == 0); /* the key would not have it */
     at[0] = (uint8_t)kind;
     store_u16_be(at + 1, other);
     store_u64_be(at + 3, number);

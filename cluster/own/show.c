@@ -7,6 +7,7 @@
 
 void own_note_event(const struct step *step, enum own_event_kind kind, uint16_t to, uint64_t number)
 {
+    ASSERT(step->has_vertex); /* homes have no events */
     struct own *own = step->own;
     if (own->events == NULL) own->events = calloc(EVENTS, sizeof *own->events);
     if (own->events == NULL) return;
@@ -27,6 +28,7 @@ static void put_events(
     const struct own_event *shown[SHOWN];
     uint64_t hash = own_object_hash(object), count = own->event_count;
     uint64_t kept = count < EVENTS ? count : EVENTS;
+    ASSERT_IF(kept > 0, own->events != NULL);
     uint32_t found = 0;
     for (uint64_t i = count; i > count - kept && found < SHOWN; i--) {
         const struct noted_event *noted = &own->events[(i - 1) % EVENTS];
@@ -76,6 +78,7 @@ static void search_held(
 void own_show(struct own *own, enum own_ask what, const struct own_object *object,
     struct node_execution *execution)
 {
+    ASSERT(what >= OWN_SHOW);
     if (what == OWN_FIND_HELD) {
         search_held(own, object, execution);
         return;

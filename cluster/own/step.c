@@ -68,6 +68,7 @@ struct own_vertex *step_vertex(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
     if (step->has_vertex) return vertex;
+    step->wrote_vertex = false;
     struct value value;
     enum err err = get(step, vertex_bucket(step), step->object.tag, &value);
     step->stored = err == OK;
@@ -88,6 +89,7 @@ static struct own_home *home_of(struct step *step)
 {
     struct own_home *home = &step->home;
     if (step->has_home) return home;
+    step->wrote_home = false;
     struct value value;
     enum err err = get(step, home_bucket(step), step->object.tag, &value);
     step->home_stored = err == OK;
@@ -116,6 +118,7 @@ static int64_t later_end(struct step *step, struct bytes name, int64_t end_ms)
 /* When the last of the object's values here expires; INT64_MAX: never; 0: there is none. */
 static int64_t values_end_ms(struct step *step)
 {
+    ASSERT(step->has_vertex);
     int64_t end_ms = later_end(step, step->object.tag, 0);
     struct forward_reader names = {.rest = buffer_view(&step->vertex.names)};
     for (uint32_t i = 0; i < step->vertex.name_count && end_ms < INT64_MAX; i++)
@@ -133,6 +136,7 @@ static bool is_calm(const struct own_vertex *vertex)
 static int64_t unused_ms(const struct step *step)
 {
     const struct own_vertex *vertex = &step->vertex;
+    ASSERT(is_calm(vertex)); /* a key that is wanted is not forgotten */
     int64_t now_ms = node_now_ms(step->node);
     bool leased = vertex->core.held && vertex->holder != OWN_COMMANDS;
     return (leased && vertex->until_ms > now_ms ? vertex->until_ms : now_ms) + UNUSED_MS;
@@ -155,6 +159,7 @@ static int64_t vertex_due_ms(const struct step *step)
 
 static void put_record(struct step *step, uint16_t bucket, int64_t due_ms)
 {
+    ASSERT(step->record.size > 0 || step->record.failed);
     struct bytes record = buffer_view(&step->record);
     struct value old;
     bool same = get(step, bucket, step->object.tag, &old) == OK && old.expires_ms == due_ms &&
@@ -196,6 +201,8 @@ static void store(struct step *step)
 {
     if (step->has_vertex && step->err == OK) store_vertex(step);
     if (step->has_home && step->err == OK) store_home(step);
+    if (step->has_vertex) step->wrote_vertex = step->err == OK;
+    if (step->has_home) step->wrote_home = step->err == OK;
     step->has_vertex = step->has_home = false;
 }
 
@@ -224,6 +231,7 @@ static void send_value(struct step *step, uint16_t to, struct bytes name)
 static void send_values(struct step *step, uint16_t to)
 {
     struct own_vertex *vertex = &step->vertex;
+    ASSERT(step->has_vertex && !vertex->core.owns); /* values leave with the right */
     send_value(step, to, step->object.tag);
     struct forward_reader names = {.rest = buffer_view(&vertex->names)};
     for (uint32_t i = 0; i < vertex->name_count && step->err == OK; i++)
@@ -246,6 +254,7 @@ static bool has_name(const struct own_vertex *vertex, struct bytes key)
 static void note_name(struct step *step, struct bytes key)
 {
     struct own_vertex *vertex = &step->vertex;
+    ASSERT(step->has_vertex);
     if (bytes_equal(key, step->object.tag) || has_name(vertex, key)) return;
     forward_put_text(&vertex->names, key);
     vertex->name_count++;
@@ -276,8 +285,10 @@ static void forget_names(struct step *step)
 static struct step *step_of(struct own *own, uint16_t range)
 {
     struct step *step = &own->step;
+    ASSERT(!step->has_vertex && !step->has_home); /* one step at a time */
     step->range = range;
     step->err = OK;
+    step->here.count = 0;
     return step;
 }
 
@@ -328,6 +339,8 @@ static void take_value(struct step *step, const struct own_message *message)
 static void on_send(void *ctx, const struct directory_message *message)
 {
     struct step *step = ctx;
+    ASSERT(
+        step->has_vertex || step->has_home); /* the state that has sent it will be stored with it */
     uint16_t to = (uint16_t)message->to;
     if (to == step->range) {
         struct directory_message *place = RING_ADD(&step->here);
@@ -356,6 +369,7 @@ static void wake(struct step *step, uint64_t awaits)
 
 static void remove_waiter(struct own_vertex *vertex, size_t place)
 {
+    ASSERT(place < vertex->waiters.count);
     memmove(vertex->waiters.at + place, vertex->waiters.at + place + 1,
         (--vertex->waiters.count - place) * sizeof *vertex->waiters.at);
 }
@@ -365,6 +379,7 @@ static void on_granted(void *ctx, uint32_t number, uint64_t fence)
     struct step *step = ctx;
     struct own_vertex *vertex = &step->vertex;
     ASSERT(vertex->waiters.count > 0);
+    ASSERT(vertex->core.owns && vertex->core.held && vertex->core.fence == fence);
     if (vertex->waiters.at[0].id != OWN_COMMANDS)
         own_note_event(step, OWN_EVENT_GRANTED, (uint16_t)number, fence);
     struct own_waiter first = vertex->waiters.at[0];
@@ -402,6 +417,7 @@ static struct directory_settings settings_of(struct step *step)
 static bool has_lapsed(const struct step *step)
 {
     const struct own_vertex *vertex = &step->vertex;
+    ASSERT(vertex->core.held); /* else `holder` is who had it last */
     if (vertex->holder == OWN_COMMANDS)
         return !node_awaited(step->node, own_awaits(step->range, &step->object));
     return vertex->until_ms <= node_now_ms(step->node);
@@ -433,6 +449,7 @@ static bool is_nearly_over(const struct step *step, const struct own_waiter *wai
 static void lapse(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
+    ASSERT(step->has_vertex);
     int64_t now_ms = node_now_ms(step->node);
     bool look = false;
     for (size_t i = 0; i < vertex->waiters.count && !look; i++)
@@ -523,6 +540,7 @@ static void home_join(struct step *step, const struct directory_message *join)
     bool restored = home->core.count == 0 && join->from != step->range && find_restored(step);
     if (!own_home_reserve(home)) step_fail(step, ERR_NOMEM);
     if (step->err != OK) return;
+    ASSERT(home->core.count < home->capacity);
     if (restored) directory_home_add(&home->core, step->range, &step->out);
     if (!own_home_reserve(home)) step_fail(step, ERR_NOMEM);
     if (step->err == OK) directory_home_step(&home->core, join, &step->out);
@@ -588,6 +606,7 @@ void step_take(struct step *step, const struct own_message *message)
 
 void step_tell_home(struct step *step, uint16_t home, enum own_message_kind kind)
 {
+    ASSERT(kind == OWN_MESSAGE_SUSPECT || kind == OWN_MESSAGE_RETIRE);
     struct own_message message = {
         .kind = kind, .bucket = step->object.bucket, .tag = step->object.tag};
     if (home == step->range)
@@ -645,6 +664,7 @@ void step_leave(struct step *step, uint64_t id)
 static void look_whether_needed(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
+    ASSERT(is_calm(vertex) && !vertex->core.held);
     int64_t now_ms = node_now_ms(step->node), end_ms = values_end_ms(step);
     vertex->look_ms = end_ms == INT64_MAX ? 0 : (end_ms > now_ms ? end_ms : now_ms) + UNUSED_MS;
     if (end_ms != 0 || vertex->core.fence > fence_now(step)) return;
@@ -681,7 +701,6 @@ enum err step_begin(struct own *own, uint16_t range, size_t size, struct step **
     TRY(node_admit(own->node, size + ASKED_FOR));
     own_serve(own, range);
     struct step *step = step_of(own, range);
-    step->here.count = 0;
     step->ends.count = step->wakes.count = 0;
     node_txn_begin(own->node);
     *step_out = step;
@@ -720,6 +739,7 @@ void step_init(struct step *step, struct own *own)
 
 void step_free(struct step *step)
 {
+    ASSERT(!step->has_vertex && !step->has_home); /* no change is lost */
     free(step->vertex.waiters.at);
     buffer_deinit(&step->vertex.names);
     free(step->home.members);

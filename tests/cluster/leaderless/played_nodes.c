@@ -381,6 +381,7 @@ void played_turn(struct node *node, uint32_t message, bool stays)
     }
     leaderless_turn(node->leaderless, played.now_ns);
     leaderless_ending(node->leaderless);
+    leaderless_check(node->leaderless);
 }
 
 void played_sync(struct node *node)
