@@ -23,9 +23,15 @@ layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
   SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c leaderless/check.c
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
+layer(cluster_call
+  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/staged.c call/watch.c call/cursor.c
+  USES cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op
-  SOURCES op/table.c op/call.c op/run.c op/state.c op/string.c op/key.c op/expire.c op/transaction.c op/once.c
+  SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/entry.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
-    op/bucket.c op/bucket_command.c op/leaderless.c op/leaderless_entry.c op/gossip.c op/own.c op/own_request.c op/own_view.c op/own_command.c
-    op/job_text.c op/job_run.c op/job_later.c op/job_queue.c op/job_ask.c op/job_command.c
-  USES cluster_jobs cluster_codec cluster_own cluster_leaderless cluster_node)
+    op/bucket.c op/bucket_request.c op/leaderless.c op/leaderless_entry.c op/own.c op/own_request.c op/own_view.c
+    op/job_text.c op/job_run.c op/job_later.c op/job_queue.c op/job_ask.c
+  USES cluster_jobs cluster_call)
+layer(cluster_command
+  SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c
+  USES cluster_op)

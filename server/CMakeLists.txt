@@ -3,7 +3,7 @@ layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c USES base PkgCon
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/clients.c
           ops/buckets.c
-  USES server_loop cluster_op PkgConfig::JANSSON PkgConfig::SODIUM)
+  USES server_loop cluster_command PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
   SOURCES redis/session.c redis/operations.c redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
   USES server_ops)

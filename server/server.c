@@ -20,7 +20,6 @@
 #include "base/logger.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/scatter.h"
 #include "server/address.h"
 #include "server/http/http.h"
 #include "server/jobs/errand.h"
@@ -619,7 +618,6 @@ static int open_node(struct server *server, struct folder *folder)
     }
     opening_ends(opening);
     operations_open(server);
-    server->op.leave_executable = errand_leave;
     if (config->jobs_dir != NULL && config->jobs_dir[0] != '\0')
         server->op.run_executable = errand_start;
     err = folder->new ? folder_set_new(folder, false) : OK;
@@ -658,6 +656,7 @@ static void set_limits(struct server *server)
 static int serve(struct server *server)
 {
     uint32_t count;
+    operations_register();
     command_table(&count);
     server->command_stats = calloc(count, sizeof *server->command_stats);
     if (server->command_stats == NULL || auth_open(server) != OK) {

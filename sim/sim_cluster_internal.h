@@ -5,7 +5,7 @@
 #include "base/prng.h"
 #include "cluster/node/join.h"
 #include "cluster/node/node.h"
-#include "cluster/op/host.h"
+#include "cluster/op/op.h"
 #include "sim/sim_clock.h"
 #include "sim/sim_cluster.h"
 #include "sim/sim_disk.h"

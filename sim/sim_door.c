@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cluster/codec/resp_answer.h"
+#include "cluster/command/families.h"
 #include "sim/sim_cluster_internal.h"
 
 enum {
@@ -80,6 +81,7 @@ static void on_relayed(
 
 void door_open(struct machine *machine)
 {
+    commands_register();
     machine->work = (struct clock){.ctx = machine, .monotonic_ns = on_work};
     bool jobs = machine->cluster->nemesis.scenario.jobs;
     machine->op = (struct op_host){.node = machine->node,

@@ -3,7 +3,7 @@
 
 #include "base/ring.h"
 #include "cluster/codec/resp.h"
-#include "cluster/op/host.h"
+#include "cluster/op/op.h"
 
 /* The door through which simulated clients reach a machine: what server/redis/session.c is for real ones, without a
  * socket. Commands go in as RESP, and answers come out when they may be told. */

@@ -4,7 +4,6 @@
 #include "base/hash.h"
 #include "base/thread.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/scatter.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 

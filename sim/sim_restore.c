@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/node/backup.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/fill_source.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"

@@ -55,6 +55,14 @@ enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
     return ANSWER_WRONG;
 }
 
+enum answer_error answer_error_in(
+    const struct answer_format *format, struct bytes answer, struct bytes *text_out)
+{
+    struct answer_piece piece;
+    bool failed = format->take(&answer, &piece) && piece.type == ANSWER_ERROR;
+    return failed ? answer_error_of(piece.text, text_out) : ANSWER_SOUND;
+}
+
 void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
 {
     char text[1024];

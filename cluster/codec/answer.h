@@ -81,6 +81,10 @@ struct answer_format {
     bool (*take)(struct bytes *rest, struct answer_piece *piece_out);
 };
 
+/* Returns the error that a written answer is, and its text; ANSWER_SOUND: it is none. */
+enum answer_error answer_error_in(
+    const struct answer_format *format, struct bytes answer, struct bytes *text_out);
+
 struct answer {
     const struct answer_format *format;
     struct buffer *out;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
+#include "cluster/op/scatter.h"
 
 /* ---- what is wished ---- */
 
@@ -62,7 +63,7 @@ static bool take_replicas(struct bucket_wish *wish, struct bytes value, char tex
         snprintf(text_out, 160, "replicas was given twice");
         return false;
     }
-    if (argument_integer(value, &wish->replicas) && wish->replicas > 0) return true;
+    if (bytes_integer(value, &wish->replicas) && wish->replicas > 0) return true;
     snprintf(text_out, 160, "replicas is a number from 1");
     return false;
 }
@@ -163,8 +164,7 @@ static struct bucket_change *change_new(
 
 static struct bucket_change *change_of_request(struct bucket_request *request)
 {
-    return (
-        struct bucket_change *)(void *)((char *)request - offsetof(struct bucket_change, request));
+    return CONTAINER_OF(request, struct bucket_change, request);
 }
 
 static void on_changed(
@@ -197,8 +197,7 @@ struct bucket_change *bucket_create(struct op_host *host, struct bytes name,
 
 static struct bucket_change *change_of(struct scatter *scatter)
 {
-    return (
-        struct bucket_change *)(void *)((char *)scatter - offsetof(struct bucket_change, scatter));
+    return CONTAINER_OF(scatter, struct bucket_change, scatter);
 }
 
 static void ask_held(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_BUCKET_H
 #define CLUSTER_OP_BUCKET_H
 
-#include "cluster/op/scatter.h"
+#include "cluster/op/bucket_request.h"
 
 /* Buckets that are made with a kind of their own, and dropped; for clients of any door. */
 
@@ -38,8 +38,5 @@ struct bucket_change *bucket_drop(
     struct op_host *host, struct bytes name, bucket_changed *done, void *ctx);
 /* Also while it is under way. NULL is fine. */
 void bucket_change_free(struct bucket_change *change);
-
-/* cluster/op/bucket_command.c: the client is gone. */
-void bucket_command_cancel(struct op_client *client);
 
 #endif

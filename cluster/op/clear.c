@@ -19,7 +19,7 @@ struct deletion {
 };
 
 struct clearing {
-    struct clearing *next;
+    struct list_link link; /* in host->clearings */
     struct op_host *host;
     uint64_t id;
     uint16_t range;
@@ -42,10 +42,7 @@ static uint64_t awaits_of(const struct clearing *clearing)
 
 static void clearing_free(struct clearing *clearing)
 {
-    struct clearing **at = &clearing->host->clearings;
-    while (*at != clearing)
-        at = &(*at)->next;
-    *at = clearing->next;
+    list_remove(&clearing->link);
     for (uint32_t i = 0; i < AT_ONCE; i++) {
         leaderless_cancel(clearing->host->leaderless, &clearing->deletions[i].request);
         buffer_deinit(&clearing->deletions[i].request.record);
@@ -155,10 +152,10 @@ static void go_on(struct clearing *clearing)
 
 static struct clearing *find(const struct op_host *host, uint64_t id, uint16_t range)
 {
-    struct clearing *clearing = host->clearings;
-    while (clearing != NULL && (clearing->id != id || clearing->range != range))
-        clearing = clearing->next;
-    return clearing;
+    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
+        if (clearing->id == id && clearing->range == range) return clearing;
+    }
+    return NULL;
 }
 
 static struct clearing *clearing_new(struct op_host *host, const struct node_execution *execution,
@@ -166,8 +163,7 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
 {
     struct clearing *clearing = op_leaderless(host) == NULL ? NULL : calloc(1, sizeof *clearing);
     if (clearing == NULL) return NULL;
-    *clearing = (struct clearing){.next = host->clearings,
-        .host = host,
+    *clearing = (struct clearing){.host = host,
         .id = id,
         .range = execution->range,
         .bucket = first,
@@ -179,7 +175,7 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
         clearing->deletions[i] = (struct deletion){.clearing = clearing, .next = clearing->idle};
         clearing->idle = &clearing->deletions[i];
     }
-    host->clearings = clearing;
+    list_append(&host->clearings, &clearing->link);
     return clearing;
 }
 
@@ -212,8 +208,7 @@ bool execution_clear(struct op_host *host, struct node_execution *execution, uin
 void clearings_turn(struct op_host *host)
 {
     uint64_t now_ns = host->turn_ns(host->ctx);
-    for (struct clearing *clearing = host->clearings, *next; clearing != NULL; clearing = next) {
-        next = clearing->next;
+    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
         if (now_ns - clearing->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
             clearing_free(clearing);
             continue;
@@ -231,6 +226,7 @@ void clearings_turn(struct op_host *host)
 
 void clearings_close(struct op_host *host)
 {
-    while (host->clearings != NULL)
-        clearing_free(host->clearings);
+    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
+        clearing_free(clearing);
+    }
 }

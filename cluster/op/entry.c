@@ -1,7 +1,9 @@
 #include "cluster/op/entry.h"
 
 #include "base/check.h"
+#include "cluster/call/watch.h"
 #include "cluster/op/leaderless.h"
+#include "cluster/op/once.h"
 #include "cluster/op/own.h"
 
 static struct forward_answer error(uint16_t status, const char *code, const char *message)
@@ -41,6 +43,11 @@ static bool conditions_hold(
         }
     }
     return true;
+}
+
+static ticket_t op_read_ticket(struct node *node, uint16_t range, enum node_view view)
+{
+    return range != 0 ? node_read_ticket(node, range, view) : node_alone_ticket(node, view);
 }
 
 /* Where the key is: where it hashes to, or where the right to it is. */
@@ -125,7 +132,7 @@ static bool write(
             request->ttl_ms == 0 ? 0 : node_now_ms(node) + (int64_t)request->ttl_ms;
         if (request->place != 0 && !own_takes_entry(host, request, expires_ms, answer))
             return false;
-        transaction_touch(host, request->bucket, request->key);
+        watch_touch(host, request->bucket, request->key);
         uint8_t *at =
             node_put_in(node, place, request->bucket, request->key, request->body.size, expires_ms);
         *answer = (struct forward_answer){.status = err == ERR_NOT_FOUND ? 201 : 204};
@@ -388,10 +395,7 @@ static enum entry_progress ask(struct entry_request *entry, uint16_t range,
     forward_put_key(&body, key);
     entry->request = (struct node_request){
         .done = on_done, .ctx = entry, .read_only = key->method == FORWARD_GET};
-    enum err err = body.failed
-        ? ERR_NOMEM
-        : node_request_start(entry->host->node, &entry->request, range, buffer_view(&body));
-    buffer_deinit(&body);
+    enum err err = op_request(entry->host, &entry->request, range, &body);
     entry->active = err == OK;
     if (err == OK) return ENTRY_ASKED;
     *answer_out = err == ERR_TOO_LARGE

@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_ENTRY_H
 #define CLUSTER_OP_ENTRY_H
 
+#include "cluster/call/call.h"
 #include "cluster/codec/wire.h"
-#include "cluster/op/host.h"
 
 /* One key with its version: read, put and deleted on conditions, exactly once if asked for. What doors have that speak
  * of versions, as HTTP does.

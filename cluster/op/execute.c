@@ -3,10 +3,12 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/watch.h"
 #include "cluster/op/entry.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
+#include "cluster/op/transaction.h"
 
 /* Commands of other nodes' clients, evaluated by the same code as those of this node's own. */
 
@@ -21,26 +23,6 @@ struct context {
     bool owned;
     struct own_use use;
 };
-
-bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text)
-{
-    forward_put_failure(execution->reply, error, text);
-    return true;
-}
-
-bool execution_refuse(struct node_execution *execution, enum err err)
-{
-    const char *text;
-    enum answer_error error = command_refusal(err, &text);
-    return execution_fail(execution, error, text);
-}
-
-static const char malformed[] = "a request from another node cannot be understood";
-
-bool execution_malformed(struct node_execution *execution)
-{
-    return execution_fail(execution, ANSWER_WRONG, malformed);
-}
 
 /* Who asks runs a newer version, and has not waited for the cluster's level. */
 static void refuse_kind(struct context *context)
@@ -107,12 +89,12 @@ static const struct command *resolve(const struct context *context, struct call 
     call->command = command;
     if (state_of(context, call->bucket) != NODE_BUCKET_THERE) {
         answer_error(&call->answer, ANSWER_WRONG, BUCKET_GONE_TEXT);
-    } else if ((command->flags & (COMMAND_KEYS | COMMAND_WRAPS)) == 0 ||
-        ((command->flags & COMMAND_IN_MULTI) != 0)) {
+    } else if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS) ||
+        (command_has(command, COMMAND_IN_MULTI))) {
         answer_error(
             &call->answer, ANSWER_WRONG, "'%s' is not for other nodes to run", command->name);
     } else if (!command_keys_fit(command, call->argc, call->argv)) {
-        answer_error(&call->answer, ANSWER_WRONG, "key is longer than 400 bytes");
+        answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     } else if (!is_in_place(context, call)) {
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     } else {
@@ -165,7 +147,7 @@ static bool execute_command(struct context *context, bool only_new)
     context->owned = sound && look_at_use(context, bucket, arguments->argc, arguments->argv);
     struct call call = call_of(context, version, bucket);
     if (!sound) {
-        answer_error(&call.answer, ANSWER_WRONG, malformed);
+        answer_error(&call.answer, ANSWER_WRONG, MALFORMED_TEXT);
         return true;
     }
     call.command = resolve(context, &call);
@@ -176,7 +158,7 @@ static bool execute_command(struct context *context, bool only_new)
         return true;
     }
     if (!enter(context, &call.answer, &done)) return done;
-    if ((call.command->flags & COMMAND_WRITE) == 0) {
+    if (!command_has(call.command, COMMAND_WRITE)) {
         call_run_limited(&call);
         execution->ticket = call_read_ticket(&call, call.view);
         leave(context);
@@ -211,8 +193,8 @@ static bool watched_unchanged(struct context *context)
             break;
         }
         if (state_of(context, bucket) != NODE_BUCKET_THERE ||
-            transaction_version(context->host->node, bucket, key) != version ||
-            (version == 0 && !transaction_watch_untouched(context->host, token, bucket, key)))
+            watch_version(context->host->node, bucket, key) != version ||
+            (version == 0 && !watch_untouched(context->host, token, bucket, key)))
             same = false;
     }
     return same;
@@ -233,15 +215,15 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
         forward_put_u32(reply, 0);
         size_t mark = reply->size - reply->head;
         call.command = resolve(context, &call);
-        bool stores = call.command != NULL && (call.command->flags & COMMAND_WRITE) != 0 &&
-            (call.command->flags & COMMAND_REMOVES) == 0;
+        bool stores = call.command != NULL && command_has(call.command, COMMAND_WRITE) &&
+            !command_has(call.command, COMMAND_REMOVES);
         if (stores && context->disk_full) {
             (void)execution_refuse(context->execution, ERR_FULL);
             return false;
         }
         if (call.command != NULL) {
             call_run(&call);
-            *wrote_out |= (call.command->flags & COMMAND_WRITE) != 0;
+            *wrote_out |= command_has(call.command, COMMAND_WRITE);
         }
         const char *text;
         enum answer_error stopped = transaction_stopped(&call, 0, &text);
@@ -345,8 +327,8 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     call.in_exec = true;
     forward_put_u32(reply, 0);
     call.command = resolve(context, &call);
-    bool writes = call.command != NULL && (call.command->flags & COMMAND_WRITE) != 0;
-    bool stores = writes && (call.command->flags & COMMAND_REMOVES) == 0;
+    bool writes = call.command != NULL && command_has(call.command, COMMAND_WRITE);
+    bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
     if (writes && !batch->writes) context->reader.failed = true; /* nobody made room for it */
     bool run = call.command != NULL && !context->reader.failed && !(stores && context->disk_full);
     if (run && writes) call_run(&call);
@@ -446,8 +428,8 @@ static bool execute_watch(struct context *context)
         struct bytes key = arguments->argv[i];
         uint64_t version = 0, token = 0;
         if (key.size <= KEY_SIZE_MAX) {
-            version = transaction_version(host->node, bucket, key);
-            if (version == 0) token = transaction_watch_absent(host, bucket, key);
+            version = watch_version(host->node, bucket, key);
+            if (version == 0) token = watch_absent(host, bucket, key);
         }
         forward_put_u64(execution->reply, version);
         forward_put_u64(execution->reply, token);

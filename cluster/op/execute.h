@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_EXECUTE_H
 #define CLUSTER_OP_EXECUTE_H
 
+#include "cluster/call/call.h"
 #include "cluster/codec/wire.h"
-#include "cluster/op/host.h"
 
 /* Evaluates what another node (or this one) asks of a range that this node leads: cluster/codec/wire.h has the forms.
  * As node_config.execute. */
@@ -15,6 +15,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
 bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text);
 /* What was not admitted: `err` is neither OK nor ERR_AGAIN. */
 bool execution_refuse(struct node_execution *execution, enum err err);
+#define MALFORMED_TEXT "a request from another node cannot be understood"
 bool execution_malformed(struct node_execution *execution);
 /* In a bucket without leaders what was acknowledged may be with others, and is fetched first: what a majority has, or
  * whoever can be reached. False: *done_out says whether an error is answered, or it comes again. */
@@ -24,5 +25,7 @@ bool execution_gather(
  * is told that it goes on comes again with it. */
 bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
     uint16_t first, uint16_t last, bool *done_out);
+void clearings_turn(struct op_host *host);
+void clearings_close(struct op_host *host);
 
 #endif

@@ -2,9 +2,10 @@
 
 #include "base/check.h"
 #include "cluster/codec/glob.h"
+#include "cluster/leaderless/leaderless.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
-#include "cluster/op/leaderless.h"
 #include "cluster/op/own.h"
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
@@ -38,16 +39,6 @@ static uint64_t count_range(struct op_host *host, uint16_t range, uint16_t bucke
     return leaderless_concerns(host->node, bucket)
         ? leaderless_count(host->leaderless, range, bucket)
         : node_count(host->node, NODE_COMMITTED, range, bucket);
-}
-
-uint64_t op_count_keys(struct op_host *host, uint16_t bucket)
-{
-    uint64_t keys = 0;
-    if (!leaderless_concerns(host->node, bucket))
-        return node_count(host->node, NODE_COMMITTED, 0, bucket);
-    for (uint32_t range = 1; range <= node_ranges(host->node) && op_leaderless(host); range++)
-        keys += count_range(host, (uint16_t)range, bucket);
-    return keys;
 }
 
 struct walk {
@@ -328,22 +319,6 @@ static bool answer_bucket(
     forward_put_u8(execution->reply, FORWARD_DONE);
     forward_put_u16(execution->reply, bucket);
     return true;
-}
-
-bool execution_gather(
-    struct op_host *host, struct node_execution *execution, bool majority, bool *done_out)
-{
-    if (op_leaderless(host) == NULL) {
-        *done_out = execution_fail(execution, ANSWER_FAILED, "out of memory");
-        return false;
-    }
-    if (execution->late ? !majority : execution->again) return true;
-    *done_out = execution->late &&
-        execution_fail(
-            execution, ANSWER_UNAVAILABLE, "no majority of this range's replicas can be reached");
-    if (!execution->late)
-        execution->awaits = leaderless_gather(host->leaderless, execution->range, majority);
-    return false;
 }
 
 bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forward_reader *reader,

@@ -26,7 +26,6 @@ struct fill {
     struct fill_request request;
     uint8_t id[FILL_ID_MAX];
     enum fill_step step;
-    bool running;
     bool keys; /* some range has keys */
     bool foreign; /* some range has keys that are not of this filling */
     bool
@@ -44,7 +43,7 @@ struct fill {
 
 static struct fill *fill_of(const struct scatter *scatter)
 {
-    return (struct fill *)(void *)((char *)scatter - offsetof(struct fill, scatter));
+    return CONTAINER_OF(scatter, struct fill, scatter);
 }
 
 struct fill *fill_new(const struct fill_request *request)
@@ -67,7 +66,7 @@ struct fill *fill_new(const struct fill_request *request)
 void fill_free(struct fill *fill)
 {
     if (fill == NULL) return;
-    if (fill->running) scatter_cancel(&fill->scatter);
+    scatter_cancel(&fill->scatter);
     for (uint32_t range = 0; range <= fill->ranges; range++)
         buffer_deinit(&fill->parts[range].entries);
     fill_records_free(&fill->records);
@@ -267,8 +266,7 @@ static enum err run(struct fill *fill, enum fill_step step)
         .ask = ask,
         .take = take,
         .done = on_done};
-    fill->running = scatter_start(&fill->scatter) == OK;
-    return fill->running ? OK : ERR_NOMEM;
+    return scatter_start(&fill->scatter);
 }
 
 /* Every range has said what it has: NULL if the filling may begin or go on. */
@@ -305,13 +303,13 @@ static void answer(struct fill *fill, const struct answer_failure *failure)
 
 static void on_owned(struct fill_owned *owned)
 {
-    struct fill *fill = (struct fill *)(void *)((char *)owned - offsetof(struct fill, owned));
+    struct fill *fill = CONTAINER_OF(owned, struct fill, owned);
     answer(fill, owned->failure.error != ANSWER_SOUND ? &owned->failure : NULL);
 }
 
 static void on_records(struct fill_records *records)
 {
-    struct fill *fill = (struct fill *)(void *)((char *)records - offsetof(struct fill, records));
+    struct fill *fill = CONTAINER_OF(records, struct fill, records);
     struct answer_failure failure = answer_failure_of(
         ANSWER_UNAVAILABLE, "the replicas of some key could not be reached; send it again");
     if (records->failed)
@@ -324,7 +322,6 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
 {
     struct fill *fill = fill_of(scatter);
     struct answer_failure refusal = {.error = ANSWER_WRONG};
-    fill->running = false;
     if (failure == NULL && has_entries(fill->step)) {
         if (fill->records.all.count == 0 || !fill_records_start(&fill->records))
             on_records(&fill->records);
@@ -355,7 +352,7 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
 enum err fill_start(struct fill *fill, enum fill_step step)
 {
     size_t entries = fill->records.all.count;
-    ASSERT(!fill->running && fill->step == 0);
+    ASSERT(fill->scatter.running == 0 && fill->step == 0);
     fill->records.done = on_records;
     fill->owned.done = on_owned;
     fill->records.checks = fill->owned.checks = step == FILL_CHECK;

@@ -2,6 +2,7 @@
 #define CLUSTER_OP_FILL_H
 
 #include "cluster/op/job.h"
+#include "cluster/op/once.h"
 #include "cluster/op/scatter.h"
 
 /* Filling an empty cluster with the keys of a backup, through any node, whatever ranges there are.

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_FILL_FOUND_H
 #define CLUSTER_OP_FILL_FOUND_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/host.h"
 
 /* What became of the entries of a filling (cluster/op/fill.h), as far as something is to be said of them. */
 

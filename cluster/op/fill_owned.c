@@ -80,10 +80,7 @@ static bool ask(struct fill_owned_key *key)
     put_command(key, &body);
     key->request =
         (struct node_request){.done = on_reply, .ctx = key, .read_only = key->owned->checks};
-    key->active = !body.failed &&
-        node_request_start(
-            host->node, &key->request, own_vertex_of(own, &object), buffer_view(&body)) == OK;
-    buffer_deinit(&body);
+    key->active = op_request(host, &key->request, own_vertex_of(own, &object), &body) == OK;
     return key->active;
 }
 

@@ -1,8 +1,10 @@
 #include "base/check.h"
+#include "cluster/call/watch.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/fill_found.h"
 #include "cluster/op/leaderless.h"
+#include "cluster/op/once.h"
 #include "cluster/op/own.h"
 
 /* The side of a range: what it remembers of a filling, and whether it takes part.
@@ -154,7 +156,7 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     struct op_host *host = filling->host;
     struct value value;
     if (bucket >= NODE_BUCKETS_MAX && is_known(host, bucket, entry, &value)) return true;
-    transaction_touch(host, bucket, entry->key);
+    watch_touch(host, bucket, entry->key);
     uint8_t *at = node_put(host->node, bucket, entry->key, entry->value.size, entry->expires_ms);
     if (at != NULL && entry->value.size > 0) memcpy(at, entry->value.at, entry->value.size);
     return at != NULL;

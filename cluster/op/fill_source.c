@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cluster/op/job.h"
+#include "cluster/op/once.h"
 #include "cluster/own/record.h"
 
 _Static_assert(

@@ -4,35 +4,24 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/waiter.h"
+#include "cluster/call/watch.h"
 #include "cluster/op/own.h"
+#include "cluster/op/transaction.h"
 
-enum { BODY_KEEP = 16 << 10 };
-
-/* What another node does for a client: one thing at a time. */
+/* A command or transaction that another node runs for a blocked client. */
 struct forwarded {
+    struct waiter waiter;
     struct node_request request;
-    struct op_client *client;
     enum forward_kind kind;
     bool active;
     bool writes;
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
+    uint32_t generation; /* of the numbers of buckets in the body */
     uint64_t epoch; /* that was given for the client */
     uint32_t watched; /* WATCH: so many at the front of the client's list wait for their versions */
     struct buffer body;
 };
-
-void forward_answered(struct op_client *client, size_t before)
-{
-    client->host->relayed(client->host->ctx, client, client->out, before);
-    client->door->answered(client, before, 0);
-}
-
-void forward_finish(struct op_client *client, size_t before)
-{
-    forward_answered(client, before);
-    client->blocked = false;
-    client->door->resume(client);
-}
 
 enum answer_error forward_outcome_error(
     enum node_outcome outcome, bool writes, const char **text_out)
@@ -75,15 +64,14 @@ static void answer_failure(struct answer *answer, struct forward_reader *reader)
 
 static void forget(struct forwarded *forwarded)
 {
-    struct op_client *client = forwarded->client;
-    if (forwarded->kind == FORWARD_EXEC) transaction_discard(client->host, client);
-    if (forwarded->kind == FORWARD_WATCH)
-        transaction_unwatch(client->host, client, forwarded->watched);
+    struct op_client *client = forwarded->waiter.client;
+    if (forwarded->kind == FORWARD_EXEC) transaction_discard(client);
+    if (forwarded->kind == FORWARD_WATCH) watch_forget(client, forwarded->watched);
 }
 
 static bool has_keys(const struct queued_command *queued)
 {
-    return (queued->command->flags & (COMMAND_KEYS | COMMAND_WRAPS)) != 0;
+    return command_has(queued->command, COMMAND_KEYS | COMMAND_WRAPS);
 }
 
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
@@ -93,7 +81,7 @@ static void merge_exec(
     struct queued_command *queue = client->queue;
     uint32_t count = client->queue_count;
     client->queue = NULL;
-    transaction_discard(client->host, client);
+    transaction_discard(client);
     answer_array(answer, count);
     while (queue != NULL) {
         struct queued_command *next = queue->next;
@@ -117,7 +105,7 @@ static void take_exec(
         merge_exec(client, answer, reader);
         return;
     }
-    transaction_discard(client->host, client);
+    transaction_discard(client);
     if (result == FORWARD_CHANGED) {
         answer_null_array(answer);
     } else {
@@ -128,7 +116,7 @@ static void take_exec(
 static void take_watch(
     struct forwarded *forwarded, struct answer *answer, struct forward_reader *reader)
 {
-    struct watched_key *key = forwarded->client->watched;
+    struct watched_key *key = forwarded->waiter.client->watched;
     if (forward_get_u8(reader) != FORWARD_DONE) {
         answer_failure(answer, reader);
         forget(forwarded);
@@ -145,15 +133,16 @@ static void take_watch(
 static void on_reply(struct forwarded *forwarded, struct answer *answer, struct bytes reply)
 {
     struct forward_reader reader = {.rest = reply};
+    struct bytes text;
     switch (forwarded->kind) {
     case FORWARD_COMMAND:
     case FORWARD_NEW_KEY:
-        if (forwarded->epoch != 0 && bytes_have_prefix(reply, bytes_of_text("-FENCED ")))
-            own_note_loss(forwarded->client, forwarded->epoch);
+        if (forwarded->epoch != 0 && answer_error_in(answer->format, reply, &text) == ANSWER_FENCED)
+            own_note_loss(forwarded->waiter.client, forwarded->epoch);
         forward_take_answer(answer, reply);
         break;
     case FORWARD_EXEC:
-        take_exec(forwarded->client, answer, &reader);
+        take_exec(forwarded->waiter.client, answer, &reader);
         break;
     case FORWARD_WATCH:
         take_watch(forwarded, answer, &reader);
@@ -165,35 +154,43 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
 
 static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply);
 
+/* Sends the body to the leader of a range. */
+static enum err send(struct forwarded *forwarded, uint16_t range)
+{
+    const struct op_client *client = forwarded->waiter.client;
+    struct node *node = client->host->node;
+    struct buffer *body = &forwarded->body;
+    ASSERT(!forwarded->active && range != 0);
+    if (body->failed) return ERR_NOMEM;
+    forwarded->request = (struct node_request){.done = on_done,
+        .ctx = forwarded,
+        .read_only = !forwarded->writes,
+        .generations_old = node_bucket_generation(node) - forwarded->generation};
+    TRY(node_request_start(node, &forwarded->request, range, buffer_view(body)));
+    forwarded->active = true;
+    if (forwarded->kind != FORWARD_NEW_KEY) buffer_deinit(body);
+    return OK;
+}
+
 /* The key is not new: the command goes to this node's own vertex. False: no memory. */
 static bool send_to_vertex(struct forwarded *forwarded)
 {
     struct buffer *body = &forwarded->body;
-    const struct op_client *client = forwarded->client;
-    struct node *node = client->host->node;
+    ASSERT(body->at[body->head + 1] == FORWARD_NEW_KEY);
     body->at[body->head + 1] = FORWARD_COMMAND;
     forwarded->kind = FORWARD_COMMAND;
-    forwarded->request = (struct node_request){.done = on_done,
-        .ctx = forwarded,
-        .read_only = !forwarded->writes,
-        .generations_old = node_bucket_generation(node) - client->generation};
-    forwarded->active =
-        node_request_start(node, &forwarded->request, forwarded->vertex, buffer_view(body)) == OK;
-    return forwarded->active;
+    return send(forwarded, forwarded->vertex) == OK;
 }
 
 static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct forwarded *forwarded = request->ctx;
-    struct op_client *client = forwarded->client;
-    struct answer answer = client_answer(client);
-    ASSERT(forwarded->active);
+    ASSERT(forwarded->active && forwarded->waiter.client->blocked);
     forwarded->active = false;
-    if (forwarded->writes) op_client_writes(client);
+    if (forwarded->writes) op_client_writes(forwarded->waiter.client);
     bool known = forwarded->kind == FORWARD_NEW_KEY && outcome == NODE_REPLIED && reply.size == 0;
     if (known && send_to_vertex(forwarded)) return;
-    buffer_reset(&forwarded->body, BODY_KEEP);
-    size_t before = answer_size(&answer);
+    struct answer answer = waiter_call(&forwarded->waiter).answer;
     if (outcome == NODE_REPLIED) {
         on_reply(forwarded, &answer, reply);
     } else {
@@ -202,52 +199,61 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
         forget(forwarded);
         answer_error(&answer, error, "%s", text);
     }
-    forward_finish(client, before);
+    waiter_finish(&forwarded->waiter);
 }
 
-/* What the client asks with; its body has the head already. NULL: no memory, the error is answered. */
+static void forwarded_end(struct waiter *waiter)
+{
+    struct forwarded *forwarded = (struct forwarded *)waiter;
+    if (forwarded->active) node_request_cancel(waiter->host->node, &forwarded->request);
+    buffer_deinit(&forwarded->body);
+}
+
+static size_t forwarded_bytes(const struct waiter *waiter)
+{
+    const struct forwarded *forwarded = (const struct forwarded *)waiter;
+    return sizeof *forwarded + forwarded->body.capacity + forwarded->request.body.capacity;
+}
+
+/* Answers a command that is not sent after all: with an error, or (ANSWER_SOUND) a status. */
+static void answer_here(struct call *call, enum answer_error error, const char *text)
+{
+    size_t before = answer_size(&call->answer);
+    if (error == ANSWER_SOUND) {
+        answer_status(&call->answer, text);
+    } else {
+        answer_error(&call->answer, error, "%s", text);
+    }
+    call->client->door->answered(call->client, before, 0);
+}
+
+/* Returns the client's request, with the head in its body. NULL: no memory, the error is answered. */
 static struct forwarded *begin(struct call *call, enum forward_kind kind)
 {
-    struct op_client *client = call->client;
-    if (client->forwarded == NULL) client->forwarded = calloc(1, sizeof *client->forwarded);
-    struct forwarded *forwarded = client->forwarded;
+    static const struct waiter_kind waits = {.end = forwarded_end, .bytes = forwarded_bytes};
+    ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
+    struct forwarded *forwarded = waiter_new(&waits, sizeof *forwarded, call->host, call->client);
     if (forwarded == NULL) {
-        size_t before = answer_size(&call->answer);
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-        client->door->answered(client, before, 0);
+        answer_here(call, ANSWER_FAILED, "out of memory");
         return NULL;
     }
-    ASSERT(!forwarded->active);
-    forwarded->client = client;
     forwarded->kind = kind;
     forwarded->epoch = call->epoch;
+    forwarded->generation = node_bucket_generation(call->node);
     forward_put_head(&forwarded->body, kind);
     return forwarded;
 }
 
 static void start(struct call *call, struct forwarded *forwarded)
 {
-    struct op_client *client = call->client;
-    enum err err = ERR_NOMEM;
-    forwarded->request =
-        (struct node_request){.done = on_done, .ctx = forwarded, .read_only = !forwarded->writes};
-    if (!forwarded->body.failed)
-        err = node_request_start(
-            call->node, &forwarded->request, call->range, buffer_view(&forwarded->body));
-    if (err == OK) {
-        forwarded->active = true;
-        client->blocked = true;
-        if (forwarded->kind != FORWARD_NEW_KEY) buffer_reset(&forwarded->body, BODY_KEEP);
-        return;
-    }
-    forwarded->body.failed = false;
-    buffer_reset(&forwarded->body, BODY_KEEP);
-    size_t before = answer_size(&call->answer);
+    enum err err = send(forwarded, call->range);
+    call->client->blocked = err == OK;
+    if (err == OK) return;
     const char *text;
     enum answer_error error = forward_start_error(err, &text);
     forget(forwarded);
-    answer_error(&call->answer, error, "%s", text);
-    client->door->answered(client, before, 0);
+    waiter_end(&forwarded->waiter);
+    answer_here(call, error, text);
 }
 
 void forward_watch(struct call *call)
@@ -256,14 +262,11 @@ void forward_watch(struct call *call)
     if (forwarded == NULL) return;
     struct buffer *body = &forwarded->body;
     size_t place = body->size;
-    forwarded->writes = false;
-    forwarded->watched = 0;
     forward_put_u16(body, call->bucket);
     forward_put_u32(body, 0);
     bool failed = body->failed;
     for (uint32_t i = 1; i < call->argc && !failed; i++) {
-        if (transaction_watch_remote(call->host, call->client, call->argv[i], &failed) != NULL)
-            forwarded->watched++;
+        if (watch_remote(call->client, call->argv[i], &failed) != NULL) forwarded->watched++;
     }
     /* newest first, as in the client's list */
     const struct watched_key *key = call->client->watched;
@@ -272,10 +275,8 @@ void forward_watch(struct call *call)
     if (failed) body->failed = true;
     if (!body->failed) store_u32(body->at + place + 2, forwarded->watched);
     if (forwarded->watched == 0 && !body->failed) { /* all were watched before */
-        buffer_reset(body, BODY_KEEP);
-        size_t before = answer_size(&call->answer);
-        reply_ok(call);
-        call->client->door->answered(call->client, before, 0);
+        waiter_end(&forwarded->waiter);
+        answer_here(call, ANSWER_SOUND, "OK");
         return;
     }
     start(call, forwarded);
@@ -285,7 +286,7 @@ void forward_watch(struct call *call)
 static void put_command(struct buffer *body, uint64_t epoch, const struct command *command,
     uint32_t argc, const struct bytes *argv)
 {
-    if (epoch == 0 || (command->flags & COMMAND_WRAPS) != 0) {
+    if (epoch == 0 || command_has(command, COMMAND_WRAPS)) {
         forward_put_arguments(body, argc, argv);
         return;
     }
@@ -309,7 +310,7 @@ void forward_command(struct call *call, bool is_new)
     struct forwarded *forwarded = begin(call, is_new ? FORWARD_NEW_KEY : FORWARD_COMMAND);
     if (forwarded == NULL) return;
     forwarded->vertex = vertex;
-    forwarded->writes = (call->command->flags & COMMAND_WRITE) != 0;
+    forwarded->writes = command_has(call->command, COMMAND_WRITE);
     forward_put_u8(&forwarded->body, (uint8_t)call->client->dialect);
     forward_put_u16(&forwarded->body, call->bucket);
     put_command(&forwarded->body, call->epoch, call->command, call->argc, call->argv);
@@ -348,22 +349,4 @@ void forward_exec(struct call *call)
         bucket = transaction_bucket_behind(call->node, queued, bucket);
     }
     start(call, forwarded);
-}
-
-size_t forward_bytes(const struct op_client *client)
-{
-    const struct forwarded *forwarded = client->forwarded;
-    if (forwarded == NULL) return 0;
-    size_t sent = forwarded->active ? forwarded->request.body.capacity : 0;
-    return sizeof *forwarded + forwarded->body.capacity + sent;
-}
-
-void forward_cancel(struct op_client *client)
-{
-    struct forwarded *forwarded = client->forwarded;
-    if (forwarded == NULL) return;
-    if (forwarded->active) node_request_cancel(client->host->node, &forwarded->request);
-    buffer_deinit(&forwarded->body);
-    free(forwarded);
-    client->forwarded = NULL;
 }

@@ -1,8 +1,8 @@
 #ifndef CLUSTER_OP_FORWARD_H
 #define CLUSTER_OP_FORWARD_H
 
+#include "cluster/call/call.h"
 #include "cluster/codec/wire.h"
-#include "cluster/op/host.h"
 
 /* Transactions whose range another node leads, and what answers from other nodes have in common.
  *
@@ -15,15 +15,7 @@ void forward_exec(struct call *call);
 /* is_new: the vertex knows nothing of the key. If nobody does, the command is run where the key is at home. */
 void forward_command(struct call *call, bool is_new);
 void forward_watch(struct call *call);
-/* Memory of what the client has others do. */
-size_t forward_bytes(const struct op_client *client);
-/* Nobody waits for the answer any more. Frees what the client had. */
-void forward_cancel(struct op_client *client);
 
-/* The client's answer that begins at `before` came from elsewhere and is complete. */
-void forward_answered(struct op_client *client, size_t before);
-/* The same as the end of whatever blocked the client (cluster/op/scatter.h too). */
-void forward_finish(struct op_client *client, size_t before);
 /* Gives an answer as another node has written it, or an error if it cannot be one. */
 void forward_take_answer(struct answer *answer, struct bytes written);
 /* The error of an outcome that is not NODE_REPLIED, or of a request that could not be started. */

@@ -120,7 +120,7 @@ static struct bytes take_value(const struct call *call, struct bytes *rest)
 
 static void answer_nonsense(const struct gather *gather, struct call *call)
 {
-    bool writes = (gather->command->flags & COMMAND_WRITE) != 0;
+    bool writes = command_has(gather->command, COMMAND_WRITE);
     answer_error(&call->answer, writes ? ANSWER_UNKNOWN : ANSWER_WRONG,
         "the node that leads one of the keys gave no answer that can be understood");
 }
@@ -189,7 +189,7 @@ static bool answer_failure(
         whole = answers[i];
     }
     if (failed == 0) return false;
-    if ((gather->command->flags & COMMAND_WRITE) != 0 && failed < gather->part_count) {
+    if (command_has(gather->command, COMMAND_WRITE) && failed < gather->part_count) {
         enum { SHOWN = 300 };
         answer_error(&call->answer, ANSWER_UNKNOWN,
             "some of the keys were written and some were not, or may not have been: %.*s",

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_GATHER_H
 #define CLUSTER_OP_GATHER_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/call.h"
 
 /* A command whose keys are in several ranges (COMMAND_SPREADS), cut into a command for each range, and their answers
  * put together again: MGET's values in the order of its keys, counts as their sum, MSET's OK if all say so. Each part

@@ -1,9 +1,9 @@
 #ifndef CLUSTER_OP_JOB_H
 #define CLUSTER_OP_JOB_H
 
+#include "cluster/call/call.h"
 #include "cluster/codec/wire.h"
 #include "cluster/jobs/program.h"
-#include "cluster/op/host.h"
 
 /* Jobs: programs (cluster/jobs/program.h) that run where their keys are.
  *
@@ -34,7 +34,6 @@ enum job_search {
 enum job_search job_search(struct call *call, struct answer_failure *failure_out);
 /* The client's command is done with: what was found for it is not for the next one. */
 void job_search_end(struct op_client *client);
-size_t job_search_bytes(const struct op_client *client);
 
 /* A name with its text, as one argument. */
 void job_put_text(struct buffer *out, struct bytes name, struct bytes text);
@@ -122,7 +121,7 @@ uint32_t job_queue_length(const struct op_host *host);
 void job_turn(struct op_host *host);
 void job_close(struct op_host *host);
 
-/* ---- asking others (cluster/op/job_ask.c) ---- */
+/* ---- what others ask (cluster/op/job_ask.c) ---- */
 
 /* What FORWARD_JOB asks a range: u8, and a name or id. */
 enum job_ask {
@@ -132,18 +131,8 @@ enum job_ask {
     JOB_ASK_LIST, /* of jobs that were submitted -> u8 result, {id, u8 state, name} ... */
     JOB_ASK_NAMES, /* of jobs that are defined, in the same form */
 };
+void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name);
 bool job_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
-
-enum { JOB_WAIT_MAX_MS = 24 * 3600 * 1000 };
-/* JOB WAIT, and JOB LIST and JOB NAMES. They block the client. */
-void job_run_wait(struct call *call);
-void job_run_list(struct call *call);
-/* Tells those whose time is over. */
-void job_commands_turn(struct op_host *host);
-/* The client waits for a job, and nothing else. */
-bool job_command_waits(const struct op_client *client);
-/* The client is gone. */
-void job_command_cancel(struct op_client *client);
 
 #endif

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/op/job.h"
+#include "cluster/op/once.h"
 #include "cluster/op/own.h"
 
 /* Jobs that run after their client was answered.
@@ -91,7 +92,7 @@ static bool put_end(struct call *call, struct bytes id, const struct job_record 
         call_put_hidden(call, JOB_ENDED_BUCKET, id, buffer_view(&record),
             node_now_ms(call->node) + JOB_KEPT_MS) &&
         call_delete_hidden(call, JOB_WAITING_BUCKET, id);
-    if (record.failed) answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+    if (record.failed) reply_no_memory(call);
     buffer_deinit(&record);
     if (done) node_wake(call->node, job_awaits(id));
     return done;
@@ -229,7 +230,7 @@ void job_run_submit(struct call *call)
     forward_put_arguments(&record, call->argc, call->argv);
     if (generation != 0) forward_put_u32(&record, generation);
     if (record.failed || id.size == 0) {
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        reply_no_memory(call);
     } else if (call_put_hidden(
                    call, JOB_WAITING_BUCKET, id, buffer_view(&record), now_ms + DUE_MS)) {
         answer_bytes(&call->answer, id);

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/ring.h"
 #include "cluster/op/job.h"
+#include "cluster/op/once.h"
 
 /* Jobs that wait, in the order in which they were submitted.
  *

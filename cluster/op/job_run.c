@@ -3,7 +3,6 @@
 #include "base/check.h"
 #include "cluster/jobs/schedule.h"
 #include "cluster/op/job.h"
-#include "cluster/op/state.h"
 
 /* A program over the keys of a command.
  *
@@ -43,15 +42,14 @@ enum {
 bool job_is_keyless(const struct call *call)
 {
     int64_t count;
-    return (call->command->flags & COMMAND_JOB) != 0 &&
-        argument_is(call->argv[KEYS_WORD], "keys") &&
-        argument_integer(call->argv[FIRST_KEY - 1], &count) && count == 0 &&
+    return command_has(call->command, COMMAND_JOB) && argument_is(call->argv[KEYS_WORD], "keys") &&
+        bytes_integer(call->argv[FIRST_KEY - 1], &count) && count == 0 &&
         (call->argc == FIRST_KEY || argument_is(call->argv[FIRST_KEY], "args"));
 }
 
 bool job_is_executable(const struct call *call)
 {
-    return call->host->run_executable != NULL && strcmp(call->command->name, "job|run") == 0 &&
+    return call->host->run_executable != NULL && command_has(call->command, COMMAND_JOB_RUN) &&
         job_name_is_legal(call->argv[JOB_NAME]);
 }
 
@@ -213,7 +211,7 @@ static bool run_program(struct run *run, const struct job_program *program, stru
         return job_refuse_fault(&call->answer, ERR_INVALID, &fault);
     case JOB_STOPPED:
         if (call->answer.error == ANSWER_SOUND) /* it was not about a key */
-            answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+            reply_no_memory(call);
         break;
     }
     return false;
@@ -259,7 +257,7 @@ bool job_perform(struct call *call, const struct job_work *work, struct buffer *
     struct job_fault fault;
     enum err err = job_compile(work->text, &program, &fault);
     if (err != OK) return job_refuse_fault(&call->answer, err, &fault);
-    if (job_writes(program) && (call->command->flags & COMMAND_WRITE) == 0) {
+    if (job_writes(program) && !command_has(call->command, COMMAND_WRITE)) {
         job_program_free(program);
         return refuse(call, "this program writes: it is for JOB RUN");
     }

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/job.h"
@@ -14,7 +15,7 @@
  * until none is in flight that may define the job. */
 
 struct job_found {
-    struct op_client *client;
+    struct waiter waiter;
     struct node_request request;
     bool asked; /* the request is under way */
     bool known;
@@ -60,7 +61,6 @@ bool job_get_text(struct bytes argument, struct bytes *name_out, struct bytes *t
 static void on_text(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct job_found *found = request->ctx;
-    struct op_client *client = found->client;
     struct forward_reader reader = {.rest = reply};
     const char *text;
     found->asked = false;
@@ -75,22 +75,24 @@ static void on_text(struct node_request *request, enum node_outcome outcome, str
         if (buffer_append(&found->text, with_name.at, with_name.size) != OK)
             found->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
     }
-    client->blocked = false;
-    client->door->resume(client);
+    client_unblock(found->waiter.client);
+}
+
+void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name)
+{
+    forward_put_head(body, FORWARD_JOB);
+    forward_put_u8(body, (uint8_t)what);
+    forward_put_text(body, name);
 }
 
 static bool ask(struct job_found *found, struct bytes name)
 {
-    struct node *node = found->client->host->node;
+    struct node *node = found->waiter.client->host->node;
     struct buffer body = {0};
-    forward_put_head(&body, FORWARD_JOB);
-    forward_put_u8(&body, JOB_ASK_TEXT);
-    forward_put_text(&body, name);
+    job_put_ask(&body, JOB_ASK_TEXT, name);
     found->request = (struct node_request){.done = on_text, .ctx = found, .read_only = true};
-    found->asked = !body.failed &&
-        node_request_start(node, &found->request, node_range_of(node, name), buffer_view(&body)) ==
-            OK;
-    buffer_deinit(&body);
+    found->asked =
+        op_request(found->waiter.host, &found->request, node_range_of(node, name), &body) == OK;
     return found->asked;
 }
 
@@ -125,15 +127,9 @@ bool job_answer_text(struct op_host *host, struct bytes name, struct node_execut
 /* Which argument names a job that the command runs; 0: none. */
 static uint32_t place_of_name(const struct call *call)
 {
-    const struct command *command = call->command;
-    uint32_t skipped = 0;
-    if ((command->flags & COMMAND_WRAPS) != 0) {
-        skipped = command_wrapped(command);
-        command = call->argc > skipped
-            ? command_resolve(call->argc - skipped, call->argv + skipped, NULL)
-            : NULL;
-    }
-    bool names = command != NULL && (command->flags & COMMAND_JOB) != 0 &&
+    uint32_t skipped;
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
+    bool names = command != NULL && command_has(command, COMMAND_JOB) &&
         job_name_is_legal(call->argv[skipped + JOB_NAME]);
     return names ? skipped + JOB_NAME : 0;
 }
@@ -141,7 +137,7 @@ static uint32_t place_of_name(const struct call *call)
 /* Looks for the text here, or asks. False: no memory. */
 static bool search(struct job_found *found, struct bytes name)
 {
-    struct op_client *client = found->client;
+    struct op_client *client = found->waiter.client;
     struct node *node = client->host->node;
     if (!node_alone(node)) {
         client->blocked = ask(found, name);
@@ -175,7 +171,7 @@ static void look_whether_it_reads(struct job_found *found, struct call *call)
     struct bytes name, text;
     struct job_program *program;
     struct job_fault fault;
-    if (!call->client->takes_stale || strcmp(call->command->name, "job|run") != 0 ||
+    if (!call->client->takes_stale || !command_has(call->command, COMMAND_JOB_RUN) ||
         !job_get_text(buffer_view(&found->text), &name, &text) ||
         job_compile(text, &program, &fault) != OK)
         return;
@@ -186,16 +182,38 @@ static void look_whether_it_reads(struct job_found *found, struct call *call)
     job_program_free(program);
 }
 
+static void found_end(struct waiter *waiter)
+{
+    struct job_found *found = (struct job_found *)waiter;
+    if (found->asked) node_request_cancel(waiter->host->node, &found->request);
+    buffer_deinit(&found->text);
+    free(found->argv);
+}
+
+static size_t found_bytes(const struct waiter *waiter)
+{
+    return sizeof(struct job_found) + ((const struct job_found *)waiter)->text.capacity;
+}
+
+static const struct waiter_kind waits = {.end = found_end, .bytes = found_bytes};
+
+void job_search_end(struct op_client *client)
+{
+    struct job_found *found = waiter_find(client, &waits);
+    if (found == NULL) return;
+    waiter_end(&found->waiter);
+}
+
 enum job_search job_search(struct call *call, struct answer_failure *failure_out)
 {
     struct op_client *client = call->client;
     uint32_t place = place_of_name(call);
     if (place == 0) return JOB_SEARCH_DONE;
     *failure_out = answer_failure_of(ANSWER_FAILED, "out of memory");
-    if (client->job == NULL) client->job = calloc(1, sizeof *client->job);
-    struct job_found *found = client->job;
+    struct job_found *found = waiter_find(client, &waits);
+    if (found == NULL) found = waiter_new(&waits, sizeof *found, call->host, client);
     if (found == NULL) return JOB_SEARCH_FAILED;
-    found->client = client;
+    ASSERT(!found->asked);
     if (!found->known && pipeline_defines(client)) {
         pipeline_await(client);
         return JOB_SEARCH_ASKED;
@@ -206,21 +224,4 @@ enum job_search job_search(struct call *call, struct answer_failure *failure_out
     bool ready = found->failure.error == ANSWER_SOUND && substitute(found, call, place);
     if (ready) look_whether_it_reads(found, call);
     return ready ? JOB_SEARCH_DONE : JOB_SEARCH_FAILED;
-}
-
-void job_search_end(struct op_client *client)
-{
-    struct job_found *found = client->job;
-    if (found == NULL) return;
-    client->job = NULL;
-    if (found->asked) node_request_cancel(client->host->node, &found->request);
-    buffer_deinit(&found->text);
-    free(found->argv);
-    free(found);
-}
-
-size_t job_search_bytes(const struct op_client *client)
-{
-    const struct job_found *found = client->job;
-    return found == NULL ? 0 : sizeof *found + found->text.capacity;
 }

@@ -1,13 +1,15 @@
+#include "cluster/op/keyspace.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/op/forward.h"
-#include "cluster/op/leaderless.h"
+#include "cluster/leaderless/leaderless.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/own.h"
 #include "cluster/op/scatter.h"
 
-/* DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB and FLUSHALL of a cluster, and the SELECT that makes a bucket.
+/* DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB and FLUSHALL of a cluster.
  *
  * SCAN goes range by range, and within one in key order: a key that is there from the first to the last call is met
  * exactly once, as on a node alone. Its cursor is a place (range, key); the place before the first key of a
@@ -17,17 +19,14 @@ enum { KEYS_PAGE = 10000, SCAN_PAGE_MIN = 2, SCAN_RANGES_MAX = 64, ALL_BUCKETS =
 
 enum work { WORK_COUNT, WORK_KEYS, WORK_SCAN, WORK_RANDOM, WORK_CLEAR };
 
-/* What a client waits for. */
 struct keyspace_command {
-    struct op_client *client;
+    struct waiter waiter;
     enum work work;
     uint16_t bucket;
     uint64_t id; /* WORK_CLEAR */
     uint64_t made; /* WORK_CLEAR: buckets_made() when it began */
-    bool running; /* `scatter` */
-    bool selecting; /* `select` */
     struct scatter scatter;
-    struct bucket_request select;
+    struct bucket_request buckets; /* FLUSHALL: which there are */
     struct buffer pattern;
     struct key_filter filter; /* WORK_KEYS; wanted NULL: all keys are */
     struct buffer found; /* keys as they will be answered */
@@ -47,62 +46,54 @@ struct keyspace_command {
 
 static struct keyspace_command *command_of(struct scatter *scatter)
 {
-    return (struct keyspace_command *)(void *)((char *)scatter -
-        offsetof(struct keyspace_command, scatter));
+    return CONTAINER_OF(scatter, struct keyspace_command, scatter);
 }
 
-static void command_free(struct keyspace_command *command)
+static void command_end(struct waiter *waiter)
 {
-    command->client->keyspace = NULL;
+    struct keyspace_command *command = (struct keyspace_command *)waiter;
+    scatter_cancel(&command->scatter);
+    bucket_request_cancel(&command->buckets);
     buffer_deinit(&command->pattern);
     buffer_deinit(&command->found);
     buffer_deinit(&command->after);
     free(command->counts);
-    free(command);
+}
+
+static size_t command_bytes(const struct waiter *waiter)
+{
+    const struct keyspace_command *command = (const struct keyspace_command *)waiter;
+    return sizeof *command + command->found.capacity;
+}
+
+/* NULL: no memory, the error is answered. */
+static struct keyspace_command *command_new(struct call *call, enum work work, struct bytes pattern)
+{
+    static const struct waiter_kind waits = {.end = command_end, .bytes = command_bytes};
+    ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
+    struct keyspace_command *command =
+        waiter_new(&waits, sizeof *command, call->host, call->client);
+    if (command == NULL || buffer_append(&command->pattern, pattern.at, pattern.size) != OK) {
+        waiter_block(call, command, false);
+        return NULL;
+    }
+    command->work = work;
+    command->bucket = call->bucket;
+    command->shows = true;
+    return command;
 }
 
 static struct answer found_answer(struct keyspace_command *command)
 {
-    const struct op_client *client = command->client;
+    const struct op_client *client = command->waiter.client;
     return (struct answer){.format = client->host->format(client->dialect), .out = &command->found};
-}
-
-/* NULL: no memory, the error is answered. */
-static struct keyspace_command *command_new(struct call *call)
-{
-    struct keyspace_command *command = calloc(1, sizeof *command);
-    if (command == NULL) {
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-        return NULL;
-    }
-    ASSERT(call->client->keyspace == NULL);
-    command->client = call->client;
-    command->bucket = call->bucket;
-    call->client->keyspace = command;
-    return command;
-}
-
-size_t keyspace_bytes(const struct op_client *client)
-{
-    const struct keyspace_command *command = client->keyspace;
-    return command == NULL ? 0 : sizeof *command + command->found.capacity;
-}
-
-void keyspace_cancel(struct op_client *client)
-{
-    struct keyspace_command *command = client->keyspace;
-    if (command == NULL) return;
-    if (command->running) scatter_cancel(&command->scatter);
-    if (command->selecting) bucket_request_cancel(&command->select);
-    command_free(command);
 }
 
 /* ---- requests and their replies ---- */
 
-static void ask_walk(struct keyspace_command *command, struct scatter_slot *slot,
-    struct buffer *body, uint32_t limit, bool resume, struct bytes after)
+static void ask_walk(struct keyspace_command *command, struct buffer *body, uint32_t limit,
+    bool resume, struct bytes after)
 {
-    (void)slot;
     forward_put_head(body, FORWARD_KEYS);
     forward_put_u16(body, command->bucket);
     forward_put_u32(body, limit);
@@ -122,12 +113,12 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         forward_put_u16(body, command->bucket);
         break;
     case WORK_KEYS:
-        ask_walk(command, slot, body, KEYS_PAGE, slot->place.size > 0, buffer_view(&slot->place));
+        ask_walk(command, body, KEYS_PAGE, slot->place.size > 0, buffer_view(&slot->place));
         break;
     case WORK_SCAN:
         limit = command->wanted < KEYS_PAGE ? (uint32_t)command->wanted : KEYS_PAGE;
         if (limit < SCAN_PAGE_MIN) limit = SCAN_PAGE_MIN;
-        ask_walk(command, slot, body, limit, command->resume, buffer_view(&command->after));
+        ask_walk(command, body, limit, command->resume, buffer_view(&command->after));
         break;
     case WORK_RANDOM:
         forward_put_head(body, command->drawing ? FORWARD_RANDOM : FORWARD_COUNT);
@@ -145,7 +136,7 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
 /* Nothing is kept beyond that: KEYS will be an error. A page of SCAN ends long before. */
 static bool found_too_long(const struct keyspace_command *command)
 {
-    struct op_host *host = command->client->host;
+    struct op_host *host = command->waiter.host;
     return command->found.size > host->answer_max(host->ctx);
 }
 
@@ -284,7 +275,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
 /* Draws the range in proportion to its keys; false: there are none left to try. */
 static bool draw(struct keyspace_command *command)
 {
-    struct op_host *host = command->client->host;
+    struct op_host *host = command->waiter.host;
     uint32_t ranges = node_ranges(host->node);
     uint64_t keys = 0;
     for (uint32_t range = 1; range <= ranges; range++)
@@ -330,157 +321,46 @@ static void answer_done(struct keyspace_command *command, struct call *call)
     }
 }
 
-static void finish(struct keyspace_command *command, const struct answer_failure *failure)
-{
-    struct op_client *client = command->client;
-    struct call call = client_call(client, NULL, 0, NULL);
-    size_t before = answer_size(&call.answer);
-    if (failure != NULL) {
-        answer_error(&call.answer, failure->error, "%s", failure->text);
-    } else {
-        answer_done(command, &call);
-    }
-    command_free(command);
-    forward_finish(client, before);
-}
-
 static void done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct keyspace_command *command = command_of(scatter);
-    command->running = false;
-    if (scatter->writes) op_client_writes(command->client);
+    if (scatter->writes) op_client_writes(command->waiter.client);
     if (failure == NULL && command->work == WORK_RANDOM && command->found_count == 0 &&
         draw(command))
         return;
-    finish(command, failure);
+    if (failure != NULL) {
+        waiter_fail(&command->waiter, failure);
+        return;
+    }
+    struct call call = waiter_call(&command->waiter);
+    answer_done(command, &call);
+    waiter_finish(&command->waiter);
 }
 
 /* The answer is one of several that are added up. A SCAN is not: if leaders change meanwhile, it would miss keys. */
 static bool adds_up(const struct keyspace_command *command)
 {
     bool sums = command->work == WORK_COUNT || command->work == WORK_KEYS;
-    return sums && command->client->adds_up && command->filter.wanted == NULL;
+    return sums && command->waiter.client->adds_up && command->filter.wanted == NULL;
 }
 
 static bool start(struct keyspace_command *command, uint16_t first, uint16_t last)
 {
-    command->scatter = (struct scatter){.host = command->client->host,
+    command->scatter = (struct scatter){.host = command->waiter.host,
         .first = first,
         .last = last,
         .writes = command->work == WORK_CLEAR,
-        .begins = command->work == WORK_CLEAR && leaderless_is_used(command->client->host->node),
+        .begins = command->work == WORK_CLEAR && leaderless_is_used(command->waiter.host->node),
         .copies = command->work != WORK_CLEAR &&
-            leaderless_merges(command->client->host->node, command->bucket),
+            leaderless_merges(command->waiter.host->node, command->bucket),
         .wanted = adds_up(command) ? is_own : NULL,
         .ask = ask,
         .take = take,
         .done = done};
-    command->running = scatter_start(&command->scatter) == OK;
-    return command->running;
+    return scatter_start(&command->scatter) == OK;
 }
 
 /* ---- beginnings ---- */
-
-/* Fills in what SCAN's arguments say; false: an error was answered. */
-static bool prepare_scan(struct call *call, struct keyspace_command *command, uint16_t *first_out)
-{
-    struct scan_arguments scan;
-    struct node_position position = {0};
-    if (!scan_arguments(call, &scan)) return false;
-    if (scan.cursor != 0 &&
-        (!cursor_find(call->host, call->bucket, scan.cursor, &position) || position.range == 0 ||
-            position.range > node_ranges(call->node))) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
-        return false;
-    }
-    *first_out = position.range == 0 ? 1 : position.range;
-    command->wanted = scan.count;
-    /* an older leader would refuse a request that names a type: there all keys pass for strings */
-    command->typed = scan.strings != scan.sets && leaderless_merges(call->node, call->bucket) &&
-        node_level(call->node) >= LEVEL_GROWTH;
-    command->type = scan.sets ? TYPE_SET : TYPE_STRING;
-    command->shows = scan.strings || command->typed;
-    command->resume = position.key_size > 0;
-    if (buffer_append(&command->pattern, scan.pattern.at, scan.pattern.size) == OK &&
-        buffer_append(&command->after, position.key, position.key_size) == OK)
-        return true;
-    answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-    return false;
-}
-
-/* False: an error was answered. */
-static bool prepare(
-    struct call *call, struct keyspace_command *command, uint16_t *first_out, uint16_t *last_out)
-{
-    const char *name = call->command->name;
-    *first_out = 1;
-    *last_out = (uint16_t)node_ranges(call->node);
-    command->shows = true;
-    if (strcmp(name, "dbsize") == 0) {
-        command->work = WORK_COUNT;
-    } else if (strcmp(name, "keys") == 0) {
-        command->work = WORK_KEYS;
-        if (buffer_append(&command->pattern, call->argv[1].at, call->argv[1].size) != OK) {
-            answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-            return false;
-        }
-    } else if (strcmp(name, "scan") == 0) {
-        command->work = WORK_SCAN;
-        if (!prepare_scan(call, command, first_out)) return false;
-        *last_out = *first_out;
-    } else if (strcmp(name, "randomkey") == 0) {
-        command->work = WORK_RANDOM;
-        command->counts = calloc(node_ranges(call->node) + 1, sizeof *command->counts);
-        if (command->counts == NULL) {
-            answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-            return false;
-        }
-    } else {
-        command->work = WORK_CLEAR;
-        if (!flush_options(call)) return false;
-        command->id = 1 + op_random(call->host, UINT64_MAX - 1);
-        if (strcmp(name, "flushall") == 0) command->bucket = ALL_BUCKETS;
-        if (leaderless_concerns(call->node, command->bucket) &&
-            node_level(call->node) < LEVEL_CLEAR) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                NOT_IN_MODE "a bucket without leaders cannot be emptied until all nodes run the "
-                            "new version; nothing was changed");
-            return false;
-        }
-    }
-    return true;
-}
-
-static struct keyspace_command *command_of_select(struct bucket_request *select)
-{
-    return (struct keyspace_command *)(void *)((char *)select -
-        offsetof(struct keyspace_command, select));
-}
-
-static void on_buckets_known(
-    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
-{
-    struct keyspace_command *command = command_of_select(select);
-    const struct node *node = select->host->node;
-    struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
-    (void)id;
-    command->selecting = false;
-    command->made = buckets_made(node);
-    if (failure == NULL && start(command, 1, (uint16_t)node_ranges(node))) return;
-    finish(command, failure != NULL ? failure : &no_memory);
-}
-
-/* FLUSHALL is also for a bucket that was made through another node just now: range 0 says which there are. */
-static bool learn_buckets(struct keyspace_command *command)
-{
-    command->select = (struct bucket_request){.host = command->client->host,
-        .name = "any",
-        .what = BUCKET_FIND,
-        .all_made = true,
-        .done = on_buckets_known};
-    command->selecting = bucket_request_start(&command->select) == OK;
-    return command->selecting;
-}
 
 /* Others lead all ranges. */
 static bool has_no_share(struct node *node)
@@ -491,100 +371,104 @@ static bool has_no_share(struct node *node)
     return true;
 }
 
-void keyspace_run(struct call *call)
+static void ask_all(struct call *call, struct keyspace_command *command)
 {
-    struct op_client *client = call->client;
-    size_t before = answer_size(&call->answer);
-    uint16_t first, last;
-    struct keyspace_command *command = command_new(call);
-    if (command != NULL && prepare(call, command, &first, &last)) {
-        if (adds_up(command) && has_no_share(call->node)) {
-            answer_done(command, call);
-            command_free(command);
-            forward_answered(client, before);
-            return;
-        }
-        bool learns = command->bucket == ALL_BUCKETS && !node_alone(call->node);
-        if (learns ? learn_buckets(command) : start(command, first, last)) {
-            client->blocked = true;
-            return;
-        }
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+    if (command == NULL) return;
+    if (adds_up(command) && has_no_share(call->node)) {
+        answer_done(command, call);
+        waiter_end(&command->waiter);
+        return;
     }
-    if (command != NULL) command_free(command);
-    call->host->refused(call->host->ctx, client, NULL, call->answer.out, before);
-    client->door->answered(client, before, 0);
+    waiter_block(call, command, start(command, 1, (uint16_t)node_ranges(call->node)));
+}
+
+void keyspace_count(struct call *call)
+{
+    ask_all(call, command_new(call, WORK_COUNT, bytes_of_text("")));
+}
+
+void keyspace_keys(struct call *call)
+{
+    ask_all(call, command_new(call, WORK_KEYS, call->argv[1]));
 }
 
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter)
 {
-    struct keyspace_command *command = command_new(call);
+    ASSERT(filter->wanted != NULL);
+    struct keyspace_command *command = command_new(call, WORK_KEYS, bytes_of_text("*"));
     if (command == NULL) return;
-    command->work = WORK_KEYS;
-    command->shows = true;
     command->filter = *filter;
-    if (buffer_append(&command->pattern, "*", 1) == OK && start(command, range, range)) {
-        call->client->blocked = true;
+    waiter_block(call, command, start(command, range, range));
+}
+
+void keyspace_scan(struct call *call, const struct scan_arguments *scan)
+{
+    struct node_position position = {.range = 1};
+    ASSERT(scan->count > 0);
+    if (scan->cursor != 0 &&
+        (!cursor_find(call->host, call->bucket, scan->cursor, &position) || position.range == 0 ||
+            position.range > node_ranges(call->node))) {
+        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
         return;
     }
-    command_free(command);
-    answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-}
-
-/* ---- SELECT ---- */
-
-static void on_selected(
-    struct bucket_request *select, const struct answer_failure *failure, uint16_t id);
-
-/* False: no memory. */
-static bool select_start(struct keyspace_command *command, enum bucket_ask what)
-{
-    command->select.host = command->client->host;
-    command->select.done = on_selected;
-    command->select.what = what;
-    command->selecting = bucket_request_start(&command->select) == OK;
-    return command->selecting;
-}
-
-static void on_selected(
-    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
-{
-    struct keyspace_command *command = command_of_select(select);
-    struct op_client *client = command->client;
-    struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
-    if (failure == NULL && id == BUCKET_ABSENT) {
-        if (select_start(command, BUCKET_MAKE)) return; /* it was dropped, and is made anew */
-        failure = &no_memory;
-    }
-    /* nobody can say better */
-    bool lost = failure != NULL && failure->error == ANSWER_UNAVAILABLE && select->version == 0;
-    if (lost && node_bucket_find(client->host->node, bytes_of_text(select->name), &id) == OK)
-        failure = NULL;
-    struct call call = client_call(client, NULL, 0, NULL);
-    size_t before = answer_size(&call.answer);
-    if (failure != NULL) {
-        answer_error(&call.answer, failure->error, "%s", failure->text);
-    } else {
-        client->bucket = id;
-        client->generation = node_bucket_generation(client->host->node);
-        reply_ok(&call);
-    }
-    command_free(command);
-    forward_finish(client, before);
-}
-
-void keyspace_select(struct call *call, struct bytes name)
-{
-    struct keyspace_command *command = command_new(call);
+    struct keyspace_command *command = command_new(call, WORK_SCAN, scan->pattern);
     if (command == NULL) return;
-    ASSERT(name.size <= NODE_BUCKET_NAME_MAX);
-    memcpy(command->select.name, name.at, name.size);
-    uint16_t bucket;
-    bool known = node_bucket_find(call->node, name, &bucket) == OK;
-    if (select_start(command, known ? BUCKET_FIND : BUCKET_MAKE)) {
-        call->client->blocked = true;
+    command->wanted = scan->count;
+    /* an older leader would refuse a request that names a type: there all keys pass for strings */
+    command->typed = scan->strings != scan->sets && leaderless_merges(call->node, call->bucket) &&
+        node_level(call->node) >= LEVEL_GROWTH;
+    command->type = scan->sets ? TYPE_SET : TYPE_STRING;
+    command->shows = scan->strings || command->typed;
+    command->resume = position.key_size > 0;
+    waiter_block(call, command,
+        buffer_append(&command->after, position.key, position.key_size) == OK &&
+            start(command, position.range, position.range));
+}
+
+void keyspace_random(struct call *call)
+{
+    uint16_t ranges = (uint16_t)node_ranges(call->node);
+    struct keyspace_command *command = command_new(call, WORK_RANDOM, bytes_of_text(""));
+    if (command == NULL) return;
+    command->counts = calloc(ranges + 1u, sizeof *command->counts);
+    waiter_block(call, command, command->counts != NULL && start(command, 1, ranges));
+}
+
+static void on_buckets_known(
+    struct bucket_request *buckets, const struct answer_failure *failure, uint16_t id)
+{
+    struct keyspace_command *command = CONTAINER_OF(buckets, struct keyspace_command, buckets);
+    const struct node *node = buckets->host->node;
+    (void)id;
+    ASSERT(command->bucket == ALL_BUCKETS);
+    command->made = buckets_made(node);
+    if (failure != NULL || !start(command, 1, (uint16_t)node_ranges(node)))
+        waiter_fail(&command->waiter, failure);
+}
+
+void keyspace_clear(struct call *call)
+{
+    bool all = command_has(call->command, COMMAND_ALL_BUCKETS);
+    if (!all && leaderless_concerns(call->node, call->bucket) &&
+        node_level(call->node) < LEVEL_CLEAR) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            NOT_IN_MODE "a bucket without leaders cannot be emptied until all nodes run the "
+                        "new version; nothing was changed");
         return;
     }
-    command_free(command);
-    answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+    struct keyspace_command *command = command_new(call, WORK_CLEAR, bytes_of_text(""));
+    if (command == NULL) return;
+    command->id = 1 + op_random(call->host, UINT64_MAX - 1);
+    if (all) command->bucket = ALL_BUCKETS;
+    if (!all || node_alone(call->node)) {
+        ask_all(call, command);
+        return;
+    }
+    /* it is also for a bucket that was made through another node just now: range 0 says which there are */
+    command->buckets = (struct bucket_request){.host = call->host,
+        .name = "any",
+        .what = BUCKET_FIND,
+        .all_made = true,
+        .done = on_buckets_known};
+    waiter_block(call, command, bucket_request_start(&command->buckets) == OK);
 }

@@ -1,10 +1,8 @@
 #include "cluster/op/leaderless.h"
 
-#include <stdlib.h>
-
 #include "base/check.h"
-#include "base/hash.h"
-#include "base/table.h"
+#include "cluster/call/staged.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
@@ -16,187 +14,50 @@ enum {
     TOGETHER_MAX = 128, /* and by several of a client */
 };
 
-/* What a command does with a key. */
-struct leaderless_key {
-    struct leaderless_request request;
-    struct leaderless_command *command;
-    struct table_link link; /* in command->found, by the key's hash, if it is: */
-    struct bytes key;
-    bool first; /* no key before it is the same */
-    bool deletes, puts; /* what the command has done last */
-    struct buffer value; /* that it has put, */
-    int64_t expires_ms; /* and until when */
-    struct leaderless_change change; /* make NULL: none */
-    char number[24]; /* of a counter */
-};
-
 struct leaderless_command {
-    struct leaderless_command *next, **link; /* of the client */
+    struct waiter waiter;
     uint64_t place; /* its answer's, among those of the client */
-    struct op_client *client;
     const struct command *command;
     uint16_t bucket;
     uint32_t argc;
     struct bytes *argv;
-    bool reads; /* it has asked for what a key has */
     bool writing; /* the keys are written now, before they are read */
     bool too_long; /* so much was read that it can be no answer */
     enum node_outcome outcome; /* the worst */
     bool disk_full; /* has refused a key */
     uint32_t failed, running, begun; /* keys */
     struct buffer answer;
-    size_t bytes; /* of memory */
-    struct table found; /* its keys */
-    uint32_t count;
-    struct leaderless_key keys[];
+    struct staged_keys staged;
+    struct staged_key keys[];
 };
 
-struct leaderless *op_leaderless(struct op_host *host)
+static void command_end(struct waiter *waiter)
 {
-    uint32_t after_ms =
-        host->forget_after_ms == 0 ? LEADERLESS_FORGET_AFTER_MS : host->forget_after_ms;
-    if (host->leaderless == NULL) host->leaderless = leaderless_new(host->node, after_ms);
-    return host->leaderless;
-}
-
-bool leaderless_merges(const struct node *node, uint16_t bucket)
-{
-    return leaderless_concerns(node, bucket) &&
-        node_bucket_settings(node, bucket)->mode == BUCKET_GOSSIP;
-}
-
-static void command_free(struct leaderless_command *command)
-{
-    for (uint32_t i = 0; i < command->count; i++) {
-        buffer_deinit(&command->keys[i].value);
-        buffer_deinit(&command->keys[i].request.record);
-    }
-    if (command->link != NULL) *command->link = command->next;
-    if (command->next != NULL) command->next->link = command->link;
+    struct leaderless_command *command = (struct leaderless_command *)waiter;
+    for (uint32_t i = 0; i < command->staged.count && command->running > 0; i++)
+        leaderless_cancel(waiter->host->leaderless, &command->keys[i].request);
+    staged_deinit(&command->staged);
     buffer_deinit(&command->answer);
-    table_deinit(&command->found);
-    free(command->argv);
-    free(command);
 }
 
-void leaderless_command_cancel(struct op_client *client)
+static size_t command_bytes(const struct waiter *waiter)
 {
-    while (client->leaderless != NULL) {
-        struct leaderless_command *command = client->leaderless;
-        for (uint32_t i = 0; i < command->count; i++)
-            leaderless_cancel(client->host->leaderless, &command->keys[i].request);
-        command_free(command);
-    }
+    return ((const struct leaderless_command *)waiter)->staged.bytes;
 }
 
-size_t leaderless_command_bytes(const struct op_client *client)
-{
-    size_t bytes = 0;
-    const struct leaderless_command *command = client->leaderless;
-    for (; command != NULL; command = command->next)
-        bytes += command->bytes;
-    return bytes;
-}
-
-/* ---- what the command's function sees ---- */
-
-static struct leaderless_key *find_hashed(
-    struct leaderless_command *command, struct bytes key, uint64_t hash)
-{
-    struct table_link *link = table_find(&command->found, hash);
-    for (; link != NULL; link = table_next(link)) {
-        struct leaderless_key *at =
-            (struct leaderless_key *)(void *)((char *)link - offsetof(struct leaderless_key, link));
-        if (bytes_equal(at->key, key)) return at;
-    }
-    return NULL;
-}
-
-/* One of those that the command was given. */
-static struct leaderless_key *find_key(struct leaderless_command *command, struct bytes key)
-{
-    if (command->count == 1) return &command->keys[0];
-    struct leaderless_key *at = find_hashed(command, key, hash64(command->client->host->seed, key));
-    ASSERT(at != NULL);
-    return at;
-}
-
-enum err leaderless_get(struct call *call, struct bytes key, struct value *value_out)
-{
-    struct leaderless_key *at = find_key(call->leaderless, key);
-    call->leaderless->reads = true;
-    if (at->deletes) return ERR_NOT_FOUND;
-    if (at->puts) {
-        *value_out = (struct value){.bytes = buffer_view(&at->value), .expires_ms = at->expires_ms};
-        return OK;
-    }
-    struct bytes stored = buffer_view(&at->request.record);
-    if (!leaderless_value(stored, node_now_ms(call->node), at->number, value_out))
-        return ERR_NOT_FOUND;
-    if (value_out->flags != TYPE_SET || strcmp(call->command->group, "generic") == 0) return OK;
-    answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
-    return ERR_CORRUPT; /* as call_get() */
-}
-
-static bool is_gossip(const struct call *call)
-{
-    return node_bucket_settings(call->node, call->bucket)->mode == BUCKET_GOSSIP;
-}
-
-bool leaderless_changes(struct call *call, struct bytes key, const struct leaderless_change *change)
-{
-    if (!is_gossip(call)) return false;
-    struct leaderless_key *at = find_key(call->leaderless, key);
-    at->change = *change;
-    at->change.now_ms = node_now_ms(call->node);
-    /* the client's arguments may be gone by then; the copies are in the same places */
-    if (change->members != NULL)
-        at->change.members = call->leaderless->argv + (change->members - call->argv);
-    at->puts = true;
-    answer_integer(&call->answer, 0); /* in its place comes the result */
-    return true;
-}
-
-bool leaderless_record(struct call *call, struct bytes key, struct bytes *record_out)
-{
-    if (!is_gossip(call)) return false;
-    *record_out = buffer_view(&find_key(call->leaderless, key)->request.record);
-    return true;
-}
-
-uint8_t *leaderless_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
-{
-    struct leaderless_key *at = find_key(call->leaderless, key);
-    buffer_reset(&at->value, 0);
-    uint8_t *room = buffer_reserve(&at->value, size > 0 ? size : 1);
-    if (room == NULL) return NULL;
-    buffer_wrote(&at->value, size);
-    call->leaderless->bytes += size;
-    at->puts = true;
-    at->deletes = false;
-    at->expires_ms = expires_ms;
-    return room;
-}
-
-bool leaderless_delete(struct call *call, struct bytes key)
-{
-    struct leaderless_key *at = find_key(call->leaderless, key);
-    at->deletes = true;
-    at->puts = false;
-    return true;
-}
+static const struct waiter_kind waits = {.end = command_end, .bytes = command_bytes};
 
 /* ---- its way ---- */
 
 /* Gives the client the command's answer, and ends it. */
 static void finish(struct leaderless_command *command)
 {
-    struct op_client *client = command->client;
+    struct op_client *client = command->waiter.client;
     struct buffer answer = command->answer;
     uint64_t place = command->place;
     if (command->writing) op_client_writes(client);
     command->answer = (struct buffer){0};
-    command_free(command);
+    waiter_end(&command->waiter);
     if (answer.failed) client->out->failed = true;
     pipeline_reply(client, place, buffer_view(&answer)); /* the client may go on to anything */
     buffer_deinit(&answer);
@@ -205,7 +66,7 @@ static void finish(struct leaderless_command *command)
 /* What the command answers, from here on. */
 static struct answer begin_answer(struct leaderless_command *command)
 {
-    struct answer answer = client_answer(command->client);
+    struct answer answer = client_answer(command->waiter.client);
     buffer_reset(&command->answer, 0);
     answer.out = &command->answer;
     return answer;
@@ -214,7 +75,7 @@ static struct answer begin_answer(struct leaderless_command *command)
 /* Ends it with an error that it has not given itself. */
 static void finish_refused(struct leaderless_command *command)
 {
-    struct op_client *client = command->client;
+    struct op_client *client = command->waiter.client;
     client->host->refused(client->host->ctx, client, NULL, &command->answer, 0);
     finish(command);
 }
@@ -223,7 +84,7 @@ static void answer_failure(struct leaderless_command *command)
 {
     struct answer answer = begin_answer(command);
     const char *text;
-    bool partly = command->writing && command->failed < command->count;
+    bool partly = command->writing && command->failed < command->staged.count;
     enum answer_error error = forward_outcome_error(command->outcome, command->writing, &text);
     if (command->disk_full && command->outcome != NODE_UNKNOWN)
         error = command_refusal(ERR_FULL, &text);
@@ -237,8 +98,7 @@ static void answer_failure(struct leaderless_command *command)
 /* It reads its keys, and then writes some, if it writes at all. */
 static bool reads_first(const struct command *command)
 {
-    uint32_t removes = COMMAND_REMOVES | COMMAND_SPREADS; /* DEL, UNLINK */
-    return (command->flags & COMMAND_WRITE) == 0 || (command->flags & removes) == removes;
+    return !command_has(command, COMMAND_WRITE) || command_has(command, COMMAND_DELETES);
 }
 
 static void on_done(struct leaderless_request *request, enum node_outcome outcome);
@@ -246,38 +106,39 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
 static enum err change(struct leaderless_request *request, struct bytes stored,
     const struct stamp *stamp, struct buffer *out)
 {
-    struct leaderless_key *key = request->ctx;
+    struct staged_key *key = CONTAINER_OF(request, struct staged_key, request);
     if (key->change.make != NULL) return key->change.make(&key->change, stored, stamp, out);
     return key->deletes
         ? record_clear(stored, stamp, out)
         : record_write(stored, stamp, buffer_view(&key->value), key->expires_ms, out);
 }
 
-static bool is_wanted(const struct leaderless_key *key)
+static bool is_wanted(const struct leaderless_command *command, const struct staged_key *key)
 {
-    return key->first && (!key->command->writing || key->puts || key->deletes);
+    return key->first && (!command->writing || key->puts || key->deletes);
 }
 
 static enum leaderless_kind kind_of(
-    const struct leaderless_command *command, const struct leaderless_key *key)
+    const struct leaderless_command *command, const struct staged_key *key)
 {
     bool removes_members = key->change.members != NULL && key->change.amount < 0;
     if (command->writing) return removes_members ? LEADERLESS_REMOVE : LEADERLESS_WRITE;
-    if ((command->command->flags & COMMAND_WRITE) != 0) return LEADERLESS_READ_TO_REMOVE;
-    bool stale = command->client->takes_stale && !op_client_wrote(command->client);
+    if (command_has(command->command, COMMAND_WRITE)) return LEADERLESS_READ_TO_REMOVE;
+    bool stale = command->waiter.client->takes_stale && !op_client_wrote(command->waiter.client);
     return stale ? LEADERLESS_READ_LOCAL : LEADERLESS_READ;
 }
 
 /* Starts what there is room for. False: nothing is under way. */
 static bool start_some(struct leaderless_command *command)
 {
-    struct op_host *host = command->client->host;
+    struct op_host *host = command->waiter.client->host;
     uint32_t most = command->writing ? WRITES_MAX : READS_MAX;
-    while (command->running < most && command->begun < command->count && !command->too_long) {
-        struct leaderless_key *key = &command->keys[command->begun++];
-        if (!is_wanted(key)) continue;
+    while (
+        command->running < most && command->begun < command->staged.count && !command->too_long) {
+        struct staged_key *key = &command->keys[command->begun++];
+        if (!is_wanted(command, key)) continue;
         key->request.done = on_done;
-        key->request.ctx = key;
+        key->request.ctx = command;
         key->request.change = change;
         key->request.adds = key->change.make != NULL;
         enum err err = leaderless_start(
@@ -295,9 +156,10 @@ static bool start_some(struct leaderless_command *command)
 /* Runs the command over what was read, and returns its answer's error. */
 static enum answer_error run(struct leaderless_command *command)
 {
-    struct call call = client_call(command->client, command->command, command->argc, command->argv);
+    struct call call =
+        client_call(command->waiter.client, command->command, command->argc, command->argv);
     call.bucket = command->bucket;
-    call.leaderless = command;
+    call.staged = &command->staged;
     call.answer.out = &command->answer;
     call_run_limited(&call);
     return call.answer.error;
@@ -306,7 +168,7 @@ static enum answer_error run(struct leaderless_command *command)
 /* What came of the change that the command makes; false: an error. */
 static bool answer_change(struct leaderless_command *command)
 {
-    const struct leaderless_key *key = &command->keys[0];
+    const struct staged_key *key = &command->keys[0];
     struct answer answer = begin_answer(command);
     if (key->request.err == OK)
         answer_integer(&answer, key->change.result);
@@ -331,7 +193,7 @@ static void write_keys(struct leaderless_command *command)
 static void go_on(struct leaderless_command *command)
 {
     if (command->too_long) {
-        struct call call = client_call(command->client, command->command, 0, NULL);
+        struct call call = client_call(command->waiter.client, command->command, 0, NULL);
         call.answer = begin_answer(command);
         call_refuse_long(&call, 0);
         finish_refused(command);
@@ -344,7 +206,7 @@ static void go_on(struct leaderless_command *command)
             finish_refused(command);
         else
             finish(command);
-    } else if (run(command) == ANSWER_SOUND && (command->command->flags & COMMAND_WRITE) != 0) {
+    } else if (run(command) == ANSWER_SOUND && command_has(command->command, COMMAND_WRITE)) {
         write_keys(command);
     } else {
         finish(command);
@@ -353,15 +215,14 @@ static void go_on(struct leaderless_command *command)
 
 static void on_done(struct leaderless_request *request, enum node_outcome outcome)
 {
-    struct leaderless_key *key = request->ctx;
-    struct leaderless_command *command = key->command;
+    struct leaderless_command *command = request->ctx;
     command->running--;
     if (outcome == NODE_REPLIED && !command->writing) {
         struct record record;
         if (record_get(buffer_view(&request->record), &record) != OK) outcome = NODE_UNAVAILABLE;
-        command->bytes += request->record.capacity;
-        const struct op_host *host = command->client->host;
-        if (command->count > 1 && command->bytes > host->answer_max(host->ctx))
+        command->staged.bytes += request->record.capacity;
+        const struct op_host *host = command->waiter.client->host;
+        if (command->staged.count > 1 && command->staged.bytes > host->answer_max(host->ctx))
             command->too_long = true;
     }
     if (outcome != NODE_REPLIED) {
@@ -378,14 +239,12 @@ static struct leaderless_command *command_new(const struct call *call)
     bool has_keys = command_keys(call->command, call->argc, call->argv, &first, &last, &step);
     ASSERT(has_keys);
     uint32_t count = (last - first) / step + 1;
-    size_t size = sizeof(struct leaderless_command) + count * sizeof(struct leaderless_key);
-    struct leaderless_command *command = calloc(1, size);
-    uint8_t *at = malloc(call->argc * sizeof *call->argv + call->size + 1);
-    if (command == NULL || at == NULL) {
-        free(command);
-        free(at);
-        return NULL;
-    }
+    size_t size = sizeof(struct leaderless_command) + count * sizeof(struct staged_key);
+    size_t arguments = call->argc * sizeof *call->argv + call->size;
+    struct leaderless_command *command =
+        waiter_new(&waits, size + arguments, call->host, call->client);
+    if (command == NULL) return NULL;
+    uint8_t *at = (uint8_t *)&command->keys[count];
     command->argv = (struct bytes *)(void *)at;
     at += call->argc * sizeof *call->argv;
     for (uint32_t i = 0; i < call->argc; i++) {
@@ -393,27 +252,14 @@ static struct leaderless_command *command_new(const struct call *call)
         command->argv[i] = bytes_of(at, call->argv[i].size);
         at += call->argv[i].size;
     }
-    command->client = call->client;
-    command->next = call->client->leaderless;
-    command->link = &call->client->leaderless;
-    if (command->next != NULL) command->next->link = &command->next;
-    *command->link = command;
     command->command = call->command;
     command->bucket = call->client->bucket;
     command->argc = call->argc;
-    command->count = count;
-    command->bytes = size + call->size;
-    for (uint32_t i = 0; i < count; i++) {
-        struct leaderless_key *key = &command->keys[i];
-        *key = (struct leaderless_key){
-            .command = command, .key = command->argv[first + i * step], .first = true};
-        if (count == 1) break;
-        uint64_t hash = hash64(call->host->seed, key->key);
-        key->first = find_hashed(command, key->key, hash) == NULL;
-        if (key->first && !table_insert(&command->found, &key->link, hash)) {
-            command_free(command);
-            return NULL;
-        }
+    command->staged = (struct staged_keys){.at = command->keys, .bytes = size + call->size};
+    for (uint32_t i = first; i <= last; i += step) {
+        if (staged_add(call->host, &command->staged, command->argv[i], count == 1)) continue;
+        waiter_end(&command->waiter);
+        return NULL;
     }
     return command;
 }
@@ -423,11 +269,11 @@ static const char *refusal_of(const struct call *call)
 {
     const struct command *command = call->command;
     uint32_t first, last, step;
-    if ((command->flags & COMMAND_WRAPS) != 0)
+    if (command_has(command, COMMAND_WRAPS))
         return NOT_IN_MODE "exactly once and fences need a leader: use a bucket of another mode";
-    if ((command->flags & COMMAND_JOB) != 0)
+    if (command_has(command, COMMAND_JOB))
         return NOT_IN_MODE "jobs need a leader: use a bucket of mode leader or directory";
-    if ((command->flags & COMMAND_IN_MULTI) != 0)
+    if (command_has(command, COMMAND_IN_MULTI))
         return NOT_IN_MODE "transactions need a leader: use a bucket of mode leader or directory";
     if (command_keys(command, call->argc, call->argv, &first, &last, &step) &&
         (last - first) / step >= KEYS_MAX)
@@ -437,17 +283,18 @@ static const char *refusal_of(const struct call *call)
 
 bool leaderless_command_joins(const struct call *call)
 {
-    const struct leaderless_command *other = call->client->leaderless;
     uint32_t first, last, step, count = 0;
     uint32_t most = reads_first(call->command) ? READS_MAX : TOGETHER_MAX;
     if (!command_keys(call->command, call->argc, call->argv, &first, &last, &step) ||
         !pipeline_takes(call->client, call->size))
         return false;
-    for (; other != NULL; other = other->next) {
-        count += other->count;
+    LIST_EACH (&call->client->waiters, struct waiter, of_client, waiter) {
+        if (waiter->kind != &waits) continue;
+        const struct leaderless_command *other = (const struct leaderless_command *)waiter;
+        count += other->staged.count;
         if (count + (last - first) / step >= most) return false;
         if (((other->command->flags | call->command->flags) & COMMAND_WRITE) == 0) continue;
-        for (uint32_t i = 0; i < other->count; i++) {
+        for (uint32_t i = 0; i < other->staged.count; i++) {
             for (uint32_t k = first; k <= last; k += step)
                 if (bytes_equal(other->keys[i].key, call->argv[k])) return false;
         }
@@ -466,21 +313,21 @@ bool leaderless_command_start(struct call *call, const char **text_out)
     if (command == NULL) return false;
     bool blind = !reads_first(call->command);
     if (blind) (void)run(command);
-    if (blind && command->reads) {
-        command_free(command);
+    if (blind && command->staged.reads) {
+        waiter_end(&command->waiter);
         *text_out = NOT_IN_MODE "what this command writes depends on what the key has, and that "
                                 "needs a leader: use a bucket of mode leader or directory";
         return false;
     }
     if (!pipeline_reserve(client, call->size, &command->place)) {
-        command_free(command);
+        waiter_end(&command->waiter);
         return false;
     }
     if (!blind) {
         if (!start_some(command)) go_on(command);
     } else {
         bool writes = false;
-        for (uint32_t i = 0; i < command->count; i++)
+        for (uint32_t i = 0; i < command->staged.count; i++)
             writes = writes || command->keys[i].puts;
         if (writes)
             write_keys(command);

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "cluster/call/staged.h"
 #include "cluster/codec/wire.h"
 #include "cluster/op/leaderless.h"
 

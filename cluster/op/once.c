@@ -1,4 +1,4 @@
-#include "cluster/op/state.h"
+#include "cluster/op/once.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,10 +20,10 @@ enum { ONCE_WRAPPED = 3 }; /* where the command begins */
 
 static uint32_t tag_of(struct op_host *host, uint16_t range)
 {
-    struct op_state *state = op_state(host);
-    if (state != NULL && state->once_tags == NULL)
-        state->once_tags = calloc(node_ranges(host->node) + 1, sizeof *state->once_tags);
-    uint32_t *known = state == NULL || state->once_tags == NULL ? NULL : &state->once_tags[range];
+    ASSERT(range >= 1 && range <= node_ranges(host->node));
+    if (host->once_tags == NULL)
+        host->once_tags = calloc(node_ranges(host->node) + 1, sizeof *host->once_tags);
+    uint32_t *known = host->once_tags == NULL ? NULL : &host->once_tags[range];
     if (known != NULL && *known != 0) return *known;
     for (uint32_t tag = 1;; tag++) {
         char text[16];
@@ -92,24 +92,15 @@ static void remember(
         call->answer.out->at + call->answer.out->head + mark, answer_size(&call->answer) - mark);
     if (once_keep(call->host, key, record, (uint64_t)sequence, reply)) return;
     answer_back(&call->answer, mark);
-    call->abort = true;
-    answer_error(&call->answer, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+    reply_no_room(call);
 }
 
 static void run_new(struct call *call, const struct command *inner, struct bytes key,
     struct bytes record, int64_t sequence)
 {
     size_t mark = answer_size(&call->answer);
-    struct call one = *call;
-    one.command = inner;
-    one.argc -= ONCE_WRAPPED;
-    one.argv += ONCE_WRAPPED;
-    call_run(&one);
-    call->abort = one.abort;
-    call->retry = one.retry;
-    /* the transaction is dropped, as of any command that failed */
-    call->answer.error = one.answer.error;
-    bool failed = answer_size(&call->answer) == mark || one.answer.error != ANSWER_SOUND;
+    call_run_inner(call, inner);
+    bool failed = answer_size(&call->answer) == mark || call->answer.error != ANSWER_SOUND;
     if (call->abort || failed) return;
     remember(call, key, record, sequence, mark);
 }
@@ -124,7 +115,7 @@ static void run_once(struct call *call)
             &call->answer, ANSWER_WRONG, "the client's id has 1 to %d bytes", (int)ONCE_CLIENT_MAX);
         return;
     }
-    if (!argument_integer(call->argv[2], &sequence) || sequence < 1) {
+    if (!bytes_integer(call->argv[2], &sequence) || sequence < 1) {
         answer_error(&call->answer, ANSWER_WRONG, "the sequence number counts from 1");
         return;
     }

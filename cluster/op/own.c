@@ -3,21 +3,9 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/op/transaction.h"
 
 /* Which right a command needs, and whether it may run. */
-
-struct own *op_own(struct op_host *host)
-{
-    if (host->own == NULL) host->own = own_new(host->node);
-    return host->own;
-}
-
-bool own_concerns(const struct node *node, uint16_t bucket)
-{
-    if (bucket < NODE_BUCKETS_NUMBERED) return false;
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    return settings != NULL && settings->mode == BUCKET_DIRECTORY;
-}
 
 /* ---- epochs that a client has ---- */
 
@@ -97,19 +85,19 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t bucket, struct own_use *use, const char **text_out)
 {
     uint32_t first, last, step;
-    if ((command->flags & COMMAND_WRAPS) != 0) {
+    if (command_has(command, COMMAND_WRAPS)) {
         int64_t epoch;
-        if (strcmp(command->name, "fence") != 0) {
+        if (!command_has(command, COMMAND_FENCES)) {
             *text_out = NOT_IN_MODE "DURAMEN.ONCE is for buckets whose keys stay in one range";
             return ANSWER_WRONG;
         }
-        if (!argument_integer(argv[1], &epoch) || epoch < 1) {
+        if (!bytes_integer(argv[1], &epoch) || epoch < 1) {
             *text_out = "the fence is an epoch, a number that OWN has given";
             return ANSWER_WRONG;
         }
         use->epoch = (uint64_t)epoch;
     }
-    if ((command->flags & COMMAND_IN_MULTI) != 0) {
+    if (command_has(command, COMMAND_IN_MULTI)) {
         *text_out = NOT_IN_MODE "WATCH is not needed where only who has the right can change a key";
         return ANSWER_WRONG;
     }
@@ -156,7 +144,7 @@ enum answer_error own_use_of(
     const struct call *call, struct own_use *use_out, const char **text_out)
 {
     enum answer_error error = own_use_of_command(call, use_out, text_out);
-    bool writes = (call->command->flags & COMMAND_WRITE) != 0;
+    bool writes = command_has(call->command, COMMAND_WRITE);
     return error != ANSWER_SOUND ? error : find_range(call->client, writes, use_out, text_out);
 }
 
@@ -227,21 +215,4 @@ enum own_entry own_enter(struct op_host *host, const struct own_use *use,
     }
     *error_out = own_state_error(state, text_out);
     return state == OWN_HERE ? OWN_ENTERS : OWN_REFUSED;
-}
-
-enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
-    size_t size, int64_t expires_ms)
-{
-    struct own_object object;
-    bool shared = own_object_of(bucket, key, &object) && !bytes_equal(object.tag, key);
-    if (size > (shared ? OWN_SHARED_VALUE_MAX : OWN_VALUE_MAX)) return ERR_TOO_LARGE;
-    if (shared) TRY(own_note_key(host->own, place, &object, key));
-    return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
-}
-
-enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key)
-{
-    struct own_object object;
-    (void)own_object_of(bucket, key, &object);
-    return own_note_end(host->own, place, &object, 0);
 }

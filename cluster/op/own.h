@@ -1,19 +1,11 @@
 #ifndef CLUSTER_OP_OWN_H
 #define CLUSTER_OP_OWN_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/call.h"
 #include "cluster/own/own.h"
 
 /* Commands in directory buckets, whose keys are where the right to them is (cluster/own/own.h), and that right itself
  * for clients of any door. */
-
-/* Texts of ANSWER_WRONG begin so if the command is not for buckets of this mode. */
-#define NOT_IN_MODE "NOTINMODE "
-
-/* What the host's node knows of such rights; NULL: no memory. */
-struct own *op_own(struct op_host *host);
-/* The bucket is a directory. */
-bool own_concerns(const struct node *node, uint16_t bucket);
 
 /* ---- commands ---- */
 
@@ -40,13 +32,6 @@ enum own_entry { OWN_ENTERS, OWN_COMES_AGAIN, OWN_REFUSED };
  * OWN_REFUSED: as the error and text say. After OWN_ENTERS the command is run, and own_used() follows. */
 enum own_entry own_enter(struct op_host *host, const struct own_use *use,
     struct node_execution *execution, enum answer_error *error_out, const char **text_out);
-
-/* In the open transaction, at the vertex `place`: a value is put, or the key is deleted. ERR_TOO_LARGE, ERR_FULL: it
- * could not travel with the right, because of its size, or because too many keys share their hash tag. */
-enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
-    size_t size, int64_t expires_ms) MUST_CHECK;
-enum err own_deletes(
-    struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key) MUST_CHECK;
 
 /* ---- epochs that a client has, so that it need not give them ---- */
 
@@ -76,13 +61,5 @@ bool own_release(struct own_request *own, uint64_t epoch);
 bool own_verify(struct own_request *own, uint64_t epoch);
 /* Also while something is under way: what it waits for is given up. NULL is fine. */
 void own_request_free(struct own_request *own);
-/* Ends waits whose time is over; in every turn. */
-void own_requests_turn(struct op_host *host);
-void own_requests_close(struct op_host *host);
-
-/* cluster/op/own_command.c: the client is gone. Frees what it has. */
-void own_command_cancel(struct op_client *client);
-/* The client is blocked by OWN, perhaps for long: who has ended its side of the connection is not to get the right. */
-bool own_command_waits(const struct op_client *client);
 
 #endif

@@ -1,14 +1,12 @@
-#include <stdlib.h>
-
 #include "base/check.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/own.h"
 
 /* Who waits for a right asks its vertex, which answers when there is news or, a while later, that there is none; then
  * it asks again. So a vertex knows that the client still waits, and a new leader of the range hears of it, too. */
 
 struct own_request {
-    struct op_host *host;
-    struct own_request *next, **at;
+    struct waiter waiter; /* the node's: it may outlive its client */
     own_done *done;
     void *ctx;
     struct node_request request;
@@ -25,43 +23,7 @@ struct own_request {
     uint8_t tag[KEY_SIZE_MAX];
 };
 
-struct own_request *own_request_new(
-    struct op_host *host, const struct own_object *object, own_done *done, void *ctx)
-{
-    struct own_request *own = calloc(1, sizeof *own);
-    if (own == NULL || op_own(host) == NULL) {
-        free(own);
-        return NULL;
-    }
-    ASSERT(object->tag.size <= KEY_SIZE_MAX);
-    own->host = host;
-    own->done = done;
-    own->ctx = ctx;
-    own->generation = node_bucket_generation(host->node);
-    if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
-    own->object = (struct own_object){object->bucket, bytes_of(own->tag, object->tag.size)};
-    own->next = host->own_requests;
-    own->at = &host->own_requests;
-    if (own->next != NULL) own->next->at = &own->next;
-    host->own_requests = own;
-    return own;
-}
-
-static void destroy(struct own_request *own)
-{
-    if (own->active) node_request_cancel(own->host->node, &own->request);
-    *own->at = own->next;
-    if (own->next != NULL) own->next->at = own->at;
-    free(own);
-}
-
 static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
-
-/* There may be thousands that wait, and their host has thousands of turns a second. */
-static void note_wait(const struct own_request *own)
-{
-    if (own->until_ns < own->host->own_until_ns) own->host->own_until_ns = own->until_ns;
-}
 
 static bool ask(struct own_request *own, enum own_ask what)
 {
@@ -74,11 +36,9 @@ static bool ask(struct own_request *own, enum own_ask what)
     own->request = (struct node_request){.done = on_reply,
         .ctx = own,
         .read_only = true,
-        .generations_old = node_bucket_generation(own->host->node) - own->generation};
-    own->active = !body.failed &&
-        node_request_start(own->host->node, &own->request, own->range, buffer_view(&body)) == OK;
-    buffer_deinit(&body);
-    if (what == OWN_ACQUIRE) note_wait(own);
+        .generations_old = node_bucket_generation(own->waiter.host->node) - own->generation};
+    own->active = op_request(own->waiter.host, &own->request, own->range, &body) == OK;
+    if (what == OWN_ACQUIRE) waiter_sleep(&own->waiter, own->until_ns, AWAITS_NOTHING);
     return own->active;
 }
 
@@ -90,7 +50,7 @@ static void tell_failure(struct own_request *own, enum answer_error error, const
 
 static bool is_late(const struct own_request *own)
 {
-    return own->host->turn_ns(own->host->ctx) >= own->until_ns;
+    return own->waiter.host->turn_ns(own->waiter.host->ctx) >= own->until_ns;
 }
 
 static void take(struct own_request *own, enum own_result result, uint64_t epoch, uint64_t left_ms)
@@ -100,7 +60,7 @@ static void take(struct own_request *own, enum own_result result, uint64_t epoch
     if (own->orphan) {
         own->id = epoch;
         if (own->what != OWN_GIVE_UP || result != OWN_GRANTED || !ask(own, OWN_RELEASE))
-            destroy(own);
+            waiter_end(&own->waiter);
     } else if (result != OWN_WAITS) {
         own->done(own->ctx, NULL, result == OWN_GRANTED ? epoch : 0, left_ms);
     } else if (!ask(own, late ? OWN_GIVE_UP : OWN_ACQUIRE)) {
@@ -124,7 +84,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
         uint64_t left_ms = forward_get_u64(&reader);
         take(own, reader.failed ? OWN_NOT_HELD : result, epoch, left_ms);
     } else if (own->orphan) {
-        destroy(own); /* its lease has ended by itself */
+        waiter_end(&own->waiter); /* its lease has ended by itself */
     } else if (replied) {
         (void)forward_get_failure(&reader, &failure);
         own->done(own->ctx, &failure, 0, 0);
@@ -134,10 +94,41 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     }
 }
 
+static void on_deadline(struct waiter *waiter)
+{
+    struct own_request *own = (struct own_request *)waiter;
+    if (!own->active || own->what != OWN_ACQUIRE) return;
+    node_request_cancel(waiter->host->node, &own->request);
+    own->active = false;
+    if (!ask(own, OWN_GIVE_UP)) tell_failure(own, ANSWER_FAILED, "out of memory");
+}
+
+static void request_end(struct waiter *waiter)
+{
+    struct own_request *own = (struct own_request *)waiter;
+    if (own->active) node_request_cancel(waiter->host->node, &own->request);
+}
+
+struct own_request *own_request_new(
+    struct op_host *host, const struct own_object *object, own_done *done, void *ctx)
+{
+    static const struct waiter_kind waits = {.end = request_end, .wake = on_deadline};
+    struct own_request *own =
+        op_own(host) == NULL ? NULL : waiter_new(&waits, sizeof *own, host, NULL);
+    if (own == NULL) return NULL;
+    ASSERT(object->tag.size <= KEY_SIZE_MAX);
+    own->done = done;
+    own->ctx = ctx;
+    own->generation = node_bucket_generation(host->node);
+    if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
+    own->object = (struct own_object){object->bucket, bytes_of(own->tag, object->tag.size)};
+    return own;
+}
+
 bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms)
 {
     enum { LEAST_MS = 100 }; /* a right that nobody uses comes within that */
-    struct op_host *host = own->host;
+    struct op_host *host = own->waiter.host;
     uint64_t wait_ns = (uint64_t)(wait_ms < LEAST_MS ? LEAST_MS : wait_ms) * 1000000;
     own->range = own_vertex_of(op_own(host), &own->object);
     own->id = 1 + op_random(host, UINT64_MAX >> 1);
@@ -150,8 +141,8 @@ bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms)
 /* To the vertex that gave the epoch; one that none can have given is refused by the key's own range. */
 static bool ask_epoch(struct own_request *own, enum own_ask what, uint64_t epoch, uint32_t ttl_ms)
 {
-    uint16_t range = own_epoch_range(own->host->node, epoch);
-    own->range = range != 0 ? range : node_range_of(own->host->node, own->object.tag);
+    uint16_t range = own_epoch_range(own->waiter.host->node, epoch);
+    own->range = range != 0 ? range : node_range_of(own->waiter.host->node, own->object.tag);
     own->id = epoch;
     own->ttl_ms = ttl_ms;
     return ask(own, what);
@@ -176,33 +167,10 @@ void own_request_free(struct own_request *own)
 {
     enum { FORGOTTEN_MS = 8000 }; /* by then the vertex believes no more that it waits */
     if (own == NULL) return;
-    if (own->active) node_request_cancel(own->host->node, &own->request);
+    if (own->active) node_request_cancel(own->waiter.host->node, &own->request);
     own->active = false;
     own->orphan = true;
     uint64_t left_ms = (uint64_t)own->ttl_ms + FORGOTTEN_MS;
-    own->until_ns = own->host->turn_ns(own->host->ctx) + left_ms * 1000000;
-    if (!own->queued || !ask(own, OWN_GIVE_UP)) destroy(own);
-}
-
-void own_requests_turn(struct op_host *host)
-{
-    uint64_t now_ns = host->own_requests == NULL ? 0 : host->turn_ns(host->ctx);
-    if (now_ns < host->own_until_ns) return;
-    host->own_until_ns = UINT64_MAX;
-    for (struct own_request *own = host->own_requests, *next; own != NULL; own = next) {
-        next = own->next;
-        if (!own->active || own->what != OWN_ACQUIRE) continue;
-        if (now_ns < own->until_ns) {
-            note_wait(own);
-            continue;
-        }
-        node_request_cancel(host->node, &own->request);
-        if (!ask(own, OWN_GIVE_UP)) tell_failure(own, ANSWER_FAILED, "out of memory");
-    }
-}
-
-void own_requests_close(struct op_host *host)
-{
-    while (host->own_requests != NULL)
-        destroy(host->own_requests);
+    own->until_ns = own->waiter.host->turn_ns(own->waiter.host->ctx) + left_ms * 1000000;
+    if (!own->queued || !ask(own, OWN_GIVE_UP)) waiter_end(&own->waiter);
 }

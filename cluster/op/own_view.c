@@ -171,9 +171,7 @@ static bool ask(struct question *question, uint16_t range, enum own_ask what,
     struct buffer body = {0};
     own_put_ask(&body, what, &view->view.object);
     question->request = (struct node_request){.done = done, .ctx = question, .read_only = true};
-    question->active = !body.failed &&
-        node_request_start(view->host->node, &question->request, range, buffer_view(&body)) == OK;
-    buffer_deinit(&body);
+    question->active = op_request(view->host, &question->request, range, &body) == OK;
     return question->active;
 }
 

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_OWN_VIEW_H
 #define CLUSTER_OP_OWN_VIEW_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/call.h"
 #include "cluster/own/own.h"
 #include "cluster/own/record.h"
 

@@ -20,7 +20,6 @@ struct source {
 struct page {
     struct page_request request; /* its bytes are: */
     uint8_t prefix[KEY_SIZE_MAX], after[KEY_SIZE_MAX];
-    bool running;
     uint32_t range_limit; /* entries one range is asked for */
     struct scatter scatter;
     uint32_t source_count; /* 0: this node is alone */
@@ -29,13 +28,13 @@ struct page {
 
 static struct page *page_of(struct scatter *scatter)
 {
-    return (struct page *)(void *)((char *)scatter - offsetof(struct page, scatter));
+    return CONTAINER_OF(scatter, struct page, scatter);
 }
 
 void page_free(struct page *page)
 {
     if (page == NULL) return;
-    if (page->running) scatter_cancel(&page->scatter);
+    scatter_cancel(&page->scatter);
     for (uint32_t i = 0; i < page->source_count; i++)
         buffer_deinit(&page->sources[i].entries);
     free(page);
@@ -82,7 +81,6 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forw
 static void done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct page *page = page_of(scatter);
-    page->running = false;
     page->request.done(page->request.ctx, failure);
 }
 
@@ -113,8 +111,7 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
         .ask = ask,
         .take = take,
         .done = done};
-    page->running = scatter_start(&page->scatter) == OK;
-    if (page->running) return page;
+    if (scatter_start(&page->scatter) == OK) return page;
     page_free(page);
     return NULL;
 }
@@ -175,7 +172,7 @@ enum err page_read(struct page *page,
 {
     const struct page_request *request = &page->request;
     struct reading reading = {.visit = visit, .ctx = ctx};
-    ASSERT(!page->running);
+    ASSERT(page->scatter.running == 0);
     if (page->source_count > 0) return merge(page, &reading, more_out);
     enum err err = node_page(request->host->node, 0, request->bucket, request->prefix,
         request->after, request->limit, more_out, visit_here, &reading);

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/ring.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/gather.h"
 
@@ -59,7 +60,7 @@ struct lane {
 };
 
 struct pipeline {
-    struct op_client *client;
+    struct waiter waiter;
     RING(struct piece) pieces; /* in the order of the commands */
     struct lane *lanes, **lanes_end;
     size_t argument_bytes, reply_bytes;
@@ -74,13 +75,51 @@ struct pipeline {
 
 /* ---- adding ---- */
 
+static void drop_piece(struct pipeline *pipeline);
+
+static void pipeline_end(struct waiter *waiter)
+{
+    struct pipeline *pipeline = (struct pipeline *)waiter;
+    while (pipeline->pieces.count > 0)
+        drop_piece(pipeline);
+    free(pipeline->pieces.at);
+    buffer_deinit(&pipeline->body);
+    while (pipeline->lanes != NULL) {
+        struct lane *lane = pipeline->lanes;
+        pipeline->lanes = lane->next;
+        if (lane->active) node_request_cancel(waiter->host->node, &lane->request);
+        buffer_deinit(&lane->items);
+        free(lane);
+    }
+}
+
+static size_t pipeline_bytes(const struct waiter *waiter)
+{
+    const struct pipeline *pipeline = (const struct pipeline *)waiter;
+    /* arguments are in the lanes, and in the requests that are under way */
+    return sizeof *pipeline + pipeline->body.capacity +
+        pipeline->pieces.capacity * sizeof(struct piece) + pipeline->lane_bytes +
+        pipeline->argument_bytes + pipeline->reply_bytes;
+}
+
+/* It stays with its client between commands, until that is idle. */
+static const struct waiter_kind waits = {.end = pipeline_end, .bytes = pipeline_bytes};
+
+void pipeline_trim(struct op_client *client)
+{
+    struct pipeline *pipeline = waiter_find(client, &waits);
+    ASSERT_IF(pipeline != NULL, pipeline->pieces.count == 0);
+    if (pipeline != NULL) waiter_end(&pipeline->waiter);
+}
+
+/* Returns the client's, or a new one; NULL: no memory. */
 static struct pipeline *pipeline_of(struct op_client *client)
 {
-    if (client->pipeline != NULL) return client->pipeline;
+    struct pipeline *pipeline = waiter_find(client, &waits);
+    if (pipeline != NULL) return pipeline;
     size_t lanes = (node_ranges(client->host->node) + 1) * sizeof(struct lane *);
-    struct pipeline *pipeline = client->pipeline = calloc(1, sizeof *pipeline + lanes);
+    pipeline = waiter_new(&waits, sizeof *pipeline + lanes, client->host, client);
     if (pipeline == NULL) return NULL;
-    pipeline->client = client;
     pipeline->lanes_end = &pipeline->lanes;
     pipeline->lane_bytes = lanes;
     return pipeline;
@@ -101,10 +140,8 @@ static struct lane *lane_of(struct pipeline *pipeline, uint16_t range)
 
 static bool defines(const struct call *call)
 {
-    const struct command *command = call->command;
-    uint32_t skipped = command_wrapped(command), both = COMMAND_WRITE | COMMAND_NAMES;
-    if ((command->flags & COMMAND_WRAPS) != 0)
-        command = command_resolve(call->argc - skipped, call->argv + skipped, NULL);
+    uint32_t skipped, both = COMMAND_WRITE | COMMAND_NAMES;
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
     return command != NULL && (command->flags & both) == both;
 }
 
@@ -126,7 +163,7 @@ static bool add_piece(
     *piece = (struct piece){.gather = part == 0 ? gather : NULL,
         .lane = lane,
         .size = buffer_view(&lane->items).size - before,
-        .writes = (call->command->flags & COMMAND_WRITE) != 0,
+        .writes = command_has(call->command, COMMAND_WRITE),
         .defines = defines(call)};
     pipeline->defining += piece->defines;
     if (lane->waiting++ == 0) lane->oldest = pipeline->dropped + pipeline->pieces.count - 1;
@@ -161,7 +198,7 @@ static void give_up(struct op_client *client)
 /* For one more command behind those that are in flight. */
 static bool has_room(const struct pipeline *pipeline, size_t size)
 {
-    const struct op_client *client = pipeline->client;
+    const struct op_client *client = pipeline->waiter.client;
     uint64_t bytes = pipeline->argument_bytes + size;
     return pipeline->pieces.count < PIECES_MAX && bytes <= ARGUMENTS_MAX &&
         !client_is_greedy(client, bytes);
@@ -202,7 +239,7 @@ static struct answers *error_answers(
     struct pipeline *pipeline, enum answer_error error, const char *text)
 {
     struct buffer out = {0};
-    struct call call = client_call(pipeline->client, NULL, 0, NULL);
+    struct call call = client_call(pipeline->waiter.client, NULL, 0, NULL);
     call.answer.out = &out;
     answer_error(&call.answer, error, "%s", text);
     struct answers *answers = answers_new(pipeline, buffer_view(&out));
@@ -212,7 +249,7 @@ static struct answers *error_answers(
 
 void pipeline_add_error(struct op_client *client, enum answer_error error, const char *text)
 {
-    struct pipeline *pipeline = client->pipeline;
+    struct pipeline *pipeline = waiter_find(client, &waits);
     ASSERT(client->in_flight);
     struct answers *answers = error_answers(pipeline, error, text);
     struct piece *piece = answers == NULL ? NULL : RING_ADD(&pipeline->pieces);
@@ -226,12 +263,15 @@ void pipeline_add_error(struct op_client *client, enum answer_error error, const
 
 bool pipeline_defines(const struct op_client *client)
 {
-    return client->pipeline != NULL && client->pipeline->defining > 0;
+    const struct pipeline *pipeline = waiter_find(client, &waits);
+    return pipeline != NULL && pipeline->defining > 0;
 }
 
 void pipeline_await(struct op_client *client)
 {
-    client->pipeline->awaited = true;
+    struct pipeline *pipeline = waiter_find(client, &waits);
+    ASSERT(client->in_flight && !client->blocked);
+    if (pipeline != NULL) pipeline->awaited = true; /* else there was no memory, and it closes */
     client->blocked = true;
 }
 
@@ -247,11 +287,11 @@ static void answer_first(struct pipeline *pipeline, uint32_t parts)
 {
     struct gather *gather = RING_FIRST(&pipeline->pieces)->gather;
     if (gather == NULL) {
-        struct answer answer = client_answer(pipeline->client);
+        struct answer answer = client_answer(pipeline->waiter.client);
         forward_take_answer(&answer, RING_FIRST(&pipeline->pieces)->reply);
         return;
     }
-    struct call call = client_call(pipeline->client, NULL, 0, NULL);
+    struct call call = client_call(pipeline->waiter.client, NULL, 0, NULL);
     struct bytes *replies = malloc(parts * sizeof *replies);
     if (replies == NULL) {
         call.answer.out->failed = true;
@@ -275,7 +315,7 @@ static void drop_piece(struct pipeline *pipeline)
 /* Gives the client what is next in order and there. */
 static void deliver(struct pipeline *pipeline)
 {
-    struct op_client *client = pipeline->client;
+    struct op_client *client = pipeline->waiter.client;
     while (pipeline->pieces.count > 0) {
         const struct gather *gather = RING_FIRST(&pipeline->pieces)->gather;
         uint32_t parts = gather == NULL ? 1 : gather_parts(gather);
@@ -290,7 +330,7 @@ static void deliver(struct pipeline *pipeline)
         if (here)
             client->door->answered(client, before, 0);
         else
-            forward_answered(client, before);
+            client_relay(client, before);
     }
 }
 
@@ -349,7 +389,7 @@ static struct answers *error_of(struct pipeline *pipeline, enum node_outcome out
 static void take_failure(struct lane *lane, enum node_outcome outcome)
 {
     struct pipeline *pipeline = lane->pipeline;
-    const struct op_host *host = pipeline->client->host;
+    const struct op_host *host = pipeline->waiter.client->host;
     bool late = outcome == NODE_UNAVAILABLE ||
         host->turn_ns(host->ctx) - lane->sent_ns >= host->deadline_ns;
     uint32_t count = late ? lane->waiting : sent_until_write(lane);
@@ -357,7 +397,7 @@ static void take_failure(struct lane *lane, enum node_outcome outcome)
     struct answers *other = error_of(pipeline, NODE_UNAVAILABLE, false);
     size_t at = 0;
     if (sent_write == NULL || other == NULL) {
-        give_up(pipeline->client);
+        give_up(pipeline->waiter.client);
         count = 0;
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -399,7 +439,7 @@ static void send_waiting(struct pipeline *pipeline);
 /* What follows from new answers. */
 static void go_on(struct pipeline *pipeline)
 {
-    struct op_client *client = pipeline->client;
+    struct op_client *client = pipeline->waiter.client;
     do {
         pipeline->refused = false;
         deliver(pipeline);
@@ -409,15 +449,14 @@ static void go_on(struct pipeline *pipeline)
     client->in_flight = false;
     if (!pipeline->awaited) return;
     pipeline->awaited = false;
-    client->blocked = false;
-    client->door->resume(client);
+    client_unblock(client);
 }
 
 static void take_reply(struct lane *lane, struct bytes reply)
 {
     struct answers *answers = answers_new(lane->pipeline, reply);
     if (answers == NULL) {
-        give_up(lane->pipeline->client);
+        give_up(lane->pipeline->waiter.client);
     } else if (lane->batch) {
         take_batch(lane, answers);
     } else {
@@ -430,7 +469,7 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
 {
     struct lane *lane = request->ctx;
     struct pipeline *pipeline = lane->pipeline;
-    if (!request->read_only) op_client_writes(pipeline->client);
+    if (!request->read_only) op_client_writes(pipeline->waiter.client);
     ASSERT(lane->active && lane->sent > 0 && lane->sent <= lane->waiting);
     lane->active = false;
     if (outcome == NODE_REPLIED) {
@@ -440,17 +479,17 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     }
     lane->sent = 0;
     /* if it closes for lack of memory, the last command may not have all its parts */
-    if (!pipeline->client->closing) go_on(pipeline);
+    if (!pipeline->waiter.client->closing) go_on(pipeline);
 }
 
 /* ---- answered here ---- */
 
 bool pipeline_takes(const struct op_client *client, size_t size)
 {
-    const struct pipeline *pipeline = client->pipeline;
+    const struct pipeline *pipeline = waiter_find(client, &waits);
     if (pipeline == NULL || pipeline->pieces.count == 0) return true;
     return pipeline->reply_bytes <= REPLIES_MAX && has_room(pipeline, size) &&
-        !client_is_crowded(pipeline->client);
+        !client_is_crowded(pipeline->waiter.client);
 }
 
 bool pipeline_reserve(struct op_client *client, size_t size, uint64_t *place_out)
@@ -467,7 +506,7 @@ bool pipeline_reserve(struct op_client *client, size_t size, uint64_t *place_out
 
 void pipeline_reply(struct op_client *client, uint64_t place, struct bytes reply)
 {
-    struct pipeline *pipeline = client->pipeline;
+    struct pipeline *pipeline = waiter_find(client, &waits);
     ASSERT(place >= pipeline->dropped && place - pipeline->dropped < pipeline->pieces.count);
     struct piece *piece = RING_AT(&pipeline->pieces, place - pipeline->dropped);
     ASSERT(piece->here && piece->answers == NULL);
@@ -507,7 +546,7 @@ static size_t choose(struct lane *lane, size_t first, bool *writes_out)
 static void write_request(
     struct lane *lane, size_t first, bool is_next, struct buffer *body, bool *writes_out)
 {
-    const struct op_client *client = lane->pipeline->client;
+    const struct op_client *client = lane->pipeline->waiter.client;
     size_t bytes = choose(lane, first, writes_out);
     /* what the client has written here, and is not yet committed, it shall see */
     bool pending = client->awaits_own && node_serves(client->host->node, lane->range);
@@ -531,7 +570,7 @@ static void refuse(struct lane *lane, struct answers *answers)
     struct pipeline *pipeline = lane->pipeline;
     size_t at = 0;
     if (answers == NULL) {
-        give_up(pipeline->client);
+        give_up(pipeline->waiter.client);
         return;
     }
     for (; lane->sent > 0; lane->sent--)
@@ -543,7 +582,7 @@ static void refuse(struct lane *lane, struct answers *answers)
 static void send_lane(struct lane *lane)
 {
     struct pipeline *pipeline = lane->pipeline;
-    struct op_client *client = pipeline->client;
+    struct op_client *client = pipeline->waiter.client;
     struct op_host *host = client->host;
     struct buffer *body = &pipeline->body;
     size_t first = 0, answered = 0;
@@ -589,7 +628,7 @@ static void send_lane(struct lane *lane)
 static void send_waiting(struct pipeline *pipeline)
 {
     /* who does not take its replies gets no more of them */
-    if (pipeline->pieces.count == 0 || client_is_crowded(pipeline->client)) return;
+    if (pipeline->pieces.count == 0 || client_is_crowded(pipeline->waiter.client)) return;
     /* of a single command the lane is known: most clients send one at a time */
     struct lane *only = pipeline->pieces.count == 1 ? RING_FIRST(&pipeline->pieces)->lane : NULL;
     if (only != NULL && !only->active && only->waiting > 0) send_lane(only);
@@ -601,39 +640,8 @@ static void send_waiting(struct pipeline *pipeline)
 
 void pipeline_flush(struct op_client *client)
 {
-    struct pipeline *pipeline = client->pipeline;
+    struct pipeline *pipeline = waiter_find(client, &waits);
     if (client->closing) return;
     send_waiting(pipeline);
     if (pipeline->refused) go_on(pipeline);
-}
-
-/* ---- memory ---- */
-
-size_t pipeline_bytes(const struct op_client *client)
-{
-    const struct pipeline *pipeline = client->pipeline;
-    if (pipeline == NULL) return 0;
-    /* arguments are in the lanes, and in the requests that are under way */
-    return sizeof *pipeline + pipeline->body.capacity +
-        pipeline->pieces.capacity * sizeof(struct piece) + pipeline->lane_bytes +
-        pipeline->argument_bytes + pipeline->reply_bytes;
-}
-
-void pipeline_cancel(struct op_client *client)
-{
-    struct pipeline *pipeline = client->pipeline;
-    if (pipeline == NULL) return;
-    while (pipeline->pieces.count > 0)
-        drop_piece(pipeline);
-    free(pipeline->pieces.at);
-    buffer_deinit(&pipeline->body);
-    while (pipeline->lanes != NULL) {
-        struct lane *lane = pipeline->lanes;
-        pipeline->lanes = lane->next;
-        if (lane->active) node_request_cancel(client->host->node, &lane->request);
-        buffer_deinit(&lane->items);
-        free(lane);
-    }
-    free(pipeline);
-    client->pipeline = NULL;
 }

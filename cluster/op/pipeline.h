@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_PIPELINE_H
 #define CLUSTER_OP_PIPELINE_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/call.h"
 
 /* Commands of one client that are evaluated where their keys are led, in flight together.
  *
@@ -29,9 +29,7 @@ bool pipeline_defines(const struct op_client *client);
 void pipeline_await(struct op_client *client);
 /* Sends what was added. After a delivery of input, so that commands that came together go together. */
 void pipeline_flush(struct op_client *client);
-/* Memory that it takes. */
-size_t pipeline_bytes(const struct op_client *client);
-/* The client is gone, or idle: takes back what is under way and frees all. */
-void pipeline_cancel(struct op_client *client);
+/* Frees the memory of a client that has nothing in flight. */
+void pipeline_trim(struct op_client *client);
 
 #endif

@@ -1,11 +1,12 @@
 #include "base/check.h"
-#include "cluster/op/bucket.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/leaderless.h"
+#include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/transaction.h"
 
 /* From a client's command to its answer.
  *
@@ -15,9 +16,9 @@
  * client that wants no more may read what this node happens to have. A client that is `direct` is told who leads the
  * range, unless nobody does at the moment.
  *
- * What an answer waits for: cluster/op/run.c. A read of a client for which earlier answers wait takes the pending view.
- * What asks other ranges than those of its keys finds only what is committed there: it begins when all that its client
- * has written is.
+ * What an answer waits for: cluster/call/run.c. A read of a client for which earlier answers wait takes the pending
+ * view. What asks other ranges than those of its keys finds only what is committed there: it begins when all that its
+ * client has written is.
  *
  * A write for which there is no room right now is not run; the client's door keeps it and comes again. */
 
@@ -25,28 +26,6 @@ enum {
     QUEUE_BYTES_MAX = 64 << 20,
     QUEUE_COUNT_MAX = 1 << 20,
 };
-
-struct answer client_answer(const struct op_client *client)
-{
-    return (struct answer){.format = client->host->format(client->dialect), .out = client->out};
-}
-
-struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
-    const struct bytes *argv)
-{
-    struct op_host *host = client->host;
-    return (struct call){
-        .host = host,
-        .client = client,
-        .node = host->node,
-        .command = command,
-        .argc = argc,
-        .argv = argv,
-        .answer = client_answer(client),
-        .bucket = client->bucket,
-        .place = client->place,
-    };
-}
 
 /* The error that begins at `before` answers a command that is not run; inside MULTI it spoils the transaction. */
 static bool refused(struct call *call, size_t before)
@@ -70,7 +49,7 @@ static bool refuse(struct call *call, enum answer_error error, const char *text)
 /* What this node has, however old, is good enough for the command. */
 static bool may_be_stale(const struct call *call)
 {
-    return call->client->takes_stale && (call->command->flags & COMMAND_READ) != 0 &&
+    return call->client->takes_stale && command_has(call->command, COMMAND_READ) &&
         node_has_bucket(call->node, call->range, call->bucket);
 }
 
@@ -107,7 +86,7 @@ static bool queue(struct call *call)
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
     char place[CLIENT_PLACE_MAX];
-    if ((call->command->flags & COMMAND_NO_MULTI) != 0)
+    if (command_has(call->command, COMMAND_NO_MULTI))
         return refuse(call, ANSWER_WRONG, "Command not allowed inside a transaction");
     if (begins_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
     if (client->queue_count >= QUEUE_COUNT_MAX ||
@@ -135,9 +114,9 @@ static bool refuse_write(struct call *call, enum err err)
         call->host->throttled++;
         return false;
     }
-    if ((call->command->flags & COMMAND_IN_MULTI) == 0) return refuse(call, error, text);
+    if (!command_has(call->command, COMMAND_EXEC)) return refuse(call, error, text);
     size_t before = answer_size(&call->answer);
-    transaction_discard(call->host, call->client);
+    transaction_discard(call->client);
     answer_error(
         &call->answer, ANSWER_DISCARDED, DISCARDED_BECAUSE "%s %s", answer_word(error), text);
     return refused(call, before);
@@ -147,7 +126,7 @@ static bool run_write(struct call *call)
 {
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
-    bool exec = (call->command->flags & COMMAND_IN_MULTI) != 0;
+    bool exec = command_has(call->command, COMMAND_EXEC);
     const struct command *writer = exec ? transaction_writer(client) : call->command;
     if (writer != NULL) {
         enum err err = command_admit(call->node, writer, exec ? client->queue_bytes : call->size);
@@ -164,16 +143,12 @@ static bool run_other(struct call *call)
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
     bool own = client->awaits_own;
-    bool reads = (call->command->flags & COMMAND_READ) != 0;
+    bool reads = command_has(call->command, COMMAND_READ);
     call->view = own ? NODE_PENDING : NODE_COMMITTED;
     call->read_pending = own && reads;
     call_run_limited(call);
-    if (call->retry || call->in_turns) answer_back(&call->answer, before);
+    if (call->retry) answer_back(&call->answer, before);
     if (call->retry) return false;
-    if (call->in_turns) {
-        keyspace_run(call);
-        return true;
-    }
     /* some wait for others, as SELECT: whoever unblocks the client takes the answer */
     if (client->blocked) return true;
     ticket_t ticket = 0;
@@ -188,11 +163,11 @@ static bool run_other(struct call *call)
 
 static bool run_here(struct call *call)
 {
-    bool exec = (call->command->flags & COMMAND_IN_MULTI) != 0;
-    bool counts = (call->command->flags & COMMAND_COUNTS) != 0 ||
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    bool counts = command_has(call->command, COMMAND_COUNTS) ||
         (exec && transaction_has(call->client, COMMAND_COUNTS));
     if (counts && !node_counted(call->node)) return false;
-    return (call->command->flags & COMMAND_WRITE) != 0 ? run_write(call) : run_other(call);
+    return command_has(call->command, COMMAND_WRITE) ? run_write(call) : run_other(call);
 }
 
 static bool run_executable(struct call *call)
@@ -216,13 +191,27 @@ static bool run_stale(struct call *call)
 static bool stale_wanted(const struct call *call)
 {
     const struct op_client *client = call->client;
-    if ((call->command->flags & COMMAND_READ) == 0) return false;
+    if (!command_has(call->command, COMMAND_READ)) return false;
     if (!client->takes_stale) return false;
     /* what it has just written it shall see, unless there is nobody left who could show it */
     if (client->awaits_own || !node_has_bucket(call->node, call->range, call->bucket)) return false;
     if (op_client_wrote(client) && node_leader_elsewhere(call->node, call->range) != 0)
         return false;
-    return (call->command->flags & COMMAND_JOB) == 0 || job_prefers_copy(call);
+    return !command_has(call->command, COMMAND_JOB) || job_prefers_copy(call);
+}
+
+/* Lets a command on all keys ask the ranges. */
+static bool run_scattered(struct call *call)
+{
+    struct op_client *client = call->client;
+    size_t before = answer_size(&call->answer);
+    call->scatters = true;
+    call->command->run(call);
+    if (client->blocked) return true;
+    if (call->answer.error != ANSWER_SOUND)
+        call->host->refused(call->host->ctx, client, NULL, call->answer.out, before);
+    client->door->answered(client, before, 0);
+    return true;
 }
 
 /* Every key has what belongs to it. */
@@ -236,7 +225,7 @@ static bool is_complete(const struct call *call)
 /* A command whose keys are in several ranges. */
 static bool run_spread(struct call *call)
 {
-    if ((call->command->flags & COMMAND_SPREADS) == 0)
+    if (!command_has(call->command, COMMAND_SPREADS))
         return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     call->range = 0;
     return is_complete(call) ? pipeline_add(call) : run_here(call); /* which says so */
@@ -248,7 +237,7 @@ static bool exec_in_cluster(struct call *call)
     bool runs = client->in_multi && !client->spoiled;
     enum transaction_place place = TRANSACTION_SOMEWHERE;
     if (runs) place = transaction_range(call->node, client, &call->range);
-    if (place != TRANSACTION_SOMEWHERE) transaction_discard(call->host, client);
+    if (place != TRANSACTION_SOMEWHERE) transaction_discard(client);
     if (place == TRANSACTION_SPREAD)
         return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     if (place == TRANSACTION_KEYSPACE)
@@ -265,17 +254,14 @@ static bool exec_in_cluster(struct call *call)
 static bool run_in_cluster(struct call *call)
 {
     const struct command *command = call->command;
-    if (argument_is(bytes_of_text(command->name), "exec")) return exec_in_cluster(call);
-    if ((command->flags & COMMAND_KEYSPACE) != 0) {
-        keyspace_run(call);
-        return true;
-    }
-    if ((command->flags & (COMMAND_KEYS | COMMAND_WRAPS)) == 0) return run_here(call);
+    if (command_has(command, COMMAND_EXEC)) return exec_in_cluster(call);
+    if (command_has(command, COMMAND_KEYSPACE)) return run_scattered(call);
+    if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) return run_here(call);
     if (!command_range(call->node, command, call->argc, call->argv, &call->range))
         return run_spread(call);
     if (call->range == 0) return run_here(call);
     if (stale_wanted(call)) return run_stale(call);
-    bool watch = (command->flags & COMMAND_IN_MULTI) != 0;
+    bool watch = command_has(command, COMMAND_IN_MULTI);
     bool nested = watch && call->client->in_multi; /* which is an error */
     if (nested || node_serves(call->node, call->range)) return run_here(call);
     char place[CLIENT_PLACE_MAX];
@@ -297,7 +283,7 @@ static bool run_owned(struct call *call, const struct own_use *use)
     bool is_new = false;
     call->range = use->range;
     if (node_serves(call->node, use->range)) {
-        bool reads = (call->command->flags & COMMAND_WRITE) == 0 && !client->awaits_own;
+        bool reads = !command_has(call->command, COMMAND_WRITE) && !client->awaits_own;
         enum own_state state = own_look(call->host->own, reads ? NODE_COMMITTED : NODE_PENDING,
             use->range, &use->object, use->epoch);
         if (state == OWN_HERE) {
@@ -309,28 +295,29 @@ static bool run_owned(struct call *call, const struct own_use *use)
         is_new = state == OWN_NEW;
         if (state != OWN_AWAY && state != OWN_NEW) {
             if (state == OWN_FENCED) own_note_loss(client, use->epoch);
-            transaction_discard(call->host, client);
+            transaction_discard(client);
             enum answer_error error = own_state_error(state, &text);
             return refuse(call, error, text);
         }
     }
     call->epoch = use->epoch;
-    if ((call->command->flags & COMMAND_IN_MULTI) != 0)
+    if (command_has(call->command, COMMAND_EXEC))
         forward_exec(call);
     else
         forward_command(call, is_new);
     return true;
 }
 
-/* One of the transaction's commands is about keys of a directory bucket. */
-static bool transaction_is_owned(const struct op_client *client)
+/* The client's transaction will run, and one of its commands is about keys of a bucket of such a mode. */
+static bool transaction_uses(
+    const struct op_client *client, bool (*concerns)(const struct node *node, uint16_t bucket))
 {
     struct node *node = client->host->node;
     uint16_t bucket = client->bucket;
-    if (node_bucket_count(node) == NODE_BUCKETS_NUMBERED) return false;
+    if (client->spoiled || node_bucket_count(node) == NODE_BUCKETS_NUMBERED) return false;
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {
-        if (own_concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
+        if (concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
         bucket = transaction_bucket_behind(node, queued, bucket);
     }
     return false;
@@ -340,42 +327,28 @@ static bool transaction_is_owned(const struct op_client *client)
 static bool is_owned(const struct call *call)
 {
     const struct op_client *client = call->client;
-    bool exec = argument_is(bytes_of_text(call->command->name), "exec");
-    if ((call->command->flags & COMMAND_NAMES) != 0) return false;
-    if (exec) return client->in_multi && !client->spoiled && transaction_is_owned(client);
-    bool all = argument_is(bytes_of_text(call->command->name), "flushall");
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    if (command_has(call->command, COMMAND_NAMES)) return false;
+    if (exec) return transaction_uses(client, own_concerns);
+    bool all = command_has(call->command, COMMAND_ALL_BUCKETS);
     return own_concerns(call->node, client->bucket) && !all &&
-        (call->command->flags & (COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE)) != 0;
+        command_has(call->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE);
 }
 
 static bool run_in_directory(struct call *call)
 {
     struct own_use use;
     const char *text;
-    bool exec = (call->command->flags & COMMAND_IN_MULTI) != 0 &&
-        (call->command->flags & COMMAND_KEYS) == 0;
+    bool exec = command_has(call->command, COMMAND_EXEC);
     if (op_own(call->host) == NULL) return refuse(call, ANSWER_FAILED, "out of memory");
     enum answer_error error =
         exec ? own_use_of_transaction(call->client, &use, &text) : own_use_of(call, &use, &text);
     if (error == ANSWER_SOUND) return run_owned(call, &use);
-    if (exec) transaction_discard(call->host, call->client);
+    if (exec) transaction_discard(call->client);
     return refuse(call, error, text);
 }
 
 /* ---- in buckets without leaders ---- */
-
-/* One of the transaction's commands is about keys of such a bucket. */
-static bool transaction_is_leaderless(const struct op_client *client)
-{
-    struct node *node = client->host->node;
-    uint16_t bucket = client->bucket;
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
-        if (leaderless_concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
-        bucket = transaction_bucket_behind(node, queued, bucket);
-    }
-    return false;
-}
 
 /* True: this was done, as by op_submit(), with *done_out. */
 static bool run_leaderless(struct call *call, bool *done_out)
@@ -384,32 +357,29 @@ static bool run_leaderless(struct call *call, bool *done_out)
     const struct command *command = call->command;
     const char *text;
     *done_out = true;
-    if (argument_is(bytes_of_text(command->name), "exec")) {
-        bool runs = client->in_multi && !client->spoiled;
-        if (!runs || !transaction_is_leaderless(client)) return false;
-        transaction_discard(call->host, client);
+    if (command_has(command, COMMAND_EXEC)) {
+        if (!transaction_uses(client, leaderless_concerns)) return false;
+        transaction_discard(client);
         return refuse(call, ANSWER_DISCARDED,
             DISCARDED_BECAUSE NOT_IN_MODE
             "transactions need a leader: use a bucket of mode leader or directory");
     }
     /* in a cluster each range is asked anyway */
-    bool all = argument_is(bytes_of_text(command->name), "flushall");
+    bool all = command_has(command, COMMAND_ALL_BUCKETS);
     bool concerns = all ? node_alone(call->node) && leaderless_is_used(call->node)
                         : leaderless_concerns(call->node, client->bucket);
-    if (!concerns || (command->flags & COMMAND_NAMES) != 0 ||
-        (command->flags & (COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE)) == 0)
+    if (!concerns || command_has(command, COMMAND_NAMES) ||
+        !command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE))
         return false;
-    if ((command->flags & COMMAND_WRITE) != 0) {
+    if (command_has(command, COMMAND_WRITE)) {
         enum err err = command_admit(call->node, command, call->size);
         if (err != OK) {
             *done_out = refuse_write(call, err);
             return true;
         }
     }
-    if ((command->flags & COMMAND_KEYSPACE) != 0) {
-        keyspace_run(call); /* each range is asked, also by a node alone */
-        return true;
-    }
+    if (command_has(command, COMMAND_KEYSPACE))
+        return run_scattered(call); /* also by a node alone */
     return leaderless_command_start(call, &text) || refuse(call, ANSWER_WRONG, text);
 }
 
@@ -420,32 +390,32 @@ static bool run_leaderless(struct call *call, bool *done_out)
 static bool lacks_bucket(const struct call *call)
 {
     const struct op_client *client = call->client;
-    struct bytes name = bytes_of_text(call->command->name);
     if (node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_THERE)
         return false;
-    return command_is_of_keys(call->command) || argument_is(name, "watch") ||
-        argument_is(name, client->in_multi ? "exec" : "multi");
+    return command_is_of_keys(call->command) ||
+        command_has(
+            call->command, COMMAND_KEYS | (client->in_multi ? COMMAND_EXEC : COMMAND_MULTI));
 }
 
 static bool refuse_bucket(struct call *call)
 {
     if (!call->client->in_multi) return refuse(call, ANSWER_WRONG, BUCKET_GONE_TEXT);
-    transaction_discard(call->host, call->client);
+    transaction_discard(call->client);
     return refuse(call, ANSWER_DISCARDED, DISCARDED_BECAUSE BUCKET_GONE_TEXT);
 }
 
 static void set_command(struct call *call, const struct command *command)
 {
     call->command = command;
-    if (command != NULL && (command->flags & COMMAND_NAMES) != 0) call->bucket = 0;
+    if (command != NULL && command_has(command, COMMAND_NAMES)) call->bucket = 0;
 }
 
 /* It can be sent behind others. */
 static bool may_join(const struct call *call)
 {
     const struct command *command = call->command;
-    return command != NULL && (command->flags & (COMMAND_KEYS | COMMAND_WRAPS)) != 0 &&
-        (command->flags & COMMAND_IN_MULTI) == 0 &&
+    return command != NULL && command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
+        !command_has(command, COMMAND_IN_MULTI) &&
         command_keys_fit(command, call->argc, call->argv) && !lacks_bucket(call) && !is_owned(call);
 }
 
@@ -454,7 +424,7 @@ static bool join_leaderless(struct call *call)
 {
     struct op_client *client = call->client;
     const char *text;
-    bool admitted = (call->command->flags & COMMAND_WRITE) == 0 ||
+    bool admitted = !command_has(call->command, COMMAND_WRITE) ||
         command_admit(call->node, call->command, call->size) == OK;
     if (!admitted || !leaderless_command_joins(call)) {
         pipeline_await(client);
@@ -482,7 +452,7 @@ static bool join_flight(struct call *call)
     joins = joins && !job_is_executable(call);
     if (joins && leaderless_concerns(call->node, client->bucket)) return join_leaderless(call);
     if (joins && !command_range(call->node, command, call->argc, call->argv, &call->range)) {
-        joins = (command->flags & COMMAND_SPREADS) != 0 && is_complete(call);
+        joins = command_has(command, COMMAND_SPREADS) && is_complete(call);
         call->range = 0;
     } else if (joins) {
         /* what the client is to ask others for is said when it is this command's turn */
@@ -522,7 +492,7 @@ static bool dispatch(struct call *call)
     case JOB_SEARCH_FAILED:
         return refuse(call, failure.error, failure.text);
     }
-    if (client->in_multi && (command->flags & COMMAND_IN_MULTI) == 0) return queue(call);
+    if (client->in_multi && !command_has(command, COMMAND_IN_MULTI)) return queue(call);
     if (overtakes(call)) return false;
     if (lacks_bucket(call)) return refuse_bucket(call);
     if (job_is_executable(call)) return run_executable(call);
@@ -541,14 +511,15 @@ static bool submit(struct call *call)
     set_command(call, command);
     if (command == NULL) {
         /* EXEC ends its transaction even if it cannot be understood */
-        if (argument_is(call->argv[0], "exec")) transaction_discard(client->host, client);
+        command = command_find(call->argv[0]);
+        if (command != NULL && command_has(command, COMMAND_EXEC)) transaction_discard(client);
         return refused(call, before);
     }
-    if (!client->known && (command->flags & COMMAND_NO_AUTH) == 0)
+    if (!client->known && !command_has(command, COMMAND_NO_AUTH))
         return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
-    if ((command->flags & (COMMAND_KEYS | COMMAND_WRAPS)) != 0 &&
+    if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_keys_fit(command, call->argc, call->argv))
-        return refuse(call, ANSWER_WRONG, "key is longer than 400 bytes");
+        return refuse(call, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     client->last_command = command;
     return dispatch(call);
 }
@@ -583,28 +554,18 @@ void op_client_flush(struct op_client *client)
 
 size_t op_client_bytes(const struct op_client *client)
 {
-    return client->queue_memory + client->watched_bytes + forward_bytes(client) +
-        pipeline_bytes(client) + keyspace_bytes(client) + leaderless_command_bytes(client) +
-        job_search_bytes(client);
+    return client->queue_memory + client->watched_bytes + client_waiter_bytes(client);
 }
 
 void op_client_trim(struct op_client *client)
 {
-    if (!client->blocked) forward_cancel(client);
-    if (!client->in_flight) pipeline_cancel(client);
+    if (!client->in_flight) pipeline_trim(client);
 }
 
 void op_client_close(struct op_client *client)
 {
-    client->closing = true;
-    transaction_discard(client->host, client);
-    forward_cancel(client);
-    pipeline_cancel(client);
-    keyspace_cancel(client);
-    own_command_cancel(client);
-    leaderless_command_cancel(client);
-    bucket_command_cancel(client);
-    job_search_end(client);
-    job_command_cancel(client);
-    if (client->errand != NULL) client->host->leave_executable(client->host->ctx, client);
+    client_end_waiters(client);
+    transaction_discard(client);
+    own_forget_all(client);
+    ASSERT(op_client_bytes(client) == 0);
 }

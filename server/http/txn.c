@@ -1,5 +1,3 @@
-#include "server/http/internal.h"
-
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +5,8 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/codec/resp_answer.h"
+#include "cluster/op/transaction.h"
+#include "server/http/internal.h"
 
 /* POST /txn: commands of the command table, as JSON, alone or as a transaction with comparisons.
  *
@@ -347,7 +347,7 @@ static void finish(struct txn *txn)
 /* A comparison does not hold: goes on with "else". */
 static void go_otherwise(struct txn *txn)
 {
-    transaction_discard(&txn->request->http->server->op, &txn->request->commands.client);
+    transaction_discard(&txn->request->commands.client);
     txn->failed_comparison = true;
     txn->writes = false;
     txn->commands = json_object_get(txn->body, "else");

@@ -5,8 +5,8 @@
 #include <sys/wait.h>
 
 #include "base/check.h"
+#include "cluster/call/waiter.h"
 #include "cluster/jobs/schedule.h"
-#include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
 #include "server/jobs/run.h"
@@ -16,6 +16,8 @@ enum {
     ASK_EVERY_MS = 500,
     SILENCE_MS = 5000, /* then nobody is there */
 };
+
+#define MS UINT64_C(1000000)
 
 /* What nodes tell each other begins with one of these, and u64 id; smaller words are those of cluster/leaderless. */
 enum errand_word {
@@ -33,15 +35,15 @@ enum errand_word {
 
 /* For a client of this node. */
 struct errand {
-    struct errand *next, **at;
-    struct op_client *client;
+    struct waiter waiter;
+    struct list_link link;
     uint64_t id;
     struct buffer order;
     uint32_t node; /* that was told, by its place in: */
     uint32_t count;
     uint16_t *numbers;
     struct schedule_node *nodes;
-    uint64_t heard_ns, asked_ns;
+    uint64_t heard_ns;
     bool was_full;
 };
 
@@ -56,7 +58,7 @@ struct guest {
 };
 
 struct errands {
-    struct errand *errands;
+    struct list errands;
     struct guest *guests;
     uint32_t running;
     struct buffer own; /* what this node tells itself: {text}... */
@@ -87,42 +89,30 @@ static void tell(
 
 /* ---- for a client ---- */
 
-static void errand_free(struct errand *errand)
-{
-    errand->client->errand = NULL;
-    *errand->at = errand->next;
-    if (errand->next != NULL) errand->next->at = errand->at;
-    buffer_deinit(&errand->order);
-    free(errand->numbers);
-    free(errand->nodes);
-    free(errand);
-}
-
 static uint16_t runner_of(const struct errand *errand)
 {
     return errand->numbers[errand->node];
 }
 
-void errand_leave(void *ctx, struct op_client *client)
+static void errand_end(struct waiter *waiter)
 {
-    struct errand *errand = client->errand;
+    struct errand *errand = (struct errand *)waiter;
     if (errand->node != SCHEDULE_NOBODY)
-        tell(ctx, runner_of(errand), ERRAND_DROP, errand->id, (struct bytes){0});
-    errand_free(errand);
+        tell(waiter->host->ctx, runner_of(errand), ERRAND_DROP, errand->id, (struct bytes){0});
+    list_remove(&errand->link);
+    buffer_deinit(&errand->order);
+    free(errand->numbers);
+    free(errand->nodes);
 }
 
-static void finish(
-    struct server *server, struct errand *errand, enum answer_error error, struct bytes text)
+static void finish(struct errand *errand, enum answer_error error, struct bytes text)
 {
-    struct op_client *client = errand->client;
-    struct answer answer = client_answer(client);
-    size_t before = answer_size(&answer);
+    struct answer answer = waiter_call(&errand->waiter).answer;
     if (error == ANSWER_SOUND)
         answer_bytes(&answer, text);
     else
         answer_error(&answer, error, "%.*s", (int)text.size, (const char *)text.at);
-    errand_leave(server, client);
-    forward_finish(client, before);
+    waiter_finish(&errand->waiter);
 }
 
 /* Tells the best node that is left to run it. */
@@ -130,14 +120,14 @@ static void choose(struct server *server, struct errand *errand)
 {
     /* a node that takes no more has waited before it said so */
     errand->node = schedule_choose(errand->nodes, errand->count, SCHEDULE_WAIT_MS);
-    errand->heard_ns = errand->asked_ns = server->now_ns;
+    errand->heard_ns = server->now_ns;
+    waiter_sleep(&errand->waiter, server->now_ns + ASK_EVERY_MS * MS, AWAITS_NOTHING);
     if (errand->node != SCHEDULE_NOBODY)
         tell(server, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
     else if (errand->was_full)
-        finish(server, errand, ANSWER_AGAIN,
-            bytes_of_text("too many jobs run; this one was not started"));
+        finish(errand, ANSWER_AGAIN, bytes_of_text("too many jobs run; this one was not started"));
     else
-        finish(server, errand, ANSWER_WRONG,
+        finish(errand, ANSWER_WRONG,
             bytes_of_text(
                 "there is no job of this name; JOB DEFINE makes one, and no node that can "
                 "be reached has such an executable"));
@@ -158,15 +148,15 @@ static void on_news(
         choose(server, errand);
         break;
     case ERRAND_DONE:
-        finish(server, errand, ANSWER_SOUND, text);
+        finish(errand, ANSWER_SOUND, text);
         break;
     case ERRAND_FAILED: {
         enum answer_error error = answer_error_of(text, &rest);
-        finish(server, errand, error, rest);
+        finish(errand, error, rest);
         break;
     }
     case ERRAND_LOST:
-        finish(server, errand, ANSWER_UNKNOWN,
+        finish(errand, ANSWER_UNKNOWN,
             bytes_of_text(
                 "the node that ran the job was started anew: it may or may not have ended"));
         break;
@@ -226,17 +216,28 @@ static void add_key(struct server *server, struct errand *errand, struct bytes k
     schedule_add_key(errand->nodes, replicas, count, leader, stale);
 }
 
+static void on_time(struct waiter *waiter)
+{
+    struct errand *errand = (struct errand *)waiter;
+    struct server *server = waiter->host->ctx;
+    if (server->now_ns - errand->heard_ns >= SILENCE_MS * MS) {
+        finish(errand, ANSWER_UNKNOWN,
+            bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
+        return;
+    }
+    tell(server, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
+    waiter_sleep(waiter, server->now_ns + ASK_EVERY_MS * MS, AWAITS_NOTHING);
+}
+
 static struct errand *errand_new(struct server *server, struct op_client *client)
 {
-    struct errands *errands = errands_of(server);
-    struct errand *errand = errands == NULL ? NULL : calloc(1, sizeof *errand);
+    static const struct waiter_kind waits = {.end = errand_end, .wake = on_time, .is_long = true};
+    struct errand *errand =
+        errands_of(server) == NULL ? NULL : waiter_new(&waits, sizeof *errand, &server->op, client);
     if (errand == NULL) return NULL;
-    errand->client = client;
     errand->id = 1 + op_random(&server->op, UINT64_MAX >> 1);
-    errand->next = errands->errands;
-    errand->at = &errands->errands;
-    if (errand->next != NULL) errand->next->at = &errand->next;
-    errands->errands = client->errand = errand;
+    errand->node = SCHEDULE_NOBODY;
+    list_append(&server->errands->errands, &errand->link);
     return errand;
 }
 
@@ -255,12 +256,11 @@ bool errand_start(void *ctx, struct call *call)
     struct errand *errand = errand_new(server, client);
     if (errand != NULL) run_put_order(&errand->order, call->argv[JOB_NAME], client, &input);
     if (errand == NULL || errand->order.failed || !find_nodes(server, errand)) {
-        if (errand != NULL) errand_free(errand);
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        waiter_block(call, errand, false);
         return false;
     }
     if (errand->order.size > RUN_ORDER_MAX) {
-        errand_free(errand);
+        waiter_end(&errand->waiter);
         answer_error(&call->answer, ANSWER_WRONG,
             "keys and arguments of an executable have up to 1 MiB together");
         return false;
@@ -269,22 +269,6 @@ bool errand_start(void *ctx, struct call *call)
         add_key(server, errand, input.keys[i], client->takes_stale);
     client->blocked = true;
     choose(server, errand); /* there is this node at least */
-    return true;
-}
-
-/* False: it was answered, and whatever its client did next may have ended others. */
-static bool errand_turn(struct server *server, struct errand *errand)
-{
-    const uint64_t ms = 1000000;
-    if (server->now_ns - errand->heard_ns >= SILENCE_MS * ms) {
-        finish(server, errand, ANSWER_UNKNOWN,
-            bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
-        return false;
-    }
-    if (server->now_ns - errand->asked_ns >= ASK_EVERY_MS * ms) {
-        errand->asked_ns = server->now_ns;
-        tell(server, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
-    }
     return true;
 }
 
@@ -337,15 +321,14 @@ static bool guest_turn(struct server *server, struct guest **at)
 {
     struct errands *errands = server->errands;
     struct guest *guest = *at;
-    const uint64_t ms = 1000000;
-    if (server->now_ns - guest->heard_ns >= SILENCE_MS * ms) {
+    if (server->now_ns - guest->heard_ns >= SILENCE_MS * MS) {
         guest_free(errands, at);
         return false;
     }
     if (guest->ended) return true;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * ms) return true;
+            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MS) return true;
             tell(server, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
             guest_free(errands, at);
             return false;
@@ -385,7 +368,6 @@ bool errands_told(struct server *server, uint16_t from, struct bytes message)
     uint64_t id = forward_get_u64(&reader);
     if (word < ERRAND_RUN) return false;
     if (reader.failed || errands_of(server) == NULL) return true;
-    struct errand *errand = server->errands->errands;
     switch (word) {
     case ERRAND_RUN:
         take_guest(server, from, id, reader.rest);
@@ -396,10 +378,12 @@ bool errands_told(struct server *server, uint16_t from, struct bytes message)
         on_asked(server, from, word, id);
         break;
     default:
-        while (errand != NULL && errand->id != id)
-            errand = errand->next;
-        /* what a node says that was given up is of no interest */
-        if (errand != NULL && runner_of(errand) == from) on_news(server, errand, word, reader.rest);
+        LIST_EACH (&server->errands->errands, struct errand, link, errand) {
+            if (errand->id != id) continue;
+            /* what a node says that was given up is of no interest */
+            if (runner_of(errand) == from) on_news(server, errand, word, reader.rest);
+            break;
+        }
     }
     return true;
 }
@@ -414,8 +398,6 @@ void errands_turn(struct server *server)
     while (reader.rest.size > 0 && !reader.failed)
         (void)errands_told(server, node_number(server->node), forward_get_text(&reader));
     buffer_deinit(&own);
-    for (struct errand *errand = errands->errands; errand != NULL;)
-        errand = errand_turn(server, errand) ? errand->next : errands->errands;
     for (struct guest **at = &errands->guests; *at != NULL;) {
         if (guest_turn(server, at)) at = &(*at)->next;
     }
@@ -444,8 +426,10 @@ void errands_close(struct server *server)
 {
     struct errands *errands = server->errands;
     if (errands == NULL) return;
-    while (errands->errands != NULL)
-        errand_free(errands->errands);
+    LIST_EACH (&errands->errands, struct errand, link, errand) {
+        errand->node = SCHEDULE_NOBODY;
+        client_end_waiters(errand->waiter.client);
+    }
     while (errands->guests != NULL)
         guest_free(errands, &errands->guests);
     buffer_deinit(&errands->own);

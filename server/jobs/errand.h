@@ -11,7 +11,6 @@
 
 /* op_host's, with the server as ctx. */
 bool errand_start(void *ctx, struct call *call);
-void errand_leave(void *ctx, struct op_client *client);
 
 /* Goes on with all; in every turn in which the loop was woken, and at least every 100 ms. */
 void errands_turn(struct server *server);

@@ -316,7 +316,7 @@ static bool take_change(struct run *run, uint32_t argc, const struct bytes *argv
     struct change change = {.kind = CHANGE_SET, .at = buffer_view(&run->values).size};
     bool deletes = argc == 2 && argument_is(argv[0], "del");
     bool expires = argc == 5 && argument_is(argv[3], "px") &&
-        argument_integer(argv[4], &change.ttl_ms) && change.ttl_ms > 0;
+        bytes_integer(argv[4], &change.ttl_ms) && change.ttl_ms > 0;
     if (!deletes && !(argument_is(argv[0], "set") && (argc == 3 || expires))) {
         fail(run, ANSWER_JOB_FAILED,
             "on descriptor 3 a job says SET key value, SET key value PX milliseconds, or DEL key");

@@ -1,7 +1,7 @@
 #ifndef SERVER_OPS_REPORT_INTERNAL_H
 #define SERVER_OPS_REPORT_INTERNAL_H
 
-#include "cluster/op/host.h"
+#include "cluster/call/host.h"
 #include "cluster/op/leaderless.h"
 #include "server/ops/server.h"
 

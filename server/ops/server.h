@@ -6,7 +6,7 @@
 #include "base/buffer.h"
 #include "base/histogram.h"
 #include "cluster/codec/resp.h"
-#include "cluster/op/host.h"
+#include "cluster/op/op.h"
 #include "server/loop/loop.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */

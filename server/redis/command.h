@@ -26,7 +26,9 @@ static inline int call_version(const struct call *call)
 {
     return call->client->dialect;
 }
-/* server/redis/operations.c. Fills in server->op: operations run in this server. */
+/* server/redis/operations.c. Adds all commands of a server to the table; a second call does nothing. */
+void operations_register(void);
+/* Does that, and fills in server->op: operations run in this server. */
 void operations_open(struct server *server);
 /* The longest reply to one command or transaction now. */
 uint64_t reply_size_max(const struct server *server);

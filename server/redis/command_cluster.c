@@ -1,11 +1,10 @@
-#include "server/redis/command.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "cluster/map/map.h"
 #include "cluster/map/members.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/keyspace.h"
+#include "server/redis/command.h"
 
 /* The cluster as clients of Redis Cluster want to see it: which node to ask for which hash slots.
  *

@@ -1,12 +1,11 @@
-#include "server/redis/command.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/op/forward.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/own.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/transaction.h"
+#include "server/redis/command.h"
 
 /* Connections: who is there, how it speaks, where it looks.
  *
@@ -18,7 +17,7 @@
 
 void connection_reset(struct session *session)
 {
-    transaction_discard(&session->server->op, &session->client);
+    transaction_discard(&session->client);
     own_forget_all(&session->client);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
     session->client.takes_stale = false;
@@ -29,7 +28,7 @@ void connection_reset(struct session *session)
     session->name[0] = 0;
 }
 
-/* PING, ECHO, QUIT, RESET, SELECT, READONLY, READWRITE */
+/* PING, ECHO, QUIT, RESET, READONLY, READWRITE */
 
 static void run_ping(struct call *call)
 {
@@ -57,63 +56,6 @@ static void run_reset(struct call *call)
 {
     connection_reset(call_session(call));
     resp_simple(call->answer.out, "RESET");
-}
-
-/* Makes a bucket for SELECT, in a transaction of its own unless EXEC's is open. */
-static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_out)
-{
-    enum { RECORD_SIZE = 512 };
-    enum err err = node_admit(call->node, RECORD_SIZE);
-    bool begun = err == OK && !call->in_exec;
-    if (begun) node_txn_begin(call->node);
-    if (err == OK) err = node_bucket_make(call->node, name, bucket_out);
-    if (begun && err == OK) {
-        (void)node_txn_commit(call->node); /* read_pending below makes the reply wait for it */
-        call->read_pending = true;
-    } else if (begun) {
-        node_txn_abort(call->node);
-    }
-    if (err == OK) return true;
-    if (err == ERR_FULL) {
-        resp_error(
-            call->answer.out, "ERR no room for another bucket: %d at most", NODE_BUCKETS_MAX);
-    } else if (err == ERR_AGAIN) {
-        resp_error(call->answer.out, "TRYAGAIN the store is catching up with writes; select again");
-    } else if (err == ERR_INVALID) {
-        reply_not_integer(call);
-    } else {
-        resp_error(call->answer.out, "ERR the bucket cannot be made: %s", err_text(err));
-    }
-    return false;
-}
-
-static void run_select(struct call *call)
-{
-    int64_t number;
-    uint16_t bucket;
-    struct bytes name = call->argv[1];
-    if (argument_integer(name, &number)) {
-        if (!database_number(call, number, &bucket)) return;
-    } else {
-        enum err err = node_bucket_find(call->node, name, &bucket);
-        if (err == ERR_INVALID) {
-            reply_not_integer(call);
-            return;
-        }
-        if (!call->in_exec && !node_alone(call->node)) {
-            keyspace_select(call, name);
-            return;
-        }
-        if (err != OK && !node_alone(call->node)) {
-            resp_error(call->answer.out,
-                "ERR a bucket is made by several nodes: SELECT it before the transaction");
-            return;
-        }
-        if (err != OK && !make_bucket(call, name, &bucket)) return;
-    }
-    call->client->bucket = bucket;
-    call->client->generation = node_bucket_generation(call->node);
-    reply_ok(call);
 }
 
 static void run_readonly(struct call *call)
@@ -215,7 +157,8 @@ static void on_auth_done(void *ctx, enum auth_result result)
         struct call call = client_call(&session->client, NULL, 0, NULL);
         size_t before = answer_size(&call.answer);
         conclude(&call, &waiting->hello, result);
-        forward_finish(&session->client, before);
+        client_relay(&session->client, before);
+        client_unblock(&session->client);
     }
     free(waiting);
 }
@@ -309,7 +252,7 @@ static void run_hello(struct call *call)
     bool with_password = false;
     if (call->argc >= 2) {
         int64_t version;
-        if (!argument_integer(call->argv[1], &version)) {
+        if (!bytes_integer(call->argv[1], &version)) {
             resp_error(call->answer.out, "ERR Protocol version is not an integer or out of range");
             return;
         }
@@ -400,7 +343,7 @@ static void list_clients(struct call *call, uint32_t count, const struct bytes *
     struct buffer text = {0};
     ASSERT(count <= COMMAND_OPTIONS_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        if (argument_integer(ids[i], &wanted[i])) continue;
+        if (bytes_integer(ids[i], &wanted[i])) continue;
         resp_error(call->answer.out, "ERR Invalid client ID");
         return;
     }
@@ -531,7 +474,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         }
         struct bytes argument = call->argv[i + 1];
         if (argument_is(option, "id")) {
-            if (!argument_integer(argument, &filter->id) || filter->id < 1) {
+            if (!bytes_integer(argument, &filter->id) || filter->id < 1) {
                 resp_error(call->answer.out, "ERR client-id should be greater than 0");
                 return false;
             }
@@ -721,7 +664,5 @@ const struct command commands_connection[] = {
         "Disables read queries for a connection to a replica", CONNECTION_FAST},
     {"reset", 1, ANY_TIME | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0, run_reset, "connection",
         "6.2.0", "O(1)", "Reset the connection", CONNECTION_FAST},
-    {"select", 2, ANY_TIME, 0, 0, 0, run_select, "connection", "1.0.0", "O(1)",
-        "Change the selected database or bucket for the current connection", CONNECTION_FAST},
     {.name = NULL},
 };

@@ -360,7 +360,7 @@ static void run_command_help(struct call *call)
 #define CONNECTION "@slow @connection"
 
 const struct command commands_describe[] = {
-    {"command", -1, ANY_TIME, 0, 0, 0, run_command_all, "server", "2.8.13",
+    {"command", -1, ANY_TIME | COMMAND_CONTAINS, 0, 0, 0, run_command_all, "server", "2.8.13",
         "O(N) where N is the total number of commands", "Get array of command details", CONNECTION},
     {"command|count", 2, ANY_TIME, 0, 0, 0, run_command_count, "server", "2.8.13", "O(1)",
         "Get total number of commands", CONNECTION},

@@ -164,7 +164,7 @@ static const char *parameter_refusal(const struct server *server, const struct p
         buffer_deinit(&text);
         return same ? NULL : "can't set immutable config";
     }
-    if (!argument_integer(value, number_out)) return "argument couldn't be parsed into an integer";
+    if (!bytes_integer(value, number_out)) return "argument couldn't be parsed into an integer";
     if (*number_out < parameter->least || *number_out > parameter->most) {
         snprintf(room, room_size, "argument must be between %lld and %lld inclusive",
             (long long)parameter->least, (long long)parameter->most);
@@ -283,7 +283,7 @@ static void run_wait(struct call *call)
 {
     int64_t replicas, timeout;
     if (!integer_argument(call, call->argv[1], &replicas)) return;
-    if (!argument_integer(call->argv[2], &timeout)) {
+    if (!bytes_integer(call->argv[2], &timeout)) {
         resp_error(call->answer.out, "ERR timeout is not an integer or out of range");
         return;
     }
@@ -471,7 +471,7 @@ static void run_slowlog_get(struct call *call)
         return;
     }
     if (call->argc == 3) {
-        if (!argument_integer(call->argv[2], &wanted) || wanted < -1) {
+        if (!bytes_integer(call->argv[2], &wanted) || wanted < -1) {
             resp_error(call->answer.out, "ERR count should be greater than or equal to -1");
             return;
         }

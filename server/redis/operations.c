@@ -1,14 +1,20 @@
 #include <stdlib.h>
 
 #include "cluster/codec/resp_answer.h"
-#include "cluster/op/execute.h"
+#include "cluster/command/families.h"
 #include "server/redis/command.h"
 
 /* What operations ask of this server: time, limits, and to be counted. */
 
-const struct command *const command_families[] = {commands_string, commands_key, commands_expire,
-    commands_transaction, commands_connection, commands_server, commands_describe, commands_cluster,
-    commands_once, commands_own, commands_bucket, commands_gossip, commands_job, NULL};
+void operations_register(void)
+{
+    if (command_find(bytes_of_text(commands_connection->name)) != NULL) return;
+    commands_register();
+    command_table_add(commands_connection);
+    command_table_add(commands_server);
+    command_table_add(commands_describe);
+    command_table_add(commands_cluster);
+}
 
 static struct command_stats *stats_of(const struct server *server, const struct command *command)
 {
@@ -108,6 +114,7 @@ static void on_relayed(
 
 void operations_open(struct server *server)
 {
+    operations_register();
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,

@@ -9,8 +9,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "cluster/op/job.h"
-#include "cluster/op/own.h"
+#include "cluster/call/waiter.h"
 #include "server/redis/command.h"
 
 /* Connections of RESP clients.
@@ -289,9 +288,7 @@ void sessions_on_tickets(struct server *server)
 static bool finished(const struct session *session)
 {
     /* what others were asked for is still to be answered */
-    bool in_vain = own_command_waits(&session->client) || job_command_waits(&session->client) ||
-        session->client.errand != NULL;
-    bool waits = (session->flags & SESSION_ENDED) == 0 || !in_vain;
+    bool waits = (session->flags & SESSION_ENDED) == 0 || !client_waits_long(&session->client);
     bool asked = (session->client.blocked && waits) || session->client.in_flight;
     bool last = !asked &&
         ((session->flags & SESSION_CLOSE_AFTER) != 0 ||

@@ -7,10 +7,11 @@
 #include <unistd.h>
 
 #include "cluster/codec/resp_answer.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
+#include "cluster/op/once.h"
 #include "cluster/op/pipeline.h"
-#include "cluster/op/scatter.h"
 #include "server/redis/command.h"
 #include "tests/server/fake_node.h"
 
@@ -994,10 +995,10 @@ Test(routing, a_long_command_that_is_answered_takes_no_memory)
     int fd = dial();
     fake_node_leads_nothing(fixture->node);
     store_long(fd, 0, SIZE);
-    cr_assert_gt(pipeline_bytes(&fixture->server.sessions->client), 2 * SIZE);
+    cr_assert_gt(op_client_bytes(&fixture->server.sessions->client), 2 * SIZE);
     answer_all();
     EXPECT(fd, "+OK\r\n");
-    cr_assert_lt(pipeline_bytes(&fixture->server.sessions->client), 64 << 10);
+    cr_assert_lt(op_client_bytes(&fixture->server.sessions->client), 64 << 10);
     close(fd);
 }
 
@@ -1009,7 +1010,7 @@ Test(routing, few_commands_are_in_flight_when_clients_use_too_much_memory)
     fixture->server.config.client_memory = 1;
     store_long(fd, 1, 40000);
     store_long(fd, 2, 40000);
-    cr_assert_lt(pipeline_bytes(&fixture->server.sessions->client), 120000);
+    cr_assert_lt(op_client_bytes(&fixture->server.sessions->client), 120000);
     answer_all();
     EXPECT(fd, "+OK\r\n+OK\r\n+OK\r\n");
     close(fd);
@@ -1045,7 +1046,7 @@ Test(routing, replies_that_cannot_be_given_yet_are_not_heaped_up)
     uint64_t most = 0;
     while (fixture->node->request_count > 0) {
         answer(NODE_REPLIED);
-        uint64_t held = pipeline_bytes(&fixture->server.sessions->client);
+        uint64_t held = op_client_bytes(&fixture->server.sessions->client);
         if (held > most) most = held;
     }
     cr_assert_lt(most, 6 * SIZE, "%llu bytes wait", (unsigned long long)most);
@@ -1195,7 +1196,7 @@ Test(routing, selecting_a_new_bucket_waits_until_it_is_known_here)
     EXPECT(fd, "");
     answer(NODE_REPLIED); /* that it can be found */
     EXPECT(fd, "");
-    bucket_requests_poll(&fixture->server.op);
+    waiters_turn(&fixture->server.op);
     EXPECT(fd, "+OK\r\n");
     say_answered(fd, "SET k v\r\n");
     EXPECT(fd, "+OK\r\n");
@@ -1295,8 +1296,8 @@ static struct prng chance;
 static bool go_on(void)
 {
     struct op_host *host = &fixture->server.op;
-    bool waits = fake_node_go_on(fixture->node, host, &chance) || host->bucket_requests != NULL;
-    bucket_requests_poll(host);
+    bool waits = fake_node_go_on(fixture->node, host, &chance) || host->sleepers.first != NULL;
+    waiters_turn(host);
     sessions_on_tickets(&fixture->server);
     turn();
     return waits;

@@ -23,7 +23,8 @@ STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
                        "cluster/node "
-SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op server/loop "
+CALL = STORE + "cluster/codec cluster/node/node.h cluster/own/own.h cluster/leaderless/leaderless.h "
+SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
     "wal": "",
@@ -43,11 +44,11 @@ FOLDERS = {
     "cluster/node": STORE + CORES + "cluster/ring cluster/gossip cluster/replica",
     "cluster/own": STORE + "cluster/codec cluster/directory cluster/node/node.h",
     "cluster/leaderless": STORE + "cluster/codec cluster/gossip cluster/quorum cluster/node/node.h",
-    "cluster/call": "",
-    "cluster/op": STORE + "cluster/codec cluster/jobs cluster/node cluster/own/own.h cluster/own/record.h "
-                          "cluster/leaderless/leaderless.h",
+    "cluster/call": CALL,
+    "cluster/op": CALL + "cluster/call cluster/jobs cluster/own/record.h",
+    "cluster/command": CALL + "cluster/call cluster/op",
     "web": "",
-    "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op",
+    "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command",
     "bench": NODE,
     "server/loop": "",
     "server/ops": SERVER,

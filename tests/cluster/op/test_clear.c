@@ -118,5 +118,5 @@ Test(clear, a_bucket_that_has_got_its_number_meanwhile_keeps_its_keys)
     cr_assert(execution_clear(&host, &execution, ID, FIRST, FIRST + BUCKETS - 1, &done));
     cr_assert_eq(fixture.deleted[0], 0);
     cr_assert_eq(fixture.deleted[1], 1);
-    cr_assert_null(host.clearings);
+    cr_assert_eq(host.clearings.count, 0);
 }

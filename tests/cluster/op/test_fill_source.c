@@ -2,13 +2,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/op/command.h"
 #include "cluster/op/fill_source.h"
 #include "cluster/own/record.h"
 
 /* What of a backup goes into another cluster. */
-
-const struct command *const command_families[] = {NULL}; /* none is run */
 
 TestSuite(fill_source, .timeout = 30);
 

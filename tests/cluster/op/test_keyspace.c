@@ -1,14 +1,13 @@
 #include <criterion/criterion.h>
 
 #include "cluster/codec/resp_answer.h"
+#include "cluster/command/families.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/scatter.h"
 #include "tests/server/fake_node.h"
 
 /* Emptying and dropping buckets, between nodes that differ in what they have heard of, in their versions, or in room.
  * The client speaks to one node; another one leads all ranges. */
-
-const struct command *const command_families[] = {commands_key, NULL};
 
 static struct op_host asker, leader;
 static struct op_client client;
@@ -62,6 +61,7 @@ static void start(void)
         .refused = on_refused,
         .relayed = on_relayed,
         .format = resp_format};
+    commands_register();
     asker.node = fake_node_new();
     leader.node = fake_node_new();
     leader.node->alone = false;
@@ -131,10 +131,10 @@ Test(keyspace, all_buckets_are_those_that_were_made_through_any_node)
     hear_of_bucket(&leader, BUCKET_LEADER);
     say("FLUSHALL");
     answer_all();
-    bucket_requests_poll(&asker);
+    waiters_turn(&asker);
     cr_assert(out.size == 0 && asker.node->request_count == 0, "it has not heard of the bucket");
     hear_of_bucket(&asker, BUCKET_LEADER);
-    bucket_requests_poll(&asker);
+    waiters_turn(&asker);
     answer_all();
     cr_assert(was_told("+OK"));
 }
@@ -145,7 +145,7 @@ Test(keyspace, who_does_not_hear_of_all_buckets_in_time_empties_none)
     say("FLUSHALL");
     answer_all();
     now_ns += asker.deadline_ns;
-    bucket_requests_poll(&asker);
+    waiters_turn(&asker);
     cr_assert(was_told("-CLUSTERDOWN ") && asker.node->request_count == 0);
 }
 

@@ -7,9 +7,6 @@
 
 /* Pages over several ranges. The test answers for the nodes that lead them. */
 
-const struct command *const command_families[] = {
-    commands_string, commands_key, commands_expire, commands_transaction, commands_once, NULL};
-
 static struct op_host host;
 static struct page *page;
 static int done;

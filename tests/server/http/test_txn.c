@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/prng.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/bucket_request.h"
 #include "server/http/http.h"
 #include "server/redis/command.h"
 #include "tests/server/fake_node.h"
@@ -39,7 +39,7 @@ static void on_turn_begin(void *ctx)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
-    bucket_requests_poll(&server->op);
+    waiters_turn(&server->op);
     server_run_waiters(server);
     http_turn(server);
     sessions_turn_end(server);

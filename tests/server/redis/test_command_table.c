@@ -1,10 +1,15 @@
 #include "cluster/codec/resp_answer.h"
+#include "cluster/command/families.h"
+#include "cluster/op/once.h"
+#include "cluster/op/transaction.h"
 #include "server/redis/command.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
 /* What the table promises to the dispatcher and to clients. */
+
+TestSuite(command_table, .init = operations_register);
 
 Test(command_table, every_command_is_found_by_its_name_in_any_case)
 {
@@ -28,8 +33,12 @@ Test(command_table, every_family_is_in_the_table)
 {
     uint32_t count, of_families = 0;
     (void)command_table(&count);
-    for (size_t i = 0; command_families[i] != NULL; i++) {
-        for (const struct command *command = command_families[i]; command->name != NULL; command++)
+    const struct command *const families[] = {commands_string, commands_key, commands_keyspace,
+        commands_expire, commands_transaction, commands_once, commands_own, commands_bucket,
+        commands_gossip, commands_job, commands_connection, commands_server, commands_describe,
+        commands_cluster};
+    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+        for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;
     }
     cr_assert_eq(count, of_families);
@@ -144,10 +153,10 @@ Test(command_table, integers_are_parsed_as_strictly_as_redis_does)
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         int64_t value = 7;
-        cr_assert_eq(argument_integer(bytes_of_text(cases[i].text), &value), cases[i].valid, "%s",
+        cr_assert_eq(bytes_integer(bytes_of_text(cases[i].text), &value), cases[i].valid, "%s",
             cases[i].text);
         if (cases[i].valid) cr_assert_eq(value, cases[i].value);
     }
     int64_t value;
-    cr_assert_not(argument_integer(bytes_of("1\0", 2), &value));
+    cr_assert_not(bytes_integer(bytes_of("1\0", 2), &value));
 }

@@ -1,20 +1,22 @@
-#ifndef CLUSTER_OP_CLIENT_H
-#define CLUSTER_OP_CLIENT_H
+#ifndef CLUSTER_CALL_CLIENT_H
+#define CLUSTER_CALL_CLIENT_H
 
-#include "cluster/op/command.h"
+#include "base/list.h"
+#include "cluster/call/command.h"
 
 /* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
 
-struct forwarded; /* cluster/op/forward.c */
-struct pipeline; /* cluster/op/pipeline.c */
-struct keyspace_command; /* cluster/op/keyspace.c */
-struct own_command; /* cluster/op/own_command.c */
-struct bucket_command; /* cluster/op/bucket_command.c */
-struct job_found; /* cluster/op/job_text.c */
-struct job_command; /* cluster/op/job_ask.c */
-struct errand; /* server/jobs/errand.c */
 struct client_epoch; /* cluster/op/own.c */
-struct queued_command; /* of MULTI */
+struct op_host;
+struct op_client;
+
+/* A command queued after MULTI: one allocation, arguments behind it. */
+struct queued_command {
+    struct queued_command *next;
+    const struct command *command;
+    uint32_t argc;
+    struct bytes argv[];
+};
 
 struct watched_key {
     uint16_t bucket;
@@ -62,8 +64,7 @@ struct op_client {
     uint32_t generation; /* there was when it was selected: node_bucket_state() */
     bool known; /* it has said who it is; before, it may run few commands */
     bool closing; /* nobody waits for answers any more */
-    bool
-        blocked; /* its next command has to wait; who has set it clears it, and calls door->resume() */
+    bool blocked; /* its next command has to wait for client_unblock() */
     bool in_flight; /* other nodes evaluate commands for it (cluster/op/pipeline.h) */
     bool takes_stale; /* it reads what this node happens to have */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
@@ -81,17 +82,7 @@ struct op_client {
     uint64_t commands; /* run for it */
     uint64_t ran_ns; /* spent in them since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */
-    struct forwarded *forwarded; /* a transaction at another node; NULL: there never was one */
-    struct pipeline *pipeline; /* commands at other nodes; NULL: there were none lately */
-    struct keyspace_command
-        *keyspace; /* a command that all ranges answer; NULL: none is under way */
-    struct own_command *own; /* about the right to a key; NULL: none is under way */
-    struct bucket_command *bucket_command; /* likewise */
-    struct leaderless_command
-        *leaderless; /* in a bucket without leaders, newest first; NULL: none is under way */
-    struct job_found *job; /* the text of a job that it runs; NULL: none is needed */
-    struct job_command *job_command; /* about jobs elsewhere; NULL: none is under way */
-    struct errand *errand; /* an executable that runs for it; NULL: none does */
+    struct list waiters; /* what it waits for: cluster/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */
     uint16_t place; /* while it runs in a directory bucket: call.place */
 };
@@ -108,23 +99,5 @@ static inline bool client_is_crowded(struct op_client *client)
 }
 
 #define OVER_BUDGET "command refused: connections use all the memory they may"
-
-/* cluster/op/route.c.
- *
- * Runs the client's next command here or where its keys are led, or queues it (MULTI). Its answer is given now or
- * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and
- * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
-bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
-/* Answers with an error in the place of the client's next command. */
-void op_refuse(struct op_client *client, const char *error);
-/* Sends what op_submit() has left for other nodes: after each delivery of commands, so that those which came together
- * go together. */
-void op_client_flush(struct op_client *client);
-/* Memory that operations hold for it. */
-size_t op_client_bytes(const struct op_client *client);
-/* It is idle: frees what it does not need now. */
-void op_client_trim(struct op_client *client);
-/* It is gone: takes back what is under way and frees all. */
-void op_client_close(struct op_client *client);
 
 #endif

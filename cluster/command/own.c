@@ -1,16 +1,14 @@
-#include <stdlib.h>
-
-#include "base/check.h"
-#include "cluster/op/forward.h"
 #include "cluster/op/own.h"
+#include "base/check.h"
+#include "cluster/call/waiter.h"
+#include "cluster/command/families.h"
 #include "cluster/op/own_view.h"
 
 /* OWN and its kin, and FENCE. All but the latter ask other ranges, and block the client until they answer. */
 
-/* What a client waits for. */
 struct own_command {
-    struct op_client *client;
-    const struct command *command;
+    struct waiter waiter;
+    enum own_ask what;
     struct own_object object;
     uint8_t tag[KEY_SIZE_MAX];
     struct own_request *request;
@@ -20,86 +18,57 @@ struct own_command {
     bool renews; /* OWN by who has the right already */
 };
 
-static void command_free(struct own_command *own)
+static void command_end(struct waiter *waiter)
 {
-    own->client->own = NULL;
+    struct own_command *own = (struct own_command *)waiter;
     own_request_free(own->request);
     own_view_free(own->view);
-    free(own);
-}
-
-void own_command_cancel(struct op_client *client)
-{
-    if (client->own != NULL) command_free(client->own);
-    own_forget_all(client);
 }
 
 /* NULL: no memory, the error is answered. */
-static struct own_command *command_new(struct call *call, const struct own_object *object)
+static struct own_command *command_new(
+    struct call *call, enum own_ask what, const struct own_object *object)
 {
-    struct own_command *own = calloc(1, sizeof *own);
+    /* a client that has ended its side of the connection is not to get the right */
+    static const struct waiter_kind acquires = {.end = command_end, .is_long = true};
+    static const struct waiter_kind asks = {.end = command_end};
+    struct own_command *own =
+        waiter_new(what == OWN_ACQUIRE ? &acquires : &asks, sizeof *own, call->host, call->client);
     if (own == NULL) {
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        reply_no_memory(call);
         return NULL;
     }
-    ASSERT(call->client->own == NULL);
-    own->client = call->client;
-    own->command = call->command;
-    own->object = (struct own_object){.bucket = call->bucket};
-    if (object != NULL && object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
-    if (object != NULL) own->object.tag = bytes_of(own->tag, object->tag.size);
-    call->client->own = own;
+    ASSERT(object->tag.size <= KEY_SIZE_MAX);
+    if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
+    own->object = (struct own_object){call->bucket, bytes_of(own->tag, object->tag.size)};
+    own->what = what;
     return own;
-}
-
-/* What was started is under way; else there was no memory for it. */
-static void block(struct call *call, struct own_command *own, bool started)
-{
-    call->client->blocked = started;
-    if (started) return;
-    command_free(own);
-    answer_error(&call->answer, ANSWER_FAILED, "out of memory");
 }
 
 /* ---- the right ---- */
 
-static bool is(const struct own_command *own, const char *name)
+static void finish(struct own_command *own, uint64_t epoch)
 {
-    return strcmp(own->command->name, name) == 0;
-}
-
-bool own_command_waits(const struct op_client *client)
-{
-    return client->own != NULL && is(client->own, "own");
-}
-
-static void finish(struct own_command *own, const struct answer_failure *failure, uint64_t epoch)
-{
-    struct op_client *client = own->client;
-    struct answer answer = client_answer(client);
-    size_t before = answer_size(&answer);
-    bool acquire = is(own, "own"), release = is(own, "own.release");
+    struct call call = waiter_call(&own->waiter);
+    bool acquire = own->what == OWN_ACQUIRE;
     const char *text;
-    if (failure == NULL && (acquire || (epoch != 0 && is(own, "own.renew"))))
-        own_remember(client, &own->object, epoch);
-    else if (failure == NULL && release)
-        own_forget(client, own->epoch); /* it may have a newer one */
-    if (failure != NULL) {
-        answer_error(&answer, failure->error, "%s", failure->text);
-    } else if (is(own, "own.check")) {
-        answer_integer(&answer, epoch != 0);
+    if (acquire || (epoch != 0 && own->what == OWN_RENEW))
+        own_remember(call.client, &own->object, epoch);
+    else if (own->what == OWN_RELEASE)
+        own_forget(call.client, own->epoch); /* it may have a newer one */
+    if (own->what == OWN_CHECK) {
+        answer_integer(&call.answer, epoch != 0);
     } else if (epoch == 0 && acquire) {
-        answer_null(&answer);
+        answer_null(&call.answer);
     } else if (epoch == 0) {
         enum answer_error error = own_state_error(OWN_FENCED, &text);
-        answer_error(&answer, error, "%s", text);
+        answer_error(&call.answer, error, "%s", text);
     } else if (acquire) {
-        answer_integer(&answer, (int64_t)epoch);
+        answer_integer(&call.answer, (int64_t)epoch);
     } else {
-        answer_status(&answer, "OK");
+        reply_ok(&call);
     }
-    command_free(own);
-    forward_finish(client, before);
+    waiter_finish(&own->waiter);
 }
 
 static void on_done(
@@ -112,7 +81,10 @@ static void on_done(
         own->renews = false;
         if (own_acquire(own->request, own->ttl_ms, own->wait_ms)) return;
     }
-    finish(own, failure, epoch);
+    if (failure != NULL)
+        waiter_fail(&own->waiter, failure);
+    else
+        finish(own, epoch);
 }
 
 /* The object of the first argument; false: an error is answered. */
@@ -123,7 +95,7 @@ static bool object_argument(struct call *call, struct own_object *object_out)
             NOT_IN_MODE "there is a right to the keys of a bucket only if it was made with MODE "
                         "directory");
     } else if (call->argv[1].size > KEY_SIZE_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG, "key is longer than 400 bytes");
+        answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
         answer_error(&call->answer, ANSWER_WRONG,
             "in a directory bucket a hash tag stands at the beginning of the key");
@@ -144,7 +116,7 @@ static bool times(struct call *call, uint32_t from, uint32_t *ttl_ms, uint32_t *
             reply_syntax_error(call);
             return false;
         }
-        if (!argument_integer(call->argv[i + 1], &ms) || ms < ttl || ms > OWN_TTL_MAX_MS) {
+        if (!bytes_integer(call->argv[i + 1], &ms) || ms < ttl || ms > OWN_TTL_MAX_MS) {
             answer_error(&call->answer, ANSWER_WRONG,
                 ttl ? "TTL is a number of milliseconds, from 1 to one day"
                     : "WAIT is a number of milliseconds, from 0 to one day");
@@ -165,7 +137,7 @@ static uint64_t epoch_argument(
         if (epoch == 0)
             answer_error(&call->answer, ANSWER_FENCED,
                 "this connection does not have the right to the key; nothing was changed");
-    } else if (!argument_integer(*argument, &epoch) || epoch < 1) {
+    } else if (!bytes_integer(*argument, &epoch) || epoch < 1) {
         epoch = 0;
         answer_error(
             &call->answer, ANSWER_WRONG, "the epoch is a positive number, as OWN gives it");
@@ -178,26 +150,25 @@ static void run_own(struct call *call)
     struct own_object object;
     uint32_t ttl_ms = OWN_TTL_MS, wait_ms = OWN_WAIT_MS;
     if (!object_argument(call, &object) || !times(call, 2, &ttl_ms, &wait_ms)) return;
-    struct own_command *own = command_new(call, &object);
+    struct own_command *own = command_new(call, OWN_ACQUIRE, &object);
     if (own == NULL) return;
     own->ttl_ms = ttl_ms;
     own->wait_ms = wait_ms;
     own->request = own_request_new(call->host, &own->object, on_done, own);
     uint64_t epoch = own_epoch_of(call->client, &object);
     own->renews = epoch != 0;
-    block(call, own,
+    waiter_block(call, own,
         own->request != NULL &&
             (own->renews ? own_renew(own->request, epoch, ttl_ms)
                          : own_acquire(own->request, ttl_ms, wait_ms)));
 }
 
 /* Those that are about an epoch. */
-static void run_epoch(struct call *call)
+static void run_epoch(struct call *call, enum own_ask what)
 {
     struct own_object object;
     uint32_t ttl_ms = OWN_TTL_MS;
-    bool renew = strcmp(call->command->name, "own.renew") == 0;
-    bool check = strcmp(call->command->name, "own.check") == 0;
+    bool renew = what == OWN_RENEW, check = what == OWN_CHECK;
     if (!object_argument(call, &object)) return;
     if (!renew && call->argc > 3) {
         reply_syntax_error(call);
@@ -205,15 +176,30 @@ static void run_epoch(struct call *call)
     }
     if (renew && !times(call, 3, &ttl_ms, NULL)) return;
     uint64_t epoch = epoch_argument(call, &object, call->argc > 2 ? &call->argv[2] : NULL);
-    struct own_command *own = epoch == 0 ? NULL : command_new(call, &object);
+    struct own_command *own = epoch == 0 ? NULL : command_new(call, what, &object);
     if (own == NULL) return;
     own->epoch = epoch;
     own->request = own_request_new(call->host, &own->object, on_done, own);
-    block(call, own,
+    waiter_block(call, own,
         own->request != NULL &&
             (renew          ? own_renew(own->request, epoch, ttl_ms)
                     : check ? own_verify(own->request, epoch)
                             : own_release(own->request, epoch)));
+}
+
+static void run_check(struct call *call)
+{
+    run_epoch(call, OWN_CHECK);
+}
+
+static void run_release(struct call *call)
+{
+    run_epoch(call, OWN_RELEASE);
+}
+
+static void run_renew(struct call *call)
+{
+    run_epoch(call, OWN_RENEW);
 }
 
 /* ---- OWN.INFO ---- */
@@ -247,51 +233,50 @@ static void answer_missing_nodes(
 static void on_viewed(void *ctx, const struct answer_failure *failure, const struct own_view *view)
 {
     struct own_command *own = ctx;
-    struct op_client *client = own->client;
-    struct node *node = client->host->node;
-    struct answer answer = client_answer(client);
-    size_t before = answer_size(&answer);
+    struct node *node = own->waiter.host->node;
     if (failure != NULL) {
-        answer_error(&answer, failure->error, "%s", failure->text);
-    } else {
-        const struct bucket_settings *settings = node_bucket_settings(node, own->object.bucket);
-        uint16_t owner = view->owner == NULL ? 0 : view->owner->range;
-        const char *machine = owner == 0 ? NULL : own_view_machine(node, owner);
-        answer_map(&answer, 9);
-        answer_text(&answer, "state");
-        answer_text(&answer, own_view_state(view));
-        answer_text(&answer, "epoch");
-        answer_integer(&answer, (int64_t)view->epoch);
-        answer_text(&answer, "ttl_ms");
-        answer_integer(&answer, view->epoch == 0 ? 0 : view->owner->left_ms);
-        answer_text(&answer, "owner");
-        answer_text(&answer, machine == NULL ? "" : machine);
-        answer_text(&answer, "range");
-        answer_integer(&answer, owner);
-        answer_text(&answer, "waiting");
-        answer_integer(&answer, (int64_t)view->queue.count);
-        answer_text(&answer, "protocol");
-        answer_text(&answer, directory_policy_name(settings->policy));
-        answer_text(&answer, "missing_ranges");
-        answer_missing_ranges(&answer, view);
-        answer_text(&answer, "missing_nodes");
-        answer_missing_nodes(&answer, node, view);
+        waiter_fail(&own->waiter, failure);
+        return;
     }
-    command_free(own);
-    forward_finish(client, before);
+    struct answer answer = waiter_call(&own->waiter).answer;
+    const struct bucket_settings *settings = node_bucket_settings(node, own->object.bucket);
+    uint16_t owner = view->owner == NULL ? 0 : view->owner->range;
+    const char *machine = owner == 0 ? NULL : own_view_machine(node, owner);
+    answer_map(&answer, 9);
+    answer_text(&answer, "state");
+    answer_text(&answer, own_view_state(view));
+    answer_text(&answer, "epoch");
+    answer_integer(&answer, (int64_t)view->epoch);
+    answer_text(&answer, "ttl_ms");
+    answer_integer(&answer, view->epoch == 0 ? 0 : view->owner->left_ms);
+    answer_text(&answer, "owner");
+    answer_text(&answer, machine == NULL ? "" : machine);
+    answer_text(&answer, "range");
+    answer_integer(&answer, owner);
+    answer_text(&answer, "waiting");
+    answer_integer(&answer, (int64_t)view->queue.count);
+    answer_text(&answer, "protocol");
+    answer_text(&answer, directory_policy_name(settings->policy));
+    answer_text(&answer, "missing_ranges");
+    answer_missing_ranges(&answer, view);
+    answer_text(&answer, "missing_nodes");
+    answer_missing_nodes(&answer, node, view);
+    waiter_finish(&own->waiter);
 }
 
 static void run_info(struct call *call)
 {
     struct own_object object;
     if (!object_argument(call, &object)) return;
-    struct own_command *own = command_new(call, &object);
+    struct own_command *own = command_new(call, OWN_SHOW, &object);
     if (own == NULL) return;
     own->view = own_view_start(call->host, &own->object, on_viewed, own);
-    block(call, own, own->view != NULL);
+    waiter_block(call, own, own->view != NULL);
 }
 
 /* ---- FENCE ---- */
+
+enum { FENCE_WRAPPED = 2 }; /* where the command begins */
 
 /* The dispatcher has looked already; but a transaction may have more than one. */
 static void run_fence(struct call *call)
@@ -314,16 +299,9 @@ static void run_fence(struct call *call)
         answer_error(&call->answer, error, "%s", text);
         return;
     }
-    uint32_t begin = command_wrapped(call->command);
-    struct call one = *call;
-    one.command = command_resolve(call->argc - begin, call->argv + begin, &call->answer);
-    if (one.command == NULL) return;
-    one.argc -= begin;
-    one.argv += begin;
-    call_run(&one);
-    call->abort = one.abort;
-    call->retry = one.retry;
-    call->answer.error = one.answer.error;
+    const struct command *inner =
+        command_resolve(call->argc - FENCE_WRAPPED, call->argv + FENCE_WRAPPED, &call->answer);
+    if (inner != NULL) call_run_inner(call, inner);
 }
 
 #define OWN COMMAND_FAST | COMMAND_NO_MULTI | COMMAND_FOLLOWS
@@ -332,16 +310,16 @@ const struct command commands_own[] = {
     {"own", -2, OWN, 0, 0, 0, run_own, "generic", "1.0.0", "O(1)",
         "Wait for the exclusive right to a key of a directory bucket",
         "@keyspace @write @blocking"},
-    {"own.check", 3, OWN, 0, 0, 0, run_epoch, "generic", "1.0.0", "O(1)",
+    {"own.check", 3, OWN, 0, 0, 0, run_check, "generic", "1.0.0", "O(1)",
         "Whether an epoch has the right to a key now", "@keyspace @read @fast"},
     {"own.info", 2, OWN, 0, 0, 0, run_info, "generic", "1.0.0", "O(N) with the nodes that use it",
         "How the right to a key stands", "@keyspace @read @slow"},
-    {"own.release", -2, OWN, 0, 0, 0, run_epoch, "generic", "1.0.0", "O(1)",
+    {"own.release", -2, OWN, 0, 0, 0, run_release, "generic", "1.0.0", "O(1)",
         "Give the right to a key up", "@keyspace @write @fast"},
-    {"own.renew", -3, OWN, 0, 0, 0, run_epoch, "generic", "1.0.0", "O(1)",
+    {"own.renew", -3, OWN, 0, 0, 0, run_renew, "generic", "1.0.0", "O(1)",
         "Have the right to a key for longer", "@keyspace @write @fast"},
-    {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS, 0, 0, 2, run_fence, "generic", "1.0.0",
-        "That of the command", "Run a command only if the epoch has the right to its keys",
-        "@keyspace @write @fast"},
+    {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS | COMMAND_FENCES, 0, 0, FENCE_WRAPPED, run_fence,
+        "generic", "1.0.0", "That of the command",
+        "Run a command only if the epoch has the right to its keys", "@keyspace @write @fast"},
     {.name = NULL},
 };

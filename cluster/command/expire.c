@@ -1,4 +1,4 @@
-#include "cluster/op/state.h"
+#include "cluster/command/families.h"
 
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
  * is evaluated; setting it stores the value again, since what the log holds are whole values. */
@@ -148,8 +148,8 @@ static void run_persist(struct call *call)
     answer_integer(&call->answer, persists);
 }
 
-#define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST
-#define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_FAST
+#define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
+#define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
 #define KEY_WRITE "@keyspace @write @fast"
 #define KEY_READ "@keyspace @read @fast"
 

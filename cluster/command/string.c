@@ -1,6 +1,3 @@
-#include "cluster/op/leaderless.h"
-#include "cluster/op/state.h"
-
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
@@ -8,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/command/families.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
  * value and stores that: what is logged is the result, never the operation. Values found by call_get()

@@ -1,5 +1,5 @@
 #include "base/check.h"
-#include "cluster/op/host.h"
+#include "cluster/call/call.h"
 
 /* From a command to its answer and what that waits for.
  *
@@ -10,6 +10,28 @@
  * effect (SET NX of a key that is there).
  *
  * An error means that nothing was changed: the transaction is dropped. */
+
+struct answer client_answer(const struct op_client *client)
+{
+    return (struct answer){.format = client->host->format(client->dialect), .out = client->out};
+}
+
+struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
+    const struct bytes *argv)
+{
+    struct op_host *host = client->host;
+    return (struct call){
+        .host = host,
+        .client = client,
+        .node = host->node,
+        .command = command,
+        .argc = argc,
+        .argv = argv,
+        .answer = client_answer(client),
+        .bucket = client->bucket,
+        .place = client->place,
+    };
+}
 
 void call_run(struct call *call)
 {
@@ -25,20 +47,6 @@ void call_run(struct call *call)
     host->ran(host->ctx, call, before, spent_ns);
 }
 
-bool call_too_long(const struct call *call, size_t mark)
-{
-    return answer_size(&call->answer) - mark > call->host->answer_max(call->host->ctx);
-}
-
-void call_refuse_long(struct call *call, size_t mark)
-{
-    answer_back(&call->answer, mark);
-    answer_error(&call->answer, ANSWER_WRONG,
-        "the reply is longer than the limit of %llu bytes (see output-limit, client-memory): "
-        "ask for less at a time; nothing was changed",
-        (unsigned long long)call->host->answer_max(call->host->ctx));
-}
-
 void call_run_limited(struct call *call)
 {
     size_t before = answer_size(&call->answer);
@@ -48,14 +56,27 @@ void call_run_limited(struct call *call)
     call->host->refused(call->host->ctx, call->client, NULL, call->answer.out, before);
 }
 
-ticket_t op_read_ticket(struct node *node, uint16_t range, enum node_view view)
+void call_run_inner(struct call *call, const struct command *inner)
 {
-    return range != 0 ? node_read_ticket(node, range, view) : node_alone_ticket(node, view);
+    uint32_t skipped = (uint32_t)call->command->step;
+    ASSERT(command_has(call->command, COMMAND_WRAPS) && skipped < call->argc);
+    struct call one = *call;
+    one.command = inner;
+    one.argc -= skipped;
+    one.argv += skipped;
+    one.first_range = 0;
+    call_run(&one);
+    call->abort = one.abort;
+    call->retry = one.retry;
+    /* the transaction is dropped, as of any command that failed */
+    call->answer.error = one.answer.error;
 }
 
 ticket_t call_read_ticket(const struct call *call, enum node_view view)
 {
-    return op_read_ticket(call->node, call->range, view);
+    struct node *node = call->node;
+    return call->range != 0 ? node_read_ticket(node, call->range, view)
+                            : node_alone_ticket(node, view);
 }
 
 bool call_transact(struct call *call, ticket_t *ticket_out)

@@ -1,35 +1,42 @@
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "cluster/command/families.h"
 #include "cluster/op/bucket.h"
-#include "cluster/op/forward.h"
-#include "cluster/op/leaderless.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/scatter.h"
 
-/* BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
+/* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
 
 struct bucket_command {
-    struct op_client *client;
+    struct waiter waiter;
+    struct bucket_request select;
     struct bucket_change *change;
     bool tells; /* what kind it is, when it is found */
     bool lists; /* all there are: once this node knows what range 0 says of any, it knows them */
     char name[NODE_BUCKET_NAME_MAX + 1];
     uint16_t bucket; /* whose keys are being counted, in all ranges: */
-    bool counting;
     uint64_t keys;
     struct scatter scatter;
 };
 
-void bucket_command_cancel(struct op_client *client)
+static void command_end(struct waiter *waiter)
 {
-    struct bucket_command *command = client->bucket_command;
-    if (command == NULL) return;
-    client->bucket_command = NULL;
-    if (command->counting) scatter_cancel(&command->scatter);
+    struct bucket_command *command = (struct bucket_command *)waiter;
+    scatter_cancel(&command->scatter);
+    bucket_request_cancel(&command->select);
     bucket_change_free(command->change);
-    free(command);
+}
+
+/* NULL: no memory, the error is answered. */
+static struct bucket_command *command_new(struct call *call, struct bytes name)
+{
+    static const struct waiter_kind waits = {.end = command_end};
+    struct bucket_command *command = waiter_new(&waits, sizeof *command, call->host, call->client);
+    ASSERT(name.size <= NODE_BUCKET_NAME_MAX);
+    if (command == NULL) reply_no_memory(call);
+    if (command != NULL) memcpy(command->name, name.at, name.size);
+    return command;
 }
 
 static void answer_number(struct answer *answer, const char *name, uint64_t number)
@@ -99,8 +106,7 @@ static void answer_all(const struct node *node, struct answer *answer)
 
 static struct bucket_command *command_of(struct scatter *scatter)
 {
-    return (struct bucket_command *)(void *)((char *)scatter -
-        offsetof(struct bucket_command, scatter));
+    return CONTAINER_OF(scatter, struct bucket_command, scatter);
 }
 
 static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
@@ -121,23 +127,20 @@ static bool take_count(
 static void on_counted(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct bucket_command *command = command_of(scatter);
-    struct op_client *client = command->client;
-    struct answer answer = client_answer(client);
-    size_t before = answer_size(&answer);
-    command->counting = false;
+    struct op_client *client = command->waiter.client;
+    struct answer answer = waiter_call(&command->waiter).answer;
     /* as many as this node has are better than none */
     if (failure != NULL) command->keys = op_count_keys(client->host, command->bucket);
     if (node_bucket_name(client->host->node, command->bucket) != NULL)
         answer_info(client->host, &answer, command->bucket, command->keys);
     else
         answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
-    bucket_command_cancel(client);
-    forward_finish(client, before);
+    waiter_finish(&command->waiter);
 }
 
 static bool count_keys(struct bucket_command *command)
 {
-    struct op_host *host = command->client->host;
+    struct op_host *host = command->waiter.host;
     command->scatter = (struct scatter){.host = host,
         .first = 1,
         .last = (uint16_t)node_ranges(host->node),
@@ -145,8 +148,7 @@ static bool count_keys(struct bucket_command *command)
         .ask = ask_count,
         .take = take_count,
         .done = on_counted};
-    command->counting = scatter_start(&command->scatter) == OK;
-    return command->counting;
+    return scatter_start(&command->scatter) == OK;
 }
 
 /* ---- */
@@ -154,13 +156,11 @@ static bool count_keys(struct bucket_command *command)
 static void on_done(void *ctx, const struct answer_failure *failure)
 {
     struct bucket_command *command = ctx;
-    struct op_client *client = command->client;
-    struct node *node = client->host->node;
+    struct node *node = command->waiter.host->node;
     bool there = failure == NULL && command->tells &&
         node_bucket_find(node, bytes_of_text(command->name), &command->bucket) == OK;
     if (there && count_keys(command)) return;
-    struct answer answer = client_answer(client);
-    size_t before = answer_size(&answer);
+    struct answer answer = waiter_call(&command->waiter).answer;
     if (command->lists)
         answer_all(node, &answer);
     else if (failure != NULL)
@@ -171,21 +171,7 @@ static void on_done(void *ctx, const struct answer_failure *failure)
         answer_error(&answer, ANSWER_FAILED, "out of memory");
     else
         answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
-    bucket_command_cancel(client);
-    forward_finish(client, before);
-}
-
-/* The client waits for the change, unless there was no memory for it. */
-static void await(struct call *call, struct bucket_command *command)
-{
-    if (command == NULL || command->change == NULL) {
-        free(command);
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-        return;
-    }
-    command->client = call->client;
-    call->client->bucket_command = command;
-    call->client->blocked = true;
+    waiter_finish(&command->waiter);
 }
 
 /* For the bucket that the third argument names; `settings` NULL: it is dropped, or told about. */
@@ -198,16 +184,13 @@ static void start(struct call *call, const struct bucket_settings *settings, boo
             "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
         return;
     }
-    struct bucket_command *command = calloc(1, sizeof *command);
-    if (command != NULL) {
-        command->tells = settings == NULL && !drops;
-        memcpy(command->name, name.at, name.size);
-        command->change = settings != NULL
-            ? bucket_create(call->host, name, settings, on_done, command)
-            : drops ? bucket_drop(call->host, name, on_done, command)
-                    : bucket_find(call->host, name, on_done, command);
-    }
-    await(call, command);
+    struct bucket_command *command = command_new(call, name);
+    if (command == NULL) return;
+    command->tells = settings == NULL && !drops;
+    command->change = settings != NULL
+        ? bucket_create(call->host, name, settings, on_done, command)
+        : (drops ? bucket_drop : bucket_find)(call->host, name, on_done, command);
+    waiter_block(call, command, command->change != NULL);
 }
 
 static void run_create(struct call *call)
@@ -243,12 +226,11 @@ static void run_list(struct call *call)
         answer_all(call->node, &call->answer);
         return;
     }
-    struct bucket_command *command = calloc(1, sizeof *command);
-    if (command != NULL) {
-        command->lists = true;
-        command->change = bucket_find_all(call->host, on_done, command);
-    }
-    await(call, command);
+    struct bucket_command *command = command_new(call, bytes_of_text(""));
+    if (command == NULL) return;
+    command->lists = true;
+    command->change = bucket_find_all(call->host, on_done, command);
+    waiter_block(call, command, command->change != NULL);
 }
 
 static void run_help(struct call *call)
@@ -260,6 +242,104 @@ static void run_help(struct call *call)
         "INFO <name>", "    What kind of bucket it is, and how it is used.", "LIST",
         "    All named buckets.", NULL};
     reply_help(call, lines);
+}
+
+/* ---- SELECT ---- */
+
+static void enter(struct call *call, uint16_t bucket)
+{
+    call->client->bucket = bucket;
+    call->client->generation = node_bucket_generation(call->node);
+    reply_ok(call);
+}
+
+static void on_selected(
+    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
+{
+    struct waiter *waiter = &CONTAINER_OF(select, struct bucket_command, select)->waiter;
+    if (failure == NULL && id == BUCKET_ABSENT) {
+        select->what = BUCKET_MAKE; /* it was dropped, and is made anew */
+        if (bucket_request_start(select) != OK) waiter_fail(waiter, NULL);
+        return;
+    }
+    /* without range 0 nobody knows better than this node */
+    bool lost = failure != NULL && failure->error == ANSWER_UNAVAILABLE && select->version == 0;
+    if (lost && node_bucket_find(waiter->host->node, bytes_of_text(select->name), &id) == OK)
+        failure = NULL;
+    if (failure != NULL) {
+        waiter_fail(waiter, failure);
+        return;
+    }
+    struct call call = waiter_call(waiter);
+    enter(&call, id);
+    waiter_finish(waiter);
+}
+
+/* Selects a name as range 0 knows it now, and makes the bucket if there is none. */
+static void select_in_cluster(struct call *call, struct bytes name, bool known)
+{
+    struct bucket_command *command = command_new(call, name);
+    if (command == NULL) return;
+    command->select = (struct bucket_request){
+        .host = call->host, .what = known ? BUCKET_FIND : BUCKET_MAKE, .done = on_selected};
+    memcpy(command->select.name, name.at, name.size);
+    waiter_block(call, command, bucket_request_start(&command->select) == OK);
+}
+
+/* Makes a bucket for SELECT, in a transaction of its own unless EXEC's is open. */
+static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_out)
+{
+    enum { RECORD_SIZE = 512 };
+    enum err err = node_admit(call->node, RECORD_SIZE);
+    bool begun = err == OK && !call->in_exec;
+    if (begun) node_txn_begin(call->node);
+    if (err == OK) err = node_bucket_make(call->node, name, bucket_out);
+    if (begun && err == OK) {
+        (void)node_txn_commit(call->node); /* read_pending below makes the reply wait for it */
+        call->read_pending = true;
+    } else if (begun) {
+        node_txn_abort(call->node);
+    }
+    if (err == OK) return true;
+    if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "no room for another bucket: %d at most",
+            NODE_BUCKETS_MAX);
+    } else if (err == ERR_AGAIN) {
+        answer_error(
+            &call->answer, ANSWER_AGAIN, "the store is catching up with writes; select again");
+    } else if (err == ERR_INVALID) {
+        reply_not_integer(call);
+    } else {
+        answer_error(&call->answer, ANSWER_WRONG, "the bucket cannot be made: %s", err_text(err));
+    }
+    return false;
+}
+
+static void run_select(struct call *call)
+{
+    int64_t number;
+    uint16_t bucket;
+    struct bytes name = call->argv[1];
+    if (bytes_integer(name, &number)) {
+        if (!database_number(call, number, &bucket)) return;
+    } else {
+        enum err err = node_bucket_find(call->node, name, &bucket);
+        if (err == ERR_INVALID) {
+            reply_not_integer(call);
+            return;
+        }
+        if (!call->in_exec && !node_alone(call->node)) {
+            select_in_cluster(call, name, err == OK);
+            return;
+        }
+        if (err != OK && !node_alone(call->node)) {
+            answer_error(&call->answer, ANSWER_WRONG,
+                "a bucket is made by several nodes: SELECT it before the transaction");
+            return;
+        }
+        if (err != OK && !make_bucket(call, name, &bucket)) return;
+    }
+    enter(call, bucket);
 }
 
 const struct command commands_bucket[] = {
@@ -275,5 +355,8 @@ const struct command commands_bucket[] = {
         "What kind of bucket it is", "@slow"},
     {"bucket|list", 2, 0, 0, 0, 0, run_list, "server", "1.0.0", "O(N) with the buckets",
         "All named buckets", "@slow"},
+    {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS, 0, 0, 0, run_select,
+        "connection", "1.0.0", "O(1)",
+        "Change the selected database or bucket for the current connection", "@fast @connection"},
     {.name = NULL},
 };

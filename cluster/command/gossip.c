@@ -1,5 +1,5 @@
-#include "cluster/op/leaderless.h"
-#include "cluster/op/own.h"
+#include "cluster/call/staged.h"
+#include "cluster/command/families.h"
 
 /* What only buckets of mode gossip have: counters and sets that all replicas change at the same time, and that merge.
  * */
@@ -9,8 +9,8 @@ static const char not_here[] =
 
 /* ---- counters ---- */
 
-static enum err add(struct leaderless_change *change, struct bytes stored,
-    const struct stamp *stamp, struct buffer *out)
+static enum err add(struct staged_change *change, struct bytes stored, const struct stamp *stamp,
+    struct buffer *out)
 {
     enum err err = counter_add(stored, change->now_ms, stamp, change->amount, out);
     if (err == OK) change->result = counter_value(buffer_view(out));
@@ -19,14 +19,14 @@ static enum err add(struct leaderless_change *change, struct bytes stored,
 
 bool gossip_adds(struct call *call, struct bytes key, int64_t amount)
 {
-    struct leaderless_change change = {.make = add, .amount = amount};
-    return call->leaderless != NULL && leaderless_changes(call, key, &change);
+    struct staged_change change = {.make = add, .amount = amount};
+    return staged_change(call, key, &change);
 }
 
 /* ---- sets ---- */
 
 /* Each member's change begins with what the one before has made. */
-static enum err change_members(struct leaderless_change *change, struct bytes stored,
+static enum err change_members(struct staged_change *change, struct bytes stored,
     const struct stamp *stamp, struct buffer *out)
 {
     struct buffer now = {0};
@@ -58,12 +58,12 @@ static size_t size_max(const struct node *node)
 
 static void run_change(struct call *call, int64_t amount)
 {
-    struct leaderless_change change = {.make = change_members,
+    struct staged_change change = {.make = change_members,
         .size_max = size_max(call->node),
         .amount = amount,
         .members = call->argv + 2,
         .count = call->argc - 2};
-    if (call->leaderless == NULL || !leaderless_changes(call, call->argv[1], &change))
+    if (!staged_change(call, call->argv[1], &change))
         answer_error(&call->answer, ANSWER_WRONG, "%s", not_here);
 }
 
@@ -80,7 +80,7 @@ static void run_srem(struct call *call)
 /* The set's record; empty: there is none. False: an error is answered. */
 static bool read_set(struct call *call, struct bytes *record_out)
 {
-    if (call->leaderless == NULL || !leaderless_record(call, call->argv[1], record_out)) {
+    if (!staged_record(call, call->argv[1], record_out)) {
         answer_error(&call->answer, ANSWER_WRONG, "%s", not_here);
         return false;
     }

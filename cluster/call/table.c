@@ -1,16 +1,14 @@
-#include "cluster/op/command.h"
+#include "cluster/call/command.h"
 
 #include <ctype.h>
 #include <stdio.h>
 
 #include "base/check.h"
 
-/* The command table and the helpers all families share.
- *
- * Each family is a constant table in its own source. Here they become one table and one open hash
- * over it, once, before main(): both are functions of constants alone, so they are the same for every
- * node of a process and never change. Names are hashed as folded to lower case; the table is at most a quarter
- * full, so most look-ups compare one name. */
+/* Each family is a constant table in its own source. Here they become one table and one open hash over it, at the
+ * start of the program: both are functions of constants alone, so they are the same for every node of a process and
+ * never change. Names are hashed as folded to lower case; the table is at most a quarter full, so most look-ups compare
+ * one name. */
 
 enum { COMMANDS_MAX = 192, SLOTS = 1024 };
 
@@ -41,7 +39,7 @@ static uint32_t slot_of(const char *name, size_t size)
     return (hash ^ (hash >> 16)) % SLOTS;
 }
 
-static void index_family(const struct command *family)
+void command_table_add(const struct command *family)
 {
     for (; family->name != NULL; family++) {
         size_t size = strlen(family->name);
@@ -52,12 +50,6 @@ static void index_family(const struct command *family)
         command_index.commands[command_index.count++] = *family;
         command_index.slots[slot] = (uint8_t)command_index.count;
     }
-}
-
-__attribute__((constructor)) static void build_index(void)
-{
-    for (const struct command *const *family = command_families; *family != NULL; family++)
-        index_family(*family);
 }
 
 const struct command *command_table(uint32_t *count_out)
@@ -97,12 +89,6 @@ bool command_is_subcommand_of(const struct command *command, const struct comman
     return strncmp(command->name, container->name, size) == 0 && command->name[size] == '|';
 }
 
-/* Containers have no run() of their own, but for COMMAND, which alone lists all. */
-static bool has_subcommands(const struct command *command)
-{
-    return command->run == NULL || strcmp(command->name, "command") == 0;
-}
-
 static int shown(struct bytes text, size_t most)
 {
     return (int)(text.size < most ? text.size : most);
@@ -130,7 +116,7 @@ static const struct command *refuse_unknown(
 /* As many as a command can have at all. */
 static bool takes_many(const struct command *command)
 {
-    return command->last_key < 0 || (command->flags & (COMMAND_WRAPS | COMMAND_MANY)) != 0;
+    return command->last_key < 0 || command_has(command, COMMAND_WRAPS | COMMAND_MANY);
 }
 
 const struct command *command_resolve(
@@ -140,7 +126,7 @@ const struct command *command_resolve(
     const struct command *command = command_find(argv[0]);
     if (command == NULL || !command_is_top_level(command))
         return refuse_unknown(argc, argv, answer);
-    if (argc > 1 && has_subcommands(command)) {
+    if (argc > 1 && (command->run == NULL || command_has(command, COMMAND_CONTAINS))) {
         char name[2 * COMMAND_NAME_MAX + 1];
         size_t size = strlen(command->name);
         const struct command *sub = NULL;
@@ -169,7 +155,7 @@ const struct command *command_resolve(
     }
     bool fits = command->arity >= 0 ? count == command->arity : count >= -(int64_t)command->arity;
     if (!fits || command->run == NULL) {
-        bool exec = strcmp(command->name, "exec") == 0;
+        bool exec = command_has(command, COMMAND_EXEC);
         refuse(answer, exec ? ANSWER_DISCARDED : ANSWER_WRONG,
             "%swrong number of arguments for '%s' command", exec ? DISCARDED_BECAUSE : "",
             command->name);
@@ -178,12 +164,33 @@ const struct command *command_resolve(
     return command;
 }
 
+bool argument_is(struct bytes argument, const char *word)
+{
+    size_t size = strlen(word);
+    if (argument.size != size) return false;
+    for (size_t i = 0; i < size; i++) {
+        uint8_t byte = argument.at[i];
+        if (byte >= 'A' && byte <= 'Z') byte |= 0x20;
+        if (byte != (uint8_t)word[i]) return false;
+    }
+    return true;
+}
+
+const struct command *command_inner(
+    const struct command *command, uint32_t argc, const struct bytes *argv, uint32_t *skipped_out)
+{
+    bool wraps = command_has(command, COMMAND_WRAPS);
+    uint32_t skipped = *skipped_out = wraps ? (uint32_t)command->step : 0;
+    if (!wraps) return command;
+    return argc > skipped ? command_resolve(argc - skipped, argv + skipped, NULL) : NULL;
+}
+
 /* Keys that follow their number, with nothing behind them but ARGS and what belongs to it. */
 static bool counted_keys(
     uint32_t first, uint32_t argc, const struct bytes *argv, uint32_t *last_out)
 {
     int64_t count;
-    if (first >= argc || !argument_integer(argv[first - 1], &count)) return false;
+    if (first >= argc || !bytes_integer(argv[first - 1], &count)) return false;
     if (count < 1 || count > (int64_t)argc - first) return false;
     *last_out = first + (uint32_t)count - 1;
     return *last_out + 1 == argc || argument_is(argv[*last_out + 1], "args");
@@ -192,14 +199,10 @@ static bool counted_keys(
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
     uint32_t *first_out, uint32_t *last_out, uint32_t *step_out)
 {
-    uint32_t skipped = 0;
-    if ((command->flags & COMMAND_WRAPS) != 0) {
-        skipped = command_wrapped(command);
-        command = argc > skipped ? command_resolve(argc - skipped, argv + skipped, NULL) : NULL;
-        if (command == NULL) return false;
-    }
-    if ((command->flags & COMMAND_KEYS) == 0) return false;
-    if ((command->flags & COMMAND_COUNTED) != 0) {
+    uint32_t skipped;
+    command = command_inner(command, argc, argv, &skipped);
+    if (command == NULL || !command_has(command, COMMAND_KEYS)) return false;
+    if (command_has(command, COMMAND_COUNTED)) {
         *first_out = skipped + (uint32_t)command->first_key;
         *step_out = 1;
         return counted_keys(*first_out, argc, argv, last_out);
@@ -231,7 +234,7 @@ bool command_range(struct node *node, const struct command *command, uint32_t ar
 bool command_is_of_keys(const struct command *command)
 {
     uint32_t keys = COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE | COMMAND_NAMES;
-    return (command->flags & keys) != 0 && (command->flags & COMMAND_IN_MULTI) == 0;
+    return (command->flags & keys) != 0 && !command_has(command, COMMAND_IN_MULTI);
 }
 
 bool command_keys_fit(const struct command *command, uint32_t argc, const struct bytes *argv)
@@ -246,7 +249,7 @@ bool command_keys_fit(const struct command *command, uint32_t argc, const struct
 
 enum err command_admit(struct node *node, const struct command *command, size_t size)
 {
-    bool removes = (command->flags & COMMAND_REMOVES) != 0;
+    bool removes = command_has(command, COMMAND_REMOVES);
     return removes ? node_admit_removal(node, size) : node_admit(node, size);
 }
 

@@ -1,0 +1,171 @@
+#include "cluster/call/call.h"
+
+#include "base/check.h"
+#include "cluster/call/staged.h"
+#include "cluster/call/watch.h"
+#include "cluster/own/own.h"
+
+/* The keys of a call, in the range that they hash to, in the one that has their right, or staged. */
+
+/* Returns the range that has a key of the call. Routing has hashed the keys already; on a node alone the first one is
+ * hashed here, once. */
+static uint16_t range_of(struct call *call, struct bytes key)
+{
+    if (call->place != 0) return call->place;
+    if (call->range != 0) return call->range;
+    bool first = call->argc > 1 && key.at == call->argv[1].at && key.size == call->argv[1].size;
+    if (!first) return node_range_of(call->node, key);
+    if (call->first_range == 0) call->first_range = node_range_of(call->node, key);
+    return call->first_range;
+}
+
+void count_lookup(struct call *call, enum err found)
+{
+    if (found == OK) {
+        call->host->keys_found++;
+    } else {
+        call->host->keys_missed++;
+    }
+}
+
+enum err call_get(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call->staged != NULL
+        ? staged_get(call, key, value_out)
+        : node_get_in(call->node, call->view, range_of(call, key), call->bucket, key, value_out);
+    if (command_has(call->command, COMMAND_READ)) count_lookup(call, err);
+    if (err == OK || err == ERR_NOT_FOUND) return err;
+    if (call->staged != NULL) return ERR_CORRUPT; /* it has said why */
+    if (err == ERR_CORRUPT) {
+        answer_error(
+            &call->answer, ANSWER_DAMAGED, "the stored value is damaged: it fails its checksum");
+    } else {
+        answer_error(&call->answer, ANSWER_DAMAGED, "the value cannot be read: %s", err_text(err));
+    }
+    return ERR_CORRUPT;
+}
+
+static void refuse_no_room(struct call *call, enum err err)
+{
+    call->abort = true;
+    call->retry = err == ERR_AGAIN;
+    if (err == ERR_AGAIN) {
+        answer_error(&call->answer, ANSWER_AGAIN,
+            "the store is catching up with writes; nothing was changed");
+    } else if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_NO_ROOM,
+            "disk full: writes are refused until there is space again");
+    } else {
+        answer_error(&call->answer, ANSWER_NO_ROOM,
+            "no room for this write: it is larger than one log record may be, or memory is "
+            "used up; nothing was changed");
+    }
+}
+
+/* Notes a put at the vertex `place`. ERR_TOO_LARGE, ERR_FULL: the value could not travel with the right, because of its
+ * size, or because too many keys share their hash tag. */
+enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
+    size_t size, int64_t expires_ms)
+{
+    struct own_object object;
+    bool shared = own_object_of(bucket, key, &object) && !bytes_equal(object.tag, key);
+    if (size > (shared ? OWN_SHARED_VALUE_MAX : OWN_VALUE_MAX)) return ERR_TOO_LARGE;
+    if (shared) TRY(own_note_key(host->own, place, &object, key));
+    return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
+}
+
+enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key)
+{
+    struct own_object object;
+    (void)own_object_of(bucket, key, &object);
+    return own_note_end(host->own, place, &object, 0);
+}
+
+/* Where the right to the key is; NULL: an error is answered. */
+static uint8_t *put_owned(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+{
+    enum err err = own_puts(call->host, call->place, call->bucket, key, size, expires_ms);
+    uint8_t *at = err != OK
+        ? NULL
+        : node_put_in(call->node, call->place, call->bucket, key, size, expires_ms);
+    if (err == ERR_TOO_LARGE || err == ERR_FULL) {
+        call->abort = true;
+        answer_error(&call->answer, err == ERR_FULL ? ANSWER_NO_ROOM : ANSWER_WRONG,
+            err == ERR_FULL
+                ? "no more than %d keys of a directory bucket share a hash tag"
+                : "string exceeds maximum allowed size (%d bytes in a directory bucket, "
+                  "64 KiB with a hash tag)",
+            err == ERR_FULL ? (int)OWN_KEYS_MAX : (int)OWN_VALUE_MAX);
+    } else if (at == NULL) {
+        refuse_no_room(call, err);
+    }
+    return at;
+}
+
+uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+{
+    /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
+     * EXPIRE of a big one): it is asked for here. */
+    enum { ASKED_FOR = 4096 };
+    enum err err = size <= ASKED_FOR ? OK : node_admit(call->node, size);
+    uint8_t *at = NULL;
+    if (call->staged != NULL && size > LEADERLESS_VALUE_MAX) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "string exceeds maximum allowed size (%d bytes in a bucket without leaders)",
+            (int)LEADERLESS_VALUE_MAX);
+        return NULL;
+    }
+    if (call->staged != NULL) {
+        if (err == OK) at = staged_put(call, key, size, expires_ms);
+        if (at == NULL) refuse_no_room(call, err);
+        return at;
+    }
+    if (err == OK && call->place != 0) return put_owned(call, key, size, expires_ms);
+    watch_touch(call->host, call->bucket, key);
+    if (err == OK)
+        at = node_put_in(call->node, range_of(call, key), call->bucket, key, size, expires_ms);
+    if (at == NULL) refuse_no_room(call, err);
+    return at;
+}
+
+bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    uint8_t *at = call_put_begin(call, key, value.size, expires_ms);
+    if (at == NULL) return false;
+    if (value.size > 0) memcpy(at, value.at, value.size);
+    return true;
+}
+
+bool call_delete(struct call *call, struct bytes key)
+{
+    if (call->staged != NULL) return staged_delete(call, key);
+    bool done = node_delete_in(call->node, range_of(call, key), call->bucket, key) &&
+        (call->place == 0 || own_deletes(call->host, call->place, call->bucket, key) == OK);
+    if (done) return true;
+    refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+bool call_put_hidden(
+    struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    uint8_t *at = node_put(call->node, bucket, key, value.size, expires_ms);
+    if (at == NULL) refuse_no_room(call, ERR_TOO_LARGE);
+    if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
+    return at != NULL;
+}
+
+bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
+{
+    if (node_delete(call->node, bucket, key)) return true;
+    refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+bool value_fits(struct call *call, uint64_t size)
+{
+    if (size <= VALUE_SIZE_MAX) return true;
+    answer_error(&call->answer, ANSWER_WRONG, "string exceeds maximum allowed size (%d bytes)",
+        (int)VALUE_SIZE_MAX);
+    return false;
+}

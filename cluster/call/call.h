@@ -1,0 +1,104 @@
+#ifndef CLUSTER_CALL_CALL_H
+#define CLUSTER_CALL_CALL_H
+
+#include "cluster/call/host.h"
+
+/* A call: one run of a command, and all that the command sees.
+ *
+ * The caller has checked name, arity and admission, has brought the call to its keys, and has begun a node transaction
+ * for COMMAND_WRITE. The command reads through call_get(), writes through call_put() and call_delete(), and gives
+ * exactly one answer. It never begins or commits. Inside EXEC all queued commands share one transaction. */
+
+struct staged_keys; /* cluster/call/staged.h */
+
+struct call {
+    struct op_host *host;
+    struct op_client *client;
+    struct node *node;
+    const struct command *command;
+    uint32_t argc;
+    const struct bytes *argv;
+    size_t size; /* of all arguments */
+    struct answer answer;
+    uint16_t bucket;
+    uint16_t range; /* of all its keys; 0: of several, or not looked up */
+    uint16_t first_range; /* of argument 1, once it was hashed */
+    uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */
+    struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
+    uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
+    enum node_view view;
+    bool in_exec;
+    bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
+    bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
+    bool abort; /* there is no room, which was answered: the transaction is to be aborted */
+    bool retry; /* run it again soon: with abort, there will be room; else its time was over */
+};
+
+/* ---- keys (cluster/call/call.c) ---- */
+
+/* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_CORRUPT after answering an error. Keys over KEY_SIZE_MAX
+ * were refused already. */
+enum err call_get(struct call *call, struct bytes key, struct value *value_out);
+/* Stores bytes; on lack of room answers an error and returns false. */
+bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
+/* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
+uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
+bool call_delete(struct call *call, struct bytes key);
+/* The same for a record of this program's own in a hidden bucket. */
+bool call_put_hidden(
+    struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms);
+bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key);
+/* Counts a hit or miss of a command that writes as well, which call_get() does not count. */
+void count_lookup(struct call *call, enum err found);
+/* Checks the size of a value that is put together; false: an error is answered. */
+bool value_fits(struct call *call, uint64_t size);
+
+/* For cluster/op/entry.c. */
+enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
+    size_t size, int64_t expires_ms) MUST_CHECK;
+enum err own_deletes(
+    struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key) MUST_CHECK;
+
+/* ---- arguments and replies (cluster/call/reply.c); false: an error is answered ---- */
+
+bool integer_argument(struct call *call, struct bytes argument, int64_t *value_out);
+/* Turns the `amount` of SET, GETEX or SETEX into a time in ms. */
+enum expiry_unit { EXPIRY_SECONDS = 1, EXPIRY_ABSOLUTE = 2 };
+bool expiry_argument(
+    struct call *call, struct bytes amount, uint32_t unit, int64_t *expires_ms_out);
+/* Returns the bucket of a Redis database number. */
+bool database_number(struct call *call, int64_t number, uint16_t *bucket_out);
+void reply_ok(struct call *call);
+void reply_syntax_error(struct call *call);
+void reply_not_integer(struct call *call);
+void reply_wrong_arity(struct call *call);
+void reply_no_memory(struct call *call);
+/* Answers that there is no room for a write, and has the transaction aborted. */
+void reply_no_room(struct call *call);
+/* Answers the help text of a container: a NULL-terminated list of lines. */
+void reply_help(struct call *call, const char *const *lines);
+/* The answer since `mark` is too long. A command that may find much stops then. */
+bool call_too_long(const struct call *call, size_t mark);
+/* Puts the error in the place of what was answered since `mark`. */
+void call_refuse_long(struct call *call, size_t mark);
+
+/* ---- for those who run commands (cluster/call/run.c) ---- */
+
+/* Returns where the client's next answer goes. */
+struct answer client_answer(const struct op_client *client);
+/* Returns a call of the client's, of which range and view are still open. `command` may be NULL. */
+struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
+    const struct bytes *argv);
+/* Runs call->command: the one place that counts and times. Neither begins nor commits. */
+void call_run(struct call *call);
+/* Likewise, for an answer that stands by itself: one that is too long becomes an error. */
+void call_run_limited(struct call *call);
+/* Runs `inner`, the command that the call's COMMAND_WRAPS has among its arguments, as a part of the call. */
+void call_run_inner(struct call *call, const struct command *inner);
+/* Runs a command that may write in a transaction of its own, for which there is room, and says what its answer waits
+ * for. False: there is no room after all; nothing was changed or answered. */
+bool call_transact(struct call *call, ticket_t *ticket_out);
+/* Returns what an answer waits for that wrote nothing and has read call->range (0: several, or all) in `view`. */
+ticket_t call_read_ticket(const struct call *call, enum node_view view);
+
+#endif

@@ -1,0 +1,111 @@
+#ifndef CLUSTER_CALL_COMMAND_H
+#define CLUSTER_CALL_COMMAND_H
+
+#include "cluster/codec/answer.h"
+#include "cluster/node/node.h"
+
+/* The command table. A row says all that is needed to check a command and to bring it to its keys: nothing on the way
+ * looks at its name. */
+
+enum command_flags {
+    COMMAND_WRITE = 1 << 0,
+    COMMAND_READ = 1 << 1,
+    COMMAND_FAST = 1 << 2,
+    COMMAND_ADMIN = 1 << 3,
+    COMMAND_NO_AUTH = 1 << 4, /* allowed before AUTH */
+    COMMAND_LOADING = 1 << 5,
+    COMMAND_MANY = 1 << 6, /* takes any number of arguments, though they are not keys */
+    COMMAND_CONTAINS = 1 << 7, /* has subcommands, although it has a run() of its own */
+
+    /* keys */
+    COMMAND_KEYS = 1 << 8, /* has keys, at first_key..last_key by step */
+    COMMAND_COUNTED = 1 << 9, /* its keys follow their number, which stands before first_key */
+    COMMAND_SPREADS = 1 << 10, /* its keys may be in several ranges: each does its part */
+    COMMAND_NAMES = 1 << 11, /* its keys are names, in no bucket of the client's */
+    COMMAND_ANY_TYPE = 1 << 12, /* takes keys of any type */
+    COMMAND_REMOVES = 1 << 13, /* a write that can only remove: a full disk does not refuse it */
+    COMMAND_DELETES = 1 << 14, /* deletes the keys that exist: this needs no leader */
+    COMMAND_KEYSPACE = 1 << 15, /* is about all keys: see call.scatters */
+    COMMAND_ALL_BUCKETS = 1 << 16, /* and about those of all buckets */
+    COMMAND_COUNTS = 1 << 17, /* node_counted() has said yes when it runs */
+    COMMAND_FOLLOWS = 1 << 18, /* sees only committed state: waits for its client's writes */
+
+    /* transactions */
+    COMMAND_NO_MULTI = 1 << 19, /* refused inside MULTI */
+    COMMAND_IN_MULTI = 1 << 20, /* runs at once inside MULTI instead of being queued */
+    COMMAND_MULTI = 1 << 21, /* begins a transaction */
+    COMMAND_EXEC = 1 << 22, /* runs the queued commands */
+    COMMAND_SELECTS = 1 << 23, /* changes the bucket of the commands behind it */
+
+    /* commands that run others */
+    COMMAND_WRAPS = 1 << 24, /* runs the command that starts at argument `step`, with its keys */
+    COMMAND_FENCES = 1 << 25, /* if the epoch in its first argument has the right to these */
+    COMMAND_JOB = 1 << 26, /* names a job in its argument JOB_NAME */
+    COMMAND_JOB_RUN = 1 << 27, /* and runs it now, whatever it does */
+};
+
+enum { COMMAND_NAME_MAX = 24 };
+
+/* Arguments, the names among them, of a command that does not take any number of keys. Some do work for each. */
+enum { COMMAND_OPTIONS_MAX = 256 };
+
+struct call; /* cluster/call/call.h */
+
+struct command {
+    const char *name; /* lower case; "client|setname" for subcommands */
+    int arity; /* as Redis: negative is "at least" */
+    uint32_t flags;
+    int first_key, last_key, step;
+    void (*run)(struct call *call);
+    const char *group; /* string, generic, transactions, connection, server */
+    const char *since;
+    const char *complexity;
+    const char *summary;
+    const char *categories; /* "@read @string @fast" */
+};
+
+/* Adds a family: rows up to one with a NULL name. Called before any other thread looks at the table. */
+void command_table_add(const struct command *family);
+/* NULL if unknown. Case-insensitive. */
+const struct command *command_find(struct bytes name);
+const struct command *command_table(uint32_t *count_out);
+/* Finds the command that the arguments name, subcommands included ("client|setname"), and checks the
+ * number of arguments. NULL: Redis's error for it (unknown command or subcommand, arity) was answered. */
+const struct command *command_resolve(
+    uint32_t argc, const struct bytes *argv, struct answer *answer);
+bool command_is_subcommand_of(const struct command *command, const struct command *container);
+bool command_is_top_level(const struct command *command);
+
+static inline bool command_has(const struct command *command, uint32_t flags)
+{
+    return (command->flags & flags) != 0;
+}
+/* Returns the command that a COMMAND_WRAPS runs (NULL: it names none), any other one itself. *skipped_out: the
+ * argument where it begins. */
+const struct command *command_inner(
+    const struct command *command, uint32_t argc, const struct bytes *argv, uint32_t *skipped_out);
+/* Where the keys are among the arguments, one every *step_out; false: it has none. */
+bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
+    uint32_t *first_out, uint32_t *last_out, uint32_t *step_out);
+/* It is about keys and their values, or names, whoever runs it; others are about a connection, or this node. */
+bool command_is_of_keys(const struct command *command);
+/* No key of the command is over KEY_SIZE_MAX. */
+bool command_keys_fit(const struct command *command, uint32_t argc, const struct bytes *argv);
+/* The one range of all keys; 0: there are none. False: they are in several. */
+bool command_range(struct node *node, const struct command *command, uint32_t argc,
+    const struct bytes *argv, uint16_t *range_out);
+/* Asks node_admit() or node_admit_removal(), as fits the command. */
+enum err command_admit(struct node *node, const struct command *command, size_t size) MUST_CHECK;
+/* What it means that this was not OK, nor ERR_AGAIN. */
+enum answer_error command_refusal(enum err err, const char **text_out);
+/* Compares an argument with a lower-case word, ignoring case. */
+bool argument_is(struct bytes argument, const char *word);
+
+/* Texts of ANSWER_WRONG begin so if the command is not for buckets of this mode. */
+#define NOT_IN_MODE "NOTINMODE "
+
+#define KEY_TOO_LONG_TEXT "key is longer than 400 bytes"
+#define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
+#define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
+
+#endif

@@ -1,0 +1,105 @@
+#ifndef CLUSTER_CALL_HOST_H
+#define CLUSTER_CALL_HOST_H
+
+#include "base/prng.h"
+#include "base/table.h"
+#include "cluster/call/client.h"
+
+/* What operations ask of the process they run in, and what they keep between calls. One for each node, in its
+ * thread. */
+
+struct call;
+
+struct op_host {
+    struct node *node;
+    uint64_t seed;
+    void *ctx;
+    const struct clock *clock;
+    uint64_t (*turn_ns)(void *ctx); /* its monotonic time when this turn began */
+    uint64_t deadline_ns; /* of what other nodes are asked for */
+    void (*wake)(void *ctx); /* there is to be another turn soon */
+    /* The longest answer to one command or transaction now. What is longer becomes an error in its place, before
+     * anything is changed. */
+    uint64_t (*answer_max)(void *ctx);
+    /* The three are for statistics; an answer begins at `before`. A command has run: */
+    void (*ran)(void *ctx, const struct call *call, size_t before, uint64_t spent_ns);
+    /* The answer is an error that no command gave; `command` (NULL: unknown, or it has run) was not run. */
+    void (*refused)(void *ctx, const struct op_client *client, const struct command *command,
+        const struct buffer *out, size_t before);
+    /* The answer came from another node. */
+    void (*relayed)(
+        void *ctx, const struct op_client *client, const struct buffer *out, size_t before);
+    /* The form that the answers to clients of this dialect have, here and on their way from other nodes. */
+    const struct answer_format *(*format)(int dialect);
+    /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
+     * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
+    bool (*run_executable)(void *ctx, struct call *call);
+    uint32_t turn; /* counts the turns of the node's thread */
+    uint32_t walk_turn; /* the one that `walk_until_ns` is about */
+    uint64_t walk_until_ns;
+    uint64_t keys_found, keys_missed;
+    uint64_t throttled; /* times that a command had to wait for room */
+    struct list waiters, sleepers; /* cluster/call/waiter.c's, as are: */
+    uint64_t sleepers_due_ns; /* no deadline is earlier */
+    uint64_t table_seen; /* node_table_version() when they were last looked at */
+    uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
+    struct prng random; /* op_random()'s */
+    struct table cursors; /* of SCAN, by their ids, */
+    struct list cursors_by_use; /* and the one that was used longest ago first */
+    struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
+    uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
+    struct own *own; /* op_own()'s */
+    struct leaderless *leaderless; /* op_leaderless()'s */
+    uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */
+    struct list clearings; /* cluster/op/clear.c's */
+    uint64_t jobs_run, jobs_run_on_copies; /* where the keys are led, and elsewhere */
+    struct job_queue *jobs; /* cluster/op/job_queue.c's */
+};
+
+static inline uint64_t op_clock_ns(const struct op_host *host)
+{
+    return host->clock->monotonic_ns(host->clock->ctx);
+}
+/* A write of the client's was taken by other nodes, now. */
+static inline void op_client_writes(struct op_client *client)
+{
+    client->wrote_ns = client->host->turn_ns(client->host->ctx);
+}
+/* Other nodes have taken a write for the client so lately that this one's copies may lack it. */
+static inline bool op_client_wrote(const struct op_client *client)
+{
+    const struct op_host *host = client->host;
+    return client->wrote_ns != 0 && host->turn_ns(host->ctx) - client->wrote_ns < host->deadline_ns;
+}
+/* Walks over many keys, of all clients together, get 2 ms of a turn: whether some of it is left. If not, the host is
+ * woken for another turn. */
+bool op_in_time(struct op_host *host);
+/* A number below `most`, or 0. */
+uint64_t op_random(struct op_host *host, uint64_t most);
+/* Returns the seed of hash tables whose keys clients choose. */
+uint64_t op_hash_seed(struct op_host *host);
+/* Starts a request to a range, and frees `body`. ERR_NOMEM, also if that has failed; ERR_TOO_LARGE. */
+enum err op_request(struct op_host *host, struct node_request *request, uint16_t range,
+    struct buffer *body) MUST_CHECK;
+
+/* ---- modes of buckets ---- */
+
+/* Return the node's state of directory buckets, and of those without leaders; NULL: no memory. */
+struct own *op_own(struct op_host *host);
+struct leaderless *op_leaderless(struct op_host *host);
+/* The bucket is a directory. */
+bool own_concerns(const struct node *node, uint16_t bucket);
+/* The bucket is of mode gossip: a client sees there what its node has, for one key and for all. */
+bool leaderless_merges(const struct node *node, uint16_t bucket);
+/* Counts the keys of a bucket of any mode in the ranges that this node has; as node_count(). */
+uint64_t op_count_keys(struct op_host *host, uint16_t bucket);
+/* ---- cursors of SCAN (cluster/call/cursor.c) ---- */
+
+/* Remembers the place and returns its cursor, never 0; 0: no memory. */
+uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_position *position);
+/* False: no such cursor (any more), or of another bucket. */
+bool cursor_find(
+    struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out);
+void cursors_close(struct op_host *host);
+
+#endif

@@ -1,0 +1,168 @@
+#include "cluster/call/waiter.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+
+void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op_host *host,
+    struct op_client *client)
+{
+    ASSERT(waiter->kind == NULL);
+    ASSERT_IF(client != NULL, client->host == host && client->door != NULL);
+    *waiter = (struct waiter){.kind = kind, .host = host, .client = client};
+    /* those of clients are ended first: they may own some of the node's */
+    (client != NULL ? list_prepend : list_append)(&host->waiters, &waiter->of_host);
+    if (client != NULL) list_append(&client->waiters, &waiter->of_client);
+}
+
+void *waiter_new(
+    const struct waiter_kind *kind, size_t size, struct op_host *host, struct op_client *client)
+{
+    ASSERT(size >= sizeof(struct waiter));
+    struct waiter *waiter = calloc(1, size);
+    if (waiter == NULL) return NULL;
+    waiter_add(waiter, kind, host, client);
+    waiter->allocated = true;
+    return waiter;
+}
+
+void waiter_end(struct waiter *waiter)
+{
+    const struct waiter_kind *kind = waiter->kind;
+    if (kind == NULL) return;
+    waiter->kind = NULL;
+    list_remove(&waiter->of_host);
+    list_remove(&waiter->of_client);
+    list_remove(&waiter->asleep);
+    if (kind->end != NULL) kind->end(waiter);
+    if (waiter->allocated) free(waiter);
+}
+
+/* ---- sleeping ---- */
+
+void waiter_sleep(struct waiter *waiter, uint64_t deadline_ns, uint64_t awaits)
+{
+    struct op_host *host = waiter->host;
+    ASSERT(waiter->kind != NULL && waiter->kind->wake != NULL);
+    waiter->deadline_ns = deadline_ns;
+    waiter->awaits = awaits;
+    list_remove(&waiter->asleep);
+    list_append(&host->sleepers, &waiter->asleep);
+    if (deadline_ns < host->sleepers_due_ns) host->sleepers_due_ns = deadline_ns;
+}
+
+/* Thousands may sleep, and the host has thousands of turns a second: they are looked at only when one can be due. */
+void waiters_turn(struct op_host *host)
+{
+    if (host->sleepers.count == 0) return;
+    uint64_t now_ns = host->turn_ns(host->ctx);
+    uint64_t table = node_table_version(host->node);
+    bool changed = table != host->table_seen;
+    if (!changed && now_ns < host->sleepers_due_ns) return;
+    struct list due = {0};
+    host->table_seen = table;
+    host->sleepers_due_ns = UINT64_MAX;
+    LIST_EACH (&host->sleepers, struct waiter, asleep, waiter) {
+        if (waiter->deadline_ns <= now_ns || (changed && waiter->awaits == AWAITS_TABLE)) {
+            list_remove(&waiter->asleep);
+            list_append(&due, &waiter->asleep);
+        } else if (waiter->deadline_ns < host->sleepers_due_ns) {
+            host->sleepers_due_ns = waiter->deadline_ns;
+        }
+    }
+    /* a client that goes on may end any other waiter, which then leaves this list */
+    while (due.first != NULL) {
+        struct waiter *waiter = LIST_HEAD_OF(&due, struct waiter, asleep);
+        list_remove(&waiter->asleep);
+        waiter->kind->wake(waiter);
+    }
+}
+
+/* ---- a command that blocks its client ---- */
+
+void waiter_block(struct call *call, void *waiter, bool started)
+{
+    ASSERT(!call->client->blocked);
+    ASSERT_IF(started, waiter != NULL);
+    call->client->blocked = started;
+    if (started) return;
+    if (waiter != NULL) waiter_end(waiter);
+    reply_no_memory(call);
+}
+
+struct call waiter_call(struct waiter *waiter)
+{
+    struct call call = client_call(waiter->client, NULL, 0, NULL);
+    waiter->answer_at = answer_size(&call.answer);
+    return call;
+}
+
+void waiter_finish(struct waiter *waiter)
+{
+    struct op_client *client = waiter->client;
+    size_t before = waiter->answer_at;
+    waiter_end(waiter);
+    client_relay(client, before);
+    client_unblock(client);
+}
+
+void waiter_fail(struct waiter *waiter, const struct answer_failure *failure)
+{
+    struct call call = waiter_call(waiter);
+    if (failure == NULL) {
+        reply_no_memory(&call);
+    } else {
+        answer_error(&call.answer, failure->error, "%s", failure->text);
+    }
+    waiter_finish(waiter);
+}
+
+void client_relay(struct op_client *client, size_t before)
+{
+    client->host->relayed(client->host->ctx, client, client->out, before);
+    client->door->answered(client, before, 0);
+}
+
+void client_unblock(struct op_client *client)
+{
+    ASSERT(client->blocked);
+    client->blocked = false;
+    client->door->resume(client);
+}
+
+/* ---- all of a client, and of a node ---- */
+
+size_t client_waiter_bytes(const struct op_client *client)
+{
+    size_t bytes = 0;
+    LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
+        if (waiter->kind->bytes != NULL) bytes += waiter->kind->bytes(waiter);
+    }
+    return bytes;
+}
+
+bool client_waits_long(const struct op_client *client)
+{
+    LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
+        if (waiter->kind->is_long) return true;
+    }
+    return false;
+}
+
+void client_end_waiters(struct op_client *client)
+{
+    client->closing = true;
+    while (client->waiters.first != NULL) {
+        waiter_end(LIST_HEAD_OF(&client->waiters, struct waiter, of_client));
+    }
+}
+
+void waiters_close(struct op_host *host)
+{
+    while (host->waiters.first != NULL) {
+        struct waiter *waiter = LIST_HEAD_OF(&host->waiters, struct waiter, of_host);
+        if (waiter->client != NULL) waiter->client->closing = true;
+        waiter_end(waiter);
+    }
+    ASSERT(host->sleepers.count == 0);
+}

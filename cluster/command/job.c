@@ -1,0 +1,306 @@
+#include "cluster/op/job.h"
+#include "cluster/call/waiter.h"
+#include "cluster/command/families.h"
+#include "cluster/op/scatter.h"
+
+/* JOB and its kin. */
+
+/* ---- names ---- */
+
+static bool refuse_unknown(struct call *call)
+{
+    struct bytes name = call->argv[JOB_NAME];
+    answer_error(&call->answer, ANSWER_WRONG, "there is no job '%.*s'",
+        (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
+    return false;
+}
+
+/* The text of the job that is named; false: an error is answered. */
+static bool find_text(struct call *call, struct bytes *text_out)
+{
+    struct value value = {0};
+    enum err err = node_get(call->node, call->view, JOB_TEXT_BUCKET, call->argv[JOB_NAME], &value);
+    if (err == ERR_NOT_FOUND) return refuse_unknown(call);
+    if (err != OK) {
+        answer_error(&call->answer, ANSWER_DAMAGED, "the job cannot be read: %s", err_text(err));
+        return false;
+    }
+    *text_out = value.bytes;
+    return true;
+}
+
+static void run_define(struct call *call)
+{
+    struct bytes name = call->argv[JOB_NAME];
+    struct buffer text = {0};
+    struct job_program *program;
+    struct job_fault fault;
+    if (!job_name_is_legal(name)) {
+        answer_error(&call->answer, ANSWER_WRONG, JOB_NAME_RULE);
+        return;
+    }
+    enum err err = job_plain(call->argv[JOB_NAME + 1], &text, &fault);
+    if (err == OK) err = job_compile(buffer_view(&text), &program, &fault);
+    if (err == OK) {
+        job_program_free(program);
+        if (call_put_hidden(call, JOB_TEXT_BUCKET, name, buffer_view(&text), 0)) reply_ok(call);
+    } else {
+        (void)job_refuse_fault(&call->answer, err, &fault);
+    }
+    buffer_deinit(&text);
+}
+
+static void run_show(struct call *call)
+{
+    struct bytes text;
+    if (find_text(call, &text)) answer_bytes(&call->answer, text);
+}
+
+static void run_drop(struct call *call)
+{
+    struct bytes text;
+    if (!find_text(call, &text)) return;
+    if (call_delete_hidden(call, JOB_TEXT_BUCKET, call->argv[JOB_NAME])) reply_ok(call);
+}
+
+/* ---- running ---- */
+
+static void run_run(struct call *call)
+{
+    struct job_work work;
+    struct buffer result = {0};
+    if (job_work_of(call, &work) && job_perform(call, &work, &result))
+        job_answer(&call->answer, buffer_view(&result));
+    buffer_deinit(&result);
+}
+
+/* ---- JOB WAIT ---- */
+
+/* The range that has the job is asked. It answers when the job has ended or, a while later, that it has not; then it is
+ * asked again. */
+struct job_wait {
+    struct waiter waiter;
+    struct node_request request;
+    bool asking;
+    bool heard; /* that the job still waits */
+    uint64_t until_ns;
+    size_t id_size;
+    uint8_t id[KEY_SIZE_MAX];
+};
+
+static void on_end(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+
+static bool ask(struct job_wait *wait)
+{
+    struct op_host *host = wait->waiter.host;
+    struct bytes id = bytes_of(wait->id, wait->id_size);
+    struct buffer body = {0};
+    /* at first to hear how it stands, however short the wait is */
+    job_put_ask(&body, wait->heard ? JOB_ASK_END : JOB_ASK_STATE, id);
+    wait->request = (struct node_request){.done = on_end, .ctx = wait, .read_only = true};
+    wait->asking = op_request(host, &wait->request, node_range_of(host->node, id), &body) == OK;
+    return wait->asking;
+}
+
+static void on_deadline(struct waiter *waiter)
+{
+    if (!((struct job_wait *)waiter)->heard) return;
+    struct answer answer = waiter_call(waiter).answer;
+    answer_null(&answer);
+    waiter_finish(waiter);
+}
+
+static void on_end(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+{
+    struct job_wait *wait = request->ctx;
+    struct op_host *host = wait->waiter.host;
+    struct forward_reader reader = {.rest = reply};
+    wait->asking = false;
+    if (outcome == NODE_REPLIED && forward_get_u8(&reader) != FORWARD_DONE) {
+        struct answer_failure failure;
+        (void)forward_get_failure(&reader, &failure);
+        waiter_fail(&wait->waiter, &failure);
+        return;
+    }
+    struct bytes record = forward_get_text(&reader);
+    wait->heard = true; /* or there is no leader, and may be one again before the wait is over */
+    if (outcome == NODE_REPLIED && record.size > 0) {
+        struct answer answer = waiter_call(&wait->waiter).answer;
+        job_answer_end(&answer, record);
+        waiter_finish(&wait->waiter);
+    } else if (host->turn_ns(host->ctx) >= wait->until_ns) {
+        on_deadline(&wait->waiter);
+    } else if (!ask(wait)) {
+        waiter_fail(&wait->waiter, NULL);
+    }
+}
+
+static void wait_end(struct waiter *waiter)
+{
+    struct job_wait *wait = (struct job_wait *)waiter;
+    if (wait->asking) node_request_cancel(waiter->host->node, &wait->request);
+}
+
+static void run_wait(struct call *call)
+{
+    enum { WAIT_MAX_MS = 24 * 3600 * 1000 };
+    static const struct waiter_kind waits = {.end = wait_end, .wake = on_deadline, .is_long = true};
+    struct bytes id = call->argv[JOB_NAME];
+    int64_t ms;
+    if (!bytes_integer(call->argv[JOB_NAME + 1], &ms) || ms < 0 || ms > WAIT_MAX_MS) {
+        answer_error(
+            &call->answer, ANSWER_WRONG, "the time to wait is in milliseconds, up to one day");
+        return;
+    }
+    if (id.size > KEY_SIZE_MAX) {
+        answer_error(&call->answer, ANSWER_WRONG, JOB_UNKNOWN);
+        return;
+    }
+    struct job_wait *wait = waiter_new(&waits, sizeof *wait, call->host, call->client);
+    if (wait != NULL) {
+        wait->until_ns = call->host->turn_ns(call->host->ctx) + (uint64_t)ms * 1000000;
+        wait->id_size = id.size;
+        if (id.size > 0) memcpy(wait->id, id.at, id.size);
+        waiter_sleep(&wait->waiter, wait->until_ns, AWAITS_NOTHING);
+    }
+    waiter_block(call, wait, wait != NULL && ask(wait));
+}
+
+/* ---- JOB LIST and JOB NAMES ---- */
+
+struct job_list {
+    struct waiter waiter;
+    struct scatter scatter;
+    enum job_ask what; /* JOB_ASK_LIST or JOB_ASK_NAMES */
+    struct buffer found; /* as it will be answered */
+    uint64_t count;
+};
+
+static void ask_list(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+{
+    (void)slot;
+    job_put_ask(body, CONTAINER_OF(scatter, struct job_list, scatter)->what, bytes_of_text(""));
+}
+
+static bool take_list(
+    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+{
+    struct job_list *list = CONTAINER_OF(scatter, struct job_list, scatter);
+    struct answer found = client_answer(list->waiter.client);
+    found.out = &list->found;
+    (void)slot;
+    while (reader->rest.size > 0 && !reader->failed) {
+        struct bytes id = forward_get_text(reader);
+        enum job_state state = (enum job_state)forward_get_u8(reader);
+        struct bytes name = forward_get_text(reader);
+        list->count++;
+        if (list->what == JOB_ASK_LIST) answer_array(&found, 3);
+        if (list->what == JOB_ASK_LIST) answer_bytes(&found, id);
+        answer_bytes(&found, name);
+        if (list->what == JOB_ASK_LIST) answer_text(&found, job_state_name(state));
+    }
+    if (list->found.failed) reader->failed = true;
+    return true;
+}
+
+static void on_listed(struct scatter *scatter, const struct answer_failure *failure)
+{
+    struct job_list *list = CONTAINER_OF(scatter, struct job_list, scatter);
+    if (failure != NULL) {
+        waiter_fail(&list->waiter, failure);
+        return;
+    }
+    struct call call = waiter_call(&list->waiter);
+    size_t before = answer_size(&call.answer);
+    answer_array(&call.answer, list->count);
+    answer_again(&call.answer, buffer_view(&list->found));
+    if (call_too_long(&call, before)) call_refuse_long(&call, before);
+    waiter_finish(&list->waiter);
+}
+
+static void list_end(struct waiter *waiter)
+{
+    struct job_list *list = (struct job_list *)waiter;
+    scatter_cancel(&list->scatter);
+    buffer_deinit(&list->found);
+}
+
+static void list_jobs(struct call *call, enum job_ask what)
+{
+    static const struct waiter_kind waits = {.end = list_end};
+    struct job_list *list = waiter_new(&waits, sizeof *list, call->host, call->client);
+    if (list != NULL) {
+        list->what = what;
+        list->scatter = (struct scatter){.host = call->host,
+            .first = 1,
+            .last = (uint16_t)node_ranges(call->node),
+            .ask = ask_list,
+            .take = take_list,
+            .done = on_listed};
+    }
+    waiter_block(call, list, list != NULL && scatter_start(&list->scatter) == OK);
+}
+
+static void run_list(struct call *call)
+{
+    list_jobs(call, JOB_ASK_LIST);
+}
+
+static void run_names(struct call *call)
+{
+    list_jobs(call, JOB_ASK_NAMES);
+}
+
+static void run_help(struct call *call)
+{
+    static const char *const lines[] = {"DEFINE <name> <text>",
+        "    Give a program a name, or a name another program.", "DROP <name>",
+        "    Forget a program.", "RUN <name> KEYS <count> <key> ... [ARGS <arg> ...]",
+        "    Run a program over keys of one hash tag: all it writes, or nothing.", "SHOW <name>",
+        "    The text of a program.", "NAMES", "    All programs.",
+        "SUBMIT <name> KEYS <count> <key> ... [ARGS <arg> ...]",
+        "    The same as RUN, but later; its id is told at once.", "RESULT <id>",
+        "    How a submitted job stands: waiting, finished, failed or cancelled, and its result.",
+        "WAIT <id> <ms>", "    The same when it has ended; nothing if that takes longer.",
+        "CANCEL <id>", "    Keep a job that waits from running.", "LIST",
+        "    All submitted jobs with their states and names.",
+        "READ <name> KEYS <count> <key> ... [ARGS <arg> ...]",
+        "    The same as RUN, for a program that only reads.", NULL};
+    reply_help(call, lines);
+}
+
+#define NAMES COMMAND_NAMES | COMMAND_NO_MULTI
+#define NAME NAMES | COMMAND_KEYS
+#define RUNS COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY | COMMAND_JOB
+#define JOB_KEY JOB_NAME + 3 /* behind KEYS and their number */
+
+const struct command commands_job[] = {
+    {"job", -2, 0, 0, 0, 0, NULL, "generic", "1.0.0", "Depends on subcommand",
+        "A container for commands about jobs", "@slow"},
+    {"job|cancel", 3, COMMAND_WRITE | NAME, JOB_NAME, JOB_NAME, 1, job_run_cancel, "generic",
+        "1.0.0", "O(1)", "Keep a job that waits from running", "@write @slow @scripting"},
+    {"job|define", 4, COMMAND_WRITE | NAME, JOB_NAME, JOB_NAME, 1, run_define, "generic", "1.0.0",
+        "O(N) with the length of the text", "Give a program a name", "@write @slow @scripting"},
+    {"job|drop", 3, COMMAND_WRITE | COMMAND_REMOVES | NAME, JOB_NAME, JOB_NAME, 1, run_drop,
+        "generic", "1.0.0", "O(1)", "Forget a program", "@write @slow @scripting"},
+    {"job|help", 2, 0, 0, 0, 0, run_help, "generic", "1.0.0", "O(1)",
+        "Return helpful text about the different subcommands", "@slow @scripting"},
+    {"job|list", 2, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_list, "generic", "1.0.0",
+        "O(N) with the jobs", "All submitted jobs with their states", "@read @slow @scripting"},
+    {"job|names", 2, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_names, "generic", "1.0.0",
+        "O(N) with the programs", "All programs", "@read @slow @scripting"},
+    {"job|read", -5, COMMAND_READ | RUNS, JOB_KEY, JOB_KEY, 1, run_run, "generic", "1.0.0",
+        "That of the program", "Run a program that only reads", "@read @slow @scripting"},
+    {"job|result", 3, COMMAND_READ | NAME, JOB_NAME, JOB_NAME, 1, job_run_result, "generic",
+        "1.0.0", "O(1)", "How a submitted job stands", "@read @slow @scripting"},
+    {"job|run", -5, COMMAND_WRITE | COMMAND_JOB_RUN | RUNS, JOB_KEY, JOB_KEY, 1, run_run, "generic",
+        "1.0.0", "That of the program", "Run a program where its keys are",
+        "@write @slow @scripting"},
+    {"job|show", 3, COMMAND_READ | NAME, JOB_NAME, JOB_NAME, 1, run_show, "generic", "1.0.0",
+        "O(1)", "The text of a program", "@read @slow @scripting"},
+    {"job|submit", -5, COMMAND_WRITE | RUNS, JOB_KEY, JOB_KEY, 1, job_run_submit, "generic",
+        "1.0.0", "O(1)", "Have a program run soon, once", "@write @slow @scripting"},
+    {"job|wait", 4, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_wait, "generic", "1.0.0", "O(1)",
+        "Wait for the end of a submitted job", "@read @blocking @scripting"},
+    {.name = NULL},
+};

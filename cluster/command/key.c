@@ -1,0 +1,243 @@
+#include "cluster/command/families.h"
+
+/* Commands on keys of any type. */
+
+static void run_del(struct call *call)
+{
+    int64_t deleted = 0;
+    for (uint32_t i = 1; i < call->argc; i++) {
+        struct value value;
+        size_t mark = answer_size(&call->answer);
+        enum err found = call_get(call, call->argv[i], &value);
+        /* a damaged value is the one thing left to do with which is deleting it */
+        if (found == ERR_CORRUPT) answer_back(&call->answer, mark);
+        if (found == ERR_NOT_FOUND) continue;
+        if (!call_delete(call, call->argv[i])) return;
+        deleted++;
+    }
+    answer_integer(&call->answer, deleted);
+}
+
+static void run_exists(struct call *call)
+{
+    int64_t count = 0;
+    for (uint32_t i = 1; i < call->argc; i++) {
+        struct value value;
+        enum err found = call_get(call, call->argv[i], &value);
+        if (found == ERR_CORRUPT) return;
+        if (found == OK) count++;
+    }
+    answer_integer(&call->answer, count);
+}
+
+static void run_type(struct call *call)
+{
+    struct value value;
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    const char *type = found != OK ? "none" : value.flags == TYPE_SET ? "set" : "string";
+    answer_status(&call->answer, type);
+}
+
+static void rename_key(struct call *call, bool only_new)
+{
+    struct value value, other;
+    struct bytes from = call->argv[1], to = call->argv[2];
+    enum err found = call_get(call, from, &value);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) {
+        answer_error(&call->answer, ANSWER_WRONG, "no such key");
+        return;
+    }
+    bool done = !bytes_equal(from, to);
+    if (done && only_new) {
+        enum err taken = call_get(call, to, &other);
+        if (taken == ERR_CORRUPT) return;
+        if (taken == OK) done = false;
+    }
+    if (done) {
+        if (!call_put(call, to, value.bytes, value.expires_ms)) return;
+        if (!call_delete(call, from)) return;
+    }
+    if (only_new) {
+        answer_integer(&call->answer, done);
+    } else {
+        reply_ok(call);
+    }
+}
+
+static void run_rename(struct call *call)
+{
+    rename_key(call, false);
+}
+
+static void run_renamenx(struct call *call)
+{
+    rename_key(call, true);
+}
+
+static void run_copy(struct call *call)
+{
+    struct value value, other;
+    bool replace = false;
+    uint16_t source = call->bucket, target = call->bucket;
+    for (uint32_t i = 3; i < call->argc; i++) {
+        if (argument_is(call->argv[i], "replace")) {
+            replace = true;
+        } else if (argument_is(call->argv[i], "db") && i + 1 < call->argc) {
+            int64_t number;
+            if (!integer_argument(call, call->argv[++i], &number)) return;
+            if (!database_number(call, number, &target)) return;
+        } else {
+            reply_syntax_error(call);
+            return;
+        }
+    }
+    if (source != target && call->place != 0) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "NOTINMODE nothing is copied between a directory bucket and others");
+        return;
+    }
+    if (source == target && bytes_equal(call->argv[1], call->argv[2])) {
+        answer_error(&call->answer, ANSWER_WRONG, "source and destination objects are the same");
+        return;
+    }
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    bool copied = found == OK;
+    call->bucket = target;
+    if (copied && !replace) {
+        found = call_get(call, call->argv[2], &other);
+        copied = found == ERR_NOT_FOUND;
+    }
+    if (copied && !call_put(call, call->argv[2], value.bytes, value.expires_ms)) {
+        found = ERR_CORRUPT; /* the error is written */
+    }
+    call->bucket = source;
+    if (found != ERR_CORRUPT) answer_integer(&call->answer, copied);
+}
+
+/* OBJECT. Encodings are Redis's names for what the value looks like; here all are the same bytes. */
+
+static void object_value(struct call *call, void (*show)(struct call *, const struct value *))
+{
+    struct value value;
+    enum err found = call_get(call, call->argv[2], &value);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) {
+        answer_null(&call->answer);
+    } else {
+        show(call, &value);
+    }
+}
+
+static void show_encoding(struct call *call, const struct value *value)
+{
+    enum { EMBEDDED_MAX = 44 };
+    int64_t number;
+    if (bytes_integer(value->bytes, &number)) {
+        answer_text(&call->answer, "int");
+    } else {
+        answer_text(&call->answer, value->bytes.size <= EMBEDDED_MAX ? "embstr" : "raw");
+    }
+}
+
+static void show_frequency(struct call *call, const struct value *value)
+{
+    (void)value;
+    answer_error(&call->answer, ANSWER_WRONG,
+        "An LFU maxmemory policy is not selected, access frequency not tracked. "
+        "Please note that when switching between policies at runtime LRU and LFU "
+        "data will take some time to adjust.");
+}
+
+/* Reads leave no trace here, so a key is never known to be idle. */
+static void show_idle(struct call *call, const struct value *value)
+{
+    (void)value;
+    answer_integer(&call->answer, 0);
+}
+
+static void show_references(struct call *call, const struct value *value)
+{
+    (void)value;
+    answer_integer(&call->answer, 1);
+}
+
+static void run_object_encoding(struct call *call)
+{
+    object_value(call, show_encoding);
+}
+
+static void run_object_freq(struct call *call)
+{
+    object_value(call, show_frequency);
+}
+
+static void run_object_idletime(struct call *call)
+{
+    object_value(call, show_idle);
+}
+
+static void run_object_refcount(struct call *call)
+{
+    object_value(call, show_references);
+}
+
+static void run_object_help(struct call *call)
+{
+    static const char *const lines[] = {
+        "ENCODING <key>",
+        "    Return the kind of internal representation Redis would choose for the value.",
+        "FREQ <key>",
+        "    Access frequencies are not tracked: an error.",
+        "IDLETIME <key>",
+        "    Access times are not tracked: always 0.",
+        "REFCOUNT <key>",
+        "    Return the number of references of the value: always 1.",
+        NULL,
+    };
+    reply_help(call, lines);
+}
+
+#define WRITE COMMAND_WRITE | COMMAND_KEYS | COMMAND_ANY_TYPE
+#define READ COMMAND_READ | COMMAND_KEYS | COMMAND_ANY_TYPE
+#define DELETES COMMAND_REMOVES | COMMAND_DELETES | COMMAND_SPREADS
+#define FAST COMMAND_FAST
+#define KEY_WRITE "@keyspace @write @slow"
+#define KEY_WRITE_FAST "@keyspace @write @fast"
+#define KEY_READ "@keyspace @read @slow"
+#define KEY_READ_FAST "@keyspace @read @fast"
+#define PER_KEY "O(N) where N is the number of keys"
+
+const struct command commands_key[] = {
+    {"copy", -3, WRITE, 1, 2, 1, run_copy, "generic", "6.2.0", "O(size of the value)", "Copy a key",
+        KEY_WRITE},
+    {"del", -2, WRITE | DELETES, 1, -1, 1, run_del, "generic", "1.0.0", PER_KEY, "Delete a key",
+        KEY_WRITE},
+    {"exists", -2, READ | FAST | COMMAND_SPREADS, 1, -1, 1, run_exists, "generic", "1.0.0", PER_KEY,
+        "Determine if a key exists", KEY_READ_FAST},
+    {"object", -2, 0, 0, 0, 0, NULL, "generic", "2.2.3", "Depends on subcommand.",
+        "A container for object introspection commands", "@slow"},
+    {"object|encoding", 3, READ, 2, 2, 1, run_object_encoding, "generic", "2.2.3", "O(1)",
+        "Inspect the internal encoding of an object", KEY_READ},
+    {"object|freq", 3, READ, 2, 2, 1, run_object_freq, "generic", "4.0.0", "O(1)",
+        "Get the logarithmic access frequency counter of an object", KEY_READ},
+    {"object|help", 2, COMMAND_LOADING, 0, 0, 0, run_object_help, "generic", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", "@keyspace @slow"},
+    {"object|idletime", 3, READ, 2, 2, 1, run_object_idletime, "generic", "2.2.3", "O(1)",
+        "Get the time since an object was last accessed", KEY_READ},
+    {"object|refcount", 3, READ, 2, 2, 1, run_object_refcount, "generic", "2.2.3", "O(1)",
+        "Get the number of references to the value of the key", KEY_READ},
+    {"rename", 3, WRITE, 1, 2, 1, run_rename, "generic", "1.0.0", "O(size of the value)",
+        "Rename a key", KEY_WRITE},
+    {"renamenx", 3, WRITE | FAST, 1, 2, 1, run_renamenx, "generic", "1.0.0", "O(size of the value)",
+        "Rename a key, only if the new key does not exist", KEY_WRITE_FAST},
+    {"touch", -2, READ | FAST | COMMAND_SPREADS, 1, -1, 1, run_exists, "generic", "3.2.1", PER_KEY,
+        "Return the number of those of the given keys that exist", KEY_READ_FAST},
+    {"type", 2, READ | FAST, 1, 1, 1, run_type, "generic", "1.0.0", "O(1)",
+        "Determine the type stored at key", KEY_READ_FAST},
+    {"unlink", -2, WRITE | FAST | DELETES, 1, -1, 1, run_del, "generic", "4.0.0", PER_KEY,
+        "Delete a key", KEY_WRITE_FAST},
+    {.name = NULL},
+};

@@ -1,0 +1,23 @@
+#ifndef CLUSTER_OP_ONCE_H
+#define CLUSTER_OP_ONCE_H
+
+#include "cluster/call/call.h"
+
+/* Exactly-once writes, and the hidden keys that a range has for itself. */
+
+extern const struct command commands_once[];
+
+/* Where clients of exactly-once writes are remembered, hidden from every walk. */
+enum { ONCE_BUCKET = NODE_BUCKETS_MAX };
+/* The key in ONCE_BUCKET under which `range` remembers a client of the front door `front` ('r' or 'h': answers differ);
+ * returns its size. */
+enum { ONCE_CLIENT_MAX = 128 };
+size_t once_key(struct op_host *host, uint16_t range, char front, struct bytes client,
+    uint8_t at[KEY_SIZE_MAX]);
+/* Takes such a key apart, of a cluster with any number of ranges: returns the front door; '\0': it is none. */
+char once_front(struct bytes key, struct bytes *client_out);
+/* In the open transaction: `record` was under the key, and `sequence` is answered by `reply` now. False: no room. */
+bool once_keep(struct op_host *host, struct bytes key, struct bytes record, uint64_t sequence,
+    struct bytes reply);
+
+#endif

@@ -1,0 +1,43 @@
+#ifndef CLUSTER_OP_OP_H
+#define CLUSTER_OP_OP_H
+
+#include "cluster/call/call.h"
+
+/* Operations: how a command reaches its keys, and what its answer waits for. A door gives its clients' commands to
+ * op_submit(); the process lets the node's events through to the rest. */
+
+/* ---- for a door (cluster/op/route.c) ---- */
+
+/* Runs the client's next command here or where its keys are led, or queues it (MULTI). Its answer is given now or
+ * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and
+ * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
+bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
+/* Answers with an error in the place of the client's next command. */
+void op_refuse(struct op_client *client, const char *error);
+/* Sends what op_submit() has left for other nodes: after each delivery of commands, so that those which came together
+ * go together. */
+void op_client_flush(struct op_client *client);
+/* Memory that operations hold for it. */
+size_t op_client_bytes(const struct op_client *client);
+/* It is idle: frees what it does not need now. */
+void op_client_trim(struct op_client *client);
+/* It is gone: takes back what is under way and frees all. */
+void op_client_close(struct op_client *client);
+
+/* ---- for the process (cluster/op/turn.c) ---- */
+
+/* Frees what operations keep. */
+void op_close(struct op_host *host);
+/* Goes on with what waits for the node, or for time to pass: in every turn, after node_poll(). */
+void op_turn(struct op_host *host);
+/* All that was written here without a leader is known to others, as far as these can be reached. */
+bool op_has_spread(const struct op_host *host);
+/* As node_config has them. */
+void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key);
+void op_tickets(struct op_host *host);
+void op_told(struct op_host *host, uint16_t from, struct bytes message);
+void op_ending(struct op_host *host);
+bool op_settled(struct op_host *host, uint16_t range);
+bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup);
+
+#endif

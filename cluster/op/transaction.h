@@ -1,0 +1,31 @@
+#ifndef CLUSTER_OP_TRANSACTION_H
+#define CLUSTER_OP_TRANSACTION_H
+
+#include "cluster/call/call.h"
+
+/* MULTI, EXEC and WATCH. */
+
+extern const struct command commands_transaction[];
+
+/* Appends a copy to the client's queue and adds its size to queue_bytes; false: no memory. */
+bool transaction_queue(struct op_client *client, const struct command *command, uint32_t argc,
+    const struct bytes *argv);
+/* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
+void transaction_discard(struct op_client *client);
+/* One of the queued commands has one of the flags. */
+bool transaction_has(const struct op_client *client, uint32_t flags);
+/* A queued command that writes: one that may store, if there is such, else one that removes. NULL: all read. */
+const struct command *transaction_writer(const struct op_client *client);
+/* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */
+uint16_t transaction_bucket_behind(
+    struct node *node, const struct queued_command *queued, uint16_t bucket);
+/* What keeps a transaction from running with several nodes. */
+enum transaction_place { TRANSACTION_SOMEWHERE, TRANSACTION_SPREAD, TRANSACTION_KEYSPACE };
+/* The one range of all queued commands and watched keys, 0 if they have no keys. */
+enum transaction_place transaction_range(
+    struct node *node, const struct op_client *client, uint16_t *range_out);
+/* Why the transaction cannot go on after the command that has just run in it (no room, or the answers since `mark` are
+ * too long); ANSWER_SOUND: it can. */
+enum answer_error transaction_stopped(const struct call *call, size_t mark, const char **text_out);
+
+#endif

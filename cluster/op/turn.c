@@ -1,0 +1,73 @@
+#include <stdlib.h>
+
+#include "cluster/call/waiter.h"
+#include "cluster/call/watch.h"
+#include "cluster/leaderless/leaderless.h"
+#include "cluster/op/execute.h"
+#include "cluster/op/job.h"
+#include "cluster/op/op.h"
+#include "cluster/op/own.h"
+
+/* The events of a node, handed to the parts of operations that wait for them. */
+
+void op_turn(struct op_host *host)
+{
+    waiters_turn(host);
+    if (op_own(host) != NULL) own_turn(host->own, host->turn_ns(host->ctx));
+    if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
+    if (host->clearings.count > 0) clearings_turn(host);
+    job_turn(host);
+}
+
+void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    if (bucket == JOB_WAITING_BUCKET)
+        job_ready(host, range);
+    else if (op_own(host) != NULL)
+        own_due(host->own, range, bucket, key);
+}
+
+void op_told(struct op_host *host, uint16_t from, struct bytes message)
+{
+    if (op_leaderless(host) != NULL) leaderless_told(host->leaderless, from, message);
+}
+
+void op_tickets(struct op_host *host)
+{
+    if (host->leaderless != NULL && leaderless_tickets(host->leaderless)) host->wake(host->ctx);
+}
+
+bool op_has_spread(const struct op_host *host)
+{
+    return host->leaderless == NULL || leaderless_has_spread(host->leaderless);
+}
+
+void op_ending(struct op_host *host)
+{
+    if (host->leaderless != NULL) leaderless_ending(host->leaderless);
+}
+
+bool op_settled(struct op_host *host, uint16_t range)
+{
+    return op_leaderless(host) != NULL && leaderless_settled(host->leaderless, range);
+}
+
+bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
+{
+    return op_leaderless(host) != NULL && leaderless_gathered(host->leaderless, range, backup);
+}
+
+void op_close(struct op_host *host)
+{
+    waiters_close(host);
+    clearings_close(host);
+    leaderless_free(host->leaderless);
+    host->leaderless = NULL;
+    job_close(host);
+    own_free(host->own);
+    host->own = NULL;
+    cursors_close(host);
+    watches_close(host);
+    free(host->once_tags);
+    host->once_tags = NULL;
+}
