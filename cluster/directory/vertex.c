@@ -109,11 +109,11 @@ static void hand_on(struct directory_vertex *vertex, const struct directory_out 
     out->send(out->ctx, &token);
 }
 
-static void join(struct directory_vertex *vertex, const struct directory_out *out)
+static void tell_home(const struct directory_vertex *vertex, enum directory_type type,
+    const struct directory_out *out)
 {
     struct directory_message message = {
-        .type = DIRECTORY_JOIN, .from = vertex->self, .to = vertex->home, .epoch = vertex->epoch};
-    vertex->phase = DIRECTORY_FROZEN;
+        .type = (uint8_t)type, .from = vertex->self, .to = vertex->home, .epoch = vertex->epoch};
     out->send(out->ctx, &message);
 }
 
@@ -144,7 +144,10 @@ static void settle(struct directory_vertex *vertex, const struct directory_setti
     const struct directory_out *out)
 {
     for (;;) {
-        if (vertex->late > 0 && vertex->phase == DIRECTORY_OUT) join(vertex, out);
+        if (vertex->late > 0 && vertex->phase == DIRECTORY_OUT) {
+            vertex->phase = DIRECTORY_FROZEN;
+            tell_home(vertex, DIRECTORY_JOIN, out);
+        }
         if (vertex->late > 0) take_turn(vertex, out);
         if (!vertex->owns || vertex->held || vertex->closed) return;
         struct directory_turn *turn = &vertex->turns[0];
@@ -259,13 +262,6 @@ static uint32_t end_turns(struct directory_vertex *vertex)
     return clients;
 }
 
-static void answer_done(const struct directory_vertex *vertex, const struct directory_out *out)
-{
-    struct directory_message done = {
-        .type = DIRECTORY_DONE, .from = vertex->self, .to = vertex->home, .epoch = vertex->epoch};
-    out->send(out->ctx, &done);
-}
-
 static bool is_queued(
     const struct directory_vertex *vertex, const struct directory_message *install)
 {
@@ -358,12 +354,12 @@ void directory_step(struct directory_vertex *vertex, const struct directory_sett
     case DIRECTORY_INSTALL:
         if (!frozen || message->epoch != vertex->epoch) return;
         on_install(vertex, message);
-        answer_done(vertex, out);
+        tell_home(vertex, DIRECTORY_DONE, out);
         break;
     case DIRECTORY_ATTACH:
         if (!frozen || message->epoch < vertex->epoch) return;
         on_attach(vertex, message);
-        answer_done(vertex, out);
+        tell_home(vertex, DIRECTORY_DONE, out);
         break;
     case DIRECTORY_THAW:
         if (vertex->phase != DIRECTORY_INSTALLED || message->epoch != vertex->epoch) return;

@@ -103,9 +103,9 @@ uint32_t near_entrance(void *ctx, const struct directory_home *home, uint32_t ve
 /* Something that people may want to see later. */
 void own_note_event(
     const struct step *step, enum own_event_kind kind, uint16_t to, uint64_t number);
-/* The execution is one of OWN_SHOW and what follows it. */
-void own_show(struct own *own, enum own_ask what, const struct own_object *object,
-    struct node_execution *execution);
+/* The execution is one of OWN_SHOW and what follows it. After an error nothing is answered yet. */
+enum err own_show(struct own *own, enum own_ask what, const struct own_object *object,
+    struct node_execution *execution) MUST_CHECK;
 
 /* ---- own.c ---- */
 

@@ -303,14 +303,16 @@ bool own_execute(struct own *own, struct forward_reader *reader, struct node_exe
     if (asked.what < OWN_SHOW) asked.id = forward_get_u64(reader);
     if (asked.what == OWN_ACQUIRE || asked.what == OWN_RENEW)
         asked.ttl_ms = forward_get_u32(reader);
+    enum err err = OK;
     if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_MAX)
         forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is no directory");
     else if (asked.what >= OWN_SHOW)
-        own_show(own, asked.what, &asked.object, execution);
+        err = own_show(own, asked.what, &asked.object, execution);
     else if (asked.what == OWN_CHECK)
         check(own, &asked, execution);
     else
         done = run_change(own, &asked, execution);
+    if (err != OK) forward_put_failure(execution->reply, ANSWER_DAMAGED, err_text(err));
     if (done && execution->ticket == 0)
         execution->ticket = node_read_ticket(own->node, execution->range, NODE_PENDING);
     return done;

@@ -54,7 +54,7 @@ static bool find_held(void *ctx, struct bytes key, const struct value *value)
     return !search->any;
 }
 
-static void search_held(
+static enum err search_held(
     struct own *own, const struct own_object *object, struct node_execution *execution)
 {
     enum { LOOKED_AT = 10000 };
@@ -62,37 +62,28 @@ static void search_held(
     struct node_position position = {.only_range = execution->range};
     if (object->tag.size > 0) position = node_position_behind(execution->range, object->tag);
     bool done = false;
-    enum err err =
-        node_walk(own->node, NODE_PENDING, (uint16_t)(NODE_VERTEX_BUCKETS + object->bucket),
-            &position, LOOKED_AT, &done, find_held, &search);
-    if (err != OK) {
-        forward_put_failure(execution->reply, ANSWER_DAMAGED, err_text(err));
-    } else {
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u8(execution->reply, search.any);
-        forward_put_u8(execution->reply, done);
-        forward_put_text(execution->reply, bytes_of(position.key, position.key_size));
-    }
+    TRY(node_walk(own->node, NODE_PENDING, (uint16_t)(NODE_VERTEX_BUCKETS + object->bucket),
+        &position, LOOKED_AT, &done, find_held, &search));
+    forward_put_u8(execution->reply, FORWARD_DONE);
+    forward_put_u8(execution->reply, search.any);
+    forward_put_u8(execution->reply, done);
+    forward_put_text(execution->reply, bytes_of(position.key, position.key_size));
+    return OK;
 }
 
-void own_show(struct own *own, enum own_ask what, const struct own_object *object,
+enum err own_show(struct own *own, enum own_ask what, const struct own_object *object,
     struct node_execution *execution)
 {
     ASSERT(what >= OWN_SHOW);
-    if (what == OWN_FIND_HELD) {
-        search_held(own, object, execution);
-        return;
-    }
+    if (what == OWN_FIND_HELD) return search_held(own, object, execution);
     struct value value;
     bool home = what == OWN_SHOW_HOME;
     uint16_t bucket = (uint16_t)((home ? NODE_HOME_BUCKETS : NODE_VERTEX_BUCKETS) + object->bucket);
     enum err err =
         node_get_in(own->node, NODE_PENDING, execution->range, bucket, object->tag, &value);
-    if (err != OK && err != ERR_NOT_FOUND) {
-        forward_put_failure(execution->reply, ANSWER_DAMAGED, err_text(err));
-        return;
-    }
+    if (err != OK && err != ERR_NOT_FOUND) return err;
     forward_put_u8(execution->reply, FORWARD_DONE);
     forward_put_text(execution->reply, err == OK ? value.bytes : bytes_of("", 0));
     if (!home) put_events(own, execution->range, object, execution->reply);
+    return OK;
 }
