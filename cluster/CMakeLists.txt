@@ -17,7 +17,7 @@ layer(cluster_node
   SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/request.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
-layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c USES base)
+layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c USES base)
 layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c own/check.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
@@ -28,10 +28,10 @@ layer(cluster_call
   USES cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
-    op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/entry.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
-    op/bucket.c op/bucket_request.c op/leaderless.c op/leaderless_entry.c op/own.c op/own_request.c op/own_view.c
+    op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
+    op/bucket.c op/bucket_request.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_later.c op/job_queue.c op/job_ask.c
   USES cluster_jobs cluster_call)
 layer(cluster_command
-  SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c
+  SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
   USES cluster_op)

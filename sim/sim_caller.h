@@ -1,7 +1,7 @@
 #ifndef SIM_SIM_CALLER_H
 #define SIM_SIM_CALLER_H
 
-#include "cluster/op/entry.h"
+#include "cluster/codec/versioned.h"
 #include "cluster/op/page.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
@@ -28,7 +28,7 @@ enum part_kind {
     PART_EXEC, /* it has those to all operations from `first` on */
     PART_ONCE, /* as PART_OPERATION, but it is sent again until the outcome is known */
     PART_ECHO, /* it was answered before: the answer is the same, and nothing happens */
-    PART_ENTRY, /* an operation that goes through cluster/op/entry.h */
+    PART_ENTRY, /* an operation that goes through cluster/codec/versioned.h */
     PART_PAGE, /* keys and values in their order */
     PART_KEYS, /* the answers to commands about all keys */
     PART_SCAN,
@@ -57,7 +57,8 @@ struct once {
 
 /* An operation that is asked for by versions, as over HTTP. */
 struct asked_entry {
-    struct entry_request request; /* first */
+    struct op_client client; /* first */
+    struct buffer out;
     struct caller *caller;
     const struct operation *operation;
     enum {
@@ -68,8 +69,8 @@ struct asked_entry {
         ASKED_TOLD
     } state;
     ticket_t ticket;
-    enum node_outcome outcome;
-    uint16_t status;
+    enum answer_error error;
+    enum versioned_result result;
     uint64_t version;
     history_value value;
 };

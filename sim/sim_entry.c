@@ -8,85 +8,88 @@
 
 /* ---- one key ---- */
 
-static void tell(struct asked_entry *entry, enum node_outcome outcome)
+static void look_at_ticket(struct asked_entry *entry)
 {
-    entry->outcome = outcome;
+    struct node *node = entry->client.host->node;
+    enum ticket_state state = entry->ticket == 0 ? TICKET_DONE : node_ticket(node, entry->ticket);
+    if (state == TICKET_WAITING) return;
+    if (state != TICKET_DONE)
+        entry->error = state == TICKET_UNKNOWN ? ANSWER_UNKNOWN : ANSWER_UNAVAILABLE;
     entry->state = ASKED_TOLD;
     entry->caller->workload->cluster->machines[entry->caller->machine].has_answers = true;
 }
 
-/* The answer borrows. */
-static void keep(struct asked_entry *entry, const struct forward_answer *answer)
+static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
 {
-    entry->status = answer->status;
-    entry->version = answer->version;
+    struct asked_entry *entry = (struct asked_entry *)client;
+    struct versioned_answer answer = versioned_get_answer(buffer_view(&entry->out));
+    ASSERT(before == 0 && entry->state == ASKED_ELSEWHERE);
+    entry->error = answer.error;
+    entry->result = answer.result;
+    entry->version = answer.version;
     entry->value = HISTORY_NONE;
-    if (answer->status == 200)
-        entry->value = history_intern(&entry->caller->workload->history, answer->body);
+    if (answer.error == ANSWER_SOUND && answer.result == VERSIONED_FOUND)
+        entry->value = history_intern(&entry->caller->workload->history, answer.text);
+    buffer_deinit(&entry->out);
+    entry->ticket = ticket;
+    entry->state = ASKED_HELD;
+    look_at_ticket(entry);
 }
 
-static void on_done(
-    struct entry_request *request, enum node_outcome outcome, const struct forward_answer *answer)
+static void on_resume(struct op_client *client)
 {
-    struct asked_entry *entry = (struct asked_entry *)(void *)request;
-    if (outcome == NODE_REPLIED) keep(entry, answer);
-    tell(entry, outcome);
+    (void)client; /* it has one command */
 }
 
-static void look_at_ticket(struct asked_entry *entry)
+static void close_entry(struct asked_entry *entry)
 {
-    struct node *node = entry->request.host->node;
-    enum ticket_state state = entry->ticket == 0 ? TICKET_DONE : node_ticket(node, entry->ticket);
-    if (state == TICKET_WAITING) return;
-    tell(entry,
-        state == TICKET_DONE          ? NODE_REPLIED
-            : state == TICKET_UNKNOWN ? NODE_UNKNOWN
-                                      : NODE_UNAVAILABLE);
+    if (entry->state != ASKED_NOTHING) op_client_close(&entry->client);
+    buffer_deinit(&entry->out);
+    entry->state = ASKED_NOTHING;
 }
 
-static struct forward_key key_of(
+static struct versioned_request request_of(
     const struct history *history, const struct operation *operation, struct bytes version)
 {
     bool compares = operation->kind == HISTORY_CAS;
-    struct forward_key key = {.method = FORWARD_PUT,
+    struct versioned_request request = {.method = VERSIONED_PUT,
         .key = bytes_of_text(operation->keys[0]),
-        .has_if_match = compares,
-        .if_match = compares ? version : (struct bytes){0},
-        .has_if_none_match = operation->kind == HISTORY_SETNX,
-        .if_none_match = bytes_of_text("*"),
+        .if_match = versioned_condition(compares, version),
+        .if_none_match = versioned_condition(operation->kind == HISTORY_SETNX, bytes_of_text("*")),
         .sequence = operation->sequence};
-    if (operation->sequence > 0) key.client = bytes_of_text(operation->client);
-    if (operation->kind == HISTORY_GET) key.method = FORWARD_GET;
+    if (operation->sequence > 0) request.client = bytes_of_text(operation->client);
+    if (operation->kind == HISTORY_GET) request.method = VERSIONED_GET;
     if (operation->kind == HISTORY_DEL || (compares && operation->arguments[0] == HISTORY_NONE))
-        key.method = FORWARD_DELETE;
-    if (key.method == FORWARD_PUT) key.body = history_bytes(history, operation->arguments[0]);
-    return key;
+        request.method = VERSIONED_DELETE;
+    if (request.method == VERSIONED_PUT)
+        request.value = history_bytes(history, operation->arguments[0]);
+    return request;
 }
 
 static void start(struct machine *machine, struct asked_entry *entry)
 {
+    static const struct op_door door = {.answered = on_answered, .resume = on_resume};
     char version[32];
-    struct forward_answer answer;
     const struct operation *operation = entry->operation;
     snprintf(version, sizeof version, "\"%llu\"", (unsigned long long)operation->version);
-    struct forward_key key =
-        key_of(&entry->caller->workload->history, operation, bytes_of_text(version));
-    entry->request = (struct entry_request){.host = &machine->op, .done = on_done};
-    switch (entry_start(&entry->request, &key, false, &answer, &entry->ticket)) {
-    case ENTRY_ANSWERED:
-        keep(entry, &answer);
-        entry->state = ASKED_HELD;
-        look_at_ticket(entry);
-        return;
-    case ENTRY_ASKED:
-        entry->state = ASKED_ELSEWHERE;
-        return;
-    case ENTRY_AGAIN:
-        entry->state = ASKED_LACKS_ROOM;
-        machine->lacks_room = true;
-        return;
-    }
-    UNREACHABLE();
+    struct versioned_request request =
+        request_of(&entry->caller->workload->history, operation, bytes_of_text(version));
+    struct versioned_arguments arguments;
+    size_t size = 0;
+    versioned_put_request(&request, &arguments);
+    for (uint32_t i = 0; i < arguments.argc; i++)
+        size += arguments.argv[i].size;
+    entry->client = (struct op_client){.host = &machine->op,
+        .door = &door,
+        .out = &entry->out,
+        .dialect = RESP_VERSIONED,
+        .address = "simulated",
+        .name = "simulated",
+        .known = true};
+    entry->state = ASKED_ELSEWHERE;
+    if (op_submit(&entry->client, arguments.argc, arguments.argv, size)) return;
+    entry->state = ASKED_LACKS_ROOM;
+    machine->lacks_room = true;
 }
 
 /* What an answer says about the key. */
@@ -95,38 +98,46 @@ static enum history_outcome outcome_of(struct asked_entry *entry, struct operati
     struct caller *caller = entry->caller;
     struct sim_cluster *cluster = caller->workload->cluster;
     uint8_t kind = entry->operation->kind;
-    if (entry->outcome != NODE_REPLIED)
-        return entry->outcome == NODE_UNKNOWN ? HISTORY_UNKNOWN : HISTORY_FAILED;
     result->results[0] = entry->value;
-    switch (entry->status) {
-    case 200:
-        if (kind == HISTORY_GET) return HISTORY_OK;
-        break;
-    case 201:
-    case 204:
-        result->answer = 1;
-        if (kind != HISTORY_GET && !(entry->status == 204 && kind == HISTORY_SETNX))
-            return HISTORY_OK;
-        break;
-    case 404:
-        if (kind == HISTORY_GET || kind == HISTORY_DEL) return HISTORY_OK;
-        if (kind == HISTORY_CAS) return HISTORY_FAILED;
-        break;
-    case 412:
-        if (kind == HISTORY_SETNX) return HISTORY_OK;
-        if (kind == HISTORY_CAS) return HISTORY_FAILED;
-        break;
-    case 507:
+    switch (entry->error) {
+    case ANSWER_UNKNOWN:
+        return HISTORY_UNKNOWN;
+    case ANSWER_NO_ROOM:
         cluster->result->seen[SIM_SEEN_NO_ROOM]++;
         return HISTORY_FAILED;
-    case 500: /* damage */
-    case 503:
+    case ANSWER_DAMAGED:
+    case ANSWER_FAILED:
+    case ANSWER_UNAVAILABLE:
         return HISTORY_FAILED;
     default:
         break;
     }
-    sim_cluster_violation(cluster, "m%u answers a request for %s with status %u", caller->machine,
-        entry->operation->keys[0], entry->status);
+    enum versioned_result what = entry->error == ANSWER_SOUND ? entry->result : VERSIONED_UNCHANGED;
+    switch (what) {
+    case VERSIONED_FOUND:
+        if (kind == HISTORY_GET) return HISTORY_OK;
+        break;
+    case VERSIONED_CREATED:
+    case VERSIONED_DONE:
+        result->answer = 1;
+        if (kind != HISTORY_GET && !(what == VERSIONED_DONE && kind == HISTORY_SETNX))
+            return HISTORY_OK;
+        break;
+    case VERSIONED_ABSENT:
+        if (kind == HISTORY_GET || kind == HISTORY_DEL) return HISTORY_OK;
+        if (kind == HISTORY_CAS) return HISTORY_FAILED;
+        break;
+    case VERSIONED_OTHER_VERSION:
+    case VERSIONED_EXISTS:
+    case VERSIONED_UNMET:
+        if (kind == HISTORY_SETNX) return HISTORY_OK;
+        if (kind == HISTORY_CAS) return HISTORY_FAILED;
+        break;
+    case VERSIONED_UNCHANGED: /* none of them asks for that */
+        break;
+    }
+    sim_cluster_violation(cluster, "m%u answers a request for %s with %s, result %u",
+        caller->machine, entry->operation->keys[0], answer_own_word(entry->error), entry->result);
     return HISTORY_FAILED;
 }
 
@@ -144,10 +155,12 @@ static void take(struct asked_entry *entry)
         caller_note_once(caller, outcome, &result);
     else
         caller_note(caller, operation, outcome, &result);
-    entry->state = ASKED_NOTHING;
+    close_entry(entry);
     /* only these may have any value */
     bool general = operation->keys[0][0] == 'g';
-    if (!general || outcome != HISTORY_OK || entry->version == 0 || entry->status == 412) return;
+    if (!general || outcome != HISTORY_OK || entry->version == 0 ||
+        entry->result > VERSIONED_ABSENT)
+        return;
     caller->seen = *operation;
     caller->seen.version = entry->version;
     caller->seen.expected = writes ? operation->arguments[0] : entry->value;
@@ -305,10 +318,8 @@ void entries_take(struct caller *caller)
 void entries_cancel(struct caller *caller)
 {
     if (!concerned(caller)) return;
-    for (uint32_t i = 0; i < caller->part_count; i++) {
-        if (caller->entries[i].state == ASKED_ELSEWHERE) entry_cancel(&caller->entries[i].request);
-        caller->entries[i].state = ASKED_NOTHING;
-    }
+    for (uint32_t i = 0; i < caller->part_count; i++)
+        close_entry(&caller->entries[i]);
     page_free(caller->page.page);
     caller->page = (struct asked_page){0};
 }

@@ -28,19 +28,24 @@ void count_lookup(struct call *call, enum err found)
     }
 }
 
+enum err call_look(struct call *call, struct bytes key, struct value *value_out)
+{
+    ASSERT(key.size <= KEY_SIZE_MAX);
+    if (call->staged != NULL) return staged_get(call, key, value_out);
+    return node_get_in(call->node, call->view, range_of(call, key), call->bucket, key, value_out);
+}
+
 enum err call_get(struct call *call, struct bytes key, struct value *value_out)
 {
-    enum err err = call->staged != NULL
-        ? staged_get(call, key, value_out)
-        : node_get_in(call->node, call->view, range_of(call, key), call->bucket, key, value_out);
-    if (command_has(call->command, COMMAND_READ)) count_lookup(call, err);
-    if (err == OK || err == ERR_NOT_FOUND) return err;
-    if (call->staged != NULL) return ERR_CORRUPT; /* it has said why */
-    if (err == ERR_CORRUPT) {
-        answer_error(
-            &call->answer, ANSWER_DAMAGED, "the stored value is damaged: it fails its checksum");
+    enum err err = call_look(call, key, value_out);
+    bool typed =
+        err == OK && value_out->flags == TYPE_SET && !command_has(call->command, COMMAND_ANY_TYPE);
+    if (command_has(call->command, COMMAND_READ)) count_lookup(call, typed ? ERR_CORRUPT : err);
+    if ((err == OK && !typed) || err == ERR_NOT_FOUND) return err;
+    if (typed) {
+        answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
     } else {
-        answer_error(&call->answer, ANSWER_DAMAGED, "the value cannot be read: %s", err_text(err));
+        reply_unreadable(call, err);
     }
     return ERR_CORRUPT;
 }
@@ -64,7 +69,7 @@ static void refuse_no_room(struct call *call, enum err err)
 
 /* Notes a put at the vertex `place`. ERR_TOO_LARGE, ERR_FULL: the value could not travel with the right, because of its
  * size, or because too many keys share their hash tag. */
-enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
+static enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
     size_t size, int64_t expires_ms)
 {
     struct own_object object;
@@ -74,7 +79,7 @@ enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct 
     return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
 }
 
-enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key)
+static enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key)
 {
     struct own_object object;
     (void)own_object_of(bucket, key, &object);
@@ -90,7 +95,7 @@ static uint8_t *put_owned(struct call *call, struct bytes key, size_t size, int6
         : node_put_in(call->node, call->place, call->bucket, key, size, expires_ms);
     if (err == ERR_TOO_LARGE || err == ERR_FULL) {
         call->abort = true;
-        answer_error(&call->answer, err == ERR_FULL ? ANSWER_NO_ROOM : ANSWER_WRONG,
+        answer_error(&call->answer, err == ERR_FULL ? ANSWER_TOO_MANY_KEYS : ANSWER_TOO_LARGE,
             err == ERR_FULL
                 ? "no more than %d keys of a directory bucket share a hash tag"
                 : "string exceeds maximum allowed size (%d bytes in a directory bucket, "
@@ -110,7 +115,7 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
     enum err err = size <= ASKED_FOR ? OK : node_admit(call->node, size);
     uint8_t *at = NULL;
     if (call->staged != NULL && size > LEADERLESS_VALUE_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
             "string exceeds maximum allowed size (%d bytes in a bucket without leaders)",
             (int)LEADERLESS_VALUE_MAX);
         return NULL;
@@ -165,7 +170,7 @@ bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
 bool value_fits(struct call *call, uint64_t size)
 {
     if (size <= VALUE_SIZE_MAX) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "string exceeds maximum allowed size (%d bytes)",
+    answer_error(&call->answer, ANSWER_TOO_LARGE, "string exceeds maximum allowed size (%d bytes)",
         (int)VALUE_SIZE_MAX);
     return false;
 }

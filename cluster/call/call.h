@@ -39,6 +39,8 @@ struct call {
 /* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_CORRUPT after answering an error. Keys over KEY_SIZE_MAX
  * were refused already. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
+/* The same, but takes any type, neither counts nor answers, and returns any error as it is. */
+enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
 /* Stores bytes; on lack of room answers an error and returns false. */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
 /* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
@@ -52,12 +54,6 @@ bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key);
 void count_lookup(struct call *call, enum err found);
 /* Checks the size of a value that is put together; false: an error is answered. */
 bool value_fits(struct call *call, uint64_t size);
-
-/* For cluster/op/entry.c. */
-enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
-    size_t size, int64_t expires_ms) MUST_CHECK;
-enum err own_deletes(
-    struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key) MUST_CHECK;
 
 /* ---- arguments and replies (cluster/call/reply.c); false: an error is answered ---- */
 
@@ -73,6 +69,7 @@ void reply_syntax_error(struct call *call);
 void reply_not_integer(struct call *call);
 void reply_wrong_arity(struct call *call);
 void reply_no_memory(struct call *call);
+void reply_unreadable(struct call *call, enum err err);
 /* Answers that there is no room for a write, and has the transaction aborted. */
 void reply_no_room(struct call *call);
 /* Answers the help text of a container: a NULL-terminated list of lines. */
@@ -89,6 +86,8 @@ struct answer client_answer(const struct op_client *client);
 /* Returns a call of the client's, of which range and view are still open. `command` may be NULL. */
 struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
     const struct bytes *argv);
+/* Returns the call's command, or the one behind its FENCE: that decides whether it writes and needs room. */
+const struct command *call_fenced(const struct call *call);
 /* Runs call->command: the one place that counts and times. Neither begins nor commits. */
 void call_run(struct call *call);
 /* Likewise, for an answer that stands by itself: one that is too long becomes an error. */

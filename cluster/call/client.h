@@ -3,6 +3,7 @@
 
 #include "base/list.h"
 #include "cluster/call/command.h"
+#include "cluster/codec/resp_answer.h"
 
 /* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
 
@@ -67,6 +68,7 @@ struct op_client {
     bool blocked; /* its next command has to wait for client_unblock() */
     bool in_flight; /* other nodes evaluate commands for it (cluster/op/pipeline.h) */
     bool takes_stale; /* it reads what this node happens to have */
+    bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
@@ -86,6 +88,12 @@ struct op_client {
     struct client_epoch *epochs; /* of the rights that it has */
     uint16_t place; /* while it runs in a directory bucket: call.place */
 };
+
+/* It gives the versioned commands, one at a time, and no others. */
+static inline bool client_is_versioned(const struct op_client *client)
+{
+    return client->dialect == RESP_VERSIONED;
+}
 
 static inline bool client_is_greedy(const struct op_client *client, uint64_t held)
 {

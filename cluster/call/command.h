@@ -42,6 +42,8 @@ enum command_flags {
     COMMAND_FENCES = 1 << 25, /* if the epoch in its first argument has the right to these */
     COMMAND_JOB = 1 << 26, /* names a job in its argument JOB_NAME */
     COMMAND_JOB_RUN = 1 << 27, /* and runs it now, whatever it does */
+
+    COMMAND_VERSIONED = 1 << 28, /* only for a client_is_versioned(); others do not see the row */
 };
 
 enum { COMMAND_NAME_MAX = 24 };
@@ -73,6 +75,9 @@ const struct command *command_table(uint32_t *count_out);
  * number of arguments. NULL: Redis's error for it (unknown command or subcommand, arity) was answered. */
 const struct command *command_resolve(
     uint32_t argc, const struct bytes *argv, struct answer *answer);
+/* Answers that there is no such command. Returns NULL. */
+const struct command *command_refuse_unknown(
+    uint32_t argc, const struct bytes *argv, struct answer *answer);
 bool command_is_subcommand_of(const struct command *command, const struct command *container);
 bool command_is_top_level(const struct command *command);
 
@@ -94,16 +99,14 @@ bool command_keys_fit(const struct command *command, uint32_t argc, const struct
 /* The one range of all keys; 0: there are none. False: they are in several. */
 bool command_range(struct node *node, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out);
-/* Asks node_admit() or node_admit_removal(), as fits the command. */
+/* Asks node_admit() or node_admit_removal(), as fits the command; OK for one that does not write. */
 enum err command_admit(struct node *node, const struct command *command, size_t size) MUST_CHECK;
 /* What it means that this was not OK, nor ERR_AGAIN. */
 enum answer_error command_refusal(enum err err, const char **text_out);
 /* Compares an argument with a lower-case word, ignoring case. */
 bool argument_is(struct bytes argument, const char *word);
 
-/* Texts of ANSWER_WRONG begin so if the command is not for buckets of this mode. */
-#define NOT_IN_MODE "NOTINMODE "
-
+#define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
 #define KEY_TOO_LONG_TEXT "key is longer than 400 bytes"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"

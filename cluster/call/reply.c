@@ -56,6 +56,16 @@ void reply_no_memory(struct call *call)
     answer_error(&call->answer, ANSWER_FAILED, "out of memory");
 }
 
+void reply_unreadable(struct call *call, enum err err)
+{
+    if (err == ERR_CORRUPT) {
+        answer_error(
+            &call->answer, ANSWER_DAMAGED, "the stored value is damaged: it fails its checksum");
+    } else {
+        answer_error(&call->answer, ANSWER_DAMAGED, "the value cannot be read: %s", err_text(err));
+    }
+}
+
 void reply_no_room(struct call *call)
 {
     call->abort = true;
@@ -98,6 +108,8 @@ bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)
 
 bool call_too_long(const struct call *call, size_t mark)
 {
+    /* a versioned answer has one value, and its door looks for room */
+    if (client_is_versioned(call->client)) return false;
     return answer_size(&call->answer) - mark > call->host->answer_max(call->host->ctx);
 }
 

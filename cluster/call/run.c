@@ -33,6 +33,14 @@ struct call client_call(struct op_client *client, const struct command *command,
     };
 }
 
+const struct command *call_fenced(const struct call *call)
+{
+    uint32_t skipped;
+    if (!command_has(call->command, COMMAND_FENCES)) return call->command;
+    const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
+    return inner != NULL ? inner : call->command;
+}
+
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;

@@ -54,12 +54,8 @@ enum err staged_get(struct call *call, struct bytes key, struct value *value_out
         return OK;
     }
     struct bytes stored = buffer_view(&at->request.record);
-    if (!leaderless_value(stored, node_now_ms(call->node), at->number, value_out)) {
-        return ERR_NOT_FOUND;
-    }
-    if (value_out->flags != TYPE_SET || command_has(call->command, COMMAND_ANY_TYPE)) return OK;
-    answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
-    return ERR_CORRUPT;
+    return leaderless_value(stored, node_now_ms(call->node), at->number, value_out) ? OK
+                                                                                    : ERR_NOT_FOUND;
 }
 
 uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms)

@@ -7,8 +7,6 @@
 /* The keys of a command in a bucket without leaders: the records that were read for it before it runs, and what it has
  * put and deleted, which is written afterwards (cluster/op/leaderless.h). */
 
-#define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
-
 /* A change that follows from the record of the replica that makes it. */
 struct staged_change {
     /* As leaderless_request.change, and sets `result`, which the command answers. */
@@ -46,7 +44,7 @@ struct staged_keys {
 bool staged_add(struct op_host *host, struct staged_keys *staged, struct bytes key, bool only);
 void staged_deinit(struct staged_keys *staged);
 
-/* As call_get(), call_put_begin() and call_delete(), which call these. */
+/* As call_look(), call_put_begin() and call_delete(), which call these. */
 enum err staged_get(struct call *call, struct bytes key, struct value *value_out);
 uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
 bool staged_delete(struct call *call, struct bytes key);

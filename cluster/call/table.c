@@ -96,7 +96,7 @@ static int shown(struct bytes text, size_t most)
 
 #define refuse(answer, ...) ((answer) == NULL ? (void)0 : answer_error(answer, __VA_ARGS__))
 
-static const struct command *refuse_unknown(
+const struct command *command_refuse_unknown(
     uint32_t argc, const struct bytes *argv, struct answer *answer)
 {
     char arguments[192];
@@ -124,8 +124,9 @@ const struct command *command_resolve(
 {
     ASSERT(argc > 0);
     const struct command *command = command_find(argv[0]);
-    if (command == NULL || !command_is_top_level(command))
-        return refuse_unknown(argc, argv, answer);
+    if (command == NULL ||
+        !(command_is_top_level(command) || command_has(command, COMMAND_VERSIONED)))
+        return command_refuse_unknown(argc, argv, answer);
     if (argc > 1 && (command->run == NULL || command_has(command, COMMAND_CONTAINS))) {
         char name[2 * COMMAND_NAME_MAX + 1];
         size_t size = strlen(command->name);
@@ -249,6 +250,7 @@ bool command_keys_fit(const struct command *command, uint32_t argc, const struct
 
 enum err command_admit(struct node *node, const struct command *command, size_t size)
 {
+    if (!command_has(command, COMMAND_WRITE)) return OK;
     bool removes = command_has(command, COMMAND_REMOVES);
     return removes ? node_admit_removal(node, size) : node_admit(node, size);
 }
@@ -262,7 +264,7 @@ enum answer_error command_refusal(enum err err, const char **text_out)
     case ERR_TOO_LARGE:
         *text_out =
             "the command is larger than a log record may be (about 32 MiB); nothing was changed";
-        return ANSWER_WRONG;
+        return ANSWER_TOO_LARGE;
     case ERR_POISONED:
         *text_out = "the log failed; this node is stopping";
         return ANSWER_FAILED;

@@ -11,41 +11,57 @@ struct answer_failure answer_failure_of(enum answer_error error, const char *tex
     return failure;
 }
 
+/* A word that is left out is the one before it. */
+static const struct {
+    const char *word, *exact, *own;
+} words[] = {
+    [ANSWER_SOUND] = {.word = "OK"},
+    [ANSWER_WRONG] = {.word = "ERR"},
+    [ANSWER_DAMAGED] = {.word = "ERR", .exact = "DAMAGED"},
+    [ANSWER_FAILED] = {.word = "ERR", .exact = "FAILED"},
+    [ANSWER_NO_ROOM] = {.word = "OOM"},
+    [ANSWER_AGAIN] = {.word = "TRYAGAIN"},
+    [ANSWER_DISCARDED] = {.word = "EXECABORT"},
+    [ANSWER_SEVERAL_RANGES] = {.word = "CROSSSLOT"},
+    [ANSWER_UNAVAILABLE] = {.word = "CLUSTERDOWN"},
+    [ANSWER_UNKNOWN] = {.word = "UNKNOWN"},
+    [ANSWER_NUMBER_OLD] = {.word = "SEQOLD"},
+    [ANSWER_CLIENT_EXPIRED] = {.word = "SESSIONEXPIRED"},
+    [ANSWER_MOVED] = {.word = "MOVED"},
+    [ANSWER_OWNED] = {.word = "OWNED"},
+    [ANSWER_FENCED] = {.word = "FENCED"},
+    [ANSWER_WRONG_TYPE] = {.word = "WRONGTYPE"},
+    [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
+    [ANSWER_NOT_KNOWN] = {.word = "NOAUTH"},
+    [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},
+    [ANSWER_TOO_LARGE] = {.word = "ERR", .own = "TOOLARGE"},
+    [ANSWER_TOO_MANY_KEYS] = {.word = "OOM", .own = "TOOMANYKEYS"},
+    [ANSWER_TOO_MANY_BUCKETS] = {.word = "ERR", .own = "TOOMANYBUCKETS"},
+    [ANSWER_BAD_KEY] = {.word = "ERR", .own = "BADKEY"},
+    [ANSWER_BAD_CONDITION] = {.word = "ERR", .own = "BADCONDITION"},
+    [ANSWER_BUCKET_GONE] = {.word = "ERR", .own = "BUCKETGONE"},
+};
+
 const char *answer_word(enum answer_error error)
 {
-    static const char *const words[] = {
-        [ANSWER_SOUND] = "OK",
-        [ANSWER_WRONG] = "ERR",
-        [ANSWER_DAMAGED] = "ERR",
-        [ANSWER_FAILED] = "ERR",
-        [ANSWER_NO_ROOM] = "OOM",
-        [ANSWER_AGAIN] = "TRYAGAIN",
-        [ANSWER_DISCARDED] = "EXECABORT",
-        [ANSWER_SEVERAL_RANGES] = "CROSSSLOT",
-        [ANSWER_UNAVAILABLE] = "CLUSTERDOWN",
-        [ANSWER_UNKNOWN] = "UNKNOWN",
-        [ANSWER_NUMBER_OLD] = "SEQOLD",
-        [ANSWER_CLIENT_EXPIRED] = "SESSIONEXPIRED",
-        [ANSWER_MOVED] = "MOVED",
-        [ANSWER_OWNED] = "OWNED",
-        [ANSWER_FENCED] = "FENCED",
-        [ANSWER_WRONG_TYPE] = "WRONGTYPE",
-        [ANSWER_JOB_FAILED] = "JOBFAILED",
-        [ANSWER_NOT_KNOWN] = "NOAUTH",
-    };
-    return words[error];
+    return words[error].word;
 }
 
 const char *answer_exact_word(enum answer_error error)
 {
-    if (error == ANSWER_DAMAGED) return "DAMAGED";
-    return error == ANSWER_FAILED ? "FAILED" : answer_word(error);
+    return words[error].exact != NULL ? words[error].exact : answer_word(error);
+}
+
+const char *answer_own_word(enum answer_error error)
+{
+    return words[error].own != NULL ? words[error].own : answer_exact_word(error);
 }
 
 enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
 {
-    for (enum answer_error error = ANSWER_WRONG; error <= ANSWER_NOT_KNOWN; error++) {
-        struct bytes word = bytes_of_text(answer_exact_word(error));
+    /* backwards: ERR is also the beginning of a later one */
+    for (enum answer_error error = ANSWER_ERROR_LAST; error >= ANSWER_WRONG; error--) {
+        struct bytes word = bytes_of_text(answer_own_word(error));
         if (!bytes_have_prefix(text, word)) continue;
         if (text.size == word.size || text.at[word.size] != ' ') continue;
         *rest_out = bytes_of(text.at + word.size + 1, text.size - word.size - 1);

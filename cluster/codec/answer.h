@@ -28,12 +28,22 @@ enum answer_error {
     ANSWER_WRONG_TYPE, /* the key is of another nature */
     ANSWER_JOB_FAILED, /* a job has ended itself with these words; nothing was changed */
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
+    ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */
+    /* Finer kinds of ANSWER_WRONG and ANSWER_NO_ROOM, which only answer_own_word() tells apart. */
+    ANSWER_TOO_LARGE,
+    ANSWER_TOO_MANY_KEYS, /* with one hash tag, in a directory bucket */
+    ANSWER_TOO_MANY_BUCKETS,
+    ANSWER_BAD_KEY,
+    ANSWER_BAD_CONDITION,
+    ANSWER_BUCKET_GONE,
+    ANSWER_ERROR_LAST = ANSWER_BUCKET_GONE,
 };
 
 /* The word that names it to clients of RESP; nodes tell each other "WORD text". Some share ERR. */
 const char *answer_word(enum answer_error error);
-/* The same, but each has a word of its own: for who does not go by the text. */
+/* The same for doors that read answers: only the finer kinds share a word; and with none shared. */
 const char *answer_exact_word(enum answer_error error);
+const char *answer_own_word(enum answer_error error);
 /* The other way: what "WORD text" means, and where its text begins. An unknown word: ANSWER_WRONG, and all of it. */
 enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out);
 

@@ -69,6 +69,11 @@ static void exact_error(struct buffer *out, enum answer_error error, const char 
     resp_error(out, "%s %s", answer_exact_word(error), text);
 }
 
+static void own_error(struct buffer *out, enum answer_error error, const char *text)
+{
+    resp_error(out, "%s %s", answer_own_word(error), text);
+}
+
 static bool begins(struct bytes answer)
 {
     static const char types[] = "+-:$*_#,(!=%~";
@@ -151,6 +156,7 @@ const struct answer_format *resp_format(int dialect)
         {.null = null_2, .null_array = null_array_2, .map = map_2, .error = error, COMMON},
         {.null = null_3, .null_array = null_array_3, .map = map_3, .error = error, COMMON},
         {.null = null_3, .null_array = null_array_3, .map = map_3, .error = exact_error, COMMON},
+        {.null = null_3, .null_array = null_array_3, .map = map_3, .error = own_error, COMMON},
     };
-    return &formats[dialect == 3 ? 1 : dialect == RESP_EXACT ? 2 : 0];
+    return &formats[dialect >= 3 && dialect <= RESP_VERSIONED ? dialect - 2 : 0];
 }

@@ -3,10 +3,10 @@
 
 #include "cluster/codec/answer.h"
 
-/* Answers of operations as RESP: the dialects are its versions, 2 and 3, and one for doors that read the answers, as
- * HTTP does: as 3, but each error has a word of its own (answer_exact_word()). A node that does not know it answers in
- * version 2, which is read as well. Pure. */
-enum { RESP_EXACT = 4 };
+/* Answers of operations as RESP. The dialects are its versions, 2 and 3, and two for doors that read the answers, as
+ * HTTP does: both are version 3, with answer_exact_word() for any command, and with answer_own_word() for the versioned
+ * ones (cluster/codec/versioned.h). A node that does not know a dialect answers in version 2. Pure. */
+enum { RESP_EXACT = 4, RESP_VERSIONED = 5 };
 const struct answer_format *resp_format(int dialect);
 
 #endif

@@ -171,64 +171,6 @@ bool forward_get_arguments(struct forward_reader *reader, struct forward_argumen
     return true;
 }
 
-/* ---- requests to a key ---- */
-
-enum { HAS_IF_MATCH = 1, HAS_IF_NONE_MATCH = 2 };
-
-void forward_put_key(struct buffer *out, const struct forward_key *key)
-{
-    forward_put_u8(out, (uint8_t)key->method);
-    forward_put_u16(out, key->bucket);
-    forward_put_text(out, key->key);
-    forward_put_u8(out,
-        (uint8_t)((key->has_if_match ? HAS_IF_MATCH : 0) |
-            (key->has_if_none_match ? HAS_IF_NONE_MATCH : 0)));
-    forward_put_text(out, key->if_match);
-    forward_put_text(out, key->if_none_match);
-    forward_put_u64(out, key->ttl_ms);
-    forward_put_text(out, key->client);
-    forward_put_u64(out, key->sequence);
-    forward_put_u64(out, key->fence);
-    forward_put_text(out, key->body);
-}
-
-void forward_get_key(struct forward_reader *reader, struct forward_key *key_out)
-{
-    uint8_t method = forward_get_u8(reader);
-    if (method > FORWARD_DELETE) reader->failed = true;
-    key_out->method = (enum forward_method)method;
-    key_out->bucket = forward_get_u16(reader);
-    key_out->key = forward_get_text(reader);
-    uint8_t has = forward_get_u8(reader);
-    key_out->has_if_match = (has & HAS_IF_MATCH) != 0;
-    key_out->has_if_none_match = (has & HAS_IF_NONE_MATCH) != 0;
-    key_out->if_match = forward_get_text(reader);
-    key_out->if_none_match = forward_get_text(reader);
-    key_out->ttl_ms = forward_get_u64(reader);
-    key_out->client = forward_get_text(reader);
-    key_out->sequence = forward_get_u64(reader);
-    key_out->fence = forward_get_u64(reader);
-    key_out->body = forward_get_text(reader);
-}
-
-void forward_put_answer(struct buffer *out, const struct forward_answer *answer)
-{
-    forward_put_u16(out, answer->status);
-    forward_put_u64(out, answer->version);
-    forward_put_text(out, answer->code);
-    forward_put_text(out, answer->message);
-    forward_put_text(out, answer->body);
-}
-
-void forward_get_answer(struct forward_reader *reader, struct forward_answer *answer_out)
-{
-    answer_out->status = forward_get_u16(reader);
-    answer_out->version = forward_get_u64(reader);
-    answer_out->code = forward_get_text(reader);
-    answer_out->message = forward_get_text(reader);
-    answer_out->body = forward_get_text(reader);
-}
-
 void forward_put_entry(struct buffer *out, const struct forward_entry *entry)
 {
     forward_put_text(out, entry->key);
@@ -243,43 +185,6 @@ void forward_get_entry(struct forward_reader *reader, struct forward_entry *entr
     entry_out->value = forward_get_text(reader);
     entry_out->version = forward_get_u64(reader);
     entry_out->expires_ms = (int64_t)forward_get_u64(reader);
-}
-
-/* ---- conditions ---- */
-
-enum err versions_match(struct bytes list, uint64_t version, bool weak, bool *match_out)
-{
-    list = bytes_trim(list);
-    if (list.size == 1 && list.at[0] == '*') {
-        *match_out = version != 0;
-        return OK;
-    }
-    bool match = false;
-    bool any = false;
-    bool comma = true; /* or the start; members may be empty */
-    while (list.size > 0) {
-        if (list.at[0] == ',') {
-            comma = true;
-            list = bytes_trim(bytes_of(list.at + 1, list.size - 1));
-            continue;
-        }
-        bool is_weak = list.size >= 2 && list.at[0] == 'W' && list.at[1] == '/';
-        if (is_weak) list = bytes_of(list.at + 2, list.size - 2);
-        if (!comma || list.size < 2 || list.at[0] != '"') return ERR_INVALID;
-        const uint8_t *end = memchr(list.at + 1, '"', list.size - 1);
-        if (end == NULL) return ERR_INVALID;
-        struct bytes tag = bytes_of(list.at + 1, (size_t)(end - list.at) - 1);
-        uint64_t value;
-        if (version != 0 && (weak || !is_weak) && bytes_decimal(tag, UINT64_MAX, &value) &&
-            value == version && (tag.size == 1 || tag.at[0] != '0'))
-            match = true;
-        list = bytes_trim(bytes_of(end + 1, list.size - tag.size - 2));
-        any = true;
-        comma = false;
-    }
-    if (!any) return ERR_INVALID;
-    *match_out = match;
-    return OK;
 }
 
 /* ---- exactly once ---- */

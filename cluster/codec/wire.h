@@ -14,7 +14,7 @@
  *   EXEC     u8 resp, u32 n, n * {u16 bucket, u64 version, u64 token, key}, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, then RESP (an error) or n * text (RESP)
  *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token}
- *   KEY      struct forward_key, in order                       -> struct forward_answer, in order
+ *   KEY      cluster/codec/versioned_v1.h
  *   COUNT    u16 bucket                                         -> u8 result, u64
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
  *            u8 type (TYPE_STRING, TYPE_SET) if not all are wanted n * text
@@ -115,44 +115,11 @@ void forward_arguments_deinit(struct forward_arguments *arguments);
 /* At least one. False, and the reader has failed: not there, too many, or no memory. */
 bool forward_get_arguments(struct forward_reader *reader, struct forward_arguments *arguments);
 
-/* A request to one key over HTTP. */
-enum forward_method { FORWARD_GET, FORWARD_PUT, FORWARD_DELETE };
-struct forward_key {
-    enum forward_method method;
-    uint16_t bucket;
-    struct bytes
-        new_bucket; /* not sent: made in the same transaction, by a node alone; empty: `bucket` exists */
-    uint16_t
-        place; /* not sent: the range that has the right to the key of a directory bucket; else 0 */
-    bool all; /* not sent: GET in a bucket of mode gossip asks all replicas */
-    uint64_t fence; /* the epoch that it is to have, in such a bucket; 0: none was said */
-    struct bytes key;
-    bool has_if_match, has_if_none_match;
-    struct bytes if_match, if_none_match;
-    uint64_t ttl_ms; /* 0: none */
-    struct bytes client; /* exactly once; empty: not asked for */
-    uint64_t sequence;
-    struct bytes body;
-};
-struct forward_answer {
-    uint16_t status;
-    uint64_t version; /* 0: none */
-    struct bytes code, message; /* of an error */
-    struct bytes body;
-    uint64_t size; /* 304: of the value that is not sent; between nodes it follows the answer */
-};
 struct forward_entry {
     struct bytes key, value;
     uint64_t version;
     int64_t expires_ms;
 };
-/* Conditions name versions as HTTP's entity tags do: "*", or a list of "version", weak ones as W/"version". True in
- * *match_out: the list has this version (0: the key is absent). `weak`: weak ones count. ERR_INVALID: no such list. */
-enum err versions_match(struct bytes list, uint64_t version, bool weak, bool *match_out) MUST_CHECK;
-void forward_put_key(struct buffer *out, const struct forward_key *key);
-void forward_get_key(struct forward_reader *reader, struct forward_key *key_out);
-void forward_put_answer(struct buffer *out, const struct forward_answer *answer);
-void forward_get_answer(struct forward_reader *reader, struct forward_answer *answer_out);
 void forward_put_entry(struct buffer *out, const struct forward_entry *entry);
 void forward_get_entry(struct forward_reader *reader, struct forward_entry *entry_out);
 

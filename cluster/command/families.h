@@ -13,6 +13,7 @@ extern const struct command commands_key[];
 extern const struct command commands_keyspace[];
 extern const struct command commands_own[];
 extern const struct command commands_string[];
+extern const struct command commands_versioned[];
 
 /* Adds these to the command table, and transactions and exactly once. A second call does nothing. */
 void commands_register(void);

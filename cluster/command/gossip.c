@@ -5,7 +5,7 @@
  * */
 
 static const char not_here[] =
-    NOT_IN_MODE "sets are for buckets of mode gossip, where those of all replicas merge";
+    "sets are for buckets of mode gossip, where those of all replicas merge";
 
 /* ---- counters ---- */
 
@@ -64,7 +64,7 @@ static void run_change(struct call *call, int64_t amount)
         .members = call->argv + 2,
         .count = call->argc - 2};
     if (!staged_change(call, call->argv[1], &change))
-        answer_error(&call->answer, ANSWER_WRONG, "%s", not_here);
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE, "%s", not_here);
 }
 
 static void run_sadd(struct call *call)
@@ -81,7 +81,7 @@ static void run_srem(struct call *call)
 static bool read_set(struct call *call, struct bytes *record_out)
 {
     if (!staged_record(call, call->argv[1], record_out)) {
-        answer_error(&call->answer, ANSWER_WRONG, "%s", not_here);
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE, "%s", not_here);
         return false;
     }
     enum record_type type = record_type(*record_out, node_now_ms(call->node));

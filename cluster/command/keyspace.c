@@ -295,9 +295,9 @@ static void run_flushall(struct call *call)
     for (uint32_t bucket = 0; bucket < count; bucket++) {
         if (leaderless_concerns(call->node, (uint16_t)bucket) &&
             op_count_keys(call->host, (uint16_t)bucket) > 0) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                NOT_IN_MODE "a transaction cannot empty buckets without leaders, and there are "
-                            "some with keys; nothing was changed");
+            answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+                "a transaction cannot empty buckets without leaders, and there are "
+                "some with keys; nothing was changed");
             return;
         }
     }

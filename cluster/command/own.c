@@ -91,9 +91,9 @@ static void on_done(
 static bool object_argument(struct call *call, struct own_object *object_out)
 {
     if (!own_concerns(call->node, call->bucket)) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MODE "there is a right to the keys of a bucket only if it was made with MODE "
-                        "directory");
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "there is a right to the keys of a bucket only if it was made with MODE "
+            "directory");
     } else if (call->argv[1].size > KEY_SIZE_MAX) {
         answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
@@ -284,8 +284,8 @@ static void run_fence(struct call *call)
     struct own_use use;
     const char *text;
     if (call->place == 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MODE "only what is in a bucket of MODE directory has a fence");
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "only what is in a bucket of MODE directory has a fence");
         return;
     }
     enum answer_error error = own_use_of_command(call, &use, &text);

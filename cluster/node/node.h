@@ -290,6 +290,7 @@ enum {
     LEVEL_CLEAR = 2, /* FLUSHDB of a bucket without leaders */
     LEVEL_GROWTH = 2, /* bodies of all messages may grow at their end */
     LEVEL_STOPPING = 2, /* a node that stops says so */
+    LEVEL_VERSIONED = 3, /* versioned commands are forwarded as any other */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);

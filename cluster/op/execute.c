@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/call/watch.h"
-#include "cluster/op/entry.h"
+#include "cluster/codec/versioned_v1.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
@@ -48,12 +48,12 @@ static enum err admit(struct context *context)
 
 static struct call call_of(struct context *context, int version, uint16_t bucket)
 {
-    const struct forward_arguments *arguments = &context->arguments;
+    context->client.dialect = version;
     return (struct call){.host = context->host,
         .client = &context->client,
         .node = context->host->node,
-        .argc = arguments->argc,
-        .argv = arguments->argv,
+        .argc = context->arguments.argc,
+        .argv = context->arguments.argv,
         .answer = {.format = context->host->format(version), .out = context->execution->reply},
         .bucket = bucket,
         .range = context->execution->range,
@@ -88,7 +88,7 @@ static const struct command *resolve(const struct context *context, struct call 
     if (command == NULL) return NULL;
     call->command = command;
     if (state_of(context, call->bucket) != NODE_BUCKET_THERE) {
-        answer_error(&call->answer, ANSWER_WRONG, BUCKET_GONE_TEXT);
+        answer_error(&call->answer, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
     } else if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS) ||
         (command_has(command, COMMAND_IN_MULTI))) {
         answer_error(
@@ -136,13 +136,12 @@ static bool look_at_use(
         own_use_of_command(&call, &context->use, &text) == ANSWER_SOUND;
 }
 
-static bool execute_command(struct context *context, bool only_new)
+/* Runs the command in context->arguments. */
+static bool run_command(struct context *context, int version, uint16_t bucket, bool only_new)
 {
     struct node_execution *execution = context->execution;
-    int version = forward_get_u8(&context->reader);
-    uint16_t bucket = forward_get_u16(&context->reader);
     const struct forward_arguments *arguments = &context->arguments;
-    bool sound = forward_get_arguments(&context->reader, &context->arguments), done;
+    bool sound = !context->reader.failed, done;
     if (sound && state_of(context, bucket) == NODE_BUCKET_UNHEARD) return false;
     context->owned = sound && look_at_use(context, bucket, arguments->argc, arguments->argv);
     struct call call = call_of(context, version, bucket);
@@ -164,7 +163,7 @@ static bool execute_command(struct context *context, bool only_new)
         leave(context);
         return true;
     }
-    enum err err = command_admit(call.node, call.command, execution->body.size);
+    enum err err = command_admit(call.node, call_fenced(&call), execution->body.size);
     if (err == ERR_AGAIN) return false;
     if (err != OK) {
         const char *text;
@@ -174,6 +173,35 @@ static bool execute_command(struct context *context, bool only_new)
     }
     done = call_transact(&call, &execution->ticket);
     if (done) leave(context);
+    return done;
+}
+
+static bool execute_command(struct context *context, bool only_new)
+{
+    int version = forward_get_u8(&context->reader);
+    uint16_t bucket = forward_get_u16(&context->reader);
+    (void)forward_get_arguments(&context->reader, &context->arguments);
+    return run_command(context, version, bucket, only_new);
+}
+
+/* Runs a versioned command that has come in its first form, and answers in that. */
+static bool execute_v1(struct context *context)
+{
+    struct buffer *reply = context->execution->reply, written = {0};
+    struct versioned_request request;
+    struct versioned_arguments arguments;
+    uint16_t bucket = versioned_v1_get_request(&context->reader, &request);
+    versioned_put_request(&request, &arguments);
+    ASSERT(context->arguments.argv == NULL);
+    context->arguments = (struct forward_arguments){.argv = arguments.argv, .argc = arguments.argc};
+    context->execution->reply = &written;
+    bool done = run_command(context, RESP_VERSIONED, bucket, false);
+    context->execution->reply = reply;
+    context->arguments.argv = NULL;
+    struct versioned_answer answer = versioned_get_answer(buffer_view(&written));
+    if (done) versioned_v1_put_answer(reply, &answer);
+    reply->failed = reply->failed || written.failed;
+    buffer_deinit(&written);
     return done;
 }
 
@@ -472,7 +500,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         done = execute_batch(&context);
         break;
     case FORWARD_KEY:
-        done = entry_execute(host, &context.reader, execution);
+        done = execute_v1(&context);
         break;
     case FORWARD_FILL:
         done = fill_execute(host, &context.reader, execution);

@@ -344,8 +344,8 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
         bool all = bucket == ALL_BUCKETS;
         if (all && buckets_made(node) < made) return false;
         if (!all && id == 0) {
-            return execution_fail(execution, ANSWER_WRONG,
-                NOT_IN_MODE "a bucket without leaders is not emptied at once: drop it");
+            return execution_fail(execution, ANSWER_NOT_IN_MODE,
+                "a bucket without leaders is not emptied at once: drop it");
         }
         uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
         if (id != 0 && leaderless_is_used(node) &&

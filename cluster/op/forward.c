@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
+#include "cluster/codec/versioned_v1.h"
 #include "cluster/op/own.h"
 #include "cluster/op/transaction.h"
 
@@ -39,7 +40,7 @@ enum answer_error forward_start_error(enum err err, const char **text_out)
 {
     if (err == ERR_TOO_LARGE) {
         *text_out = "the command is larger than nodes hand to each other; nothing was changed";
-        return ANSWER_WRONG;
+        return ANSWER_TOO_LARGE;
     }
     *text_out = "out of memory";
     return ANSWER_FAILED;
@@ -141,6 +142,11 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
             own_note_loss(forwarded->waiter.client, forwarded->epoch);
         forward_take_answer(answer, reply);
         break;
+    case FORWARD_KEY: {
+        struct versioned_answer value = versioned_v1_get_answer(reply);
+        versioned_put_answer(answer, &value);
+        break;
+    }
     case FORWARD_EXEC:
         take_exec(forwarded->waiter.client, answer, &reader);
         break;
@@ -299,8 +305,25 @@ static void put_command(struct buffer *body, uint64_t epoch, const struct comman
         forward_put_text(body, argv[i]);
 }
 
+/* Sends a versioned command in the form that nodes of before its row know. */
+static void forward_v1(struct call *call)
+{
+    struct versioned_request request;
+    bool sound = versioned_get_request(call->argc, call->argv, &request);
+    ASSERT(sound && request.new_bucket.size == 0);
+    struct forwarded *forwarded = begin(call, FORWARD_KEY);
+    if (forwarded == NULL) return;
+    forwarded->writes = request.method != VERSIONED_GET;
+    versioned_v1_put_request(&forwarded->body, call->bucket, &request);
+    start(call, forwarded);
+}
+
 void forward_command(struct call *call, bool is_new)
 {
+    if (client_is_versioned(call->client) && node_level(call->node) < LEVEL_VERSIONED) {
+        forward_v1(call);
+        return;
+    }
     struct own_use use;
     const char *text;
     uint16_t vertex = call->range;
@@ -310,7 +333,7 @@ void forward_command(struct call *call, bool is_new)
     struct forwarded *forwarded = begin(call, is_new ? FORWARD_NEW_KEY : FORWARD_COMMAND);
     if (forwarded == NULL) return;
     forwarded->vertex = vertex;
-    forwarded->writes = command_has(call->command, COMMAND_WRITE);
+    forwarded->writes = command_has(call_fenced(call), COMMAND_WRITE);
     forward_put_u8(&forwarded->body, (uint8_t)call->client->dialect);
     forward_put_u16(&forwarded->body, call->bucket);
     put_command(&forwarded->body, call->epoch, call->command, call->argc, call->argv);

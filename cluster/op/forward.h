@@ -10,7 +10,7 @@
  * given when it comes. Nothing is ever sent again from here: who asks is told if an outcome is not known. */
 
 /* Each blocks call->client and answers it later; call->range says where. Single commands are for cluster/op/pipeline.h,
- * unless their keys are in a directory bucket. */
+ * unless they are versioned, or their keys are in a directory bucket. */
 void forward_exec(struct call *call);
 /* is_new: the vertex knows nothing of the key. If nobody does, the command is run where the key is at home. */
 void forward_command(struct call *call, bool is_new);

@@ -204,8 +204,8 @@ void job_run_submit(struct call *call)
     struct job_work work;
     uint16_t range;
     if (call->place != 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MODE "jobs are submitted for buckets whose keys stay in one range");
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "jobs are submitted for buckets whose keys stay in one range");
         return;
     }
     if (!job_work_of(call, &work)) return;

@@ -451,9 +451,9 @@ void keyspace_clear(struct call *call)
     bool all = command_has(call->command, COMMAND_ALL_BUCKETS);
     if (!all && leaderless_concerns(call->node, call->bucket) &&
         node_level(call->node) < LEVEL_CLEAR) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MODE "a bucket without leaders cannot be emptied until all nodes run the "
-                        "new version; nothing was changed");
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a bucket without leaders cannot be emptied until all nodes run the "
+            "new version; nothing was changed");
         return;
     }
     struct keyspace_command *command = command_new(call, WORK_CLEAR, bytes_of_text(""));

@@ -4,7 +4,6 @@
 #include "cluster/call/staged.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
-#include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
 
 enum {
@@ -124,6 +123,7 @@ static enum leaderless_kind kind_of(
     bool removes_members = key->change.members != NULL && key->change.amount < 0;
     if (command->writing) return removes_members ? LEADERLESS_REMOVE : LEADERLESS_WRITE;
     if (command_has(command->command, COMMAND_WRITE)) return LEADERLESS_READ_TO_REMOVE;
+    if (command->waiter.client->reads_all) return LEADERLESS_READ_ALL;
     bool stale = command->waiter.client->takes_stale && !op_client_wrote(command->waiter.client);
     return stale ? LEADERLESS_READ_LOCAL : LEADERLESS_READ;
 }
@@ -265,20 +265,23 @@ static struct leaderless_command *command_new(const struct call *call)
 }
 
 /* What a command can be told at once, if it cannot be run here. */
-static const char *refusal_of(const struct call *call)
+static enum answer_error refusal_of(const struct call *call, const char **text_out)
 {
     const struct command *command = call->command;
     uint32_t first, last, step;
-    if (command_has(command, COMMAND_WRAPS))
-        return NOT_IN_MODE "exactly once and fences need a leader: use a bucket of another mode";
-    if (command_has(command, COMMAND_JOB))
-        return NOT_IN_MODE "jobs need a leader: use a bucket of mode leader or directory";
-    if (command_has(command, COMMAND_IN_MULTI))
-        return NOT_IN_MODE "transactions need a leader: use a bucket of mode leader or directory";
-    if (command_keys(command, call->argc, call->argv, &first, &last, &step) &&
-        (last - first) / step >= KEYS_MAX)
-        return "too many keys for a bucket without leaders: it takes 4096";
-    return NULL;
+    if (command_has(command, COMMAND_WRAPS)) {
+        *text_out = "exactly once and fences need a leader: use a bucket of another mode";
+    } else if (command_has(command, COMMAND_JOB)) {
+        *text_out = "jobs need a leader: use a bucket of mode leader or directory";
+    } else if (command_has(command, COMMAND_IN_MULTI)) {
+        *text_out = "transactions need a leader: use a bucket of mode leader or directory";
+    } else {
+        *text_out = "too many keys for a bucket without leaders: it takes 4096";
+        bool many = command_keys(command, call->argc, call->argv, &first, &last, &step) &&
+            (last - first) / step >= KEYS_MAX;
+        return many ? ANSWER_WRONG : ANSWER_SOUND;
+    }
+    return ANSWER_NOT_IN_MODE;
 }
 
 bool leaderless_command_joins(const struct call *call)
@@ -302,26 +305,26 @@ bool leaderless_command_joins(const struct call *call)
     return true;
 }
 
-bool leaderless_command_start(struct call *call, const char **text_out)
+enum answer_error leaderless_command_start(struct call *call, const char **text_out)
 {
     struct op_client *client = call->client;
-    *text_out = refusal_of(call);
-    if (*text_out != NULL) return false;
+    enum answer_error error = refusal_of(call, text_out);
+    if (error != ANSWER_SOUND) return error;
     struct leaderless_command *command =
         op_leaderless(call->host) == NULL ? NULL : command_new(call);
     *text_out = "out of memory";
-    if (command == NULL) return false;
+    if (command == NULL) return ANSWER_FAILED;
     bool blind = !reads_first(call->command);
     if (blind) (void)run(command);
     if (blind && command->staged.reads) {
         waiter_end(&command->waiter);
-        *text_out = NOT_IN_MODE "what this command writes depends on what the key has, and that "
-                                "needs a leader: use a bucket of mode leader or directory";
-        return false;
+        *text_out = "what this command writes depends on what the key has, and that "
+                    "needs a leader: use a bucket of mode leader or directory";
+        return ANSWER_NOT_IN_MODE;
     }
     if (!pipeline_reserve(client, call->size, &command->place)) {
         waiter_end(&command->waiter);
-        return false;
+        return ANSWER_FAILED;
     }
     if (!blind) {
         if (!start_some(command)) go_on(command);
@@ -334,5 +337,5 @@ bool leaderless_command_start(struct call *call, const char **text_out)
         else
             finish(command);
     }
-    return true;
+    return ANSWER_SOUND;
 }

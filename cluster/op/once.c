@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/wire.h"
+#include "cluster/codec/versioned_v1.h"
 
 /* Exactly-once writes: DURAMEN.ONCE client sequence command ...
  *
@@ -69,30 +69,45 @@ static const struct command *wrapped(struct call *call)
     return NULL;
 }
 
-bool once_keep(struct op_host *host, struct bytes key, struct bytes record, uint64_t sequence,
-    struct bytes reply)
-{
-    struct node *node = host->node;
-    struct buffer next = {0};
-    once_remember(&next, record, sequence, reply);
-    struct bytes text = buffer_view(&next);
-    uint8_t *at = next.failed
-        ? NULL
-        : node_put(node, ONCE_BUCKET, key, text.size, node_now_ms(node) + ONCE_EXPIRY_MS);
-    if (at != NULL) memcpy(at, text.at, text.size);
-    buffer_deinit(&next);
-    return at != NULL;
-}
-
 /* Writes down the reply that begins at `mark`, or an error in its place: no room. */
 static void remember(
     struct call *call, struct bytes key, struct bytes record, int64_t sequence, size_t mark)
 {
-    struct bytes reply = bytes_of(
-        call->answer.out->at + call->answer.out->head + mark, answer_size(&call->answer) - mark);
-    if (once_keep(call->host, key, record, (uint64_t)sequence, reply)) return;
-    answer_back(&call->answer, mark);
-    reply_no_room(call);
+    struct bytes reply = bytes_skip(buffer_view(call->answer.out), mark);
+    struct buffer packed = {0}, next = {0};
+    ASSERT(call->answer.error == ANSWER_SOUND && reply.size > 0);
+    if (client_is_versioned(call->client)) {
+        /* the version that was written is not told: it is not remembered either */
+        struct versioned_answer answer = versioned_get_answer(reply);
+        if (answer.result < VERSIONED_ABSENT) answer.version = 0;
+        answer_back(&call->answer, mark);
+        versioned_put_answer(&call->answer, &answer);
+        versioned_v1_put_answer(
+            &packed, &(struct versioned_answer){answer.error, answer.result, 0, {0}, 0});
+        reply = buffer_view(&packed);
+    }
+    once_remember(&next, record, (uint64_t)sequence, reply);
+    uint8_t *at = packed.failed || next.failed ? NULL
+                                               : node_put(call->node, ONCE_BUCKET, key, next.size,
+                                                     node_now_ms(call->node) + ONCE_EXPIRY_MS);
+    if (at != NULL) {
+        memcpy(at, next.at, next.size);
+    } else {
+        answer_back(&call->answer, mark);
+        reply_no_room(call);
+    }
+    buffer_deinit(&packed);
+    buffer_deinit(&next);
+}
+
+static void repeat(struct call *call, struct bytes reply)
+{
+    if (client_is_versioned(call->client)) {
+        struct versioned_answer answer = versioned_v1_get_answer(reply);
+        versioned_put_answer(&call->answer, &answer);
+    } else {
+        answer_again(&call->answer, reply);
+    }
 }
 
 static void run_new(struct call *call, const struct command *inner, struct bytes key,
@@ -126,8 +141,9 @@ static void run_once(struct call *call)
         return;
     }
     uint8_t at[KEY_SIZE_MAX];
-    uint16_t range = node_range_of(call->node, call->argv[first]);
-    struct bytes key = bytes_of(at, once_key(call->host, range, 'r', client, at));
+    uint16_t range = call->range != 0 ? call->range : node_range_of(call->node, call->argv[first]);
+    char front = client_is_versioned(call->client) ? 'h' : 'r';
+    struct bytes key = bytes_of(at, once_key(call->host, range, front, client, at));
     struct value value = {0};
     struct bytes reply = {0};
     enum err found = node_get(call->node, NODE_PENDING, ONCE_BUCKET, key, &value);
@@ -142,7 +158,7 @@ static void run_once(struct call *call)
         run_new(call, inner, key, record, sequence);
         break;
     case ONCE_REPEATED:
-        answer_again(&call->answer, reply);
+        repeat(call, reply);
         break;
     case ONCE_OLD:
         answer_error(

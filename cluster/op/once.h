@@ -16,8 +16,5 @@ size_t once_key(struct op_host *host, uint16_t range, char front, struct bytes c
     uint8_t at[KEY_SIZE_MAX]);
 /* Takes such a key apart, of a cluster with any number of ranges: returns the front door; '\0': it is none. */
 char once_front(struct bytes key, struct bytes *client_out);
-/* In the open transaction: `record` was under the key, and `sequence` is answered by `reply` now. False: no room. */
-bool once_keep(struct op_host *host, struct bytes key, struct bytes record, uint64_t sequence,
-    struct bytes reply);
 
 #endif

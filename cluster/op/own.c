@@ -88,8 +88,8 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
     if (command_has(command, COMMAND_WRAPS)) {
         int64_t epoch;
         if (!command_has(command, COMMAND_FENCES)) {
-            *text_out = NOT_IN_MODE "DURAMEN.ONCE is for buckets whose keys stay in one range";
-            return ANSWER_WRONG;
+            *text_out = "DURAMEN.ONCE is for buckets whose keys stay in one range";
+            return ANSWER_NOT_IN_MODE;
         }
         if (!bytes_integer(argv[1], &epoch) || epoch < 1) {
             *text_out = "the fence is an epoch, a number that OWN has given";
@@ -98,18 +98,18 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
         use->epoch = (uint64_t)epoch;
     }
     if (command_has(command, COMMAND_IN_MULTI)) {
-        *text_out = NOT_IN_MODE "WATCH is not needed where only who has the right can change a key";
-        return ANSWER_WRONG;
+        *text_out = "WATCH is not needed where only who has the right can change a key";
+        return ANSWER_NOT_IN_MODE;
     }
     if (!command_keys(command, argc, argv, &first, &last, &step)) {
-        *text_out = NOT_IN_MODE "this command has no keys to which there could be a right";
-        return ANSWER_WRONG;
+        *text_out = "this command has no keys to which there could be a right";
+        return ANSWER_NOT_IN_MODE;
     }
     for (uint32_t i = first; i <= last; i += step) {
         struct own_object object;
         if (!own_object_of(bucket, argv[i], &object)) {
             *text_out = "in a directory bucket a hash tag stands at the beginning of the key";
-            return ANSWER_WRONG;
+            return ANSWER_BAD_KEY;
         }
         bool same = use->object.tag.at == NULL ||
             (use->object.bucket == bucket && bytes_equal(use->object.tag, object.tag));
@@ -155,7 +155,7 @@ enum answer_error own_use_of_transaction(
     *use_out = (struct own_use){0};
     if (client->watched != NULL) {
         *text_out =
-            NOT_IN_MODE "WATCH is not for directory buckets, whose keys nobody else can change";
+            "NOTINMODE WATCH is not for directory buckets, whose keys nobody else can change";
         return ANSWER_DISCARDED;
     }
     for (const struct queued_command *queued = client->queue; queued != NULL;

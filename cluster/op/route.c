@@ -127,7 +127,7 @@ static bool run_write(struct call *call)
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
     bool exec = command_has(call->command, COMMAND_EXEC);
-    const struct command *writer = exec ? transaction_writer(client) : call->command;
+    const struct command *writer = exec ? transaction_writer(client) : call_fenced(call);
     if (writer != NULL) {
         enum err err = command_admit(call->node, writer, exec ? client->queue_bytes : call->size);
         if (err != OK) return refuse_write(call, err);
@@ -267,8 +267,13 @@ static bool run_in_cluster(struct call *call)
     char place[CLIENT_PLACE_MAX];
     bool begun = watch && call->client->watched != NULL; /* a transaction, through this node */
     if (!begun && is_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
-    if (!watch) return pipeline_add(call);
-    forward_watch(call);
+    if (watch) {
+        forward_watch(call);
+    } else if (client_is_versioned(call->client)) {
+        forward_command(call, false);
+    } else {
+        return pipeline_add(call);
+    }
     return true;
 }
 
@@ -361,7 +366,8 @@ static bool run_leaderless(struct call *call, bool *done_out)
         if (!transaction_uses(client, leaderless_concerns)) return false;
         transaction_discard(client);
         return refuse(call, ANSWER_DISCARDED,
-            DISCARDED_BECAUSE NOT_IN_MODE
+            DISCARDED_BECAUSE
+            "NOTINMODE "
             "transactions need a leader: use a bucket of mode leader or directory");
     }
     /* in a cluster each range is asked anyway */
@@ -371,16 +377,15 @@ static bool run_leaderless(struct call *call, bool *done_out)
     if (!concerns || command_has(command, COMMAND_NAMES) ||
         !command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE))
         return false;
-    if (command_has(command, COMMAND_WRITE)) {
-        enum err err = command_admit(call->node, command, call->size);
-        if (err != OK) {
-            *done_out = refuse_write(call, err);
-            return true;
-        }
+    enum err err = command_admit(call->node, command, call->size);
+    if (err != OK) {
+        *done_out = refuse_write(call, err);
+        return true;
     }
     if (command_has(command, COMMAND_KEYSPACE))
         return run_scattered(call); /* also by a node alone */
-    return leaderless_command_start(call, &text) || refuse(call, ANSWER_WRONG, text);
+    enum answer_error error = leaderless_command_start(call, &text);
+    return error == ANSWER_SOUND || refuse(call, error, text);
 }
 
 /* ---- */
@@ -399,7 +404,7 @@ static bool lacks_bucket(const struct call *call)
 
 static bool refuse_bucket(struct call *call)
 {
-    if (!call->client->in_multi) return refuse(call, ANSWER_WRONG, BUCKET_GONE_TEXT);
+    if (!call->client->in_multi) return refuse(call, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
     transaction_discard(call->client);
     return refuse(call, ANSWER_DISCARDED, DISCARDED_BECAUSE BUCKET_GONE_TEXT);
 }
@@ -410,13 +415,23 @@ static void set_command(struct call *call, const struct command *command)
     if (command != NULL && command_has(command, COMMAND_NAMES)) call->bucket = 0;
 }
 
+/* The command is, or wraps, one that the client does not have. */
+static bool is_hidden(const struct call *call)
+{
+    uint32_t skipped;
+    const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
+    return inner != NULL && command_has(inner, COMMAND_VERSIONED) &&
+        !client_is_versioned(call->client);
+}
+
 /* It can be sent behind others. */
 static bool may_join(const struct call *call)
 {
     const struct command *command = call->command;
     return command != NULL && command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_has(command, COMMAND_IN_MULTI) &&
-        command_keys_fit(command, call->argc, call->argv) && !lacks_bucket(call) && !is_owned(call);
+        command_keys_fit(command, call->argc, call->argv) && !lacks_bucket(call) &&
+        !is_owned(call) && !is_hidden(call);
 }
 
 /* As join_flight(), in a bucket without leaders. */
@@ -424,14 +439,14 @@ static bool join_leaderless(struct call *call)
 {
     struct op_client *client = call->client;
     const char *text;
-    bool admitted = !command_has(call->command, COMMAND_WRITE) ||
-        command_admit(call->node, call->command, call->size) == OK;
-    if (!admitted || !leaderless_command_joins(call)) {
+    if (command_admit(call->node, call->command, call->size) != OK ||
+        !leaderless_command_joins(call)) {
         pipeline_await(client);
         return false;
     }
     client->last_command = call->command;
-    if (!leaderless_command_start(call, &text)) pipeline_add_error(client, ANSWER_WRONG, text);
+    enum answer_error error = leaderless_command_start(call, &text);
+    if (error != ANSWER_SOUND) pipeline_add_error(client, error, text);
     return true;
 }
 
@@ -513,6 +528,10 @@ static bool submit(struct call *call)
         /* EXEC ends its transaction even if it cannot be understood */
         command = command_find(call->argv[0]);
         if (command != NULL && command_has(command, COMMAND_EXEC)) transaction_discard(client);
+        return refused(call, before);
+    }
+    if (is_hidden(call)) {
+        call->command = command_refuse_unknown(call->argc, call->argv, &call->answer);
         return refused(call, before);
     }
     if (!client->known && !command_has(command, COMMAND_NO_AUTH))

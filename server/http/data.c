@@ -1,8 +1,9 @@
-#include "server/http/internal.h"
-
 #include <stdio.h>
 
 #include "base/text.h"
+#include "cluster/codec/versioned.h"
+#include "cluster/op/once.h"
+#include "server/http/internal.h"
 
 /* Requests to keys, pages of keys, and the operator's changes: what may concern other nodes. */
 
@@ -70,21 +71,20 @@ bool request_has_bucket(struct request *request, bool *make_out)
 }
 
 /* Fills in what the request asks for, but for the bucket; false: the outcome is decided. */
-static bool read_key_request(struct request *request, struct forward_key *key, bool *local_out)
+static bool read_key_request(struct request *request, struct versioned_request *key)
 {
+    const struct http_head *head = request->head;
     struct parameter parameters[] = {
         {.name = "consistency"}, {.name = "fence"}, {.name = "ttl_ms"}};
     bool put = request->method == METHOD_PUT, get = !request_changes_state(request);
-    *key = (struct forward_key){.method = get ? FORWARD_GET
-            : put                             ? FORWARD_PUT
-                                              : FORWARD_DELETE,
+    *key = (struct versioned_request){.method = get ? VERSIONED_GET
+            : put                                   ? VERSIONED_PUT
+                                                    : VERSIONED_DELETE,
         .key = bytes_of(request->key, request->key_size),
-        .has_if_match = request->head->if_match.at != NULL,
-        .has_if_none_match = request->head->if_none_match.at != NULL,
-        .if_match = request->head->if_match,
-        .if_none_match = request->head->if_none_match,
-        .client = request->head->client,
-        .body = buffer_view(&request->body)};
+        .value = buffer_view(&request->body),
+        .if_match = versioned_condition(head->if_match.at != NULL, head->if_match),
+        .if_none_match = versioned_condition(head->if_none_match.at != NULL, head->if_none_match),
+        .client = get ? (struct bytes){0} : head->client};
     if (request_query(request, parameters, put ? 3 : 2) != OK ||
         !consistency_valid(&parameters[0])) {
         request->outcome = outcome_of(400, "bad_query",
@@ -95,8 +95,10 @@ static bool read_key_request(struct request *request, struct forward_key *key, b
                       : "DELETE takes ?fence= and nothing else");
         return false;
     }
-    *local_out = parameter_is(&parameters[0], "local");
-    key->all = parameter_is(&parameters[0], "all");
+    struct op_client *client = request_client(request);
+    client->dialect = RESP_VERSIONED;
+    client->takes_stale = parameter_is(&parameters[0], "local");
+    client->reads_all = parameter_is(&parameters[0], "all");
     if (!parameter_number(&parameters[1], 1, INT64_MAX, &key->fence)) {
         request->outcome = outcome_of(
             400, "bad_fence", "the fence is an epoch, a positive number that POST .../own/ gives");
@@ -107,73 +109,96 @@ static bool read_key_request(struct request *request, struct forward_key *key, b
             outcome_of(400, "bad_ttl", "ttl_ms is a number of milliseconds from 1 to 100 years");
         return false;
     }
-    if (get || (request->head->client.at == NULL && request->head->sequence.at == NULL))
-        return true;
-    if (request->head->client.size > 0 && request->head->client.size <= ONCE_CLIENT_MAX &&
-        request->head->sequence.at != NULL &&
-        bytes_decimal(request->head->sequence, INT64_MAX, &key->sequence) && key->sequence > 0)
+    if (get || (head->client.at == NULL && head->sequence.at == NULL)) return true;
+    if (head->client.size > 0 && head->client.size <= ONCE_CLIENT_MAX &&
+        head->sequence.at != NULL && bytes_decimal(head->sequence, INT64_MAX, &key->sequence) &&
+        key->sequence > 0)
         return true;
     request->outcome = outcome_of(400, "bad_sequence",
         "Duramen-Client (1 to 128 bytes) and Duramen-Sequence (a number from 1) belong together");
     return false;
 }
 
-/* The texts of the answer are constants here, so that the outcome may keep them. */
-static void take_answer(struct request *request, const struct forward_answer *answer)
+/* False: the outcome is decided, or the request runs again. */
+static bool submit_key(struct request *request)
 {
-    request->outcome = (struct outcome){.status = answer->status,
-        .code = answer->code.size > 0 ? (const char *)answer->code.at : NULL,
-        .message = answer->message.size > 0 ? (const char *)answer->message.at : "",
-        .version = answer->version,
-        .size = answer->size,
-        .value = answer->status == 200};
+    struct node *node = request->http->server->node;
+    struct versioned_request key;
+    struct versioned_arguments arguments;
+    bool make = false;
+    if (!read_key_request(request, &key)) return false;
+    if (!request_has_bucket(request, key.method == VERSIONED_PUT ? &make : NULL)) return false;
+    /* a leader of an older version would not look at the fence there */
+    if (key.fence != 0 && (make || !own_concerns(node, request->bucket))) {
+        request_fail(request, 400, "not_in_mode",
+            "only what is in a bucket of the mode directory has a fence");
+        return false;
+    }
+    if (make) key.new_bucket = bytes_of_text(request->bucket_name);
+    request->commands.client.bucket = make ? 0 : request->bucket;
+    request->commands.client.generation = node_bucket_generation(node);
+    versioned_put_request(&key, &arguments);
+    if (!request_submit(request, arguments.argc, arguments.argv, key.method != VERSIONED_GET))
+        return false;
+    request->counts_itself = true;
+    buffer_deinit(&request->body);
+    request_count_bytes(request);
+    return true;
 }
 
-static void on_key_answered(
-    struct entry_request *entry, enum node_outcome outcome, const struct forward_answer *answer)
+static struct outcome outcome_of_key(struct request *request, const struct versioned_answer *answer)
 {
-    struct request *request = CONTAINER_OF(entry, struct request, entry);
-    if (outcome == NODE_REPLIED) {
-        copy_text(request->code, sizeof request->code, answer->code);
-        copy_text(request->message, sizeof request->message, answer->message);
-        take_answer(request, answer);
-        if (request->outcome.code != NULL) request->outcome.code = request->code;
-        request->outcome.message = request->message;
-        if (request->outcome.value) request_take_value(request, answer->body);
-    } else {
-        request->outcome = outcome_error(outcome, request_changes_state(request));
+    static const struct outcome outcomes[] = {
+        [VERSIONED_FOUND] = {.status = 200, .value = true},
+        [VERSIONED_UNCHANGED] = {.status = 304},
+        [VERSIONED_CREATED] = {.status = 201},
+        [VERSIONED_DONE] = {.status = 204},
+        [VERSIONED_ABSENT] = {.status = 404, .code = "not_found"},
+        [VERSIONED_OTHER_VERSION] = {.status = 412, .code = "precondition_failed"},
+        [VERSIONED_EXISTS] = {.status = 412, .code = "precondition_failed"},
+        [VERSIONED_UNMET] = {.status = 412, .code = "precondition_failed"},
+    };
+    /* in the words of this door */
+    static const char *const messages[ANSWER_ERROR_LAST + 1] = {
+        [ANSWER_NUMBER_OLD] = "this number was used before; its answer is not kept",
+        [ANSWER_CLIENT_EXPIRED] = "nothing is known of this client here; nothing was run: start "
+                                  "anew with another Duramen-Client and number 1",
+        [ANSWER_BUCKET_GONE] = "the bucket was dropped",
+    };
+    enum answer_error error = answer->error;
+    if (error == ANSWER_UNKNOWN && !request->commands.writes) return outcome_err(ERR_NOMEM);
+    if (error == ANSWER_UNKNOWN) return outcome_error(NODE_UNKNOWN, true);
+    if (error == ANSWER_UNAVAILABLE) return outcome_error(NODE_UNAVAILABLE, true);
+    if (error != ANSWER_SOUND) {
+        return outcome_of_answer(request, error,
+            messages[error] != NULL ? bytes_of_text(messages[error]) : answer->text);
     }
-    request_answer(request);
+    struct outcome outcome = outcomes[answer->result];
+    outcome.message = outcome.value ? "" : (const char *)answer->text.at; /* a constant */
+    outcome.version = answer->version;
+    outcome.size = answer->size;
+    return outcome;
 }
 
 void request_run_key(struct request *request)
 {
-    struct forward_key key;
-    bool local, make = false;
-    if (!read_key_request(request, &key, &local)) return;
-    if (!request_has_bucket(request, request->method == METHOD_PUT ? &make : NULL)) return;
-    if (key.fence != 0 && (make || !own_concerns(request->http->server->node, request->bucket))) {
-        request_fail(request, 400, "not_in_mode",
-            "only what is in a bucket of the mode directory has a fence");
-        return;
-    }
-    key.bucket = request->bucket;
-    if (make) key.new_bucket = bytes_of_text(request->bucket_name);
-    struct forward_answer answer;
-    ticket_t ticket;
-    request->entry =
-        (struct entry_request){.host = &request->http->server->op, .done = on_key_answered};
-    enum entry_progress progress = entry_start(&request->entry, &key, local, &answer, &ticket);
-    if (progress == ENTRY_AGAIN) {
-        request_wait_for_room(request);
-        return;
-    }
-    if (progress == ENTRY_ANSWERED) take_answer(request, &answer);
-    buffer_deinit(&request->body);
+    struct commands *commands = &request->commands;
+    if ((!commands->submitted && !submit_key(request)) || !commands->answered) return;
+    struct buffer reply = commands->reply;
+    struct versioned_answer answer = versioned_get_answer(buffer_view(&reply));
+    request->outcome = outcome_of_key(request, &answer);
+    commands->reply = (struct buffer){0};
     request_count_bytes(request);
-    if (progress == ENTRY_ASKED) return;
-    if (request->outcome.value) request_take_value(request, answer.body);
-    request_await(request, ticket, true);
+    if (request->outcome.value && request_has_room(request, answer.text.size, answer.text.size)) {
+        /* the value is sent from where it is */
+        reply.head = (size_t)(answer.text.at - reply.at);
+        reply.size = reply.head + answer.text.size;
+        request->value = reply;
+        request_count_bytes(request);
+    } else {
+        buffer_deinit(&reply);
+    }
+    request_await(request, commands->ticket, commands->writes);
 }
 
 /* ---- operator's changes ---- */

@@ -5,7 +5,6 @@
 #include "cluster/codec/json_quote.h"
 #include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
-#include "cluster/op/entry.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
@@ -76,6 +75,7 @@ struct request {
     struct list_link link; /* among the deferred, or the followers of the status */
     bool uses_body;
     bool runnable;
+    bool counts_itself; /* it has become a command, which is counted in its bucket */
     bool remote_active;
     bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;
@@ -94,7 +94,6 @@ struct request {
     struct buffer value; /* of an answer that has to wait, or came from another node */
     char code[64], message[256]; /* of an answer from another node */
     struct node_request remote;
-    struct entry_request entry;
     struct bucket_request bucket_request;
     struct page *page; /* keys that are asked for */
     struct commands commands;
@@ -264,8 +263,6 @@ void request_count_bytes(struct request *request);
 /* May the request hold `all`, `more` of which is new? False: the memory of clients is used up, and the outcome says so.
  * A little may everybody. */
 bool request_has_room(struct request *request, size_t all, size_t more);
-/* The body of the answer to come; over the memory of clients the outcome becomes an error. */
-void request_take_value(struct request *request, struct bytes value);
 
 /* ---- server/http/commands.c ----
  *

@@ -74,13 +74,17 @@ struct outcome outcome_of_answer(
         [ANSWER_WRONG_TYPE] = {409, "wrong_type"},
         [ANSWER_JOB_FAILED] = {409, "job_failed"},
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
+        [ANSWER_NOT_IN_MODE] = {400, "not_in_mode"},
+        [ANSWER_TOO_LARGE] = {413, "too_large"},
+        [ANSWER_TOO_MANY_KEYS] = {409, "too_many_keys"},
+        [ANSWER_TOO_MANY_BUCKETS] = {507, "too_many_buckets"},
+        [ANSWER_BAD_KEY] = {400, "bad_key"},
+        [ANSWER_BAD_CONDITION] = {400, "bad_condition"},
+        [ANSWER_BUCKET_GONE] = {404, "bucket_not_found"},
     };
-    struct bytes word = bytes_of_text(NOT_IN_MODE);
-    bool mode = error == ANSWER_WRONG && bytes_have_prefix(message, word);
-    if (mode) message = bytes_of(message.at + word.size, message.size - word.size);
     copy_text(request->message, sizeof request->message, message);
-    struct outcome outcome = outcome_of(
-        outcomes[error].status, mode ? "not_in_mode" : outcomes[error].code, request->message);
+    struct outcome outcome =
+        outcome_of(outcomes[error].status, outcomes[error].code, request->message);
     outcome.retry_s = error == ANSWER_AGAIN;
     return outcome;
 }

@@ -1,5 +1,6 @@
 /* The dashboard's files, the status, metrics and health. */
 
+#include "cluster/codec/versioned.h"
 #include "server/http/internal.h"
 
 void request_show_asset(struct request *request)

@@ -46,14 +46,6 @@ void request_take_body(struct request *request, struct bytes data)
     request_count_bytes(request);
 }
 
-void request_take_value(struct request *request, struct bytes value)
-{
-    if (request_has_room(request, value.size, value.size) &&
-        buffer_append(&request->value, value.at, value.size) != OK)
-        request->outcome = outcome_err(ERR_NOMEM);
-    request_count_bytes(request);
-}
-
 /* A transaction's memory is free before its answer asks for room. */
 static void end_commands(struct request *request)
 {
@@ -123,7 +115,6 @@ void request_end(struct request *request)
     if (http == NULL) return;
     if (request->waits_for_ticket) server_unwait(http->server, &request->waiter);
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
-    entry_cancel(&request->entry);
     bucket_request_cancel(&request->bucket_request);
     page_free(request->page);
     end_commands(request);

@@ -91,14 +91,15 @@ static const char *date_of(struct http *http)
     return http->date;
 }
 
-/* Commands of a transaction count themselves. That there is no such key, or another version, is no error. */
+/* Commands count themselves. */
 static void count_in_bucket(const struct request *request, unsigned status)
 {
     bool counted = request->route != NULL && (request->route->flags & ROUTE_COUNTED) != 0;
-    if (!counted || (request->has_bucket && !request->bucket_known)) return;
+    if (!counted || request->counts_itself || (request->has_bucket && !request->bucket_known))
+        return;
     struct server *server = request->http->server;
     buckets_ran(server, request->bucket, request_changes_state(request));
-    if (status >= 400 && status != 404 && status != 412) buckets_failed(server, request->bucket);
+    if (status >= 400) buckets_failed(server, request->bucket);
 }
 
 /* Writes the status line and the first fields; the caller appends its own to the result. */

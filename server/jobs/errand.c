@@ -249,8 +249,8 @@ bool errand_start(void *ctx, struct call *call)
     struct job_input input;
     if (!job_input_of(call, &input)) return false;
     if (bucket == NULL || bucket->mode != BUCKET_LEADER) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MODE "an executable runs over keys that have leaders");
+        answer_error(
+            &call->answer, ANSWER_NOT_IN_MODE, "an executable runs over keys that have leaders");
         return false;
     }
     struct errand *errand = errand_new(server, client);

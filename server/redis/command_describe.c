@@ -111,6 +111,13 @@ static void reply_key_specs(struct call *call, const struct command *command)
     reply_pair(call, "limit", 0);
 }
 
+/* Returns a command that connections have. */
+static const struct command *find_listed(struct bytes name)
+{
+    const struct command *command = command_find(name);
+    return command != NULL && command_has(command, COMMAND_VERSIONED) ? NULL : command;
+}
+
 static uint64_t count_subcommands(const struct command *container)
 {
     uint32_t count;
@@ -213,7 +220,7 @@ static void run_command_info(struct call *call)
     }
     resp_array(call->answer.out, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
-        const struct command *command = command_find(call->argv[i]);
+        const struct command *command = find_listed(call->argv[i]);
         if (command == NULL) {
             resp_null(call->answer.out, call_version(call));
         } else {
@@ -231,10 +238,10 @@ static void run_command_docs(struct call *call)
     }
     uint64_t found = 0;
     for (uint32_t i = 2; i < call->argc; i++)
-        found += command_find(call->argv[i]) != NULL;
+        found += find_listed(call->argv[i]) != NULL;
     resp_map(call->answer.out, call_version(call), found);
     for (uint32_t i = 2; i < call->argc; i++) {
-        const struct command *command = command_find(call->argv[i]);
+        const struct command *command = find_listed(call->argv[i]);
         if (command != NULL) reply_docs(call, command);
     }
 }
@@ -297,7 +304,7 @@ static void run_command_list(struct call *call)
             resp_error(call->answer.out, "ERR the pattern takes too long to match");
             return;
         }
-        if (!wanted) continue;
+        if (!wanted || command_has(&table[i], COMMAND_VERSIONED)) continue;
         answer_text(&call->answer, table[i].name);
         found++;
     }
@@ -308,7 +315,7 @@ static void run_command_getkeys(struct call *call)
 {
     uint32_t argc = call->argc - 2;
     const struct bytes *argv = call->argv + 2;
-    const struct command *command = command_find(argv[0]);
+    const struct command *command = find_listed(argv[0]);
     if (command != NULL && argc > 1 && count_subcommands(command) > 0)
         command = command_resolve(argc, argv, NULL);
     if (command == NULL) {

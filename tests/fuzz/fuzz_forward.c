@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/wire.h"
+#include "cluster/codec/versioned_v1.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -33,28 +33,30 @@ static void check_arguments(struct bytes input)
 static void check_key(struct bytes input)
 {
     struct forward_reader reader = {.rest = input};
-    struct forward_key key = {0}, again = {0};
-    forward_get_key(&reader, &key);
+    struct versioned_request key = {0}, again = {0};
+    uint16_t bucket = versioned_v1_get_request(&reader, &key);
     within(key.key, input);
-    within(key.body, input);
+    within(key.value, input);
     if (!forward_at_end(&reader)) return;
     struct buffer out = {0};
-    forward_put_key(&out, &key);
+    versioned_v1_put_request(&out, bucket, &key);
     reader = (struct forward_reader){.rest = buffer_view(&out)};
-    forward_get_key(&reader, &again);
+    ASSERT(versioned_v1_get_request(&reader, &again) == bucket);
     ASSERT(forward_at_end(&reader));
     ASSERT(key.method == again.method && key.sequence == again.sequence);
-    ASSERT(bytes_equal(key.key, again.key) && bytes_equal(key.body, again.body));
+    ASSERT(bytes_equal(key.key, again.key) && bytes_equal(key.value, again.value));
     buffer_deinit(&out);
 }
 
 static void check_replies(struct bytes input)
 {
     struct forward_reader reader = {.rest = input};
-    struct forward_answer answer;
     struct forward_entry entry;
-    forward_get_answer(&reader, &answer);
-    within(answer.message, input);
+    struct versioned_answer answer = versioned_v1_get_answer(input);
+    if (answer.error != ANSWER_DAMAGED) within(answer.text, input);
+    answer = versioned_get_answer(input);
+    if (answer.error == ANSWER_SOUND && answer.result == VERSIONED_FOUND)
+        within(answer.text, input);
     while (!reader.failed && reader.rest.size > 0) {
         forward_get_entry(&reader, &entry);
         within(entry.value, input);

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
-#include "cluster/codec/wire.h"
+#include "cluster/codec/versioned.h"
 #include "server/http/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

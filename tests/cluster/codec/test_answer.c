@@ -17,13 +17,23 @@ static bool means(const char *text, enum answer_error error, const char *rest)
 
 Test(answer, every_error_has_an_exact_word_that_comes_back)
 {
-    for (enum answer_error error = ANSWER_WRONG; error <= ANSWER_NOT_KNOWN; error++) {
+    for (enum answer_error error = ANSWER_WRONG; error <= ANSWER_NOT_IN_MODE; error++) {
         char text[64];
         snprintf(text, sizeof text, "%s it is so", answer_exact_word(error));
         cr_assert(means(text, error, "it is so"), "%s", text);
         snprintf(text, sizeof text, "%s it is so", answer_word(error));
         bool shared = strcmp(answer_word(error), "ERR") == 0;
         cr_assert(means(text, shared ? ANSWER_WRONG : error, "it is so"), "%s", text);
+    }
+}
+
+Test(answer, the_finer_kinds_have_a_word_only_for_who_asks_for_it)
+{
+    for (enum answer_error error = ANSWER_TOO_LARGE; error <= ANSWER_ERROR_LAST; error++) {
+        char text[64];
+        snprintf(text, sizeof text, "%s it is so", answer_own_word(error));
+        cr_assert(means(text, error, "it is so"), "%s", text);
+        cr_assert_str_eq(answer_exact_word(error), error == ANSWER_TOO_MANY_KEYS ? "OOM" : "ERR");
     }
 }
 

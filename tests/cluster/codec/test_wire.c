@@ -1,4 +1,4 @@
-#include "cluster/codec/wire.h"
+#include "cluster/codec/versioned_v1.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -64,36 +64,47 @@ Test(forward_wire, other_versions_and_kinds_are_refused)
 
 Test(forward_wire, a_request_to_a_key_comes_back)
 {
-    struct forward_key key = {.method = FORWARD_PUT,
-        .bucket = 7,
+    struct versioned_request key = {.method = VERSIONED_PUT,
         .key = bytes_of_text("k"),
-        .has_if_match = true,
         .if_match = bytes_of_text("\"3\""),
         .ttl_ms = 99,
         .client = bytes_of_text("me"),
         .sequence = 5,
-        .body = bytes_of_text("value")};
-    struct forward_key back = {0};
+        .value = bytes_of_text("value")};
+    struct versioned_request back = {0};
     struct buffer body = {0};
-    forward_put_key(&body, &key);
+    versioned_v1_put_request(&body, 7, &key);
     struct forward_reader reader = {.rest = buffer_view(&body)};
-    forward_get_key(&reader, &back);
+    cr_assert_eq(versioned_v1_get_request(&reader, &back), 7);
     cr_assert(forward_at_end(&reader));
-    cr_assert_eq(back.method, FORWARD_PUT);
-    cr_assert_eq(back.bucket, 7);
-    cr_assert(back.has_if_match);
-    cr_assert_not(back.has_if_none_match);
+    cr_assert_eq(back.method, VERSIONED_PUT);
+    cr_assert_eq(back.if_none_match.size, 0);
     cr_assert(bytes_equal(back.if_match, key.if_match));
     cr_assert_eq(back.ttl_ms, 99);
     cr_assert(bytes_equal(back.client, key.client));
     cr_assert_eq(back.sequence, 5);
-    cr_assert(bytes_equal(back.body, key.body));
+    cr_assert(bytes_equal(back.value, key.value));
     for (size_t size = 0; size < body.size; size++) {
         reader = (struct forward_reader){.rest = bytes_of(body.at, size)};
-        forward_get_key(&reader, &back);
+        (void)versioned_v1_get_request(&reader, &back);
         cr_assert_not(forward_at_end(&reader));
     }
     buffer_deinit(&body);
+}
+
+Test(forward_wire, answers_that_the_first_release_has_stored_are_read)
+{
+    static const struct {
+        uint8_t at[22];
+        enum versioned_result result;
+    } stored[] = {{{201, 0}, VERSIONED_CREATED}, {{204, 0}, VERSIONED_DONE},
+        {{0x94, 1}, VERSIONED_ABSENT}, {{0x9c, 1}, VERSIONED_UNMET}};
+    for (size_t i = 0; i < sizeof stored / sizeof *stored; i++) {
+        struct versioned_answer answer = versioned_v1_get_answer(bytes_of(stored[i].at, 22));
+        cr_assert_eq(answer.error, ANSWER_SOUND);
+        cr_assert_eq(answer.result, stored[i].result);
+        cr_assert_eq(versioned_v1_get_answer(bytes_of(stored[i].at, 21)).error, ANSWER_DAMAGED);
+    }
 }
 
 /* Exactly once */

@@ -1,0 +1,149 @@
+#include "cluster/codec/versioned.h"
+
+#include "base/check.h"
+#include "cluster/command/families.h"
+
+/* Get, put and delete of one key on conditions about its version: the commands of doors that speak of versions, as HTTP
+ * does. Only keys that stay with one leader have versions. */
+
+static bool has_versions(const struct call *call)
+{
+    return call->place == 0 && call->staged == NULL;
+}
+
+static bool is_any(struct bytes list)
+{
+    return list.size == 0 || bytes_equal(list, bytes_of_text("*"));
+}
+
+/* False: an error is answered. */
+static bool request_of(struct call *call, struct versioned_request *request)
+{
+    if (!versioned_get_request(call->argc, call->argv, request)) {
+        reply_not_integer(call);
+    } else if (call->staged != NULL && request->if_match.size + request->if_none_match.size > 0) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "conditions on a key's version need a leader: use a bucket of another mode");
+    } else if (call->place != 0 && !(is_any(request->if_match) && is_any(request->if_none_match))) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a directory bucket has no versions and no Duramen-Client: who has the right to a key "
+            "is alone with it");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+static void reply(struct call *call, enum versioned_result result, const struct value *value)
+{
+    struct versioned_answer answer = {.result = result};
+    if (value != NULL) {
+        answer.version = has_versions(call) ? value->version : 0;
+        answer.text = value->bytes;
+        answer.size = value->bytes.size;
+    }
+    versioned_put_answer(&call->answer, &answer);
+}
+
+/* Compares with the key's value, whose version is 0 if there is none. False: the command is answered. */
+static bool conditions_hold(
+    struct call *call, const struct versioned_request *request, const struct value *value)
+{
+    bool wanted = true;
+    bool unwanted = false;
+    if (request->if_match.size > 0 &&
+        versions_match(request->if_match, value->version, false, &wanted) != OK) {
+        answer_error(&call->answer, ANSWER_BAD_CONDITION, "If-Match is not a list of \"version\"");
+    } else if (!wanted) {
+        reply(call, VERSIONED_OTHER_VERSION, value);
+    } else if (request->if_none_match.size > 0 &&
+        versions_match(request->if_none_match, value->version, true, &unwanted) != OK) {
+        answer_error(&call->answer, ANSWER_BAD_CONDITION,
+            "If-None-Match is not \"*\" or a list of \"version\"");
+    } else if (unwanted) {
+        reply(
+            call, request->method == VERSIONED_GET ? VERSIONED_UNCHANGED : VERSIONED_EXISTS, value);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+static void run_get(struct call *call)
+{
+    struct versioned_request request;
+    struct value value = {0};
+    if (!request_of(call, &request)) return;
+    enum err found = call_get(call, request.key, &value);
+    if (found == ERR_CORRUPT || !conditions_hold(call, &request, &value)) return;
+    reply(call, found == OK ? VERSIONED_FOUND : VERSIONED_ABSENT, &value);
+}
+
+/* Looks whether a write may go on, and (*exists_out) over a key. False: the command is answered. A damaged value has no
+ * version to compare with, but may be replaced and removed. */
+static bool may_write(struct call *call, const struct versioned_request *request, bool *exists_out)
+{
+    struct value old = {0};
+    enum err err =
+        request->new_bucket.size > 0 ? ERR_NOT_FOUND : call_look(call, request->key, &old);
+    *exists_out = err != ERR_NOT_FOUND;
+    if (err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
+        return conditions_hold(call, request, &old);
+    }
+    reply_unreadable(call, err);
+    return false;
+}
+
+static bool make_bucket(struct call *call, struct bytes name)
+{
+    enum err err = node_bucket_make(call->node, name, &call->bucket);
+    if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_TOO_MANY_BUCKETS, "the limit of %d buckets is reached",
+            NODE_BUCKETS_MAX);
+    } else if (err != OK) {
+        answer_error(&call->answer, ANSWER_FAILED, "the bucket cannot be made: %s", err_text(err));
+    }
+    return err == OK;
+}
+
+static void run_put(struct call *call)
+{
+    struct versioned_request request;
+    bool exists = true; /* without a leader a put does not read */
+    if (!request_of(call, &request) || !value_fits(call, request.value.size)) return;
+    if (call->staged == NULL && !may_write(call, &request, &exists)) return;
+    if (request.new_bucket.size > 0 && !make_bucket(call, request.new_bucket)) return;
+    int64_t expires_ms =
+        request.ttl_ms == 0 ? 0 : node_now_ms(call->node) + (int64_t)request.ttl_ms;
+    if (!call_put(call, request.key, request.value, expires_ms)) return;
+    struct value value = {0};
+    if (has_versions(call)) {
+        /* it is pending, with the index of its entry as its version */
+        enum err err = call_look(call, request.key, &value);
+        ASSERT_IF(err == OK, value.version != 0);
+    }
+    reply(call, exists ? VERSIONED_DONE : VERSIONED_CREATED, &value);
+}
+
+static void run_delete(struct call *call)
+{
+    struct versioned_request request;
+    bool exists;
+    if (!request_of(call, &request) || !may_write(call, &request, &exists)) return;
+    if (exists && !call_delete(call, request.key)) return;
+    reply(call, exists ? VERSIONED_DONE : VERSIONED_ABSENT, NULL);
+}
+
+#define VERSIONED (COMMAND_VERSIONED | COMMAND_KEYS | COMMAND_FAST)
+
+const struct command commands_versioned[] = {
+    {"kv|get", VERSIONED_ARITY, VERSIONED | COMMAND_READ, 1, 1, 1, run_get, "string", "1.0.0",
+        "O(1)", "Get the value of a key with its version", "@read @string @fast"},
+    {"kv|put", VERSIONED_ARITY, VERSIONED | COMMAND_WRITE, 1, 1, 1, run_put, "string", "1.0.0",
+        "O(1)", "Set the value of a key, if its version is as expected", "@write @string @fast"},
+    {"kv|delete", VERSIONED_ARITY,
+        VERSIONED | COMMAND_WRITE | COMMAND_REMOVES | COMMAND_DELETES | COMMAND_ANY_TYPE, 1, 1, 1,
+        run_delete, "generic", "1.0.0", "O(1)", "Delete a key, if its version is as expected",
+        "@keyspace @write @fast"},
+    {.name = NULL},
+};
