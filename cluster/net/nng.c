@@ -777,29 +777,3 @@ bool net_nng_finds_nobody(const struct net *net, uint16_t node)
     const struct lane *lane = peer->lanes[NET_CONTROL];
     return lane->link == NULL && name_is_tried(peer->name, lane->attempt);
 }
-
-void net_nng_counters(const struct net *net, struct net_nng_counters *out)
-{
-    struct transport *transport = net->ctx;
-#define TAKE(name) out->name = atomic_load_explicit(&transport->counters.name, memory_order_relaxed)
-    TAKE(frames_sent);
-    TAKE(packets_sent);
-    TAKE(bytes_sent);
-    TAKE(frames_received);
-    TAKE(packets_received);
-    TAKE(bytes_received);
-    TAKE(full);
-    TAKE(stalls);
-    TAKE(redials);
-    TAKE(refused_cluster);
-    TAKE(refused_clone);
-    TAKE(was_refused);
-    TAKE(dropped_malformed);
-    TAKE(dropped_unauthentic);
-    TAKE(dropped_stale);
-    TAKE(dropped_stranger);
-    TAKE(dropped_duplicate);
-    TAKE(dropped_unsent);
-    TAKE(dropped_connections);
-#undef TAKE
-}

@@ -19,24 +19,6 @@ struct net_nng_config {
         secret; /* content of the secret file; empty: none. Borrowed until net_nng_open() returns */
 };
 
-struct net_nng_counters {
-    uint64_t frames_sent, packets_sent, bytes_sent;
-    uint64_t frames_received, packets_received, bytes_received; /* delivered */
-    uint64_t full; /* send() said ERR_AGAIN */
-    uint64_t stalls; /* connections closed because they took nothing for a second */
-    uint64_t redials; /* lanes that did not connect and were replaced */
-    uint64_t refused_cluster; /* hellos we refused */
-    uint64_t refused_clone;
-    uint64_t was_refused; /* refusals we got */
-    uint64_t dropped_malformed; /* packets: no envelope, wrong checksum, wrong version */
-    uint64_t dropped_unauthentic; /* not sealed with our secret, or sealed and we have none */
-    uint64_t dropped_stale; /* for an earlier process of this node: recorded, or late */
-    uint64_t dropped_stranger; /* before a hello, of a replaced process, for another number */
-    uint64_t dropped_duplicate;
-    uint64_t dropped_unsent; /* NNG could not send them */
-    uint64_t dropped_connections; /* beyond the limit of connections to us */
-};
-
 /* Starts to listen; *net_out is the caller's: net_nng_close(). ERR_BUSY: the address is in use; ERR_INVALID: it is
  * not an address of this machine; ERR_UNSUPPORTED: the crypto library does not work. `detail` gets a sentence.
  * Nothing is received before net->start(). */
@@ -48,7 +30,5 @@ void net_nng_close(struct net *net);
 const char *net_nng_address(const struct net *net);
 /* Nobody listens where the peer should be, as far as one attempt for each address of its name can tell. */
 bool net_nng_finds_nobody(const struct net *net, uint16_t node);
-/* Counts since open; from any thread. */
-void net_nng_counters(const struct net *net, struct net_nng_counters *out);
 
 #endif

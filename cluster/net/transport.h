@@ -242,6 +242,7 @@ struct transport {
     struct bytes current_rest;
     struct net_peer current_from;
 
+    /* tests/cluster/net/counters.h reads and explains them */
     struct {
         atomic_uint_least64_t frames_sent, packets_sent, bytes_sent;
         atomic_uint_least64_t frames_received, packets_received, bytes_received;

@@ -6,33 +6,21 @@
 
 /* clang-format off */
 static const struct {
-    const char *name;
     bool faulty, trusts_data, keeps_log;
     unsigned next;
 } states[HEALTH_STATES] = {
-    [HEALTH_WHOLE] = {"whole", false, true, true,
-        MAY(AWAITING_SNAPSHOT) | MAY(INSTALLING)},
-    [HEALTH_AWAITING_SNAPSHOT] = {"awaiting_snapshot", true, false, true,
-        MAY(REPLACING)},
-    [HEALTH_INSTALLING] = {"installing", false, false, false,
-        MAY(WHOLE) | MAY(AWAITING_LOG) | MAY(EMPTIED)},
-    [HEALTH_REPLACING] = {"replacing", true, false, false,
-        MAY(WHOLE) | MAY(AWAITING_LOG) | MAY(EMPTIED)},
+    [HEALTH_WHOLE] = {false, true, true, MAY(AWAITING_SNAPSHOT) | MAY(INSTALLING)},
+    [HEALTH_AWAITING_SNAPSHOT] = {true, false, true, MAY(REPLACING)},
+    [HEALTH_INSTALLING] = {false, false, false, MAY(WHOLE) | MAY(AWAITING_LOG) | MAY(EMPTIED)},
+    [HEALTH_REPLACING] = {true, false, false, MAY(WHOLE) | MAY(AWAITING_LOG) | MAY(EMPTIED)},
     /* back to awaiting_snapshot: a checkpoint was under way when the data was given up, and has ended */
-    [HEALTH_EMPTIED] = {"emptied", true, false, false,
-        MAY(REPLACING) | MAY(AWAITING_SNAPSHOT)},
-    [HEALTH_AWAITING_LOG] = {"awaiting_log", false, true, false,
+    [HEALTH_EMPTIED] = {true, false, false, MAY(REPLACING) | MAY(AWAITING_SNAPSHOT)},
+    [HEALTH_AWAITING_LOG] = {false, true, false,
         MAY(AWAITING_CHECKPOINT) | MAY(INSTALLING) | MAY(EMPTIED)},
-    [HEALTH_AWAITING_CHECKPOINT] = {"awaiting_checkpoint", false, true, false,
+    [HEALTH_AWAITING_CHECKPOINT] = {false, true, false,
         MAY(WHOLE) | MAY(AWAITING_LOG) | MAY(INSTALLING) | MAY(EMPTIED)},
 };
 /* clang-format on */
-
-const char *health_name(enum health health)
-{
-    ASSERT(health < HEALTH_STATES);
-    return states[health].name;
-}
 
 bool health_may_follow(enum health from, enum health to)
 {

@@ -20,8 +20,6 @@ enum health {
     HEALTH_STATES
 };
 
-/* "whole", "awaiting_snapshot", ... */
-const char *health_name(enum health health);
 /* The table of changes: `to` may come directly after `from`. */
 bool health_may_follow(enum health from, enum health to);
 /* Its data was damaged, differed or was lost half way, and is fetched anew: `faulty` in the status. */

@@ -9,6 +9,7 @@
 
 #include "base/buffer.h"
 #include "cluster/net/nng.h"
+#include "tests/cluster/net/counters.h"
 #include "tests/next/grow.h"
 #include "wal/wal.h"
 

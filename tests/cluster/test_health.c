@@ -4,6 +4,20 @@
 
 #include "cluster/node/node_internal.h"
 
+static const char *health_name(enum health health)
+{
+    static const char *const names[HEALTH_STATES] = {
+        [HEALTH_WHOLE] = "whole",
+        [HEALTH_AWAITING_SNAPSHOT] = "awaiting_snapshot",
+        [HEALTH_INSTALLING] = "installing",
+        [HEALTH_REPLACING] = "replacing",
+        [HEALTH_EMPTIED] = "emptied",
+        [HEALTH_AWAITING_LOG] = "awaiting_log",
+        [HEALTH_AWAITING_CHECKPOINT] = "awaiting_checkpoint",
+    };
+    return names[health];
+}
+
 /* The table of a replica's states, gone through as a table. */
 
 /* Row: from; column: to; in the order of the enum. */

@@ -6,6 +6,7 @@
 #include "base/buffer.h"
 #include "base/io.h"
 #include "cluster/net/nng.h"
+#include "tests/cluster/net/counters.h"
 
 /* Real nets over loopback, several in one process, all owned by the test's thread; and a relay that records. */
 
