@@ -143,9 +143,7 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
             node->config.told(node->config.ctx, from->node, message->body);
         break;
     case WIRE_MEND:
-        if (message->group >= node->host.group_slots)
-            wire_dropped(&node->host, NODE_DROP_UNKNOWN_RANGE);
-        else if (node->host.groups[message->group] != NULL)
+        if (wire_check(&node->host, message, 0) && node->host.groups[message->group] != NULL)
             mend_on_message(node->host.groups[message->group], from->node, message);
         break;
     default:

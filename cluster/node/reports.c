@@ -179,10 +179,8 @@ static void compare_hash(
         if (group->hashes[i].hash != hash)
             log_error("this replica differs from its leader", "range=%u index=%llu", group->id,
                 (unsigned long long)index);
-        uint8_t *at = wire_add(&node->host, from, NET_CONTROL, WIRE_HASH, group->id, 16);
-        if (at == NULL) return;
-        store_u64(at, index);
-        store_u64(at + 8, group->hashes[i].hash);
+        uint64_t words[] = {index, group->hashes[i].hash};
+        wire_send_words(&node->host, from, NET_CONTROL, WIRE_HASH, group->id, words, 2);
         return;
     }
 }
@@ -249,10 +247,10 @@ static bool names(const struct range_report *report, uint16_t number)
 
 void reports_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    bool known = message->group < node->host.group_slots;
     struct range_report told;
-    if (!known || !decode(node, from, message->body, &told)) {
-        wire_dropped(&node->host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
+    if (!wire_check(&node->host, message, 0)) return;
+    if (!decode(node, from, message->body, &told)) {
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     struct range_report *report = &node->host.reports[message->group];

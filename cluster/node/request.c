@@ -471,11 +471,7 @@ void requests_tick(struct node *node)
 
 void requests_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    if (message->body.size < HEAD || message->group >= node->host.group_slots) {
-        bool known = message->group < node->host.group_slots;
-        wire_dropped(&node->host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
-        return;
-    }
+    if (!wire_check(&node->host, message, HEAD)) return;
     const uint8_t *at = message->body.at;
     struct bytes body = bytes_of(at + HEAD, message->body.size - HEAD);
     uint64_t id = load_u64(at);

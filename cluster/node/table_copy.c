@@ -63,10 +63,8 @@ static void ask(struct node *node, uint16_t number)
 {
     if (number == 0 || number == node->config.number || !may_ask(node, ASK_MS)) return;
     node->membership.asked_ns = node->host.now_ns;
-    uint8_t version[8];
-    store_u64(version, node->membership.version);
-    wire_send(
-        &node->host, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, bytes_of(version, sizeof version));
+    wire_send_words(
+        &node->host, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, &node->membership.version, 1);
 }
 
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)

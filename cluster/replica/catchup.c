@@ -54,34 +54,18 @@ void catchup_send(struct group *group)
     ASSERT_IF(!host->failed, raft->message_count == 0 && !raft->hard_changed);
 }
 
-/* The least that a message of this type has in it. SIZE_MAX: there is no such type. */
-static size_t body_min(uint16_t type)
-{
-    switch (type) {
-    case WIRE_SNAPSHOT_BEGIN:
-        return 8;
-    case WIRE_SNAPSHOT_CHUNK:
-    case WIRE_HASH:
-        return 16;
-    case WIRE_SNAPSHOT_ACK:
-    case WIRE_SNAPSHOT_DONE:
-    case WIRE_SNAPSHOT_END:
-        return 24;
-    case WIRE_SNAPSHOT_WANTED:
-    case WIRE_REFETCH:
-        return 0;
-    default:
-        return SIZE_MAX;
-    }
-}
+/* The least size of a message's body. */
+static const uint8_t body_min[WIRE_TYPES] = {[WIRE_SNAPSHOT_BEGIN] = 8,
+    [WIRE_SNAPSHOT_CHUNK] = 16,
+    [WIRE_HASH] = 16,
+    [WIRE_SNAPSHOT_ACK] = 24,
+    [WIRE_SNAPSHOT_DONE] = 24,
+    [WIRE_SNAPSHOT_END] = 24};
 
 void catchup_on_message(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    if (message->group >= host->group_slots || message->body.size < body_min(message->type)) {
-        bool known = message->group < host->group_slots;
-        wire_dropped(host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
-        return;
-    }
+    ASSERT(message->type < WIRE_TYPES); /* the owner has looked */
+    if (!wire_check(host, message, body_min[message->type])) return;
     struct group *group = host->groups[message->group];
     switch (message->type) {
     case WIRE_SNAPSHOT_BEGIN:

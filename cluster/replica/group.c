@@ -629,9 +629,9 @@ static void step(struct group *group, const struct raft_message *message, const 
 
 static struct group *group_spoken_of(struct replica_host *host, const struct message *message)
 {
+    if (!wire_check(host, message, 0)) return NULL;
     struct group *group = group_make(host, message->group);
-    bool exists = message->group < host->group_slots;
-    if (group == NULL) wire_dropped(host, exists ? NODE_DROP_NO_MEMORY : NODE_DROP_UNKNOWN_RANGE);
+    if (group == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
     return group;
 }
 

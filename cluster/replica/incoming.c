@@ -24,21 +24,15 @@ struct incoming {
 static void send_ack(struct replica_host *host, uint16_t to, uint16_t group, uint64_t id,
     uint64_t taken, enum ack_state state)
 {
-    uint8_t *at = wire_add(host, to, NET_CONTROL, WIRE_SNAPSHOT_ACK, group, 24);
-    if (at == NULL) return;
-    store_u64(at, id);
-    store_u64(at + 8, taken);
-    store_u64(at + 16, state);
+    uint64_t words[] = {id, taken, state};
+    wire_send_words(host, to, NET_CONTROL, WIRE_SNAPSHOT_ACK, group, words, 3);
 }
 
 static void send_done(
     struct replica_host *host, uint16_t to, uint16_t group, uint64_t id, uint64_t index, bool done)
 {
-    uint8_t *at = wire_add(host, to, NET_CONTROL, WIRE_SNAPSHOT_DONE, group, 24);
-    if (at == NULL) return;
-    store_u64(at, id);
-    store_u64(at + 8, index);
-    store_u64(at + 16, done ? 1 : 0);
+    uint64_t words[] = {id, index, done ? 1 : 0};
+    wire_send_words(host, to, NET_CONTROL, WIRE_SNAPSHOT_DONE, group, words, 3);
 }
 
 void incoming_free(struct group *group)

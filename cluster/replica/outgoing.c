@@ -64,11 +64,8 @@ static void send_end(struct replica_host *host, struct outgoing *out)
 {
     ASSERT(out->ended &&
         out->whole_from >= out->meta.index); /* before that it is no state of the range */
-    uint8_t *at = wire_add(host, out->to, NET_BULK, WIRE_SNAPSHOT_END, out->group, 24);
-    if (at == NULL) return;
-    store_u64(at, out->id);
-    store_u64(at + 8, out->made);
-    store_u64(at + 16, out->whole_from);
+    uint64_t words[] = {out->id, out->made, out->whole_from};
+    wire_send_words(host, out->to, NET_BULK, WIRE_SNAPSHOT_END, out->group, words, 3);
 }
 
 bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
@@ -120,10 +117,8 @@ static void send_chunk(struct replica_host *host, struct outgoing *out, const st
  * giving up. */
 static void send_pulse(struct replica_host *host, const struct outgoing *out)
 {
-    uint8_t *at = wire_add(host, out->to, NET_BULK, WIRE_SNAPSHOT_CHUNK, out->group, 16);
-    if (at == NULL) return;
-    store_u64(at, out->id);
-    store_u64(at + 8, 0);
+    uint64_t words[] = {out->id, 0};
+    wire_send_words(host, out->to, NET_BULK, WIRE_SNAPSHOT_CHUNK, out->group, words, 2);
 }
 
 /* The message as it is sent, and kept until the peer has it. */
@@ -184,8 +179,6 @@ static bool outgoing_pump(struct replica_host *host, struct outgoing *out)
     return true;
 }
 
-static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms);
-
 /* others may have waited for the place */
 static void outgoing_place_free(struct replica_host *host)
 {
@@ -193,6 +186,17 @@ static void outgoing_place_free(struct replica_host *host)
         if (host->groups[i] != NULL && host->groups[i]->raft.role == RAFT_LEADER)
             group_mark_dirty(host->groups[i]);
     }
+}
+
+static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms)
+{
+    ASSERT(out->source != NULL || out->taken); /* else it waits already */
+    log_debug("a snapshot is put off", "range=%u to=%u ms=%llu", out->group, out->to,
+        (unsigned long long)ms);
+    out->retry_ns = host->now_ns + ms * 1000000;
+    out->taken = false;
+    outgoing_close(host, out);
+    outgoing_place_free(host);
 }
 
 /* Sends what there is room for. False: it is gone. */
@@ -242,17 +246,6 @@ static void outgoing_look(struct replica_host *host, struct outgoing *out)
         if (out->acked == out->made && !out->ended && !moves_may_stream(group, out->to))
             send_pulse(host, out);
     }
-}
-
-static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms)
-{
-    ASSERT(out->source != NULL || out->taken); /* else it waits already */
-    log_debug("a snapshot is put off", "range=%u to=%u ms=%llu", out->group, out->to,
-        (unsigned long long)ms);
-    out->retry_ns = host->now_ns + ms * 1000000;
-    out->taken = false;
-    outgoing_close(host, out);
-    outgoing_place_free(host);
 }
 
 void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct message *message)

@@ -370,6 +370,8 @@ void tickets_tick(struct replica_host *host);
 void wire_dropped(struct replica_host *host, enum node_drop reason);
 /* The same for a kind of something that this program does not know; the log is told of each kind once. */
 void wire_unknown(struct replica_host *host, uint16_t from, const char *what, uint32_t kind);
+/* The message is about a range that exists, and its body is long enough. If not, it is counted as dropped. */
+bool wire_check(struct replica_host *host, const struct message *message, size_t size_min);
 /* Room for a message that leaves at the end of the turn; NULL: no memory or no such peer. For
  * bodies that fit a frame. */
 uint8_t *wire_add(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
@@ -382,6 +384,9 @@ bool wire_send_pieces(struct replica_host *host, uint16_t to, enum net_lane lane
     enum wire_type type, uint32_t group, struct bytes head, struct bytes body);
 void wire_send(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, struct bytes body);
+/* Sends a message of `count` numbers, 8 bytes each. */
+void wire_send_words(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, const uint64_t *words, size_t count);
 /* Sends a frame of the caller's at once: a large message that is kept to be sent again is not copied for that. */
 void wire_send_frame(
     struct replica_host *host, uint16_t to, enum net_lane lane, struct bytes frame);

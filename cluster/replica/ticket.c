@@ -30,47 +30,45 @@ ticket_t ticket_new(struct replica_host *host, uint16_t parts)
 }
 
 /* the outcome of a ticket that has left the ring */
-static enum ticket_state remembered(const struct replica_host *host, ticket_t ticket)
+static enum ticket_state remembered(const struct host_tickets *tickets, ticket_t ticket)
 {
-    size_t low = 0,
-           high = host->tickets.lost.count; /* the first run that ends at or after the ticket */
+    size_t low = 0, high = tickets->lost.count; /* the first run that ends at or after it */
     while (low < high) {
         size_t middle = (low + high) / 2;
-        if (host->tickets.lost.at[middle].last < ticket) {
+        if (tickets->lost.at[middle].last < ticket) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    bool lost = low < host->tickets.lost.count && host->tickets.lost.at[low].first <= ticket;
-    return lost ? (enum ticket_state)host->tickets.lost.at[low].state : TICKET_DONE;
+    bool lost = low < tickets->lost.count && tickets->lost.at[low].first <= ticket;
+    return lost ? (enum ticket_state)tickets->lost.at[low].state : TICKET_DONE;
 }
 
 enum ticket_state ticket_outcome(const struct replica_host *host, ticket_t ticket)
 {
-    if (ticket < host->tickets.base) return remembered(host, ticket);
+    if (ticket < host->tickets.base) return remembered(&host->tickets, ticket);
     const struct ticket_slot *slot = slot_of(host, ticket);
     return slot == NULL ? TICKET_WAITING : (enum ticket_state)slot->state;
 }
 
 /* false: no memory */
-static bool remember(struct replica_host *host, ticket_t ticket, uint8_t state)
+static bool remember(struct host_tickets *tickets, ticket_t ticket, uint8_t state)
 {
     struct lost_run *last =
-        host->tickets.lost.count > 0 ? &host->tickets.lost.at[host->tickets.lost.count - 1] : NULL;
+        tickets->lost.count > 0 ? &tickets->lost.at[tickets->lost.count - 1] : NULL;
     ASSERT_IF(last != NULL, last->last < ticket); /* remembered() searches by halves */
     if (last != NULL && last->last + 1 == ticket && last->state == state) {
         last->last = ticket;
         return true;
     }
-    if (host->tickets.lost.count == LOST_MAX) {
-        host->tickets.lost.at[1].first = host->tickets.lost.at[0].first;
-        host->tickets.lost.at[1].state = TICKET_UNKNOWN;
-        memmove(host->tickets.lost.at, host->tickets.lost.at + 1,
-            (LOST_MAX - 1) * sizeof *host->tickets.lost.at);
-        host->tickets.lost.count--;
+    if (tickets->lost.count == LOST_MAX) {
+        tickets->lost.at[1].first = tickets->lost.at[0].first;
+        tickets->lost.at[1].state = TICKET_UNKNOWN;
+        memmove(tickets->lost.at, tickets->lost.at + 1, (LOST_MAX - 1) * sizeof *tickets->lost.at);
+        tickets->lost.count--;
     }
-    struct lost_run *run = ARRAY_ADD(&host->tickets.lost);
+    struct lost_run *run = ARRAY_ADD(&tickets->lost);
     if (run == NULL) return false;
     *run = (struct lost_run){.first = ticket, .last = ticket, .state = state};
     return true;
@@ -82,7 +80,9 @@ static void advance(struct replica_host *host)
     while ((slot = RING_FIRST(&host->tickets.ring)) != NULL && slot->state != TICKET_WAITING) {
         ASSERT_IF(slot->state == TICKET_DONE, slot->remaining == 0); /* replies leave with this */
         /* without memory it stays where it is, for the next time */
-        if (slot->state != TICKET_DONE && !remember(host, host->tickets.base, slot->state)) return;
+        if (slot->state != TICKET_DONE &&
+            !remember(&host->tickets, host->tickets.base, slot->state))
+            return;
         RING_DROP(&host->tickets.ring);
         host->tickets.base++;
     }

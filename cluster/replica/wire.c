@@ -52,6 +52,14 @@ void wire_dropped(struct replica_host *host, enum node_drop reason)
     host->stats.dropped[reason]++;
 }
 
+bool wire_check(struct replica_host *host, const struct message *message, size_t size_min)
+{
+    bool known = message->group < host->group_slots;
+    if (known && message->body.size >= size_min) return true;
+    wire_dropped(host, known ? NODE_DROP_MALFORMED : NODE_DROP_UNKNOWN_RANGE);
+    return false;
+}
+
 void wire_unknown(struct replica_host *host, uint16_t from, const char *what, uint32_t kind)
 {
     struct host_wire *wire = &host->wire;
@@ -184,6 +192,14 @@ void wire_send(struct replica_host *host, uint16_t to, enum net_lane lane, enum 
     uint32_t group, struct bytes body)
 {
     (void)wire_send_pieces(host, to, lane, type, group, bytes_of(NULL, 0), body);
+}
+
+void wire_send_words(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, const uint64_t *words, size_t count)
+{
+    uint8_t *at = wire_add(host, to, lane, type, group, count * 8);
+    for (size_t i = 0; at != NULL && i < count; i++)
+        store_u64(at + i * 8, words[i]);
 }
 
 void wire_encode_raft(uint8_t *at, const struct raft_message *message)
