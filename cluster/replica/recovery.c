@@ -128,9 +128,10 @@ void recovery_range_meta(void *ctx, uint16_t range, struct range_meta *meta_out)
     meta_out->config_index = group->applied_config_index;
     meta_out->time_ms = hybrid_clock_ms(&host->clock);
     /* a replica to be has no configuration before its first entry of that kind */
-    if (group->applied_config.voter_count > 0)
+    if (group->applied_config.voter_count > 0) {
         meta_out->config_size =
             (uint16_t)raft_config_encode(meta_out->config, &group->applied_config);
+    }
     if (!health_trusts_data(group->health)) meta_out->flags = RANGE_META_INSTALLING;
     if (group->vote_suspended) meta_out->flags |= RANGE_META_VOTE_SUSPENDED;
     bool short_log = !health_keeps_log(group->health) && group->applied < group->emptied_at;
