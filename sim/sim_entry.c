@@ -75,10 +75,7 @@ static void start(struct machine *machine, struct asked_entry *entry)
     struct versioned_request request =
         request_of(&entry->caller->workload->history, operation, bytes_of_text(version));
     struct versioned_arguments arguments;
-    size_t size = 0;
     versioned_put_request(&request, &arguments);
-    for (uint32_t i = 0; i < arguments.argc; i++)
-        size += arguments.argv[i].size;
     entry->client = (struct op_client){.host = &machine->op,
         .door = &door,
         .out = &entry->out,
@@ -87,7 +84,9 @@ static void start(struct machine *machine, struct asked_entry *entry)
         .name = "simulated",
         .known = true};
     entry->state = ASKED_ELSEWHERE;
-    if (op_submit(&entry->client, arguments.argc, arguments.argv, size)) return;
+    if (op_submit(&entry->client, arguments.argc, arguments.argv,
+            arguments_size(arguments.argc, arguments.argv)))
+        return;
     entry->state = ASKED_LACKS_ROOM;
     machine->lacks_room = true;
 }

@@ -135,6 +135,7 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
 
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
 {
+    if (call->staged != NULL && staged_put_argument(call, key, value, expires_ms)) return true;
     uint8_t *at = call_put_begin(call, key, value.size, expires_ms);
     if (at == NULL) return false;
     if (value.size > 0) memcpy(at, value.at, value.size);

@@ -103,8 +103,14 @@ bool command_range(struct node *node, const struct command *command, uint32_t ar
 enum err command_admit(struct node *node, const struct command *command, size_t size) MUST_CHECK;
 /* What it means that this was not OK, nor ERR_AGAIN. */
 enum answer_error command_refusal(enum err err, const char **text_out);
+size_t arguments_size(uint32_t argc, const struct bytes *argv);
+/* Copies arguments to `copy`, which has room for arguments_size() bytes behind its `argc` elements. */
+void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv);
 /* Compares an argument with a lower-case word, ignoring case. */
-bool argument_is(struct bytes argument, const char *word);
+static inline bool argument_is(struct bytes argument, const char *word)
+{
+    return bytes_is_word(argument, word);
+}
 
 #define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
 #define KEY_TOO_LONG_TEXT "key is longer than 400 bytes"

@@ -36,8 +36,7 @@ enum err op_request(
     struct op_host *host, struct node_request *request, uint16_t range, struct buffer *body)
 {
     ASSERT(range <= node_ranges(host->node));
-    enum err err = body->failed ? ERR_NOMEM
-                                : node_request_start(host->node, request, range, buffer_view(body));
+    enum err err = body->failed ? ERR_NOMEM : node_request_adopt(host->node, request, range, body);
     buffer_deinit(body);
     return err;
 }

@@ -78,7 +78,7 @@ bool op_in_time(struct op_host *host);
 uint64_t op_random(struct op_host *host, uint64_t most);
 /* Returns the seed of hash tables whose keys clients choose. */
 uint64_t op_hash_seed(struct op_host *host);
-/* Starts a request to a range, and frees `body`. ERR_NOMEM, also if that has failed; ERR_TOO_LARGE. */
+/* Starts a request to a range, which takes the memory of `body`. ERR_NOMEM, also if that has failed; ERR_TOO_LARGE. */
 enum err op_request(struct op_host *host, struct node_request *request, uint16_t range,
     struct buffer *body) MUST_CHECK;
 

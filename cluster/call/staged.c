@@ -27,7 +27,7 @@ bool staged_add(struct op_host *host, struct staged_keys *staged, struct bytes k
 void staged_deinit(struct staged_keys *staged)
 {
     for (uint32_t i = 0; i < staged->count; i++) {
-        buffer_deinit(&staged->at[i].value);
+        buffer_deinit(&staged->at[i].room);
         buffer_deinit(&staged->at[i].request.record);
     }
     table_deinit(&staged->found);
@@ -50,7 +50,7 @@ enum err staged_get(struct call *call, struct bytes key, struct value *value_out
     ASSERT(!at->deletes || !at->puts);
     if (at->deletes) return ERR_NOT_FOUND;
     if (at->puts) {
-        *value_out = (struct value){.bytes = buffer_view(&at->value), .expires_ms = at->expires_ms};
+        *value_out = (struct value){.bytes = at->value, .expires_ms = at->expires_ms};
         return OK;
     }
     struct bytes stored = buffer_view(&at->request.record);
@@ -58,18 +58,34 @@ enum err staged_get(struct call *call, struct bytes key, struct value *value_out
                                                                                     : ERR_NOT_FOUND;
 }
 
+static void put(struct staged_key *at, struct bytes value, int64_t expires_ms)
+{
+    at->value = value;
+    at->expires_ms = expires_ms;
+    at->puts = true;
+    at->deletes = false;
+}
+
 uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
 {
     struct staged_key *at = find_key(call, key);
-    buffer_reset(&at->value, 0);
-    uint8_t *room = buffer_reserve(&at->value, size > 0 ? size : 1);
+    buffer_reset(&at->room, 0);
+    uint8_t *room = buffer_reserve(&at->room, size > 0 ? size : 1);
     if (room == NULL) return NULL;
-    buffer_wrote(&at->value, size);
     call->staged->bytes += size;
-    at->puts = true;
-    at->deletes = false;
-    at->expires_ms = expires_ms;
+    put(at, bytes_of(room, size), expires_ms);
     return room;
+}
+
+bool staged_put_argument(
+    struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    struct bytes all = call->staged->arguments;
+    if ((uintptr_t)value.at - (uintptr_t)all.at >= all.size || value.size > LEADERLESS_VALUE_MAX) {
+        return false;
+    }
+    put(find_key(call, key), value, expires_ms);
+    return true;
 }
 
 bool staged_delete(struct call *call, struct bytes key)

@@ -26,8 +26,9 @@ struct staged_key {
     struct bytes key;
     bool first; /* no key before it is the same */
     bool deletes, puts; /* what the command has done last */
-    struct buffer value; /* that it has put, */
+    struct bytes value; /* that it has put: an argument, or in `room`; */
     int64_t expires_ms; /* and until when */
+    struct buffer room;
     struct staged_change change; /* make NULL: none */
     char number[24]; /* of a counter */
 };
@@ -36,6 +37,7 @@ struct staged_keys {
     struct staged_key *at;
     uint32_t count;
     struct table found; /* by hash, if there are several */
+    struct bytes arguments; /* the memory of the command's, which lasts until all is written */
     bool reads; /* the command has asked for what a key has */
     size_t bytes; /* of memory */
 };
@@ -47,6 +49,9 @@ void staged_deinit(struct staged_keys *staged);
 /* As call_look(), call_put_begin() and call_delete(), which call these. */
 enum err staged_get(struct call *call, struct bytes key, struct value *value_out);
 uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
+/* Puts a value without a copy. False: it is not among the arguments, and nothing was done. */
+bool staged_put_argument(
+    struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
 bool staged_delete(struct call *call, struct bytes key);
 
 /* ---- for commands of mode gossip; false: the bucket is of another mode ---- */

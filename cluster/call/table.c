@@ -165,16 +165,22 @@ const struct command *command_resolve(
     return command;
 }
 
-bool argument_is(struct bytes argument, const char *word)
+size_t arguments_size(uint32_t argc, const struct bytes *argv)
 {
-    size_t size = strlen(word);
-    if (argument.size != size) return false;
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = argument.at[i];
-        if (byte >= 'A' && byte <= 'Z') byte |= 0x20;
-        if (byte != (uint8_t)word[i]) return false;
+    size_t size = 0;
+    for (uint32_t i = 0; i < argc; i++)
+        size += argv[i].size;
+    return size;
+}
+
+void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv)
+{
+    uint8_t *at = (uint8_t *)&copy[argc];
+    for (uint32_t i = 0; i < argc; i++) {
+        copy[i] = bytes_of(at, argv[i].size);
+        if (argv[i].size > 0) memcpy(at, argv[i].at, argv[i].size);
+        at += argv[i].size;
     }
-    return true;
 }
 
 const struct command *command_inner(

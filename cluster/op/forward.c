@@ -172,9 +172,11 @@ static enum err send(struct forwarded *forwarded, uint16_t range)
         .ctx = forwarded,
         .read_only = !forwarded->writes,
         .generations_old = node_bucket_generation(node) - forwarded->generation};
-    TRY(node_request_start(node, &forwarded->request, range, buffer_view(body)));
+    /* the body of a new key may have to be sent again */
+    TRY(forwarded->kind == FORWARD_NEW_KEY
+            ? node_request_start(node, &forwarded->request, range, buffer_view(body))
+            : node_request_adopt(node, &forwarded->request, range, body));
     forwarded->active = true;
-    if (forwarded->kind != FORWARD_NEW_KEY) buffer_deinit(body);
     return OK;
 }
 

@@ -107,9 +107,8 @@ static enum err change(struct leaderless_request *request, struct bytes stored,
 {
     struct staged_key *key = CONTAINER_OF(request, struct staged_key, request);
     if (key->change.make != NULL) return key->change.make(&key->change, stored, stamp, out);
-    return key->deletes
-        ? record_clear(stored, stamp, out)
-        : record_write(stored, stamp, buffer_view(&key->value), key->expires_ms, out);
+    return key->deletes ? record_clear(stored, stamp, out)
+                        : record_write(stored, stamp, key->value, key->expires_ms, out);
 }
 
 static bool is_wanted(const struct leaderless_command *command, const struct staged_key *key)
@@ -240,22 +239,17 @@ static struct leaderless_command *command_new(const struct call *call)
     ASSERT(has_keys);
     uint32_t count = (last - first) / step + 1;
     size_t size = sizeof(struct leaderless_command) + count * sizeof(struct staged_key);
-    size_t arguments = call->argc * sizeof *call->argv + call->size;
-    struct leaderless_command *command =
-        waiter_new(&waits, size + arguments, call->host, call->client);
+    size_t arguments = arguments_size(call->argc, call->argv);
+    size += call->argc * sizeof *call->argv + arguments;
+    struct leaderless_command *command = waiter_new(&waits, size, call->host, call->client);
     if (command == NULL) return NULL;
-    uint8_t *at = (uint8_t *)&command->keys[count];
-    command->argv = (struct bytes *)(void *)at;
-    at += call->argc * sizeof *call->argv;
-    for (uint32_t i = 0; i < call->argc; i++) {
-        if (call->argv[i].size > 0) memcpy(at, call->argv[i].at, call->argv[i].size);
-        command->argv[i] = bytes_of(at, call->argv[i].size);
-        at += call->argv[i].size;
-    }
+    command->argv = (struct bytes *)(void *)&command->keys[count];
+    arguments_copy(command->argv, call->argc, call->argv);
     command->command = call->command;
     command->bucket = call->client->bucket;
     command->argc = call->argc;
-    command->staged = (struct staged_keys){.at = command->keys, .bytes = size + call->size};
+    command->staged = (struct staged_keys){
+        .at = command->keys, .arguments = bytes_of(command->argv[0].at, arguments), .bytes = size};
     for (uint32_t i = first; i <= last; i += step) {
         if (staged_add(call->host, &command->staged, command->argv[i], count == 1)) continue;
         waiter_end(&command->waiter);

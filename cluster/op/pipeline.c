@@ -20,7 +20,7 @@ enum {
     ARGUMENTS_MAX = 1 << 20, /* bytes in flight; a single command may have more */
     BATCH_MAX = 256 << 10, /* bytes of arguments */
     REPLIES_MAX = 256 << 10,
-    BODY_KEPT = 16 << 10,
+    HEAD_MAX = 12, /* of a request, before its commands */
     ITEMS_KEPT = 4 << 10, /* of each lane */
 };
 
@@ -65,7 +65,6 @@ struct pipeline {
     struct lane *lanes, **lanes_end;
     size_t argument_bytes, reply_bytes;
     size_t lane_bytes; /* memory of the lanes */
-    struct buffer body; /* of the request that is being written */
     uint32_t defining; /* pieces that define, and are not answered */
     bool awaited; /* the client is blocked until all is answered */
     bool refused; /* something was answered without being sent */
@@ -83,7 +82,6 @@ static void pipeline_end(struct waiter *waiter)
     while (pipeline->pieces.count > 0)
         drop_piece(pipeline);
     free(pipeline->pieces.at);
-    buffer_deinit(&pipeline->body);
     while (pipeline->lanes != NULL) {
         struct lane *lane = pipeline->lanes;
         pipeline->lanes = lane->next;
@@ -97,9 +95,8 @@ static size_t pipeline_bytes(const struct waiter *waiter)
 {
     const struct pipeline *pipeline = (const struct pipeline *)waiter;
     /* arguments are in the lanes, and in the requests that are under way */
-    return sizeof *pipeline + pipeline->body.capacity +
-        pipeline->pieces.capacity * sizeof(struct piece) + pipeline->lane_bytes +
-        pipeline->argument_bytes + pipeline->reply_bytes;
+    return sizeof *pipeline + pipeline->pieces.capacity * sizeof(struct piece) +
+        pipeline->lane_bytes + pipeline->argument_bytes + pipeline->reply_bytes;
 }
 
 /* It stays with its client between commands, until that is idle. */
@@ -276,11 +273,6 @@ void pipeline_await(struct op_client *client)
 }
 
 /* ---- answers ---- */
-
-static void append(struct buffer *out, struct bytes reply)
-{
-    if (buffer_append(out, reply.at, reply.size) != OK) out->failed = true;
-}
 
 /* Answers the first command, which has so many parts. */
 static void answer_first(struct pipeline *pipeline, uint32_t parts)
@@ -552,6 +544,7 @@ static void write_request(
     bool pending = client->awaits_own && node_serves(client->host->node, lane->range);
     if (is_next && lane->sent == 1) lane->alone = true;
     lane->batch = !lane->alone || (pending && !*writes_out);
+    (void)buffer_reserve(body, HEAD_MAX + bytes);
     forward_put_head(body, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
     forward_put_u8(body, (uint8_t)client->dialect);
     if (lane->batch) {
@@ -561,7 +554,7 @@ static void write_request(
         forward_put_u32(body, lane->alone ? UINT32_MAX : REPLIES_MAX);
         forward_put_u32(body, lane->sent);
     }
-    append(body, bytes_of(lane->items.at + lane->items.head, bytes));
+    if (buffer_append(body, lane->items.at + lane->items.head, bytes) != OK) body->failed = true;
 }
 
 /* Answers what was to be sent. */
@@ -584,7 +577,7 @@ static void send_lane(struct lane *lane)
     struct pipeline *pipeline = lane->pipeline;
     struct op_client *client = pipeline->waiter.client;
     struct op_host *host = client->host;
-    struct buffer *body = &pipeline->body;
+    struct buffer body = {0};
     size_t first = 0, answered = 0;
     bool writes;
     (void)oldest(pipeline, lane, &first);
@@ -595,7 +588,7 @@ static void send_lane(struct lane *lane)
         (lane->alone || pipeline->reply_bytes > REPLIES_MAX ||
             client_is_greedy(client, pipeline->reply_bytes)))
         return;
-    write_request(lane, first, is_next, body, &writes);
+    write_request(lane, first, is_next, &body, &writes);
     if (answered > 0 && lane->alone && !writes &&
         pipeline->reply_bytes > host->answer_max(host->ctx)) {
         /* the other parts of the same command have brought too much already */
@@ -610,9 +603,7 @@ static void send_lane(struct lane *lane)
             .ctx = lane,
             .read_only = !writes,
             .generations_old = node_bucket_generation(host->node) - client->generation};
-        enum err err = body->failed
-            ? ERR_NOMEM
-            : node_request_start(host->node, &lane->request, lane->range, buffer_view(body));
+        enum err err = op_request(host, &lane->request, lane->range, &body);
         lane->active = err == OK;
         lane->sent_ns = host->turn_ns(host->ctx);
         if (err != OK) {
@@ -621,8 +612,7 @@ static void send_lane(struct lane *lane)
             refuse(lane, error_answers(pipeline, error, text));
         }
     }
-    buffer_reset(body, BODY_KEPT);
-    body->failed = false;
+    buffer_deinit(&body);
 }
 
 static void send_waiting(struct pipeline *pipeline)

@@ -15,21 +15,13 @@
 bool transaction_queue(struct op_client *client, const struct command *command, uint32_t argc,
     const struct bytes *argv)
 {
-    size_t size = 0;
-    for (uint32_t i = 0; i < argc; i++)
-        size += argv[i].size;
-    struct queued_command *queued =
-        malloc(sizeof *queued + argc * sizeof(struct bytes) + (size == 0 ? 1 : size));
+    size_t size = arguments_size(argc, argv);
+    struct queued_command *queued = malloc(sizeof *queued + argc * sizeof(struct bytes) + size);
     if (queued == NULL) return false;
     queued->next = NULL;
     queued->command = command;
     queued->argc = argc;
-    uint8_t *at = (uint8_t *)&queued->argv[argc];
-    for (uint32_t i = 0; i < argc; i++) {
-        queued->argv[i] = bytes_of(at, argv[i].size);
-        if (argv[i].size > 0) memcpy(at, argv[i].at, argv[i].size);
-        at += argv[i].size;
-    }
+    arguments_copy(queued->argv, argc, argv);
     if (client->queue_last != NULL) {
         client->queue_last->next = queued;
     } else {

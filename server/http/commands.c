@@ -72,15 +72,12 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
 {
     struct commands *commands = &request->commands;
     struct op_client *client = request_client(request);
-    size_t size = 0;
     ASSERT(!commands->submitted);
-    for (uint32_t i = 0; i < argc; i++)
-        size += argv[i].size;
     buffer_reset(&commands->reply, SIZE_MAX);
     commands->writes = writes;
     commands->answered = false;
     commands->submitted = commands->submitting = true; /* the reply may come at once */
-    commands->submitted = op_submit(client, argc, argv, size);
+    commands->submitted = op_submit(client, argc, argv, arguments_size(argc, argv));
     if (commands->submitted) {
         op_client_flush(client);
         request->throttled = false;
