@@ -143,7 +143,9 @@ static int64_t ahead_ns(const struct leaderless *leaderless, const struct acquai
 static void return_stamps(struct leaderless *leaderless)
 {
     uint64_t now = stamp_time(clock_ns(leaderless));
-    if (leaderless->stamped <= clock_bound(leaderless)) return;
+    if (leaderless->stamped <= clock_bound(leaderless) ||
+        leaderless->stamped == leaderless->promised)
+        return;
     leaderless->stamped = now > leaderless->promised ? now : leaderless->promised;
     (void)clock_keep(leaderless);
 }

@@ -17,9 +17,9 @@
  * The floor is raised by the voter with the lowest number. It exchanges records with all members of the cluster, for
  * each of them may have taken a write, and then once more: after the first round it has whatever one of them had, and
  * after the second one so has every voter, and everybody else of the keys that it has. What was written a while before
- * that began cannot still be on its way, and whoever was asked gives no stamp of that time any more, whatever its clock
- * says. A member that the keeper does not know yet may have taken a write, too; but whoever let that one join is asked,
- * and says that more have joined. */
+ * that began cannot still be on its way, and neither the keeper nor whoever was asked gives a stamp of that time any
+ * more, whatever its clock says. A member that the keeper does not know yet may have taken a write, too; but whoever
+ * let that one join is asked, and says that more have joined. */
 
 enum {
     STEP_MS = 50,
@@ -27,6 +27,7 @@ enum {
     RANGES = 16, /* and ranges */
     DROPS_MAX = 128,
     AT_ONCE = 8,
+    PROMISE_STEPS = 100, /* that the keeper waits for its own promise to be durable */
 };
 
 /* ---- floors ---- */
@@ -123,6 +124,7 @@ struct errand {
     struct quorum_config config; /* that it began with */
     uint64_t joined; /* and how many nodes had ever joined, as this one knew */
     uint64_t floor; /* that is to be raised; 0: none */
+    uint32_t waited; /* steps, for the promise */
     bool parts; /* of this node were seen in the range */
     uint32_t round, needed, done, next, running, count;
     uint16_t members[];
@@ -214,6 +216,10 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
 /* True: it is over. */
 static bool errand_go_on(struct errand *errand)
 {
+    /* the keeper is bound as those whom it asks: it may come back alone, with a clock that is late */
+    if (errand->aim == AIM_FLOOR && errand->round == 0 && errand->next == 0 &&
+        !stamps_promise(errand->leaderless, errand->floor))
+        return ++errand->waited == PROMISE_STEPS;
     while (errand->next < errand->count && errand->running < AT_ONCE) {
         uint16_t member = errand->members[errand->next++];
         enum exchange_way way = errand->aim == AIM_BRING ? EXCHANGE_BRINGS

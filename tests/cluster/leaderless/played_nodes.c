@@ -307,6 +307,7 @@ void node_txn_abort(struct node *node)
 
 ticket_t node_txn_commit(struct node *node)
 {
+    ASSERT(node->written_count < sizeof node->written / sizeof *node->written);
     node->written[node->written_count++] = node->now;
     return ++node->tickets;
 }

@@ -31,7 +31,7 @@ struct node {
     bool drops; /* and that those of before were dropped, if it has not heard of the present ones */
     bool disk_full; /* it has room only for what removes */
     struct played_store durable, now, before; /* before: the open transaction */
-    struct played_store written[8]; /* that are not durable yet, oldest first */
+    struct played_store written[32]; /* that are not durable yet, oldest first */
     uint32_t written_count;
     ticket_t tickets; /* given out: as many entries are in its log */
     struct leaderless *leaderless;

@@ -2,6 +2,7 @@
 
 #include "base/logger.h"
 #include "cluster/gossip/record.h"
+#include "cluster/leaderless/internal.h"
 #include "tests/cluster/leaderless/played_nodes.h"
 
 /* Nodes with buckets of mode gossip, some of which nobody hears for a while. They hear of what they missed
@@ -270,6 +271,23 @@ Test(gossip_nodes, who_was_asked_writes_above_it_though_its_clock_went_back)
     alone = &played.nodes[3];
     start_late(alone);
     write(alone, "kept");
+    heal();
+}
+
+/* It has told the others, and lost its own note of the floor. */
+Test(gossip_nodes, the_keeper_writes_above_its_floor_though_its_clock_went_back)
+{
+    struct node *keeper = &played.nodes[0];
+    struct leaderless_request deletion = {.change = clear};
+    pass(1000);
+    ask(&played.nodes[1], &deletion, LEADERLESS_WRITE, "gone");
+    for (int ms = 0; floor_of(played.nodes[1].leaderless, 1) <= 1; ms += 5) {
+        cr_assert_lt(ms, 4 * FORGOTTEN_MS);
+        pass(5);
+    }
+    alone = keeper;
+    start_late(keeper);
+    write(keeper, "kept");
     heal();
 }
 
