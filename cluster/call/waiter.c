@@ -82,7 +82,8 @@ void waiters_turn(struct op_host *host)
 
 void waiter_block(struct call *call, void *waiter, bool started)
 {
-    ASSERT(!call->client->blocked);
+    /* the answers of a transaction are written in one go: such a row has COMMAND_NO_MULTI, or answers at once there */
+    ASSERT(!call->client->blocked && !call->in_exec);
     ASSERT_IF(started, waiter != NULL);
     call->client->blocked = started;
     if (started) return;

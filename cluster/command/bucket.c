@@ -217,7 +217,15 @@ static void run_drop(struct call *call)
 
 static void run_info(struct call *call)
 {
-    start(call, NULL, false);
+    uint16_t bucket;
+    if (!call->in_exec) {
+        start(call, NULL, false);
+    } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
+        /* a transaction cannot wait for other nodes: it is told what this one has */
+        answer_info(call->host, &call->answer, bucket, op_count_keys(call->host, bucket));
+    } else {
+        answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
+    }
 }
 
 static void run_list(struct call *call)

@@ -185,7 +185,9 @@ static void write_keys(struct leaderless_command *command)
 {
     command->writing = true;
     command->begun = command->failed = 0;
-    if (!start_some(command)) finish(command);
+    if (start_some(command)) return;
+    if (command->failed > 0) answer_failure(command); /* there was no memory to begin */
+    (command->failed > 0 ? finish_refused : finish)(command);
 }
 
 /* All keys are read, or written. */

@@ -465,7 +465,7 @@ static bool join_flight(struct call *call)
         return true;
     }
     joins = joins && !job_is_executable(call);
-    if (joins && leaderless_concerns(call->node, client->bucket)) return join_leaderless(call);
+    if (joins && leaderless_concerns(call->node, call->bucket)) return join_leaderless(call);
     if (joins && !command_range(call->node, command, call->argc, call->argv, &call->range)) {
         joins = command_has(command, COMMAND_SPREADS) && is_complete(call);
         call->range = 0;

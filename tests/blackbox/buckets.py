@@ -135,5 +135,23 @@ def test_a_scan_tells_sets_from_strings():
             check(cursor == b"0" and sorted(found) == keys, options, found)
 
 
+def test_a_job_is_defined_behind_a_write_without_a_leader():
+    with Node(args=["--ranges", "4"]) as node:
+        client = node.client()
+        client.must("BUCKET", "CREATE", "votes", "MODE", "quorum")
+        client.must("SELECT", "votes")
+        answers = client.pipeline([("SET", "a", "1"), ("JOB", "DEFINE", "one", "return 1"), ("JOB", "SHOW", "one"), ("GET", "a")])
+        check(answers[:2] == ["OK", "OK"] and answers[2].strip() == b"return 1" and answers[3] == b"1", answers)
+
+
+def test_a_transaction_tells_of_a_bucket_in_its_place():
+    with Node(args=["--ranges", "4"]) as node:
+        client = node.client()
+        client.must("BUCKET", "CREATE", "some", "MODE", "leader")
+        info = client.must("BUCKET", "INFO", "some")
+        answers = client.pipeline([("MULTI",), ("BUCKET", "INFO", "some"), ("BUCKET", "INFO", "none"), ("PING",), ("EXEC",)])[-1]
+        check(answers[0] == info and isinstance(answers[1], RespError) and answers[2] == "PONG", answers)
+
+
 if __name__ == "__main__":
     main()
