@@ -11,6 +11,7 @@
  * hashed here, once. */
 static uint16_t range_of(struct call *call, struct bytes key)
 {
+    ASSERT_IF(call->place != 0 && call->range != 0, call->place == call->range);
     if (call->place != 0) return call->place;
     if (call->range != 0) return call->range;
     bool first = call->argc > 1 && key.at == call->argv[1].at && key.size == call->argv[1].size;
@@ -109,6 +110,7 @@ static uint8_t *put_owned(struct call *call, struct bytes key, size_t size, int6
 
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
 {
+    ASSERT(call->staged != NULL || call->view == NODE_PENDING);
     /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
      * EXPIRE of a big one): it is asked for here. */
     enum { ASKED_FOR = 4096 };
@@ -144,6 +146,7 @@ bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t e
 
 bool call_delete(struct call *call, struct bytes key)
 {
+    ASSERT(command_has(call->command, COMMAND_WRITE));
     if (call->staged != NULL) return staged_delete(call, key);
     bool done = node_delete_in(call->node, range_of(call, key), call->bucket, key) &&
         (call->place == 0 || own_deletes(call->host, call->place, call->bucket, key) == OK);
@@ -155,6 +158,7 @@ bool call_delete(struct call *call, struct bytes key)
 bool call_put_hidden(
     struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
 {
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
     uint8_t *at = node_put(call->node, bucket, key, value.size, expires_ms);
     if (at == NULL) refuse_no_room(call, ERR_TOO_LARGE);
     if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
@@ -163,6 +167,7 @@ bool call_put_hidden(
 
 bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
 {
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
     if (node_delete(call->node, bucket, key)) return true;
     refuse_no_room(call, ERR_TOO_LARGE);
     return false;

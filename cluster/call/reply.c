@@ -1,6 +1,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "base/check.h"
 #include "cluster/call/call.h"
 
 /* The arguments and replies that families of commands share. */
@@ -115,6 +116,7 @@ bool call_too_long(const struct call *call, size_t mark)
 
 void call_refuse_long(struct call *call, size_t mark)
 {
+    ASSERT(!client_is_versioned(call->client));
     answer_back(&call->answer, mark);
     answer_error(&call->answer, ANSWER_WRONG,
         "the reply is longer than the limit of %llu bytes (see output-limit, client-memory): "

@@ -44,6 +44,7 @@ const struct command *call_fenced(const struct call *call)
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;
+    ASSERT(call->command->run != NULL && !call->abort);
     size_t before = answer_size(&call->answer);
     uint64_t start_ns = op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
@@ -90,10 +91,12 @@ ticket_t call_read_ticket(const struct call *call, enum node_view view)
 bool call_transact(struct call *call, ticket_t *ticket_out)
 {
     struct node *node = call->node;
+    ASSERT(command_has(call->command, COMMAND_WRITE) && call->staged == NULL);
     size_t before = answer_size(&call->answer);
     call->view = NODE_PENDING;
     node_txn_begin(node);
     call_run_limited(call);
+    ASSERT_IF(call->retry, call->abort);
     if (call->retry) {
         /* what it stores is larger than its arguments, and there is no room for that right now */
         node_txn_abort(node);

@@ -43,6 +43,8 @@ void command_table_add(const struct command *family)
 {
     for (; family->name != NULL; family++) {
         size_t size = strlen(family->name);
+        ASSERT(command_has(family, COMMAND_KEYS) == (family->first_key > 0));
+        ASSERT(command_find(bytes_of(family->name, size)) == NULL);
         ASSERT(command_index.count < COMMANDS_MAX && size <= COMMAND_NAME_MAX);
         uint32_t slot = slot_of(family->name, size);
         while (command_index.slots[slot] != 0)
@@ -263,6 +265,7 @@ enum err command_admit(struct node *node, const struct command *command, size_t 
 
 enum answer_error command_refusal(enum err err, const char **text_out)
 {
+    ASSERT(err != OK);
     switch (err) {
     case ERR_FULL:
         *text_out = "disk full: writes are refused until there is space again";

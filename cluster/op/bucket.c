@@ -108,6 +108,7 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
     uint32_t most = node_replicas(node);
     bool directory = wish->settings.mode == BUCKET_DIRECTORY;
     uint8_t policy = wish->settings.policy;
+    ASSERT_IF(wish->settings.mode != BUCKET_LEADER, wish->mode);
     if (!wish->mode) {
         snprintf(
             text_out, 160, "say which MODE the bucket has: leader, directory, quorum or gossip");
@@ -172,6 +173,7 @@ static void on_changed(
 {
     struct bucket_change *change = change_of_request(request);
     (void)id;
+    ASSERT(!request->asking && change->scatter.running == 0);
     change->done(change->ctx, failure);
 }
 
@@ -202,6 +204,7 @@ static struct bucket_change *change_of(struct scatter *scatter)
 
 static void ask_held(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
+    ASSERT(change_of(scatter)->bucket >= NODE_BUCKETS_NUMBERED);
     own_put_ask(body, OWN_FIND_HELD,
         &(struct own_object){change_of(scatter)->bucket, buffer_view(&slot->place)});
 }
@@ -224,6 +227,7 @@ static void on_searched(struct scatter *scatter, const struct answer_failure *fa
 {
     struct bucket_change *change = change_of(scatter);
     struct answer_failure refusal = {.error = ANSWER_OWNED};
+    ASSERT(change->drops && change->request.what == BUCKET_DROP);
     change->searching = false;
     if (failure == NULL && change->is_held) {
         snprintf(refusal.text, sizeof refusal.text,
@@ -244,6 +248,7 @@ static void on_found(
 {
     struct bucket_change *change = change_of_request(request);
     struct answer_failure refusal = answer_failure_of(ANSWER_WRONG, "there is no such bucket");
+    ASSERT(request->what == BUCKET_FIND && !change->is_held);
     if (failure == NULL && id == BUCKET_ABSENT) failure = &refusal;
     if (failure != NULL || !change->drops) {
         change->done(change->ctx, failure);

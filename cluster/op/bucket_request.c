@@ -76,6 +76,7 @@ static void on_told(struct node_request *request, enum node_outcome outcome, str
 {
     struct bucket_request *bucket = request->ctx;
     struct forward_reader reader = {.rest = reply};
+    ASSERT(bucket->asking && bucket->what != BUCKET_FIND);
     bucket->asking = false;
     if (outcome != NODE_REPLIED || !take_told(bucket, &reader)) bucket->version = 0;
     await_news(bucket);
@@ -85,6 +86,7 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
     void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply))
 {
     struct buffer body = {0};
+    ASSERT(!bucket->asking && bucket->waiter.kind == NULL);
     forward_put_head(&body, FORWARD_BUCKET);
     forward_put_u8(&body, (uint8_t)what);
     forward_put_text(&body, bytes_of_text(bucket->name));
@@ -105,6 +107,7 @@ static void on_bucket(struct node_request *request, enum node_outcome outcome, s
     struct bucket_request *bucket = request->ctx;
     struct forward_reader reader = {.rest = reply};
     struct answer_failure failure;
+    ASSERT(bucket->asking);
     bucket->asking = false;
     if (outcome == NODE_UNKNOWN) {
         fail_bucket(bucket, ANSWER_UNKNOWN,
@@ -128,6 +131,7 @@ static void on_bucket(struct node_request *request, enum node_outcome outcome, s
 
 enum err bucket_request_start(struct bucket_request *bucket)
 {
+    ASSERT_IF(bucket->all || bucket->all_made, bucket->what == BUCKET_FIND);
     return send(bucket, bucket->what, on_bucket);
 }
 

@@ -53,6 +53,7 @@ static void clearing_free(struct clearing *clearing)
 
 static void end(struct clearing *clearing)
 {
+    ASSERT(clearing->running == 0 && clearing->stage != ENDED);
     clearing->stage = ENDED;
     node_wake(clearing->host->node, awaits_of(clearing));
 }
@@ -72,6 +73,7 @@ static void on_deleted(struct leaderless_request *request, enum node_outcome out
 {
     struct deletion *deletion = (struct deletion *)request;
     struct clearing *clearing = deletion->clearing;
+    ASSERT(clearing->running > 0);
     deletion->next = clearing->idle;
     clearing->idle = deletion;
     clearing->running--;
@@ -83,6 +85,7 @@ static void on_deleted(struct leaderless_request *request, enum node_outcome out
 static void start(struct clearing *clearing, struct bytes key)
 {
     struct deletion *deletion = clearing->idle;
+    ASSERT(clearing->running < AT_ONCE && clearing->bucket <= clearing->last);
     deletion->request = (struct leaderless_request){.done = on_deleted, .change = remove_all};
     if (leaderless_start(clearing->host->leaderless, &deletion->request, LEADERLESS_WRITE,
             clearing->bucket, key) != OK) {
@@ -112,6 +115,7 @@ static bool is_meant(const struct clearing *clearing)
 /* Lists the next keys; false: there is none any more, or not yet: where much was deleted, a turn is not enough. */
 static bool list(struct clearing *clearing)
 {
+    ASSERT(clearing->running == 0);
     for (int pages = 0; buffer_view(&clearing->keys).size == 0; pages++) {
         if (clearing->bucket > clearing->last || pages == PAGES_MAX) return false;
         if (clearing->listed || !is_meant(clearing)) {
@@ -132,6 +136,7 @@ static bool list(struct clearing *clearing)
 
 static void go_on(struct clearing *clearing)
 {
+    ASSERT(clearing->stage == DELETES);
     while (clearing->outcome == NODE_REPLIED && clearing->idle != NULL) {
         /* keys of one bucket are all deleted before those of the next are listed */
         if (buffer_view(&clearing->keys).size == 0 && (clearing->running > 0 || !list(clearing)))
@@ -161,6 +166,7 @@ static struct clearing *find(const struct op_host *host, uint64_t id, uint16_t r
 static struct clearing *clearing_new(struct op_host *host, const struct node_execution *execution,
     uint64_t id, uint16_t first, uint16_t last)
 {
+    ASSERT(id != 0 && first >= NODE_BUCKETS_NUMBERED);
     struct clearing *clearing = op_leaderless(host) == NULL ? NULL : calloc(1, sizeof *clearing);
     if (clearing == NULL) return NULL;
     *clearing = (struct clearing){.host = host,

@@ -120,6 +120,7 @@ static bool enter(struct context *context, struct answer *answer, bool *done_out
 
 static void leave(const struct context *context)
 {
+    ASSERT_IF(context->owned, context->use.object.bucket >= NODE_BUCKETS_NUMBERED);
     if (context->owned)
         own_used(context->host->own, context->execution->range, &context->use.object);
 }
@@ -172,6 +173,7 @@ static bool run_command(struct context *context, int version, uint16_t bucket, b
         return true;
     }
     done = call_transact(&call, &execution->ticket);
+    ASSERT_IF(!done, execution->ticket == 0);
     if (done) leave(context);
     return done;
 }
@@ -300,6 +302,7 @@ static bool execute_exec(struct context *context)
     if (!look_at_transaction(context)) return false;
     if (!enter(context, NULL, &done)) return done;
     enum err err = admit(context);
+    ASSERT(execution->ticket == 0);
     if (err == ERR_AGAIN) return false;
     if (err != OK) {
         (void)execution_refuse(context->execution, err);
@@ -359,6 +362,7 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
     if (writes && !batch->writes) context->reader.failed = true; /* nobody made room for it */
     bool run = call.command != NULL && !context->reader.failed && !(stores && context->disk_full);
+    ASSERT_IF(run && writes, batch->view == NODE_PENDING);
     if (run && writes) call_run(&call);
     if (run && !writes) call_run_limited(&call);
     size_t size = reply->size - reply->head - before;
@@ -425,6 +429,7 @@ static bool execute_batch(struct context *context)
     (void)buffer_reserve(
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
     uint32_t answered = run_batch(context, &batch);
+    ASSERT_IF(execution->ticket != 0, batch.writes && answered > 0);
     if (context->reader.failed) {
         (void)execution_malformed(context->execution);
         return true;

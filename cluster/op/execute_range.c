@@ -110,6 +110,7 @@ static bool visit_random(void *ctx, struct bytes key, const struct value *value)
 {
     struct random *random = ctx;
     (void)value;
+    ASSERT(!random->found);
     if (random->skip-- > 0) return true;
     forward_put_u8(random->reply, 1);
     forward_put_text(random->reply, key);
@@ -147,6 +148,7 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     struct node *node = host->node;
     uint16_t range = execution->range;
     enum { RECORD_SIZE = 4096 };
+    ASSERT(bucket < NODE_BUCKETS_MAX || bucket == ALL_BUCKETS);
     enum err err = node_admit_removal(node, RECORD_SIZE);
     if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
@@ -179,6 +181,7 @@ struct page {
 static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
 {
     struct page *page = ctx;
+    ASSERT(!page->cut);
     if (page->count > 0 && page->entries.size + value->bytes.size > page->bytes) {
         page->cut = true;
         return false;
@@ -202,6 +205,7 @@ struct prefixed {
 static bool visit_prefixed(void *ctx, struct bytes key, const struct value *value)
 {
     struct prefixed *visit = ctx;
+    ASSERT(!visit->ended && !visit->more);
     if (bytes_compare(key, visit->prefix) < 0) return true;
     visit->ended = !bytes_have_prefix(key, visit->prefix);
     visit->more = !visit->ended && visit->left == 0;
@@ -249,6 +253,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
         : node_page(host->node, execution->range, bucket, prefix, after, limit, &more, visit_entry,
               &page);
     if (err == OK && page.entries.failed) err = ERR_NOMEM;
+    ASSERT(page.count <= limit);
     if (err == OK) {
         struct bytes entries = buffer_view(&page.entries);
         forward_put_u8(execution->reply, FORWARD_DONE);
@@ -314,6 +319,7 @@ static bool answer_bucket(
         return execution_fail(execution, ANSWER_WRONG, text);
     }
     execution->ticket = node_txn_commit(node);
+    ASSERT(bucket >= NODE_BUCKETS_NUMBERED && bucket < NODE_BUCKETS_MAX);
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
     forward_put_u8(execution->reply, FORWARD_DONE);

@@ -1,3 +1,4 @@
+#include "base/check.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/execute.h"
 
@@ -5,6 +6,7 @@
 
 bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text)
 {
+    ASSERT(error != ANSWER_SOUND);
     forward_put_failure(execution->reply, error, text);
     return true;
 }
@@ -12,6 +14,7 @@ bool execution_fail(struct node_execution *execution, enum answer_error error, c
 bool execution_refuse(struct node_execution *execution, enum err err)
 {
     const char *text;
+    ASSERT(err != OK && err != ERR_AGAIN);
     enum answer_error error = command_refusal(err, &text);
     return execution_fail(execution, error, text);
 }
@@ -24,6 +27,7 @@ bool execution_malformed(struct node_execution *execution)
 bool execution_gather(
     struct op_host *host, struct node_execution *execution, bool majority, bool *done_out)
 {
+    ASSERT(execution->ticket == 0);
     if (op_leaderless(host) == NULL) {
         *done_out = execution_fail(execution, ANSWER_FAILED, "out of memory");
         return false;

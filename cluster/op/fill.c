@@ -103,6 +103,7 @@ static enum err add(
     struct fill *fill, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
 {
     struct part *part = &fill->parts[range];
+    ASSERT(range >= 1 && range <= fill->ranges);
     struct forward_entry entry = {
         .key = key, .value = value->bytes, .expires_ms = value->expires_ms};
     size_t before = part->entries.capacity;
@@ -154,6 +155,7 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     uint16_t range = node_range_of(node, key);
     char number[24];
     struct value shown = *value;
+    ASSERT(fill->step == 0);
     if (bucket == ONCE_BUCKET) return add_client(fill, key, value);
     if (bucket == JOB_WAITING_BUCKET) return add_job(fill, key, value);
     if (bucket >= NODE_BUCKETS_MAX) return add(fill, range, bucket, key, value);
@@ -257,6 +259,7 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
 
 static enum err run(struct fill *fill, enum fill_step step)
 {
+    ASSERT(fill->scatter.running == 0);
     fill->step = step;
     /* not as what writes: a range may be asked twice, and what one of them says is told as it is */
     fill->scatter = (struct scatter){.host = fill->request.host,
@@ -272,6 +275,7 @@ static enum err run(struct fill *fill, enum fill_step step)
 /* Every range has said what it has: NULL if the filling may begin or go on. */
 static const char *judge(struct fill *fill)
 {
+    ASSERT_IF(fill->foreign, fill->keys && fill->forgotten);
     /* whatever was there was cleared, or a part of it */
     if (!fill->keys) fill->done = 0;
     if (fill->forgotten) fill->done = 0;
@@ -286,6 +290,7 @@ static const char *judge(struct fill *fill)
 static void answer(struct fill *fill, const struct answer_failure *failure)
 {
     struct fill_found *found = &fill->found;
+    ASSERT(fill->scatter.running == 0 && fill->records.running == 0 && fill->owned.running == 0);
     struct answer_failure wrong = {.error = ANSWER_WRONG};
     if (failure == NULL && found->wrong > 0) {
         char more[64] = "";
@@ -304,12 +309,14 @@ static void answer(struct fill *fill, const struct answer_failure *failure)
 static void on_owned(struct fill_owned *owned)
 {
     struct fill *fill = CONTAINER_OF(owned, struct fill, owned);
+    ASSERT(!fill->records.failed);
     answer(fill, owned->failure.error != ANSWER_SOUND ? &owned->failure : NULL);
 }
 
 static void on_records(struct fill_records *records)
 {
     struct fill *fill = CONTAINER_OF(records, struct fill, records);
+    ASSERT(has_entries(fill->step));
     struct answer_failure failure = answer_failure_of(
         ANSWER_UNAVAILABLE, "the replicas of some key could not be reached; send it again");
     if (records->failed)

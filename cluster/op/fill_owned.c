@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "cluster/op/own.h"
 
 enum { IN_FLIGHT_MAX = 256, DIALECT = 2 };
@@ -41,6 +42,7 @@ enum err fill_owned_add(
 static void note_failure(struct fill_owned_key *key, enum answer_error error, struct bytes text)
 {
     struct answer_failure *failure = &key->owned->failure;
+    ASSERT(error != ANSWER_SOUND);
     if (failure->error != ANSWER_SOUND) return;
     failure->error = error == ANSWER_OWNED ? ANSWER_AGAIN : error;
     snprintf(failure->text, sizeof failure->text, "'%.*s' of bucket %s: %.*s",
@@ -73,6 +75,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 static bool ask(struct fill_owned_key *key)
 {
     struct op_host *host = key->owned->host;
+    ASSERT_IF(key->compared, key->owned->checks);
     struct own *own = op_own(host);
     struct own_object object;
     struct buffer body = {0};
@@ -86,6 +89,7 @@ static bool ask(struct fill_owned_key *key)
 
 static void start_some(struct fill_owned *owned)
 {
+    ASSERT(owned->running <= owned->next);
     while (owned->running < IN_FLIGHT_MAX && owned->next < owned->all.count &&
         owned->failure.error == ANSWER_SOUND) {
         struct fill_owned_key *key = owned->all.at[owned->next++];
@@ -125,6 +129,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     struct fill_owned *owned = key->owned;
     struct answer_piece piece = {0};
     const struct answer_format *format = owned->host->format(DIALECT);
+    ASSERT(key->active && owned->running > 0);
     key->active = false;
     bool sense = outcome == NODE_REPLIED && format->take(&reply, &piece);
     if (!sense) {
@@ -144,6 +149,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 
 bool fill_owned_start(struct fill_owned *owned)
 {
+    ASSERT(owned->next == 0 && owned->running == 0);
     start_some(owned);
     return owned->running > 0;
 }

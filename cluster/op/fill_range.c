@@ -67,6 +67,7 @@ static enum err read_record(struct filling *filling)
 static bool write_record(struct filling *filling, bool ended, uint64_t done)
 {
     struct node *node = filling->host->node;
+    ASSERT(filling->key.size > 0 && filling->id.size > 0);
     /* after the end it matters only as long as something may still be under way */
     int64_t left_ms = ended ? ENDED_EXPIRY_MS : BROKEN_OFF_EXPIRY_MS;
     uint8_t *at = node_put(node, ONCE_BUCKET, filling->key, RECORD_HEAD + filling->id.size,
@@ -155,6 +156,7 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
 {
     struct op_host *host = filling->host;
     struct value value;
+    ASSERT(filling->own && !filling->ended);
     if (bucket >= NODE_BUCKETS_MAX && is_known(host, bucket, entry, &value)) return true;
     watch_touch(host, bucket, entry->key);
     uint8_t *at = node_put(host->node, bucket, entry->key, entry->value.size, entry->expires_ms);
@@ -168,6 +170,7 @@ static bool check_entry(struct filling *filling, uint16_t bucket, const struct f
 {
     struct op_host *host = filling->host;
     struct value value;
+    ASSERT(filling->own && !filling->ended);
     enum err err = node_get(host->node, NODE_PENDING, bucket, entry->key, &value);
     if (err != OK && err != ERR_NOT_FOUND) return false;
     if (bucket >= NODE_BUCKETS_MAX && is_known(host, bucket, entry, &value)) return true;
@@ -280,6 +283,7 @@ static bool begins_anew(const struct filling *filling)
  * pass for done. False: no room. */
 static bool forget_done(const struct filling *filling)
 {
+    ASSERT(filling->step == FILL_BEGIN);
     static const uint16_t buckets[] = {ONCE_BUCKET, JOB_ENDED_BUCKET};
     struct node *node = filling->host->node;
     uint16_t range = filling->execution->range;
@@ -303,6 +307,7 @@ static bool write(struct filling *filling, struct forward_reader *reader)
     if (why != NULL) return execution_fail(execution, ANSWER_WRONG, why);
     bool begin = filling->step == FILL_BEGIN;
     uint64_t done = filling->done > filling->known || begin ? filling->done : filling->known;
+    ASSERT_IF(!begin, filling->own && done >= filling->known);
     struct fates fates = {0};
     node_hear_time(node, filling->time_ms);
     node_txn_begin(node);

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
+
 enum { IN_FLIGHT_MAX = 256 };
 
 struct fill_record {
@@ -64,6 +66,7 @@ static enum err change(struct leaderless_request *request, struct bytes stored,
 {
     const struct fill_record *record = request->ctx;
     const struct value *value = &record->value;
+    ASSERT(!record->records->checks);
     if (value->flags != TYPE_RECORD)
         return record_write(stored, stamp, value->bytes, value->expires_ms, out);
     return record->gossips ? merge(record, stored, stamp, out)
@@ -74,6 +77,7 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
 
 static bool start(struct fill_record *record, enum leaderless_kind kind)
 {
+    ASSERT_IF(kind == LEADERLESS_READ_ALL, record->gossips);
     buffer_deinit(&record->request.record);
     record->kind = kind;
     record->request = (struct leaderless_request){.done = on_done,
@@ -133,6 +137,7 @@ static bool compare(struct fill_record *record)
 {
     struct fill_records *records = record->records;
     const struct node *node = records->host->node;
+    ASSERT(record->kind != LEADERLESS_WRITE);
     int64_t now_ms = node_now_ms(node);
     struct bytes found = buffer_view(&record->request.record);
     if (shows_same(record, found, now_ms)) return true;
@@ -148,6 +153,7 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
 {
     struct fill_record *record = request->ctx;
     struct fill_records *records = record->records;
+    ASSERT(records->running > 0);
     if (outcome != NODE_REPLIED || request->err != OK)
         records->failed = true;
     else if (records->checks && !compare(record))
@@ -159,6 +165,7 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
 
 bool fill_records_start(struct fill_records *records)
 {
+    ASSERT(records->next == 0 && records->running == 0);
     start_some(records);
     return records->running > 0;
 }

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/own/record.h"
@@ -96,6 +97,7 @@ static bool exists(const struct source *source, uint16_t bucket, uint32_t genera
 
 static uint16_t number_there(const struct source *source, uint16_t bucket)
 {
+    ASSERT_IF(bucket >= NODE_BUCKETS_NUMBERED, source->buckets[bucket].name[0] != '\0');
     return bucket < NODE_BUCKETS_NUMBERED ? bucket : source->buckets[bucket].there;
 }
 

@@ -81,6 +81,7 @@ static void merge_exec(
 {
     struct queued_command *queue = client->queue;
     uint32_t count = client->queue_count;
+    ASSERT(client->in_multi && !client->spoiled);
     client->queue = NULL;
     transaction_discard(client);
     answer_array(answer, count);
@@ -266,6 +267,7 @@ static void start(struct call *call, struct forwarded *forwarded)
 
 void forward_watch(struct call *call)
 {
+    ASSERT(!call->client->in_multi && call->epoch == 0);
     struct forwarded *forwarded = begin(call, FORWARD_WATCH);
     if (forwarded == NULL) return;
     struct buffer *body = &forwarded->body;
@@ -322,6 +324,7 @@ static void forward_v1(struct call *call)
 
 void forward_command(struct call *call, bool is_new)
 {
+    ASSERT(!call->client->in_multi && command_is_of_keys(call->command));
     if (client_is_versioned(call->client) && node_level(call->node) < LEVEL_VERSIONED) {
         forward_v1(call);
         return;
@@ -345,6 +348,7 @@ void forward_command(struct call *call, bool is_new)
 void forward_exec(struct call *call)
 {
     struct op_client *client = call->client;
+    ASSERT(client->in_multi && !client->spoiled);
     struct forwarded *forwarded = begin(call, FORWARD_EXEC);
     if (forwarded == NULL) return;
     struct buffer *body = &forwarded->body;

@@ -51,6 +51,7 @@ static void sort_keys(struct gather *gather, const struct call *call, uint16_t *
 
 struct gather *gather_new(const struct call *call)
 {
+    ASSERT(command_has(call->command, COMMAND_SPREADS));
     uint32_t first, last, step, ranges = node_ranges(call->node) + 1;
     bool has_keys = command_keys(call->command, call->argc, call->argv, &first, &last, &step);
     ASSERT(has_keys);
@@ -71,6 +72,7 @@ struct gather *gather_new(const struct call *call)
     gather->key_count = count;
     gather->parts = parts;
     sort_keys(gather, call, part_of);
+    ASSERT(gather->part_count > 1);
     free(part_of);
     return gather;
 }
@@ -82,12 +84,14 @@ uint32_t gather_parts(const struct gather *gather)
 
 uint16_t gather_range(const struct gather *gather, uint32_t part)
 {
+    ASSERT(part < gather->part_count);
     return gather->parts[part].range;
 }
 
 void gather_put_arguments(
     const struct gather *gather, uint32_t part, const struct call *call, struct buffer *out)
 {
+    ASSERT(part < gather->part_count && call->command == gather->command);
     forward_put_u32(out, 1 + gather->parts[part].count * gather->step);
     forward_put_text(out, call->argv[0]);
     for (uint32_t i = gather->parts[part].first; i != END; i = gather->keys[i].next) {

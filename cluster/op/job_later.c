@@ -84,6 +84,7 @@ uint64_t job_awaits(struct bytes id)
 static bool put_end(struct call *call, struct bytes id, const struct job_record *ended)
 {
     struct buffer record = {0};
+    ASSERT(ended->state != JOB_STATE_WAITING && call->view == NODE_PENDING);
     forward_put_u8(&record, RECORD_VERSION);
     forward_put_u8(&record, (uint8_t)ended->state);
     forward_put_text(&record, ended->name);
@@ -135,6 +136,7 @@ static bool perform(struct call *call, struct bytes id, bool sound, enum node_bu
     struct job_record ended = {
         .state = JOB_STATE_FINISHED, .name = work.name, .result = buffer_view(&result)};
     done = done && put_end(call, id, &ended);
+    ASSERT_IF(!done, call->answer.error != ANSWER_SOUND);
     if (!done && !call->retry) {
         /* only why it has failed is kept: also if there can be no room for what it writes */
         node_txn_abort(call->node);
@@ -151,6 +153,7 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
 {
     struct node *node = host->node;
     struct value value;
+    ASSERT(node_serves(node, range));
     if (node_get(node, NODE_PENDING, JOB_WAITING_BUCKET, id, &value) != OK) return true;
     if (node_admit(node, value.bytes.size) != OK) return false;
     struct waiting waiting = {0};
@@ -221,6 +224,7 @@ void job_run_submit(struct call *call)
     if (!has_room(call, range)) return;
     uint8_t at[KEY_SIZE_MAX];
     struct bytes id = job_new_id(call->host, range, at);
+    ASSERT_IF(id.size > 0, node_range_of(call->node, id) == range);
     struct buffer record = {0};
     int64_t now_ms = node_now_ms(call->node);
     uint32_t generation = node_bucket_generation(call->node);
@@ -308,6 +312,7 @@ bool job_take_generation(struct bytes *record, uint32_t *generation_out)
 
 enum err job_put_record(struct buffer *out, struct bytes record, uint32_t generation)
 {
+    ASSERT(record.size > 0);
     forward_put_u8(out, generation == 0 ? RECORD_VERSION : RECORD_LATER);
     TRY(buffer_append(out, record.at + 1, record.size - 1));
     if (generation != 0) forward_put_u32(out, generation);

@@ -75,6 +75,7 @@ uint32_t job_queue_length(const struct op_host *host)
 static struct job_range *range_of(struct op_host *host, uint16_t range)
 {
     struct job_range *known = &host->jobs->ranges[range];
+    ASSERT(range < host->jobs->range_count);
     uint64_t term = node_term(host->node, range);
     if (known->term == term) return known;
     known->term = term;
@@ -162,6 +163,8 @@ struct bytes job_new_id(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZ
     if (number <= known->newest) number = known->newest + 1;
     while (is_used(host, id_of(host, range, number, at)))
         number++;
+    ASSERT_IF(known->submitted.count > 0,
+        number > *RING_AT(&known->submitted, known->submitted.count - 1));
     uint64_t *place = make_ready(host, range, known) ? RING_ADD(&known->submitted) : NULL;
     if (place == NULL) return (struct bytes){0};
     *place = known->newest = number;
@@ -175,6 +178,7 @@ static bool note_first(void *ctx, struct bytes key, const struct value *value)
 {
     struct job_range *next = ctx;
     (void)value;
+    ASSERT(next->size == 0);
     if (key.size <= JOB_ID_MAX) {
         next->size = (uint8_t)key.size;
         memcpy(next->id, key.at, key.size);
@@ -232,6 +236,7 @@ void job_turn(struct op_host *host)
         const uint16_t *first = RING_FIRST(&queue->ready);
         ASSERT(first != NULL);
         uint16_t range = *first;
+        ASSERT(queue->ranges[range].ready && queue->ready.count <= queue->range_count);
         enum step step = run_next(host, range);
         RING_DROP(&queue->ready);
         queue->ranges[range].ready = step != STEP_NOTHING;

@@ -96,6 +96,7 @@ static struct slot *slot_of(struct run *run, uint32_t key)
 
 static void slot_clear(struct run *run, struct slot *slot, enum slot_state state)
 {
+    ASSERT(run->bytes >= slot->size);
     run->bytes -= slot->size;
     free(slot->at);
     slot->at = NULL;
@@ -160,6 +161,7 @@ static bool keep_writes(struct run *run)
         const struct slot *slot = &run->slots[i];
         struct bytes key = run->input->keys[i];
         struct value value;
+        ASSERT_IF(slot->state != SLOT_AS_IT_WAS, slot->first == i);
         if (slot->state == SLOT_PUT) {
             done = call_put(run->call, key, bytes_of(slot->at, slot->size), slot->expires_ms);
         } else if (slot->state == SLOT_REMOVED) {
@@ -232,6 +234,7 @@ static void count(const struct call *call, const struct job_work *work)
 
 bool job_prefers_copy(const struct call *call)
 {
+    ASSERT(call->client->takes_stale && call->range != 0);
     enum { HERE, LEADER };
     struct node *node = call->node;
     struct schedule_node nodes[] = {
@@ -255,6 +258,7 @@ bool job_perform(struct call *call, const struct job_work *work, struct buffer *
 {
     struct job_program *program;
     struct job_fault fault;
+    ASSERT(work->input.key_count <= JOB_KEYS_MAX);
     enum err err = job_compile(work->text, &program, &fault);
     if (err != OK) return job_refuse_fault(&call->answer, err, &fault);
     if (job_writes(program) && !command_has(call->command, COMMAND_WRITE)) {

@@ -63,6 +63,7 @@ static void on_text(struct node_request *request, enum node_outcome outcome, str
     struct job_found *found = request->ctx;
     struct forward_reader reader = {.rest = reply};
     const char *text;
+    ASSERT(found->asked && !found->known);
     found->asked = false;
     found->known = true;
     if (outcome != NODE_REPLIED) {
@@ -89,6 +90,7 @@ static bool ask(struct job_found *found, struct bytes name)
 {
     struct node *node = found->waiter.client->host->node;
     struct buffer body = {0};
+    ASSERT(!pipeline_defines(found->waiter.client));
     job_put_ask(&body, JOB_ASK_TEXT, name);
     found->request = (struct node_request){.done = on_text, .ctx = found, .read_only = true};
     found->asked =
@@ -139,6 +141,7 @@ static bool search(struct job_found *found, struct bytes name)
 {
     struct op_client *client = found->waiter.client;
     struct node *node = client->host->node;
+    ASSERT(!found->waiter.client->blocked && found->text.size == 0);
     if (!node_alone(node)) {
         client->blocked = ask(found, name);
         return client->blocked;
@@ -154,6 +157,7 @@ static bool search(struct job_found *found, struct bytes name)
 /* Puts the text in the place of the name. */
 static bool substitute(struct job_found *found, struct call *call, uint32_t place)
 {
+    ASSERT(found->known && place < call->argc);
     if (found->text.size == 0) return true;
     free(found->argv);
     found->argv = malloc(call->argc * sizeof *found->argv);

@@ -176,6 +176,7 @@ static bool take_scan(
     struct keyspace_command *command, struct scatter_slot *slot, struct forward_reader *reader)
 {
     struct bytes after;
+    ASSERT(slot->range == command->scatter.last && !command->ended);
     bool done = take_walk(command, reader, &after);
     if (reader->failed) return true;
     buffer_reset(&command->after, KEY_SIZE_MAX);
@@ -244,6 +245,8 @@ static void answer_found(struct keyspace_command *command, struct answer *answer
 static void answer_scan(struct keyspace_command *command, struct answer *answer)
 {
     uint64_t next = 0;
+    ASSERT_IF(!command->ended && !command->resume,
+        command->scatter.last < node_ranges(command->waiter.host->node));
     if (!command->ended) {
         struct node_position position = {0};
         struct bytes after = buffer_view(&command->after);
@@ -276,6 +279,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
 static bool draw(struct keyspace_command *command)
 {
     struct op_host *host = command->waiter.host;
+    ASSERT(command->work == WORK_RANDOM && command->found_count == 0);
     uint32_t ranges = node_ranges(host->node);
     uint64_t keys = 0;
     for (uint32_t range = 1; range <= ranges; range++)
@@ -285,6 +289,7 @@ static bool draw(struct keyspace_command *command)
     uint32_t range = 1;
     while (chosen >= command->counts[range])
         chosen -= command->counts[range++];
+    ASSERT(range <= ranges);
     command->drawing = true;
     return start(command, (uint16_t)range, (uint16_t)range);
 }
@@ -292,6 +297,7 @@ static bool draw(struct keyspace_command *command)
 static void answer_done(struct keyspace_command *command, struct call *call)
 {
     struct answer *answer = &call->answer;
+    ASSERT_IF(command->work == WORK_RANDOM, command->found_count <= 1);
     switch (command->work) {
     case WORK_COUNT:
         answer_integer(answer, (int64_t)command->keys);
@@ -346,6 +352,7 @@ static bool adds_up(const struct keyspace_command *command)
 
 static bool start(struct keyspace_command *command, uint16_t first, uint16_t last)
 {
+    ASSERT(command->scatter.running == 0 && first >= 1);
     command->scatter = (struct scatter){.host = command->waiter.host,
         .first = first,
         .last = last,

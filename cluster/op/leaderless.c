@@ -54,6 +54,7 @@ static void finish(struct leaderless_command *command)
     struct op_client *client = command->waiter.client;
     struct buffer answer = command->answer;
     uint64_t place = command->place;
+    ASSERT(command->running == 0);
     if (command->writing) op_client_writes(client);
     command->answer = (struct buffer){0};
     waiter_end(&command->waiter);
@@ -81,6 +82,7 @@ static void finish_refused(struct leaderless_command *command)
 
 static void answer_failure(struct leaderless_command *command)
 {
+    ASSERT(command->failed <= command->staged.count && command->outcome != NODE_REPLIED);
     struct answer answer = begin_answer(command);
     const char *text;
     bool partly = command->writing && command->failed < command->staged.count;
@@ -106,6 +108,7 @@ static enum err change(struct leaderless_request *request, struct bytes stored,
     const struct stamp *stamp, struct buffer *out)
 {
     struct staged_key *key = CONTAINER_OF(request, struct staged_key, request);
+    ASSERT(key->puts != key->deletes);
     if (key->change.make != NULL) return key->change.make(&key->change, stored, stamp, out);
     return key->deletes ? record_clear(stored, stamp, out)
                         : record_write(stored, stamp, key->value, key->expires_ms, out);
@@ -155,6 +158,7 @@ static bool start_some(struct leaderless_command *command)
 /* Runs the command over what was read, and returns its answer's error. */
 static enum answer_error run(struct leaderless_command *command)
 {
+    ASSERT(!command->writing && command->answer.size == 0);
     struct call call =
         client_call(command->waiter.client, command->command, command->argc, command->argv);
     call.bucket = command->bucket;
@@ -168,6 +172,7 @@ static enum answer_error run(struct leaderless_command *command)
 static bool answer_change(struct leaderless_command *command)
 {
     const struct staged_key *key = &command->keys[0];
+    ASSERT(command->staged.count == 1 && command->failed == 0);
     struct answer answer = begin_answer(command);
     if (key->request.err == OK)
         answer_integer(&answer, key->change.result);
@@ -183,6 +188,7 @@ static bool answer_change(struct leaderless_command *command)
 
 static void write_keys(struct leaderless_command *command)
 {
+    ASSERT(!command->writing && command_has(command->command, COMMAND_WRITE));
     command->writing = true;
     command->begun = command->failed = 0;
     if (start_some(command)) return;
@@ -217,6 +223,7 @@ static void go_on(struct leaderless_command *command)
 static void on_done(struct leaderless_request *request, enum node_outcome outcome)
 {
     struct leaderless_command *command = request->ctx;
+    ASSERT(command->running > 0 && command->begun <= command->staged.count);
     command->running--;
     if (outcome == NODE_REPLIED && !command->writing) {
         struct record record;
@@ -304,6 +311,7 @@ bool leaderless_command_joins(const struct call *call)
 enum answer_error leaderless_command_start(struct call *call, const char **text_out)
 {
     struct op_client *client = call->client;
+    ASSERT(leaderless_concerns(call->node, call->bucket) && call->bucket == call->client->bucket);
     enum answer_error error = refusal_of(call, text_out);
     if (error != ANSWER_SOUND) return error;
     struct leaderless_command *command =

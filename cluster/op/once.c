@@ -38,6 +38,7 @@ size_t once_key(
     struct op_host *host, uint16_t range, char front, struct bytes client, uint8_t at[KEY_SIZE_MAX])
 {
     char head[20];
+    ASSERT(client.size <= ONCE_CLIENT_MAX);
     int size = snprintf(head, sizeof head, "{%u}%c", tag_of(host, range), front);
     memcpy(at, head, (size_t)size);
     memcpy(at + size, client.at, client.size);
@@ -125,6 +126,7 @@ static void run_once(struct call *call)
     struct bytes client = call->argv[1];
     int64_t sequence;
     uint32_t first, last, step;
+    ASSERT(call->view == NODE_PENDING && call->staged == NULL);
     if (client.size == 0 || client.size > ONCE_CLIENT_MAX) {
         answer_error(
             &call->answer, ANSWER_WRONG, "the client's id has 1 to %d bytes", (int)ONCE_CLIENT_MAX);

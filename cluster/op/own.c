@@ -23,6 +23,7 @@ static const struct client_epoch *find_epoch(
     const struct client_epoch *at = client->epochs;
     while (at != NULL && at->object != hash)
         at = at->next;
+    ASSERT_IF(at != NULL, at->epoch != 0);
     return at;
 }
 
@@ -152,6 +153,7 @@ enum answer_error own_use_of_transaction(
     const struct op_client *client, struct own_use *use_out, const char **text_out)
 {
     uint16_t bucket = client->bucket;
+    ASSERT(client->in_multi && client->queue != NULL);
     *use_out = (struct own_use){0};
     if (client->watched != NULL) {
         *text_out =
@@ -200,6 +202,7 @@ enum own_entry own_enter(struct op_host *host, const struct own_use *use,
     struct own *own = op_own(host);
     uint16_t range = execution->range;
     enum own_state state = own_look(own, NODE_PENDING, range, &use->object, use->epoch);
+    ASSERT_IF(use->epoch != 0, state != OWN_NEW);
     if ((state == OWN_AWAY || state == OWN_NEW) && !execution->late) {
         enum err err = own_want(own, range, &use->object);
         if (err == ERR_AGAIN) return OWN_COMES_AGAIN;

@@ -28,6 +28,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 static bool ask(struct own_request *own, enum own_ask what)
 {
     struct buffer body = {0};
+    ASSERT(!own->active && own->range != 0);
     own->what = what;
     own_put_ask(&body, what, &own->object);
     forward_put_u64(&body, own->id);
@@ -44,6 +45,7 @@ static bool ask(struct own_request *own, enum own_ask what)
 
 static void tell_failure(struct own_request *own, enum answer_error error, const char *text)
 {
+    ASSERT(!own->orphan);
     struct answer_failure failure = answer_failure_of(error, text);
     own->done(own->ctx, &failure, 0, 0);
 }
@@ -55,6 +57,7 @@ static bool is_late(const struct own_request *own)
 
 static void take(struct own_request *own, enum own_result result, uint64_t epoch, uint64_t left_ms)
 {
+    ASSERT_IF(own->orphan, own->what == OWN_GIVE_UP || own->what == OWN_RELEASE);
     bool late = is_late(own);
     if (result != OWN_WAITS) own->queued = false;
     if (own->orphan) {
@@ -73,6 +76,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     struct own_request *own = request->ctx;
     struct forward_reader reader = {.rest = reply};
     struct answer_failure failure;
+    ASSERT(own->active);
     own->active = false;
     bool replied = outcome == NODE_REPLIED;
     /* a vertex without a leader may have one again before the wait is over, or the right that nobody wants */
@@ -141,6 +145,7 @@ bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms)
 /* To the vertex that gave the epoch; one that none can have given is refused by the key's own range. */
 static bool ask_epoch(struct own_request *own, enum own_ask what, uint64_t epoch, uint32_t ttl_ms)
 {
+    ASSERT(!own->orphan && !own->queued);
     uint16_t range = own_epoch_range(own->waiter.host->node, epoch);
     own->range = range != 0 ? range : node_range_of(own->waiter.host->node, own->object.tag);
     own->id = epoch;
@@ -167,6 +172,7 @@ void own_request_free(struct own_request *own)
 {
     enum { FORGOTTEN_MS = 8000 }; /* by then the vertex believes no more that it waits */
     if (own == NULL) return;
+    ASSERT(!own->orphan);
     if (own->active) node_request_cancel(own->waiter.host->node, &own->request);
     own->active = false;
     own->orphan = true;

@@ -105,6 +105,7 @@ static void sum_up(struct own_view_request *request)
 {
     struct own_view *view = &request->view;
     struct node *node = request->host->node;
+    ASSERT(request->running == 0 && request->view.owner == NULL);
     for (uint32_t i = 0; i < view->count; i++) {
         const struct own_view_vertex *vertex = &view->vertices[i];
         if (!vertex->owns) continue;
@@ -158,6 +159,7 @@ static void on_vertex(
     struct question *question = node_request->ctx;
     struct own_view_request *request = question->view;
     struct forward_reader reader = {.rest = reply};
+    ASSERT(question->active && request->running > 0 && question->index < request->view.count);
     question->active = false;
     if (outcome == NODE_REPLIED && forward_get_u8(&reader) == FORWARD_DONE)
         take_vertex(request, &request->view.vertices[question->index], &reader);
@@ -211,6 +213,7 @@ static void on_home(
     struct forward_reader reader = {.rest = reply};
     struct own_home home = {0};
     struct answer_failure failure;
+    ASSERT(question->active && request->questions == NULL);
     question->active = false;
     if (outcome != NODE_REPLIED) {
         fail(request, ANSWER_UNAVAILABLE, "no majority can be reached of the key's own range");

@@ -47,6 +47,7 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     const struct page *page = page_of(scatter);
     const struct page_request *request = &page->request;
     (void)slot;
+    ASSERT(page->range_limit > 0 && page->range_limit <= request->limit);
     forward_put_head(body, FORWARD_PAGE);
     forward_put_u16(body, request->bucket);
     forward_put_u32(body, page->range_limit);
@@ -68,6 +69,7 @@ static void advance(struct source *source)
 static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
 {
     struct source *source = &page_of(scatter)->sources[slot->range - 1];
+    ASSERT(slot->range <= page_of(scatter)->source_count && source->entries.size == 0);
     source->more = forward_get_u8(reader) != 0;
     source->left = forward_get_u32(reader);
     if (buffer_append(&source->entries, reader->rest.at, reader->rest.size) != OK)

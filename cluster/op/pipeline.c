@@ -125,6 +125,7 @@ static struct pipeline *pipeline_of(struct op_client *client)
 static struct lane *lane_of(struct pipeline *pipeline, uint16_t range)
 {
     struct lane **at = &pipeline->by_range[range];
+    ASSERT(range >= 1 && range <= node_ranges(pipeline->waiter.host->node));
     if (*at != NULL) return *at;
     *at = calloc(1, sizeof **at);
     if (*at == NULL) return NULL;
@@ -204,6 +205,7 @@ static bool has_room(const struct pipeline *pipeline, size_t size)
 bool pipeline_add(struct call *call)
 {
     struct op_client *client = call->client;
+    ASSERT(!client->in_multi && !client->blocked);
     struct pipeline *pipeline = pipeline_of(client);
     if (pipeline != NULL && pipeline->pieces.count > 0 && !has_room(pipeline, call->size))
         return false;
@@ -228,6 +230,7 @@ static struct answers *answers_new(struct pipeline *pipeline, struct bytes reply
 static void answers_leave(struct pipeline *pipeline, struct answers *answers)
 {
     if (answers == NULL || --answers->users > 0) return;
+    ASSERT(pipeline->reply_bytes >= answers->size);
     pipeline->reply_bytes -= answers->size;
     free(answers);
 }
@@ -345,6 +348,8 @@ static void answer(struct lane *lane, size_t *at, struct answers *answers, struc
     struct pipeline *pipeline = lane->pipeline;
     struct piece *piece = oldest(pipeline, lane, at);
     size_t capacity = lane->items.capacity;
+    ASSERT_IF(piece->defines, pipeline->defining > 0);
+    ASSERT(lane->waiting > 0 && pipeline->argument_bytes >= piece->size);
     lane->oldest = pipeline->dropped + *at + 1;
     piece->answers = answers;
     piece->reply = reply;
@@ -385,6 +390,7 @@ static void take_failure(struct lane *lane, enum node_outcome outcome)
     bool late = outcome == NODE_UNAVAILABLE ||
         host->turn_ns(host->ctx) - lane->sent_ns >= host->deadline_ns;
     uint32_t count = late ? lane->waiting : sent_until_write(lane);
+    ASSERT(count <= lane->waiting);
     struct answers *sent_write = error_of(pipeline, outcome, true);
     struct answers *other = error_of(pipeline, NODE_UNAVAILABLE, false);
     size_t at = 0;
@@ -422,6 +428,7 @@ static void take_batch(struct lane *lane, struct answers *answers)
 static void take_command(struct lane *lane, struct answers *answers)
 {
     size_t at = 0;
+    ASSERT(lane->sent == 1);
     answer(lane, &at, answers, bytes_of(answers->at, answers->size));
     lane->alone = false;
 }
@@ -438,6 +445,7 @@ static void go_on(struct pipeline *pipeline)
         send_waiting(pipeline);
     } while (pipeline->refused);
     if (pipeline->pieces.count > 0) return;
+    ASSERT(pipeline->argument_bytes == 0 && pipeline->reply_bytes == 0 && pipeline->defining == 0);
     client->in_flight = false;
     if (!pipeline->awaited) return;
     pipeline->awaited = false;
@@ -540,6 +548,7 @@ static void write_request(
 {
     const struct op_client *client = lane->pipeline->waiter.client;
     size_t bytes = choose(lane, first, writes_out);
+    ASSERT(lane->sent > 0 && bytes <= buffer_view(&lane->items).size);
     /* what the client has written here, and is not yet committed, it shall see */
     bool pending = client->awaits_own && node_serves(client->host->node, lane->range);
     if (is_next && lane->sent == 1) lane->alone = true;
@@ -580,6 +589,7 @@ static void send_lane(struct lane *lane)
     struct buffer body = {0};
     size_t first = 0, answered = 0;
     bool writes;
+    ASSERT(!lane->active && lane->waiting > 0);
     (void)oldest(pipeline, lane, &first);
     while (answered < first && RING_AT(&pipeline->pieces, answered)->answers != NULL)
         answered++;
@@ -632,6 +642,7 @@ void pipeline_flush(struct op_client *client)
 {
     struct pipeline *pipeline = waiter_find(client, &waits);
     if (client->closing) return;
+    ASSERT(client->in_flight && pipeline != NULL);
     send_waiting(pipeline);
     if (pipeline->refused) go_on(pipeline);
 }

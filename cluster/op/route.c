@@ -31,6 +31,7 @@ enum {
 static bool refused(struct call *call, size_t before)
 {
     struct op_client *client = call->client;
+    ASSERT(answer_size(&call->answer) > before || call->answer.out->failed);
     call->host->refused(call->host->ctx, client, call->command, call->answer.out, before);
     if (client->in_multi) client->spoiled = true;
     client->door->answered(client, before, 0);
@@ -84,6 +85,7 @@ static bool begins_elsewhere(struct call *call, char text_out[CLIENT_PLACE_MAX])
 static bool queue(struct call *call)
 {
     struct op_client *client = call->client;
+    ASSERT(call->client->in_multi && !call->client->in_flight);
     size_t before = answer_size(&call->answer);
     char place[CLIENT_PLACE_MAX];
     if (command_has(call->command, COMMAND_NO_MULTI))
@@ -133,7 +135,9 @@ static bool run_write(struct call *call)
         if (err != OK) return refuse_write(call, err);
     }
     ticket_t ticket;
+    ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
     if (!call_transact(call, &ticket)) return false;
+    ASSERT(!client->blocked);
     client->door->answered(client, before, ticket);
     return true;
 }
@@ -172,6 +176,7 @@ static bool run_here(struct call *call)
 
 static bool run_executable(struct call *call)
 {
+    ASSERT(!call->client->awaits_own && !call->client->in_flight);
     size_t before = answer_size(&call->answer);
     return call->host->run_executable(call->host->ctx, call) || refused(call, before);
 }
@@ -204,6 +209,7 @@ static bool stale_wanted(const struct call *call)
 static bool run_scattered(struct call *call)
 {
     struct op_client *client = call->client;
+    ASSERT(!call->client->in_multi && !call->client->in_flight);
     size_t before = answer_size(&call->answer);
     call->scatters = true;
     call->command->run(call);
@@ -225,6 +231,7 @@ static bool is_complete(const struct call *call)
 /* A command whose keys are in several ranges. */
 static bool run_spread(struct call *call)
 {
+    ASSERT(!node_alone(call->node));
     if (!command_has(call->command, COMMAND_SPREADS))
         return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     call->range = 0;
@@ -286,6 +293,7 @@ static bool run_owned(struct call *call, const struct own_use *use)
     struct op_client *client = call->client;
     const char *text;
     bool is_new = false;
+    ASSERT(use->range != 0 && client->place == 0);
     call->range = use->range;
     if (node_serves(call->node, use->range)) {
         bool reads = !command_has(call->command, COMMAND_WRITE) && !client->awaits_own;
@@ -455,6 +463,7 @@ static bool join_flight(struct call *call)
 {
     struct op_client *client = call->client;
     struct answer_failure failure;
+    ASSERT(client->known && !client->in_multi);
     set_command(call, command_resolve(call->argc, call->argv, NULL));
     const struct command *command = call->command;
     bool joins = may_join(call);
@@ -499,6 +508,7 @@ static bool dispatch(struct call *call)
     struct op_client *client = call->client;
     const struct command *command = call->command;
     struct answer_failure failure;
+    ASSERT(client->known || command_has(command, COMMAND_NO_AUTH));
     switch (job_search(call, &failure)) {
     case JOB_SEARCH_DONE:
         break;

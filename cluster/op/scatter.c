@@ -9,6 +9,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 static void note_failure(
     struct scatter *scatter, enum node_outcome outcome, enum answer_error error, const char *text)
 {
+    ASSERT(outcome != NODE_REPLIED);
     /* what is worst is told: that something may have happened */
     if (!scatter->failed || outcome == NODE_UNKNOWN) scatter->outcome = outcome;
     if (!scatter->failed && text != NULL) scatter->failure = answer_failure_of(error, text);
@@ -19,6 +20,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
 {
     struct op_host *host = scatter->host;
     struct buffer body = {0};
+    ASSERT(!slot->active && slot->range >= scatter->first && slot->range <= scatter->last);
     scatter->ask(scatter, slot, &body);
     slot->request = (struct node_request){.done = on_reply,
         .ctx = slot,
@@ -56,6 +58,7 @@ static void free_slots(struct scatter *scatter)
 /* NULL: nothing has failed. */
 static const struct answer_failure *verdict(struct scatter *scatter)
 {
+    ASSERT_IF(!scatter->failed, scatter->next > scatter->last);
     if (!scatter->failed) return NULL;
     bool partly = scatter->outcome == NODE_UNKNOWN || scatter->replied || scatter->begins;
     if (scatter->writes && partly) {
@@ -108,6 +111,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 
 enum err scatter_start(struct scatter *scatter)
 {
+    ASSERT(scatter->running == 0 && !scatter->failed);
     ASSERT(scatter->first <= scatter->last);
     scatter->next = scatter->first;
     scatter->generation = node_bucket_generation(scatter->host->node);

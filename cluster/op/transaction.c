@@ -15,6 +15,7 @@
 bool transaction_queue(struct op_client *client, const struct command *command, uint32_t argc,
     const struct bytes *argv)
 {
+    ASSERT((client->queue == NULL) == (client->queue_count == 0));
     size_t size = arguments_size(argc, argv);
     struct queued_command *queued = malloc(sizeof *queued + argc * sizeof(struct bytes) + size);
     if (queued == NULL) return false;
@@ -51,6 +52,7 @@ void transaction_discard(struct op_client *client)
     client->queue_bytes = client->queue_memory = 0;
     client->in_multi = client->spoiled = false;
     watch_forget(client, UINT32_MAX);
+    ASSERT(client->watched_bytes == 0);
 }
 
 static void run_multi(struct call *call)
@@ -59,6 +61,7 @@ static void run_multi(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "MULTI calls can not be nested");
         return;
     }
+    ASSERT(call->client->queue == NULL && !call->client->spoiled);
     call->client->in_multi = true;
     reply_ok(call);
 }
@@ -137,6 +140,7 @@ enum transaction_place transaction_range(
     struct node *node, const struct op_client *client, uint16_t *range_out)
 {
     uint16_t all = 0, range;
+    ASSERT(client->in_multi && !client->spoiled);
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
         range = node_range_of(node, buffer_view(&key->key));
         if (all != 0 && range != all) return TRANSACTION_SPREAD;
@@ -179,6 +183,7 @@ enum answer_error transaction_stopped(const struct call *call, size_t mark, cons
 static void run_exec(struct call *call)
 {
     struct op_client *client = call->client;
+    ASSERT(call->view == NODE_PENDING && !call->in_exec);
     if (!client->in_multi) {
         answer_error(&call->answer, ANSWER_WRONG, "EXEC without MULTI");
         return;
@@ -213,6 +218,7 @@ static void run_exec(struct call *call)
         one.view = NODE_PENDING;
         one.in_exec = true;
         call_run(&one);
+        ASSERT(!client->blocked);
         if (one.read_pending) call->read_pending = true;
         const char *text;
         enum answer_error stopped = transaction_stopped(&one, mark, &text);

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
@@ -68,6 +69,7 @@ void op_close(struct op_host *host)
     host->own = NULL;
     cursors_close(host);
     watches_close(host);
+    ASSERT(host->waiters.count == 0 && host->clearings.count == 0);
     free(host->once_tags);
     host->once_tags = NULL;
 }
