@@ -1,6 +1,8 @@
 #include "base/err.h"
 
 #include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
 
 const char *err_text(enum err code)
 {
@@ -60,4 +62,13 @@ enum err err_from_errno(int number)
     default:
         return ERR_IO;
     }
+}
+
+enum err err_explain(enum err err, char *detail, size_t detail_size, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(detail, detail_size, format, arguments);
+    va_end(arguments);
+    return err;
 }

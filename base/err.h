@@ -1,6 +1,8 @@
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
+#include <stddef.h>
+
 /* The only list of errors: things that go wrong outside the program. A bug is not among them: bugs ASSERT.
  * Add new numbers at the end and never change one, because they are stored and sent. */
 
@@ -45,5 +47,9 @@ enum err err_from_errno(int number);
         enum err try_err_ = (call);                                                                \
         if (try_err_ != OK) return try_err_;                                                       \
     } while (0)
+
+/* Writes the sentence that explains `err` to the operator, and returns `err`. */
+enum err err_explain(enum err err, char *detail, size_t detail_size, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
 
 #endif

@@ -36,9 +36,8 @@ static enum err meta_create(struct engine *engine)
 
 static enum err store_is_newer(struct engine_report *report)
 {
-    snprintf(report->detail, sizeof report->detail,
+    return err_explain(ERR_MISMATCH, report->detail, sizeof report->detail,
         "the bottom store (db/) was written by a newer version of Duramen; start that version");
-    return ERR_MISMATCH;
 }
 
 static enum err load_ranges(struct engine *engine, struct engine_report *report)
@@ -61,10 +60,9 @@ static enum err load_ranges(struct engine *engine, struct engine_report *report)
 
 static enum err store_is_lost(struct engine_report *report)
 {
-    snprintf(report->detail, sizeof report->detail,
+    return err_explain(ERR_GAP, report->detail, sizeof report->detail,
         "the bottom store (db/) is empty or missing, but this node had one; mount it or put it "
         "back, or restore a backup into a new folder");
-    return ERR_GAP;
 }
 
 /* Folders of older versions lack the last range, and say so. */
@@ -132,10 +130,9 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
     } else if (err != OK) {
         return err;
     } else if (store.size != 16 || memcmp(store.at, engine->config.store_id, 16) != 0) {
-        snprintf(report->detail, sizeof report->detail,
+        return err_explain(ERR_CORRUPT, report->detail, sizeof report->detail,
             "the bottom store in this folder belongs to another node; restore the folder's own "
             "db/");
-        return ERR_CORRUPT;
     }
     uint64_t ranges;
     err = meta_number(engine, META_RANGES, 4, &ranges);
@@ -144,18 +141,14 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
         ranges++;
     }
     if (err == OK) err = load_numbers(engine, fresh_out);
-    if (err != OK) {
-        snprintf(report->detail, sizeof report->detail,
+    if (err != OK)
+        return err_explain(err, report->detail, sizeof report->detail,
             "what the bottom store says of itself cannot be read; restore a backup into a new "
             "folder");
-        return err;
-    }
-    if (ranges != engine->config.ranges + 1) {
-        snprintf(report->detail, sizeof report->detail,
+    if (ranges != engine->config.ranges + 1)
+        return err_explain(ERR_MISMATCH, report->detail, sizeof report->detail,
             "the store has %llu ranges but its identity says %u", (unsigned long long)ranges - 1,
             engine->config.ranges);
-        return ERR_MISMATCH;
-    }
     return load_ranges(engine, report);
 }
 
@@ -231,10 +224,8 @@ static enum err open_log(struct engine *engine, struct engine_report *report, bo
     uint64_t started = engine_now_ns(engine);
     enum err err = wal_open(&config, &report->log, &engine->wal);
     report->replay_ns = engine_now_ns(engine) - started;
-    if (err != OK) {
-        snprintf(report->detail, sizeof report->detail, "%s", report->log.detail);
-        return err;
-    }
+    if (err != OK)
+        return err_explain(err, report->detail, sizeof report->detail, "%s", report->log.detail);
     /* nothing is trimmed yet: who needs older records is known once the owner has taken over */
     engine->sealed_segment = engine->segment;
     if (fresh) return clear_log_absent(engine);

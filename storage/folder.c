@@ -41,26 +41,20 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
     char text[FOLDER_IDENTITY_MAX + 1];
     int fd = openat(folder_fd, "identity", O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
     if (fd < 0 && errno == ENOENT) return ERR_NOT_FOUND;
-    if (fd < 0 && errno == ELOOP) {
-        snprintf(detail, detail_size,
+    if (fd < 0 && errno == ELOOP)
+        return err_explain(ERR_MISMATCH, detail, detail_size,
             "%s/identity is a symbolic link, which is not followed; put the file itself there.",
             path);
-        return ERR_MISMATCH;
-    }
-    if (fd < 0) {
-        enum err err = err_from_errno(errno);
-        snprintf(detail, detail_size,
+    if (fd < 0)
+        return err_explain(err_from_errno(errno), detail, detail_size,
             "%s/identity cannot be read (%s); run as the owner of the folder.", path,
             strerror(errno));
-        return err;
-    }
     size_t size = 0;
     enum err err = file_read_all(fd, text, sizeof text, &size);
     close(fd);
-    if (err != OK) {
-        snprintf(detail, detail_size, "%s/identity cannot be read: %s.", path, err_text(err));
-        return err;
-    }
+    if (err != OK)
+        return err_explain(
+            err, detail, detail_size, "%s/identity cannot be read: %s.", path, err_text(err));
     err = folder_identity_decode(bytes_of(text, size), identity_out);
     if (err == ERR_MISMATCH && identity_out->format < FOLDER_FORMAT_LEAST)
         snprintf(detail, detail_size,
@@ -84,11 +78,9 @@ enum err folder_read_identity(
 {
     if (detail_size > 0) detail[0] = 0;
     int fd = file_open_folder(AT_FDCWD, path);
-    if (fd < 0) {
-        enum err err = err_from_errno(errno);
-        snprintf(detail, detail_size, "%s cannot be opened: %s.", path, strerror(errno));
-        return err;
-    }
+    if (fd < 0)
+        return err_explain(err_from_errno(errno), detail, detail_size, "%s cannot be opened: %s.",
+            path, strerror(errno));
     enum err err = read_identity(fd, path, identity_out, detail, detail_size);
     if (err == ERR_NOT_FOUND)
         snprintf(detail, detail_size,
@@ -350,10 +342,9 @@ static enum err take_lock(
 {
     int fd =
         openat(folder_fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
-    if (fd < 0 && errno == ELOOP) {
-        snprintf(detail, detail_size, "%s/lock is a symbolic link; remove it.", path);
-        return ERR_MISMATCH;
-    }
+    if (fd < 0 && errno == ELOOP)
+        return err_explain(
+            ERR_MISMATCH, detail, detail_size, "%s/lock is a symbolic link; remove it.", path);
     if (fd < 0) {
         bool permission = errno == EACCES || errno == EPERM || errno == EROFS;
         enum err err = permission ? ERR_PERMISSION : err_from_errno(errno);
@@ -418,16 +409,13 @@ static enum err create(int folder_fd, const char *path, const struct folder_iden
     if (identity.name[0] == 0)
         snprintf(identity.name, sizeof identity.name, "node-%02x%02x%02x%02x", identity.node_id[0],
             identity.node_id[1], identity.node_id[2], identity.node_id[3]);
-    if (!folder_name_valid(identity.name)) {
-        snprintf(detail, detail_size,
+    if (!folder_name_valid(identity.name))
+        return err_explain(ERR_INVALID, detail, detail_size,
             "A node's name has 1 to 63 letters, digits, '_', '-' and '.' and does not begin with "
             "'.'; choose another.");
-        return ERR_INVALID;
-    }
-    if (identity.ranges == 0 || identity.ranges >= UINT16_MAX) {
-        snprintf(detail, detail_size, "The number of ranges must be between 1 and 65534.");
-        return ERR_INVALID;
-    }
+    if (identity.ranges == 0 || identity.ranges >= UINT16_MAX)
+        return err_explain(
+            ERR_INVALID, detail, detail_size, "The number of ranges must be between 1 and 65534.");
     if (err == OK) err = folder_clear_restore(path);
     if (err == OK && fchmod(folder_fd, 0700) != 0) err = err_from_errno(errno);
     /* first: without it an identity says that there was data */
@@ -456,12 +444,10 @@ static enum err open_path(
         }
         fd = file_open_folder(AT_FDCWD, path);
     }
-    if (fd < 0) {
-        enum err err = errno == ENOTDIR ? ERR_MISMATCH : err_from_errno(errno);
-        snprintf(detail, detail_size, "%s cannot be opened as a folder (%s); check the path.", path,
+    if (fd < 0)
+        return err_explain(errno == ENOTDIR ? ERR_MISMATCH : err_from_errno(errno), detail,
+            detail_size, "%s cannot be opened as a folder (%s); check the path.", path,
             strerror(errno));
-        return err;
-    }
     *fd_out = fd;
     return OK;
 }
@@ -479,24 +465,19 @@ static enum err recognise(int fd, const char *path, bool existing,
     if (err != OK && detail[0] == 0)
         snprintf(detail, detail_size, "%s cannot be read: %s.", path, err_text(err));
     if (err != OK) return err;
-    if (absent && lost) {
-        snprintf(detail, detail_size,
+    if (absent && lost)
+        return err_explain(ERR_CORRUPT, detail, detail_size,
             "%s holds data but its identity file is missing; put the file back from a copy, or "
             "restore a backup into a new folder.",
             path);
-        return ERR_CORRUPT;
-    }
-    if (absent && foreign[0] != 0) {
-        snprintf(detail, detail_size,
+    if (absent && foreign[0] != 0)
+        return err_explain(ERR_MISMATCH, detail, detail_size,
             "The folder %s is not empty and not a Duramen data folder (it has '%.60s'); choose "
             "another.",
             path, foreign);
-        return ERR_MISMATCH;
-    }
-    if (absent && existing) {
-        snprintf(detail, detail_size, "%s is not a Duramen data folder: it is empty.", path);
-        return ERR_NOT_FOUND;
-    }
+    if (absent && existing)
+        return err_explain(ERR_NOT_FOUND, detail, detail_size,
+            "%s is not a Duramen data folder: it is empty.", path);
     return OK;
 }
 
@@ -516,11 +497,10 @@ enum err folder_open(const char *path, bool existing, const struct folder_identi
     ASSERT(detail_size > 0);
     detail[0] = 0;
     struct folder folder;
-    if (!folder_init(&folder, path)) {
-        snprintf(detail, detail_size, "The path of the data folder is %s; choose another.",
+    if (!folder_init(&folder, path))
+        return err_explain(ERR_INVALID, detail, detail_size,
+            "The path of the data folder is %s; choose another.",
             path[0] == 0 ? "empty" : "too long");
-        return ERR_INVALID;
-    }
     int fd = -1;
     TRY(open_path(path, existing, &fd, detail, detail_size));
     /* Before the lock, because making the lock file already would change somebody else's folder. */

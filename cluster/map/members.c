@@ -48,13 +48,9 @@ void members_program_key(uint16_t number, char key_out[MEMBERS_KEY_MAX])
 static uint16_t number_of_key(struct bytes key, const char *kind)
 {
     size_t begin = strlen(kind);
+    uint64_t number;
     if (key.size != begin + 5 || memcmp(key.at, kind, begin) != 0) return 0;
-    uint32_t number = 0;
-    for (size_t i = begin; i < key.size; i++) {
-        if (key.at[i] < '0' || key.at[i] > '9') return 0;
-        number = number * 10 + (uint32_t)(key.at[i] - '0');
-    }
-    return number > UINT16_MAX ? 0 : (uint16_t)number;
+    return bytes_decimal(bytes_skip(key, begin), UINT16_MAX, &number) ? (uint16_t)number : 0;
 }
 
 static uint8_t *put_text(uint8_t *at, const char *text, size_t max)

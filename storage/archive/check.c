@@ -24,12 +24,10 @@ static enum err damaged(struct backup_check *check, const char *what)
 static enum err begin_file(struct backup_check *check)
 {
     enum err err = backup_header_decode(check->head, &check->header, &check->format);
-    if (err != OK) {
-        snprintf(check->detail, sizeof check->detail,
+    if (err != OK)
+        return err_explain(ERR_CORRUPT, check->detail, sizeof check->detail,
             err == ERR_MISMATCH ? "it is of a format that this version does not know"
                                 : "it does not begin as a backup does");
-        return ERR_CORRUPT;
-    }
     check->begun = true;
     return backup_unpacker_init(&check->codec, check->head);
 }

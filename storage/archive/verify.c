@@ -331,11 +331,9 @@ static enum err inspect(struct inspection *inspection, const struct folder *fold
         return OK;
     }
     TRY(inspect_store(inspection, folder));
-    if (inspection->newer) {
-        snprintf(
-            detail, detail_size, "db/ was written by a newer version of Duramen; use that version");
-        return ERR_MISMATCH;
-    }
+    if (inspection->newer)
+        return err_explain(ERR_MISMATCH, detail, detail_size,
+            "db/ was written by a newer version of Duramen; use that version");
     if (!inspection->meta) {
         report(inspection,
             "wal: it could not be checked, because db/data.mdb does not say where it begins");
@@ -373,11 +371,9 @@ static enum err inspect_starts(
     struct inspection *inspection, const char *path, char *detail, size_t detail_size)
 {
     enum err err = folder_check_incarnation(path);
-    if (err == ERR_MISMATCH) {
-        snprintf(detail, detail_size,
+    if (err == ERR_MISMATCH)
+        return err_explain(err, detail, detail_size,
             "the file incarnation was written by a newer version of Duramen; use that version");
-        return err;
-    }
     if (err != OK)
         report(inspection, "incarnation: the count of starts cannot be read: %s", err_text(err));
     return OK;
