@@ -9,8 +9,6 @@
 
 #include "server/peer.h"
 
-enum { EXIT_FAILED = 1, EXIT_USAGE = 2 };
-
 bool address_is_off(const char *text)
 {
     return text == NULL || text[0] == '\0' || strcmp(text, "off") == 0;
@@ -38,10 +36,9 @@ static int resolve(const char *flag, const char *text, struct addrinfo **found_o
     char host[256];
     const char *colon = strrchr(text, ':');
     size_t length = colon == NULL ? 0 : (size_t)(colon - text);
-    if (colon == NULL || length >= sizeof host || colon[1] == '\0') {
-        server_complain("--%s %s: write it as HOST:PORT, for example 127.0.0.1:7379", flag, text);
-        return EXIT_USAGE;
-    }
+    if (colon == NULL || length >= sizeof host || colon[1] == '\0')
+        return SERVER_FAIL(
+            EXIT_USAGE, "--%s %s: write it as HOST:PORT, for example 127.0.0.1:7379", flag, text);
     memcpy(host, text, length);
     host[length] = '\0';
     char *name = host;
@@ -52,8 +49,8 @@ static int resolve(const char *flag, const char *text, struct addrinfo **found_o
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE | AI_NUMERICSERV};
     int code = getaddrinfo(name[0] == '\0' ? NULL : name, colon + 1, &hints, found_out);
     if (code == 0) return 0;
-    server_complain("--%s %s: this name has no address now: %s", flag, text, gai_strerror(code));
-    return EXIT_FAILED;
+    return SERVER_FAIL(
+        EXIT_FAILED, "--%s %s: this name has no address now: %s", flag, text, gai_strerror(code));
 }
 
 static void address_text(const struct sockaddr_storage *address, char *text, size_t size)
@@ -107,16 +104,16 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
     if (code != 0) return code;
     bool guarded = server->config.password_hash != NULL;
     if (!is_loopback(addresses) && !guarded) {
-        server_complain("--%s %s can be reached from other machines, so it needs a password: set "
-                        "requirepass or password-file, or listen on 127.0.0.1",
+        code = SERVER_FAIL(EXIT_USAGE,
+            "--%s %s can be reached from other machines, so it needs a password: set "
+            "requirepass or password-file, or listen on 127.0.0.1",
             flag, text);
-        code = EXIT_USAGE;
     } else if ((*fd_out = bind_first(addresses, guarded)) < 0) {
-        server_complain(errno == EADDRINUSE
+        code = SERVER_FAIL(EXIT_FAILED,
+            errno == EADDRINUSE
                 ? "--%s %s: the port is in use by another process; stop it or choose another"
                 : "--%s %s cannot be listened on: %m",
             flag, text);
-        code = EXIT_FAILED;
     }
     freeaddrinfo(addresses);
     socklen_t size = sizeof *bound;

@@ -20,8 +20,6 @@
 #include "server/seeds.h"
 
 enum {
-    EXIT_FAILED = 1,
-    EXIT_USAGE = 2,
     SECRET_MIN = 16,
     SECRET_MAX = 4096,
     SEEDS_MAX = 16,
@@ -70,19 +68,16 @@ static int read_secret(const char *path, uint8_t *at, size_t *size_out)
     if (!read) server_complain("--cluster-secret-file %s cannot be read: %m", path);
     if (fd >= 0) close(fd);
     if (!read) return EXIT_USAGE;
-    if (!is_private(&status)) {
-        server_complain(
+    if (!is_private(&status))
+        return SERVER_FAIL(EXIT_USAGE,
             "--cluster-secret-file %s can be read by other users; make it private: chmod 600 %s",
             path, path);
-        return EXIT_USAGE;
-    }
     struct bytes secret = text_without_end(bytes_of(at, size));
-    if (secret.size < SECRET_MIN) {
-        server_complain("--cluster-secret-file %s must hold at least %d bytes; make one with: head "
-                        "-c 32 /dev/urandom | base64 > %s",
+    if (secret.size < SECRET_MIN)
+        return SERVER_FAIL(EXIT_USAGE,
+            "--cluster-secret-file %s must hold at least %d bytes; make one with: head "
+            "-c 32 /dev/urandom | base64 > %s",
             path, SECRET_MIN, path);
-        return EXIT_USAGE;
-    }
     warn_of_unseen(path, secret);
     *size_out = secret.size;
     return 0;
@@ -105,12 +100,11 @@ static int cut_seeds(struct server *server)
 /* A password that a process on the same machine gets round by posing as a node would guard nothing. */
 static int stay_alone(const struct server_config *config)
 {
-    if (is_set(config->join)) {
-        server_complain("--join %s: with a password the nodes need a secret that all of them "
-                        "share: set --cluster-secret-file",
+    if (is_set(config->join))
+        return SERVER_FAIL(EXIT_USAGE,
+            "--join %s: with a password the nodes need a secret that all of them "
+            "share: set --cluster-secret-file",
             config->join);
-        return EXIT_USAGE;
-    }
     log_warn("the peer port is off, because there is a password but no secret for the nodes; set "
              "cluster-secret-file if others shall join",
         "peer=%s", config->peer);
@@ -129,29 +123,25 @@ int peer_open(struct server *server)
     snprintf(server->peer_text, sizeof server->peer_text, "off");
     if (address_is_off(text)) {
         if (!is_set(config->join)) return 0;
-        server_complain(
+        return SERVER_FAIL(EXIT_USAGE,
             "--join %s needs --peer, the address other nodes reach this one by", config->join);
-        return EXIT_USAGE;
     }
     code = address_check("peer", text, &loopback, &wildcard);
     if (code != 0) return code;
-    if (wildcard) {
-        server_complain(
+    if (wildcard)
+        return SERVER_FAIL(EXIT_USAGE,
             "--peer %s: other nodes have to be told an address that they reach this one "
             "by; write that instead",
             text);
-        return EXIT_USAGE;
-    }
     uint8_t secret[SECRET_MAX];
     size_t secret_size = 0;
     if (is_set(config->cluster_secret_file)) {
         code = read_secret(config->cluster_secret_file, secret, &secret_size);
     } else if (!loopback) {
-        server_complain(
+        code = SERVER_FAIL(EXIT_USAGE,
             "--peer %s can be reached from other machines, so it needs a secret that all "
             "nodes share: set --cluster-secret-file, or use 127.0.0.1",
             text);
-        code = EXIT_USAGE;
     } else if (config->password_hash != NULL) {
         return stay_alone(config);
     }
@@ -219,26 +209,21 @@ static int ask_to_join(struct server *server, struct join *join)
     for (;;) {
         enum err err = join_poll(join);
         if (err == OK) return 0;
-        if (err != ERR_AGAIN) {
-            server_complain("--join %s was refused: %s", config->join,
+        if (err != ERR_AGAIN)
+            return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
-            return EXIT_FAILED;
-        }
         uint64_t now_ns = clock->monotonic_ns(clock->ctx);
-        if (now_ns - began_ns > config->join_timeout_s * UINT64_C(1000000000)) {
-            server_complain("--join %s: nobody has let this node in within %u seconds; check the "
-                            "address, the secret, and that a majority of the cluster runs",
+        if (now_ns - began_ns > config->join_timeout_s * UINT64_C(1000000000))
+            return SERVER_FAIL(EXIT_FAILED,
+                "--join %s: nobody has let this node in within %u seconds; check the "
+                "address, the secret, and that a majority of the cluster runs",
                 config->join, config->join_timeout_s);
-            return EXIT_FAILED;
-        }
         if (said_ns == 0 || now_ns - said_ns > JOIN_SAY_MS * UINT64_C(1000000)) {
             server_complain("asking %s to let this node join", config->join);
             said_ns = now_ns;
         }
-        if (interrupted(server)) {
-            server_complain("stopped before this node was a member");
-            return PEER_STOPPED;
-        }
+        if (interrupted(server))
+            return SERVER_FAIL(PEER_STOPPED, "stopped before this node was a member");
     }
 }
 
@@ -246,8 +231,8 @@ static int write_identity(struct folder *folder, const struct folder_identity *i
 {
     enum err err = folder_rewrite_identity(folder, identity);
     if (err == OK) return 0;
-    server_complain("%s: who this node is cannot be written down: %s", folder->path, err_text(err));
-    return EXIT_FAILED;
+    return SERVER_FAIL(EXIT_FAILED, "%s: who this node is cannot be written down: %s", folder->path,
+        err_text(err));
 }
 
 static int join_cluster(struct server *server, struct folder *folder)
@@ -291,30 +276,27 @@ static bool has_data(const struct folder *folder)
 int peer_settle(struct server *server, struct folder *folder)
 {
     struct folder_identity identity = folder->identity;
-    if (server->io.net.ctx == NULL && rejoin_has_others(folder)) {
-        server_complain(
+    if (server->io.net.ctx == NULL && rejoin_has_others(folder))
+        return SERVER_FAIL(EXIT_USAGE,
             "%s is of a cluster of several nodes, which this one cannot reach: its peer "
             "port is off; set --peer and, with a password, --cluster-secret-file",
             folder->path);
-        return EXIT_USAGE;
-    }
     if (identity.node_number != 0) {
         /* a member that never heard from the others asks again: they answer who asks twice the same */
         bool early = identity.node_number != FIRST_NUMBER && !has_data(folder);
         if (peer_seeds(server) == NULL) return 0;
         if (early) return join_cluster(server, folder);
         if (seeds_fit(server, folder, peer_seeds(server))) return 0;
-        server_complain("--join %s is another cluster than the one that %s belongs to; leave the "
-                        "setting out, or join with an empty folder",
+        return SERVER_FAIL(EXIT_USAGE,
+            "--join %s is another cluster than the one that %s belongs to; leave the "
+            "setting out, or join with an empty folder",
             server->config.join, folder->path);
-        return EXIT_USAGE;
     }
-    if (peer_seeds(server) != NULL && folder_is_restored(&identity)) {
-        server_complain("%s holds data of a backup and cannot join another cluster; start it "
-                        "without --join, then let empty nodes join it",
+    if (peer_seeds(server) != NULL && folder_is_restored(&identity))
+        return SERVER_FAIL(EXIT_FAILED,
+            "%s holds data of a backup and cannot join another cluster; start it "
+            "without --join, then let empty nodes join it",
             folder->path);
-        return EXIT_FAILED;
-    }
     if (peer_seeds(server) != NULL) return join_cluster(server, folder);
     identity.node_number = FIRST_NUMBER;
     /* a restored folder has the name of the node that sent the backup */

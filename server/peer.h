@@ -21,5 +21,8 @@ int peer_settle(struct server *server, struct folder *folder);
 
 /* server/server.c: one sentence on standard error. */
 void server_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Complains, and has the exit code as its value. */
+#define SERVER_FAIL(code, ...) (server_complain(__VA_ARGS__), (code))
+enum { EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_DAMAGED = 3, EXIT_DURABILITY = 4 };
 
 #endif

@@ -141,12 +141,6 @@ bool rejoin_has_others(const struct folder *folder)
     return known > 1 || (known == 1 && peers[0].number != folder->identity.node_number);
 }
 
-static bool rejoin_possible(const struct server *server, const struct folder *folder)
-{
-    return rejoin_has_others(folder) && server->io.net.ctx != NULL &&
-        server->config.accept_loss == 0;
-}
-
 bool rejoin_folder(struct server *server, struct folder *folder, const char *why, bool patient)
 {
     struct join_peer peers[JOIN_PEERS_MAX];
@@ -155,7 +149,7 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
     for (uint32_t i = 0; i < known; i++) {
         if (peers[i].number != folder->identity.node_number) seeds[count++] = peers[i].address;
     }
-    if (count == 0 || !rejoin_possible(server, folder)) return false;
+    if (count == 0 || server->io.net.ctx == NULL || server->config.accept_loss != 0) return false;
     log_error("this node's data is damaged; its peers have it: asking them to be rebuilt",
         "data=%s why=\"%s\"", folder->path, why);
     struct join_request request = {.seeds = seeds,

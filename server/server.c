@@ -42,13 +42,6 @@
  * A member that the operator has removed stops in the same way when others have its data, and exits 2. */
 
 enum {
-    EXIT_FAILED = 1,
-    EXIT_USAGE = 2,
-    EXIT_DAMAGED = 3,
-    EXIT_DURABILITY = 4,
-};
-
-enum {
     TICK_MS = 10, /* elections, heartbeats, deadlines; the log's idle marks */
     TICKS_PER_ROUND = 10, /* everything else that is periodic */
     TICKS_PER_SECOND = 100,
@@ -103,25 +96,23 @@ _Noreturn static void stop_poisoned(void)
 {
     log_error("the log failed: the node stops, for what it would answer from now on could be lost",
         "exit=%d", EXIT_DURABILITY);
-    server_complain(
+    _exit(SERVER_FAIL(EXIT_DURABILITY,
         "a write or sync of the log failed; what was acknowledged before is safe; check the "
-        "disk, then start again");
-    _exit(EXIT_DURABILITY);
+        "disk, then start again"));
 }
 
 _Noreturn static void stop_refused(const struct server *server)
 {
-    server_complain("the cluster refuses this node: %s", node_refusal(server->node));
-    _exit(EXIT_USAGE);
+    _exit(SERVER_FAIL(EXIT_USAGE, "the cluster refuses this node: %s", node_refusal(server->node)));
 }
 
 /* What is new cannot be brought into the store, and the log would fill up. */
 _Noreturn static void stop_damaged(struct server *server)
 {
-    server_complain("%s/db/data.mdb: damaged pages were met by a write; %s", server->config.data,
+    _exit(SERVER_FAIL(EXIT_DAMAGED, "%s/db/data.mdb: damaged pages were met by a write; %s",
+        server->config.data,
         node_alone(server->node) ? "run duramen verify, and restore a backup into a new folder"
-                                 : "start the node again, and the other members give it its data");
-    _exit(EXIT_DAMAGED);
+                                 : "start the node again, and the other members give it its data"));
 }
 
 static void poll_node(struct server *server)
@@ -142,14 +133,6 @@ static void stop_serving(struct server *server)
     server->stop_by_ns = server->now_ns + within_ms * 1000000;
     server->rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
     http_stop(server);
-}
-
-static void end_sessions(struct server *server)
-{
-    bool late = server->now_ns >= server->rest_by_ns;
-    for (struct session *session = server->sessions; session != NULL; session = session->next_all) {
-        if (late || session_rests(session)) session_close(session, true);
-    }
 }
 
 static void hand_over(struct server *server)
@@ -200,23 +183,23 @@ static bool on_turn_end(void *ctx)
     node_turn_end(server->node, is_alone(server));
     sessions_turn_end(server);
     if (server->stopping) {
-        end_sessions(server);
+        sessions_end(server, server->now_ns >= server->rest_by_ns);
         sessions_turn_end(server);
         bool late = server->now_ns >= server->stop_by_ns;
         bool done = !http_busy(server) && op_has_spread(&server->op);
-        if (server->session_count == 0 && (late || done) && http_disconnect(server))
+        if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
             end_process(server);
         if (late) sessions_close_all(server);
     }
     return http_has_work(server);
 }
 
-static void stop_listening(struct server *server, int *fd)
+static void stop_listening(struct server *server)
 {
-    if (*fd < 0) return;
-    if (fd == &server->listen_fd) loop_unlisten(server->loop, *fd);
-    close(*fd);
-    *fd = -1;
+    if (server->listen_fd < 0) return;
+    loop_unlisten(server->loop, server->listen_fd);
+    close(server->listen_fd);
+    server->listen_fd = -1;
 }
 
 /* What would end a process that has no use for it. A closed terminal, a log rotation or a script that was written
@@ -237,14 +220,14 @@ static void handled_signals(sigset_t *signals)
 static void begin_to_stop(struct server *server)
 {
     server->hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
-    stop_listening(server, &server->listen_fd);
+    stop_listening(server);
     hand_over(server);
 }
 
 static void leave_if_removed(struct server *server)
 {
     if (server->hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
-    log_info("leaving the cluster: others have the data", "clients=%u", server->session_count);
+    log_info("leaving the cluster: others have the data", "clients=%zu", server->sessions.count);
     server->leaving = true;
     begin_to_stop(server);
 }
@@ -284,8 +267,8 @@ static void on_signal(void *ctx)
         return;
     }
     if (server->hand_over_by_ns != 0) return;
-    log_info("stopping", "signal=SIG%s from_pid=%u clients=%u", sigabbrev_np((int)info.ssi_signo),
-        info.ssi_pid, server->session_count);
+    log_info("stopping", "signal=SIG%s from_pid=%u clients=%zu", sigabbrev_np((int)info.ssi_signo),
+        info.ssi_pid, server->sessions.count);
     if (getpid() == 1) { /* which has no default action: the system protects it */
         signal(SIGTERM, end_at_once);
         signal(SIGINT, end_at_once);
@@ -313,20 +296,14 @@ static int bind_all(struct server *server)
 
 static int start_listening(struct server *server)
 {
-    if (server->listen_fd >= 0) {
-        if (listen(server->listen_fd, LISTEN_BACKLOG) != 0 ||
-            loop_listen(server->loop, server->listen_fd, session_accept, server) != OK) {
-            server_complain("--listen %s cannot be listened on: %m", server->config.listen);
-            return EXIT_FAILED;
-        }
-    }
-    if (server->http_fd >= 0) {
-        if (listen(server->http_fd, LISTEN_BACKLOG) != 0 ||
-            http_open(server, server->http_fd) != OK) {
-            server_complain("--http %s cannot be served: %m", server->config.http);
-            return EXIT_FAILED;
-        }
-    }
+    if (server->listen_fd >= 0 &&
+        (listen(server->listen_fd, LISTEN_BACKLOG) != 0 ||
+            loop_listen(server->loop, server->listen_fd, session_accept, server) != OK))
+        return SERVER_FAIL(
+            EXIT_FAILED, "--listen %s cannot be listened on: %m", server->config.listen);
+    if (server->http_fd >= 0 &&
+        (listen(server->http_fd, LISTEN_BACKLOG) != 0 || http_open(server, server->http_fd) != OK))
+        return SERVER_FAIL(EXIT_FAILED, "--http %s cannot be served: %m", server->config.http);
     return 0;
 }
 
@@ -343,11 +320,10 @@ static int share_descriptors(struct server *server)
         (void)!setrlimit(RLIMIT_NOFILE, &files);
     }
     if (getrlimit(RLIMIT_NOFILE, &files) != 0) return 0;
-    if (files.rlim_cur < LEAST) {
-        server_complain("the limit of open files is %llu; a node needs %d at least (ulimit -n)",
+    if (files.rlim_cur < LEAST)
+        return SERVER_FAIL(EXIT_FAILED,
+            "the limit of open files is %llu; a node needs %d at least (ulimit -n)",
             (unsigned long long)files.rlim_cur, LEAST);
-        return EXIT_FAILED;
-    }
     uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN);
     uint64_t wanted = server->config.connections_max;
     uint64_t http = left > wanted ? left - wanted : 0;
@@ -377,10 +353,8 @@ static int prepare_process(struct server *server)
     server->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     if (server->signal_fd < 0 ||
         getrandom(server->run_id, sizeof server->run_id, 0) != (ssize_t)sizeof server->run_id ||
-        getrandom(&server->io.seed, sizeof server->io.seed, 0) != (ssize_t)sizeof server->io.seed) {
-        server_complain("the process cannot be set up: %m");
-        return EXIT_FAILED;
-    }
+        getrandom(&server->io.seed, sizeof server->io.seed, 0) != (ssize_t)sizeof server->io.seed)
+        return SERVER_FAIL(EXIT_FAILED, "the process cannot be set up: %m");
     return 0;
 }
 
@@ -414,11 +388,9 @@ static int open_the_loop(struct server *server)
         .on_tick = on_tick,
     };
     enum err err = loop_open(&config, &server->loop);
-    if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0) {
-        server_complain(
+    if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0)
+        return SERVER_FAIL(EXIT_FAILED,
             "--io uring: this system does not allow io_uring; use --io auto or --io posix");
-        return EXIT_FAILED;
-    }
     if (err == ERR_UNSUPPORTED) {
         log_info("io_uring is not allowed here; connections use epoll", "io=%s", "posix");
         config.uring = false;
@@ -428,8 +400,7 @@ static int open_the_loop(struct server *server)
     if (err == OK && server->io.net.ctx != NULL)
         err = loop_watch(server->loop, server->io.net.ready, on_wake, server);
     if (err == OK) return 0;
-    server_complain("the event loop cannot be opened: %s", err_text(err));
-    return EXIT_FAILED;
+    return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
 }
 
 static int exit_code_of(enum err err)
@@ -453,11 +424,9 @@ static int lead_alone(struct server *server)
         bool leads = range > node_ranges(node);
         bool late = clock->monotonic_ns(clock->ctx) >= until_ns;
         if (leads && (late || node_level(node) == release_own.highest)) return 0;
-        if (late) {
-            server_complain(
-                "%s: this node alone does not come to lead its ranges", server->config.data);
-            return EXIT_FAILED;
-        }
+        if (late)
+            return SERVER_FAIL(EXIT_FAILED, "%s: this node alone does not come to lead its ranges",
+                server->config.data);
         node_turn_begin(node);
         enum err err = node_poll(node);
         if (err != OK) return exit_code_of(err);
@@ -570,14 +539,13 @@ static int open_node(struct server *server, struct folder *folder)
     const struct server_config *config = &server->config;
     struct start_history starts;
     enum err counted = folder_count_start(folder, &starts);
-    if (counted != OK) {
-        server_complain("%s: the start cannot be counted: %s", folder->path,
+    if (counted != OK)
+        return SERVER_FAIL(exit_code_of(counted), "%s: the start cannot be counted: %s",
+            folder->path,
             counted == ERR_MISMATCH
                 ? "its file incarnation was written by a newer version of Duramen; "
                   "start that version"
                 : err_text(counted));
-        return exit_code_of(counted);
-    }
     struct node_config node_config = node_config_of(server, folder, &starts);
     peer_known(server, &node_config);
     struct join_peer known[JOIN_PEERS_MAX];
@@ -600,8 +568,7 @@ static int open_node(struct server *server, struct folder *folder)
         const char *detail = report.detail[0] != '\0' ? report.detail : report.log.detail;
         if (err == ERR_UNSUPPORTED && report.detail[0] != '\0') {
             opening_ends(opening);
-            server_complain("%s: %s", config->data, detail);
-            return EXIT_USAGE;
+            return SERVER_FAIL(EXIT_USAGE, "%s: %s", config->data, detail);
         }
         if (unfinished) detail = "a repair was cut off";
         bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
@@ -612,19 +579,17 @@ static int open_node(struct server *server, struct folder *folder)
             ? "; or, as a member of a cluster: run `duramen member replace NAME` at another member "
               "and start here with an empty folder and --join"
             : "";
-        server_complain("%s: the data cannot be opened: %s%s%s%s", config->data, err_text(err),
-            detail[0] != '\0' ? ": " : "", detail, way);
-        return exit_code_of(err);
+        return SERVER_FAIL(exit_code_of(err), "%s: the data cannot be opened: %s%s%s%s",
+            config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
     }
     opening_ends(opening);
     operations_open(server);
     if (config->jobs_dir != NULL && config->jobs_dir[0] != '\0')
         server->op.run_executable = errand_start;
     err = folder->new ? folder_set_new(folder, false) : OK;
-    if (err != OK) {
-        server_complain("%s cannot be written to: %s", folder->path, err_text(err));
-        return exit_code_of(err);
-    }
+    if (err != OK)
+        return SERVER_FAIL(
+            exit_code_of(err), "%s cannot be written to: %s", folder->path, err_text(err));
     log_info("recovered",
         "data=%s checkpointed=%llu replayed=%llu replayed_bytes=%llu last=%llu torn_tail=%d "
         "took_ms=%llu log_io=%s io=%s",
@@ -638,31 +603,26 @@ static int open_node(struct server *server, struct folder *folder)
 
 static void set_limits(struct server *server)
 {
-    struct resp_limits open = {
+    server->limits[1] = (struct resp_limits){
         .arguments_max = RESP_ARGUMENTS_MAX,
         .bulk_max = VALUE_SIZE_MAX,
         .inline_max = RESP_INLINE_MAX,
         .command_max = COMMAND_BYTES_MAX,
     };
-    struct resp_limits closed = open;
-    closed.arguments_max = 10;
-    closed.bulk_max = closed.inline_max = 16 << 10;
-    closed.command_max = 16 << 10;
-    closed.unauthenticated = true;
-    server->limits[0] = closed;
-    server->limits[1] = open;
+    server->limits[0] = (struct resp_limits){.arguments_max = 10,
+        .bulk_max = 16 << 10,
+        .inline_max = 16 << 10,
+        .command_max = 16 << 10,
+        .unauthenticated = true};
 }
 
 static int serve(struct server *server)
 {
     uint32_t count;
-    operations_register();
     command_table(&count);
     server->command_stats = calloc(count, sizeof *server->command_stats);
-    if (server->command_stats == NULL || auth_open(server) != OK) {
-        server_complain("out of memory");
-        return EXIT_FAILED;
-    }
+    if (server->command_stats == NULL || auth_open(server) != OK)
+        return SERVER_FAIL(EXIT_FAILED, "out of memory");
     int code = start_listening(server);
     if (code != 0) return code;
     server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
@@ -675,16 +635,15 @@ static int serve(struct server *server)
     loop_run(server->loop);
     notify("STOPPING=1\n");
     if (!server->leaving) return 0;
-    server_complain("this node was removed from the cluster, and others have its data; start with "
-                    "an empty folder and --join to come back");
-    return EXIT_USAGE;
+    return SERVER_FAIL(EXIT_USAGE,
+        "this node was removed from the cluster, and others have its data; start with "
+        "an empty folder and --join to come back");
 }
 
 static void close_all(struct server *server, bool checkpoint)
 {
     /* after a failed start there may be connections already */
-    if (server->loop != NULL && server->listen_fd >= 0 && server->session_count == 0)
-        stop_listening(server, &server->listen_fd);
+    if (server->loop != NULL && server->sessions.count == 0) stop_listening(server);
     if (server->http != NULL) http_close(server);
     if (server->auth != NULL) auth_close(server);
     errands_close(server);
@@ -717,11 +676,9 @@ static int run_in_folder(struct server *server, struct folder *folder)
     enum log_io mode;
     enum err err = disk_folder_open(folder->path, &server->io.home);
     if (err == OK) err = disk_open(folder->wal, server->config.log_io, &disk, &mode);
-    if (err != OK) {
-        server_complain("%s: the log's folder cannot be used with --log-io %s: %s", folder->wal,
-            log_io_name(server->config.log_io), err_text(err));
-        return EXIT_FAILED;
-    }
+    if (err != OK)
+        return SERVER_FAIL(EXIT_FAILED, "%s: the log's folder cannot be used with --log-io %s: %s",
+            folder->wal, log_io_name(server->config.log_io), err_text(err));
     if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;
     server->disk = &server->io.disk;
@@ -744,8 +701,7 @@ static int run_once(struct server_config *config)
     if (server == NULL || folder == NULL) {
         free(server);
         free(folder);
-        server_complain("out of memory");
-        return EXIT_FAILED;
+        return SERVER_FAIL(EXIT_FAILED, "out of memory");
     }
     server->config = *config;
     server->io.clock = clock_real();
@@ -763,8 +719,7 @@ static int run_once(struct server_config *config)
             code = run_in_folder(server, folder);
             folder_close(folder);
         } else {
-            server_complain("%s", detail[0] != '\0' ? detail : err_text(err));
-            code = exit_code_of(err);
+            code = SERVER_FAIL(exit_code_of(err), "%s", detail[0] != '\0' ? detail : err_text(err));
             close_all(server, false);
         }
     } else {

@@ -392,11 +392,6 @@ bool child_step(struct child *child)
     return true;
 }
 
-void child_cancel(struct child *child)
-{
-    if (child->pid != 0) end_for(child, CHILD_CANCELLED);
-}
-
 void child_close(struct child *child)
 {
     if (child->pid > 0) {

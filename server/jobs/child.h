@@ -43,7 +43,6 @@ enum child_end {
     CHILD_LATE, /* killed: its time was over */
     /* killed: it wrote too much, or there is no memory for it; `output` and `changes` are the front of it */
     CHILD_TALKATIVE,
-    CHILD_CANCELLED, /* killed by child_cancel() */
 };
 
 struct child {
@@ -69,8 +68,6 @@ const char *child_flaw(const char *folder, const char *name);
 /* Takes what it wrote, and sees to its limits; never blocks. True: it has ended, and so has all that it started, except
  * for what has left its process group. */
 bool child_step(struct child *child);
-/* Kills it, if it has not ended; child_step() will tell. */
-void child_cancel(struct child *child);
 /* Frees what it has. If it has not ended it is killed, and waited for. */
 void child_close(struct child *child);
 

@@ -49,7 +49,7 @@ struct errand {
 
 /* For a client of some node. */
 struct guest {
-    struct guest *next;
+    struct list_link link;
     struct run *run;
     uint16_t from;
     uint64_t id;
@@ -59,7 +59,7 @@ struct guest {
 
 struct errands {
     struct list errands;
-    struct guest *guests;
+    struct list guests; /* newest first */
     uint32_t running;
     struct buffer own; /* what this node tells itself: {text}... */
 };
@@ -274,10 +274,9 @@ bool errand_start(void *ctx, struct call *call)
 
 /* ---- for any node ---- */
 
-static void guest_free(struct errands *errands, struct guest **at)
+static void guest_free(struct errands *errands, struct guest *guest)
 {
-    struct guest *guest = *at;
-    *at = guest->next;
+    list_remove(&guest->link);
     if (!guest->ended && !run_is_new(guest->run)) errands->running--;
     run_free(guest->run);
     free(guest);
@@ -307,56 +306,47 @@ static void take_guest(struct server *server, uint16_t from, uint64_t id, struct
         tell(server, from, ERRAND_FULL, id, (struct bytes){0});
         return;
     }
-    *guest = (struct guest){.next = errands->guests,
-        .run = run,
-        .from = from,
-        .id = id,
-        .since_ns = server->now_ns,
-        .heard_ns = server->now_ns};
-    errands->guests = guest;
+    *guest = (struct guest){
+        .run = run, .from = from, .id = id, .since_ns = server->now_ns, .heard_ns = server->now_ns};
+    list_prepend(&errands->guests, &guest->link);
 }
 
-/* False: it is no more. */
-static bool guest_turn(struct server *server, struct guest **at)
+static void guest_turn(struct server *server, struct guest *guest)
 {
     struct errands *errands = server->errands;
-    struct guest *guest = *at;
     if (server->now_ns - guest->heard_ns >= SILENCE_MS * MS) {
-        guest_free(errands, at);
-        return false;
+        guest_free(errands, guest);
+        return;
     }
-    if (guest->ended) return true;
+    if (guest->ended) return;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MS) return true;
+            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MS) return;
             tell(server, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
-            guest_free(errands, at);
-            return false;
+            guest_free(errands, guest);
+            return;
         }
         errands->running++;
     }
-    if (run_step(guest->run)) {
-        guest->ended = true;
-        errands->running--;
-        tell_state(server, guest);
-    }
-    return true;
+    if (!run_step(guest->run)) return;
+    guest->ended = true;
+    errands->running--;
+    tell_state(server, guest);
 }
 
 static void on_asked(struct server *server, uint16_t from, enum errand_word word, uint64_t id)
 {
-    struct errands *errands = server->errands;
-    struct guest **at = &errands->guests;
-    while (*at != NULL && ((*at)->id != id || (*at)->from != from))
-        at = &(*at)->next;
-    if (word == ERRAND_DROP) {
-        if (*at != NULL) guest_free(errands, at);
-    } else if (*at == NULL) {
-        tell(server, from, ERRAND_LOST, id, (struct bytes){0});
-    } else {
-        (*at)->heard_ns = server->now_ns;
-        tell_state(server, *at);
+    LIST_EACH (&server->errands->guests, struct guest, link, guest) {
+        if (guest->id != id || guest->from != from) continue;
+        if (word == ERRAND_DROP) {
+            guest_free(server->errands, guest);
+        } else {
+            guest->heard_ns = server->now_ns;
+            tell_state(server, guest);
+        }
+        return;
     }
+    if (word == ERRAND_ASK) tell(server, from, ERRAND_LOST, id, (struct bytes){0});
 }
 
 /* ---- */
@@ -398,17 +388,17 @@ void errands_turn(struct server *server)
     while (reader.rest.size > 0 && !reader.failed)
         (void)errands_told(server, node_number(server->node), forward_get_text(&reader));
     buffer_deinit(&own);
-    for (struct guest **at = &errands->guests; *at != NULL;) {
-        if (guest_turn(server, at)) at = &(*at)->next;
-    }
+    LIST_EACH (&errands->guests, struct guest, link, guest)
+        guest_turn(server, guest);
 }
 
 static bool is_ours(const struct errands *errands, pid_t process)
 {
-    const struct guest *guest = errands == NULL ? NULL : errands->guests;
-    while (guest != NULL && !run_owns(guest->run, process))
-        guest = guest->next;
-    return guest != NULL;
+    if (errands == NULL) return false;
+    LIST_EACH (&errands->guests, struct guest, link, guest) {
+        if (run_owns(guest->run, process)) return true;
+    }
+    return false;
 }
 
 void errands_collect_others(const struct server *server)
@@ -430,8 +420,8 @@ void errands_close(struct server *server)
         errand->node = SCHEDULE_NOBODY;
         client_end_waiters(errand->waiter.client);
     }
-    while (errands->guests != NULL)
-        guest_free(errands, &errands->guests);
+    LIST_EACH (&errands->guests, struct guest, link, guest)
+        guest_free(errands, guest);
     buffer_deinit(&errands->own);
     free(errands);
     server->errands = NULL;

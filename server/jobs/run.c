@@ -107,7 +107,7 @@ enum run_end run_end(const struct run *run, struct bytes *text_out)
 
 static struct run *run_of(const struct op_client *client)
 {
-    return (struct run *)(void *)((char *)client - offsetof(struct run, client));
+    return CONTAINER_OF(client, struct run, client);
 }
 
 static void wake(const struct run *run)
@@ -117,7 +117,7 @@ static void wake(const struct run *run)
 
 static void on_confirmed(struct ticket_waiter *waiter, enum ticket_state state)
 {
-    struct run *run = (struct run *)(void *)((char *)waiter - offsetof(struct run, waiter));
+    struct run *run = CONTAINER_OF(waiter, struct run, waiter);
     run->confirmed = true;
     if (state == TICKET_UNKNOWN && run->stage == STAGE_EXEC)
         fail(run, ANSWER_UNKNOWN, "what the job writes may or may not have been applied");
@@ -423,7 +423,6 @@ static void judge_child(struct run *run)
             "the job was ended: it wrote more than %d KiB, or %d to descriptor 3",
             RUN_OUTPUT_MAX >> 10, RUN_CHANGES_MAX >> 10);
         break;
-    case CHILD_CANCELLED:
     case CHILD_RUNS:
         UNREACHABLE();
     }
@@ -434,14 +433,14 @@ static void judge_child(struct run *run)
 /* The changes as a program over all keys: whatever is wrong with one of them, none is made. */
 static bool submit_program(struct run *run)
 {
-    struct bytes argv[JOB_KEYS_MAX * 2 + 8], argument;
+    struct bytes argv[JOB_KEYS_MAX * 2 + 8];
     struct buffer program = {0}, text = {0};
     char keys[16];
     uint32_t argc = 0, values = 0;
     snprintf(keys, sizeof keys, "%u", run->key_count);
     argv[argc++] = bytes_of_text("job");
     argv[argc++] = bytes_of_text("run");
-    argv[argc++] = argument = (struct bytes){0}; /* the program, when it is written */
+    argv[argc++] = (struct bytes){0}; /* the program, when it is written */
     argv[argc++] = bytes_of_text("keys");
     argv[argc++] = bytes_of_text(keys);
     for (uint32_t i = 0; i < run->key_count; i++)

@@ -10,14 +10,16 @@
 
 #define FIELD(name, format, ...) buffer_printf(out, name ":" format "\r\n", __VA_ARGS__)
 
-static void human(char *target, size_t size, uint64_t bytes)
+/* Writes the field, and its twin for people. */
+static void bytes_field(struct buffer *out, const char *name, uint64_t bytes)
 {
     static const char units[] = "BKMGT";
     double value = (double)bytes;
     size_t unit = 0;
     for (; value >= 1024 && unit < 4; unit++)
         value /= 1024;
-    snprintf(target, size, unit == 0 ? "%.0f%c" : "%.2f%c", value, units[unit]);
+    buffer_printf(out, "%s:%llu\r\n%s_human:%.*f%c\r\n", name, U(bytes), name, unit == 0 ? 0 : 2,
+        value, units[unit]);
 }
 
 static double percent(uint64_t part, uint64_t whole)
@@ -61,7 +63,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
 
 static void info_clients(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    FIELD("connected_clients", "%u", server->session_count);
+    FIELD("connected_clients", "%zu", server->sessions.count);
     FIELD("cluster_connections", "%d", 0);
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
@@ -71,16 +73,9 @@ static void info_clients(struct buffer *out, struct server *server, const struct
 
 static void info_memory(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    char text_[32];
-    human(text_, sizeof text_, sample->used_memory);
-    FIELD("used_memory", "%llu", U(sample->used_memory));
-    FIELD("used_memory_human", "%s", text_);
-    human(text_, sizeof text_, sample->rss);
-    FIELD("used_memory_rss", "%llu", U(sample->rss));
-    FIELD("used_memory_rss_human", "%s", text_);
-    human(text_, sizeof text_, server->report.memory_peak);
-    FIELD("used_memory_peak", "%llu", U(server->report.memory_peak));
-    FIELD("used_memory_peak_human", "%s", text_);
+    bytes_field(out, "used_memory", sample->used_memory);
+    bytes_field(out, "used_memory_rss", sample->rss);
+    bytes_field(out, "used_memory_peak", server->report.memory_peak);
     FIELD("used_memory_peak_perc", "%.2f%%",
         percent(sample->used_memory, server->report.memory_peak));
     FIELD("used_memory_overhead", "%llu", U(sample->clients));
@@ -88,8 +83,7 @@ static void info_memory(struct buffer *out, struct server *server, const struct 
         U(sample->engine.memtable_bytes + sample->engine.sealed_bytes));
     FIELD("total_system_memory", "%llu", U(sysconf(_SC_PHYS_PAGES)) * U(sysconf(_SC_PAGESIZE)));
     /* as CONFIG says: data does not have to fit. --memory is memtable_limit below */
-    FIELD("maxmemory", "%d", 0);
-    FIELD("maxmemory_human", "%s", "0B");
+    bytes_field(out, "maxmemory", 0);
     FIELD("maxmemory_policy", "%s", "noeviction");
     FIELD("mem_fragmentation_ratio", "%.2f", percent(sample->rss, sample->used_memory) / 100);
     FIELD(

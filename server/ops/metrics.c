@@ -119,7 +119,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     const struct server_counters *counters = &server->counters;
     const struct http_stats *http = &sample->http;
     about(out, "connections", "gauge", "Open client connections.");
-    sample_of(out, "connections", "protocol", "resp", server->session_count);
+    sample_of(out, "connections", "protocol", "resp", server->sessions.count);
     sample_of(out, "connections", "protocol", "http", http->connections);
     about(out, "connections_accepted_total", "counter", "Client connections taken.");
     sample_of(out, "connections_accepted_total", "protocol", "resp", counters->connections);
@@ -333,20 +333,6 @@ static void metrics_buckets(struct buffer *out, const struct server *server)
         offsetof(struct bucket_counters, errors));
 }
 
-static uint64_t move_value(const struct node_move *move, int which)
-{
-    switch (which) {
-    case 0:
-        return move->bytes_done;
-    case 1:
-        return move->bytes_left;
-    case 2:
-        return move->rate;
-    default:
-        return move_seconds_left(move);
-    }
-}
-
 /* One series a move, as long as it lasts. */
 static void per_move(
     struct buffer *out, struct server *server, const struct node_move *moves, uint32_t count)
@@ -363,9 +349,12 @@ static void per_move(
         about(out, each[which].name, "gauge", each[which].help);
         for (uint32_t i = 0; i < count; i++) {
             const char *name = node_member_name(server->node, moves[i].to);
-            if (which == 3 && moves[i].rate == 0) continue;
+            const struct node_move *move = &moves[i];
+            if (which == 3 && move->rate == 0) continue;
+            uint64_t values[] = {move->bytes_done, move->bytes_left, move->rate,
+                which == 3 ? move_seconds_left(move) : 0};
             buffer_printf(out, "duramen_%s{range=\"%u\",to=\"%s\"} %llu\n", each[which].name,
-                moves[i].range, name == NULL ? "" : name, U(move_value(&moves[i], which)));
+                move->range, name == NULL ? "" : name, U(values[which]));
         }
     }
 }

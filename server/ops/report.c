@@ -160,15 +160,9 @@ struct leaderless_stats report_quorum(const struct server *server)
 
 const char *report_state_name(enum node_state state)
 {
-    switch (state) {
-    case NODE_STATE_ALIVE:
-        return "alive";
-    case NODE_STATE_SUSPECT:
-        return "suspect";
-    case NODE_STATE_DEAD:
-        return "dead";
-    case NODE_STATE_LEFT:
-        return "left";
-    }
-    return "dead";
+    static const char *const names[] = {[NODE_STATE_ALIVE] = "alive",
+        [NODE_STATE_SUSPECT] = "suspect",
+        [NODE_STATE_DEAD] = "dead",
+        [NODE_STATE_LEFT] = "left"};
+    return state < COUNT_OF(names) ? names[state] : "dead";
 }

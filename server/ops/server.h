@@ -5,6 +5,7 @@
 
 #include "base/buffer.h"
 #include "base/histogram.h"
+#include "base/list.h"
 #include "cluster/codec/resp.h"
 #include "cluster/op/op.h"
 #include "server/loop/loop.h"
@@ -16,8 +17,6 @@ struct folder;
 struct command;
 struct peers;
 struct errands;
-
-enum { SESSION_LISTS = 4 }; /* enum session_list, server/redis/session.h */
 
 /* The Redis release whose commands these are; clients look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.0.15"
@@ -80,8 +79,6 @@ struct server_counters {
     uint64_t slow_readers; /* dropped */
     uint64_t http_requests;
 };
-
-struct slowlog_entry;
 
 /* Statistics of one command, kept by server/redis/operations.c; its place in the array is its place in
  * command_table(). `failed` counts error replies of the command itself, `rejected` those of the dispatcher
@@ -146,11 +143,12 @@ struct server {
     struct op_host op;
     struct loop *loop;
     struct disk *disk;
-    struct session *sessions; /* all, newest first, linked by session.next_all */
-    struct session *session_lists[SESSION_LISTS];
+    struct list sessions; /* all, newest first; of these: */
+    struct list held; /* with replies that wait for a ticket */
+    struct list dirty; /* with something for the end of the turn: output, or to be closed */
+    struct list paused; /* to be tried again */
+    struct list strangers; /* have not given the password; newest first */
     struct session *session_cursor; /* the next that sessions_tick() visits */
-    uint32_t session_count;
-    uint32_t held_count; /* sessions with held replies */
     uint64_t next_session_id;
     uint64_t client_bytes; /* memory in all connections' buffers */
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
@@ -182,8 +180,7 @@ struct server {
     struct report_cache report;
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
-    struct slowlog_entry *slowlog;
-    uint32_t slowlog_count;
+    struct list slowlog; /* newest first */
     uint64_t slowlog_next_id;
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t ticks;

@@ -204,7 +204,6 @@ static void status_storage(struct buffer *out, struct server *server, const stru
 
 static void status_buckets(struct buffer *out, struct server *server)
 {
-    report_count_keys(server);
     buffer_printf(out, ",\"keys\":%llu,\"buckets\":[", U(report_all_keys(server)));
     for (uint32_t i = 0; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
@@ -238,7 +237,7 @@ enum err report_status(struct server *server, struct buffer *out)
     text(out, "io", loop_name(server->loop));
     text(out, "log_io", server->io.disk.name);
     buffer_printf(out, ",\"uptime_seconds\":%llu", U(sample.uptime_s));
-    buffer_printf(out, ",\"connections\":{\"resp\":%u,\"http\":%u}", server->session_count,
+    buffer_printf(out, ",\"connections\":{\"resp\":%zu,\"http\":%u}", server->sessions.count,
         sample.http.connections);
     status_moves(out, server);
     status_replication(out, server);

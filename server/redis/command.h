@@ -16,7 +16,7 @@ extern const struct command commands_cluster[];
 static inline struct session *call_session(const struct call *call)
 {
     ASSERT(call->client->door == &session_door);
-    return (struct session *)(void *)((char *)call->client - offsetof(struct session, client));
+    return session_of_client(call->client);
 }
 static inline struct server *call_server(const struct call *call)
 {
@@ -26,33 +26,47 @@ static inline int call_version(const struct call *call)
 {
     return call->client->dialect;
 }
+
+/* The arguments for "%.*s" in an error that quotes the client: cut as Redis does. */
+#define QUOTED(text) (int)((text).size < 128 ? (text).size : 128), (const char *)(text).at
+
+/* Members of a map: the name, and a text, a number or the head of an inner map. */
+static inline void reply_text_field(struct call *call, const char *name, const char *value)
+{
+    answer_text(&call->answer, name);
+    answer_text(&call->answer, value);
+}
+static inline void reply_integer_field(struct call *call, const char *name, int64_t value)
+{
+    answer_text(&call->answer, name);
+    resp_integer(call->answer.out, value);
+}
+static inline void reply_map_field(struct call *call, const char *name, uint64_t count)
+{
+    answer_text(&call->answer, name);
+    resp_map(call->answer.out, call_version(call), count);
+}
+
+static inline void reply_verbatim_and_free(struct call *call, struct buffer *text)
+{
+    if (text->failed) call->answer.out->failed = true;
+    resp_verbatim(call->answer.out, call_version(call), buffer_view(text));
+    buffer_deinit(text);
+}
+
 /* server/redis/operations.c. Adds all commands of a server to the table; a second call does nothing. */
 void operations_register(void);
 /* Does that, and fills in server->op: operations run in this server. */
 void operations_open(struct server *server);
-/* The longest reply to one command or transaction now. */
-uint64_t reply_size_max(const struct server *server);
 
 /* server/redis/command_connection.c. For closing sessions and RESET: back to how a new connection is. */
 void connection_reset(struct session *session);
-/* The same limits for every name of a connection. */
-bool client_name_valid(struct call *call, struct bytes name);
 
 /* server/redis/command_cluster.c: as op_door.place(). */
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX]);
 
-/* server/redis/command_server.c: slow commands, newest first in server->slowlog. */
-struct slowlog_entry {
-    struct slowlog_entry *next;
-    uint64_t id;
-    int64_t wall_s;
-    uint64_t duration_us;
-    uint32_t argc;
-    char address[64], name[64];
-    struct bytes argv[]; /* shortened as Redis does: 32 arguments of 128 bytes */
-};
-/* Keeps the command if it took server->config.slowlog_us or longer. */
+/* server/redis/command_server.c: keeps a slow command in server->slowlog. */
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
 void slowlog_reset(struct server *server);
 

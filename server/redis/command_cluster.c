@@ -77,12 +77,10 @@ static bool find_endpoint(
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX])
 {
-    const struct session *session = (const struct session *)(const void *)((const char *)client -
-        offsetof(struct session, client));
     const char *resp, *peer;
     struct endpoint endpoint;
     if (!node_member_addresses(client->host->node, leader, &resp, &peer) ||
-        !find_endpoint(session, resp, peer, &endpoint))
+        !find_endpoint(session_of_client(client), resp, peer, &endpoint))
         return false;
     snprintf(text_out, CLIENT_PLACE_MAX, "%u %s:%u", map_slot(key), endpoint.host, endpoint.port);
     return true;
@@ -135,7 +133,7 @@ static void describe_range(
     *arc = (struct arc){.first = (uint16_t)((id - 1) * slots),
         .last = (uint16_t)(id * slots - 1),
         .term = range.term,
-        .led = leader < topology->member_count && can_be_asked(topology, leader)};
+        .led = can_be_asked(topology, leader)};
     if (arc->led) add_node(arc, leader, match_of(&range, number));
     for (uint32_t i = 0; i < range.replica_count; i++) {
         uint32_t place = place_of(topology, range.replicas[i].number);
@@ -246,13 +244,6 @@ static bool is_told_leaders(struct call *call)
     return true;
 }
 
-static void reply_verbatim_and_free(struct call *call, struct buffer *text)
-{
-    if (text->failed) call->answer.out->failed = true;
-    resp_verbatim(call->answer.out, call_version(call), buffer_view(text));
-    buffer_deinit(text);
-}
-
 /* A member's number is never given to another, so this names it for ever. */
 static void node_id(const struct call *call, uint16_t number, char id_out[NODE_ID_SIZE + 1])
 {
@@ -302,12 +293,6 @@ static void run_slots(struct call *call)
     topology_free(&topology);
 }
 
-static void reply_pair(struct call *call, const char *name, const char *value)
-{
-    answer_text(&call->answer, name);
-    answer_text(&call->answer, value);
-}
-
 static void reply_shard_node(
     struct call *call, const struct node_member *member, bool leads, uint64_t offset)
 {
@@ -315,14 +300,12 @@ static void reply_shard_node(
     resp_map(call->answer.out, call_version(call), 7);
     answer_text(&call->answer, "id");
     reply_id(call, member->number);
-    answer_text(&call->answer, "port");
-    resp_integer(call->answer.out, endpoint.port);
-    reply_pair(call, "ip", endpoint.host);
-    reply_pair(call, "endpoint", endpoint.host);
-    reply_pair(call, "role", leads ? "master" : "replica");
-    answer_text(&call->answer, "replication-offset");
-    resp_integer(call->answer.out, (int64_t)offset);
-    reply_pair(call, "health", "online");
+    reply_integer_field(call, "port", endpoint.port);
+    reply_text_field(call, "ip", endpoint.host);
+    reply_text_field(call, "endpoint", endpoint.host);
+    reply_text_field(call, "role", leads ? "master" : "replica");
+    reply_integer_field(call, "replication-offset", (int64_t)offset);
+    reply_text_field(call, "health", "online");
 }
 
 static int compare_arcs(const void *a, const void *b)
@@ -450,8 +433,7 @@ static void run_replicas(struct call *call)
     }
     const struct arc *arc = master < topology.member_count ? arc_of(&topology, master) : NULL;
     if (master == topology.member_count) {
-        resp_error(call->answer.out, "ERR Unknown node %.*s",
-            (int)(wanted.size < 128 ? wanted.size : 128), (const char *)wanted.at);
+        resp_error(call->answer.out, "ERR Unknown node %.*s", QUOTED(wanted));
     } else if (arc == NULL || arc->nodes[0] != master) {
         resp_error(call->answer.out, "ERR The specified node is not a master");
     } else {

@@ -82,19 +82,13 @@ struct hello {
 static void reply_hello(struct call *call)
 {
     resp_map(call->answer.out, call_version(call), 7);
-    answer_text(&call->answer, "server");
-    answer_text(&call->answer, "redis");
-    answer_text(&call->answer, "version");
-    answer_text(&call->answer, REDIS_COMPATIBLE_VERSION);
-    answer_text(&call->answer, "proto");
-    resp_integer(call->answer.out, call_version(call));
-    answer_text(&call->answer, "id");
-    resp_integer(call->answer.out, (int64_t)call_session(call)->id);
-    answer_text(&call->answer, "mode");
+    reply_text_field(call, "server", "redis");
+    reply_text_field(call, "version", REDIS_COMPATIBLE_VERSION);
+    reply_integer_field(call, "proto", call_version(call));
+    reply_integer_field(call, "id", (int64_t)call_session(call)->id);
     bool cluster = call_server(call)->config.redis_cluster == REDIS_CLUSTER_YES;
-    answer_text(&call->answer, cluster ? "cluster" : "standalone");
-    answer_text(&call->answer, "role");
-    answer_text(&call->answer, "master");
+    reply_text_field(call, "mode", cluster ? "cluster" : "standalone");
+    reply_text_field(call, "role", "master");
     answer_text(&call->answer, "modules");
     resp_array(call->answer.out, 0);
 }
@@ -141,6 +135,15 @@ static void conclude(struct call *call, const struct hello *hello, enum auth_res
     }
 }
 
+/* NULL: it is gone. */
+static struct session *find_session(const struct server *server, uint64_t id)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->id == id) return session;
+    }
+    return NULL;
+}
+
 struct waiting_auth {
     struct server *server;
     uint64_t session_id;
@@ -150,9 +153,7 @@ struct waiting_auth {
 static void on_auth_done(void *ctx, enum auth_result result)
 {
     struct waiting_auth *waiting = ctx;
-    struct session *session = waiting->server->sessions;
-    while (session != NULL && session->id != waiting->session_id)
-        session = session->next_all;
+    struct session *session = find_session(waiting->server, waiting->session_id);
     if (session != NULL && (session->flags & SESSION_CLOSING) == 0) {
         struct call call = client_call(&session->client, NULL, 0, NULL);
         size_t before = answer_size(&call.answer);
@@ -166,16 +167,16 @@ static void on_auth_done(void *ctx, enum auth_result result)
 static void authenticate(
     struct call *call, const struct hello *hello, struct bytes user, struct bytes password)
 {
-    struct bytes only_user = bytes_of_text("default");
+    bool exists = bytes_equal(user, bytes_of_text("default"));
     if (!auth_required(call_server(call))) {
-        conclude(call, hello, bytes_equal(user, only_user) ? AUTH_OK : AUTH_WRONG);
+        conclude(call, hello, exists ? AUTH_OK : AUTH_WRONG);
         return;
     }
     if (call->in_exec) {
         resp_error(call->answer.out, "ERR AUTH is not possible inside a transaction");
         return;
     }
-    if (!bytes_equal(user, only_user)) {
+    if (!exists) {
         conclude(call, hello, AUTH_WRONG);
         return;
     }
@@ -223,7 +224,7 @@ static bool text_valid(struct bytes text)
     return true;
 }
 
-bool client_name_valid(struct call *call, struct bytes name)
+static bool client_name_valid(struct call *call, struct bytes name)
 {
     enum { MOST = sizeof((struct session *)NULL)->name - 1 };
     if (!text_valid(name)) {
@@ -248,8 +249,7 @@ static void set_text(char *target, size_t size, struct bytes text)
 static void run_hello(struct call *call)
 {
     struct hello hello = {.greets = true};
-    struct bytes user = {0}, password = {0};
-    bool with_password = false;
+    const struct bytes *login = NULL; /* user and password */
     if (call->argc >= 2) {
         int64_t version;
         if (!bytes_integer(call->argv[1], &version)) {
@@ -265,9 +265,7 @@ static void run_hello(struct call *call)
     for (uint32_t i = 2; i < call->argc; i++) {
         uint32_t more = call->argc - 1 - i;
         if (argument_is(call->argv[i], "auth") && more >= 2) {
-            with_password = true;
-            user = call->argv[i + 1];
-            password = call->argv[i + 2];
+            login = &call->argv[i + 1];
             i += 2;
         } else if (argument_is(call->argv[i], "setname") && more >= 1) {
             if (!client_name_valid(call, call->argv[i + 1])) return;
@@ -275,14 +273,13 @@ static void run_hello(struct call *call)
             set_text(hello.name, sizeof hello.name, call->argv[i + 1]);
             i++;
         } else {
-            resp_error(call->answer.out, "ERR Syntax error in HELLO option '%.*s'",
-                (int)(call->argv[i].size < 128 ? call->argv[i].size : 128),
-                (const char *)call->argv[i].at);
+            resp_error(
+                call->answer.out, "ERR Syntax error in HELLO option '%.*s'", QUOTED(call->argv[i]));
             return;
         }
     }
-    if (with_password) {
-        authenticate(call, &hello, user, password);
+    if (login != NULL) {
+        authenticate(call, &hello, login[0], login[1]);
     } else {
         finish_hello(call, &hello);
     }
@@ -329,12 +326,6 @@ static void describe_client(
         session->client.dialect, session->lib_name, session->lib_version);
 }
 
-static void reply_verbatim_and_free(struct call *call, struct buffer *text)
-{
-    resp_verbatim(call->answer.out, call_version(call), buffer_view(text));
-    buffer_deinit(text);
-}
-
 /* CLIENT LIST ID: one walk for all ids, in whose order they are shown. */
 static void list_clients(struct call *call, uint32_t count, const struct bytes *ids)
 {
@@ -347,8 +338,7 @@ static void list_clients(struct call *call, uint32_t count, const struct bytes *
         resp_error(call->answer.out, "ERR Invalid client ID");
         return;
     }
-    for (struct session *session = call_server(call)->sessions; session != NULL;
-         session = session->next_all) {
+    LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
         for (uint32_t i = 0; i < count; i++) {
             if (wanted[i] == (int64_t)session->id) found[i] = session;
         }
@@ -367,8 +357,7 @@ static bool type_argument(struct call *call, struct bytes type, bool *normal_out
         argument_is(type, "slave") || argument_is(type, "pubsub")) {
         return true;
     }
-    resp_error(call->answer.out, "ERR Unknown client type '%.*s'",
-        (int)(type.size < 128 ? type.size : 128), (const char *)type.at);
+    resp_error(call->answer.out, "ERR Unknown client type '%.*s'", QUOTED(type));
     return false;
 }
 
@@ -385,10 +374,9 @@ static void run_client_list(struct call *call)
         reply_syntax_error(call);
         return;
     }
-    struct session *session = normal ? call_server(call)->sessions : NULL;
-    while (session != NULL && session->next_all != NULL)
-        session = session->next_all;
-    for (; session != NULL; session = session->previous_all) {
+    const struct list_link *link = normal ? call_server(call)->sessions.last : NULL;
+    for (; link != NULL; link = link->previous) {
+        const struct session *session = CONTAINER_OF(link, struct session, link);
         if ((session->flags & SESSION_CLOSING) == 0)
             describe_client(session, call_session(call), &text);
     }
@@ -429,8 +417,7 @@ static void run_client_setinfo(struct call *call)
     struct bytes option = call->argv[2], text = call->argv[3];
     bool name = argument_is(option, "lib-name");
     if (!name && !argument_is(option, "lib-ver")) {
-        resp_error(call->answer.out, "ERR Unrecognized option '%.*s'",
-            (int)(option.size < 128 ? option.size : 128), (const char *)option.at);
+        resp_error(call->answer.out, "ERR Unrecognized option '%.*s'", QUOTED(option));
         return;
     }
     const char *label = name ? "lib-name" : "lib-ver";
@@ -441,17 +428,12 @@ static void run_client_setinfo(struct call *call)
     }
     size_t most = (name ? sizeof session->lib_name : sizeof session->lib_version) - 1;
     if (text.size > most) text.size = most; /* for show only: a part of it serves */
-    if (name) {
-        set_text(session->lib_name, sizeof session->lib_name, text);
-    } else {
-        set_text(session->lib_version, sizeof session->lib_version, text);
-    }
+    set_text(name ? session->lib_name : session->lib_version, most + 1, text);
     reply_ok(call);
 }
 
 struct kill_filter {
-    struct bytes address, local_address;
-    bool by_address, by_local_address;
+    const struct bytes *address, *local_address; /* NULL: any */
     int64_t id; /* 0: any */
     bool none; /* a type that no client here has */
     bool skip_me;
@@ -461,8 +443,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
 {
     *filter = (struct kill_filter){.skip_me = true};
     if (call->argc == 3) {
-        filter->address = call->argv[2];
-        filter->by_address = true;
+        filter->address = &call->argv[2];
         filter->skip_me = false;
         return true;
     }
@@ -483,15 +464,12 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
             if (!type_argument(call, argument, &normal)) return false;
             filter->none = !normal;
         } else if (argument_is(option, "addr")) {
-            filter->address = argument;
-            filter->by_address = true;
+            filter->address = &call->argv[i + 1];
         } else if (argument_is(option, "laddr")) {
-            filter->local_address = argument;
-            filter->by_local_address = true;
+            filter->local_address = &call->argv[i + 1];
         } else if (argument_is(option, "user")) {
             if (!bytes_equal(argument, bytes_of_text("default"))) {
-                resp_error(call->answer.out, "ERR No such user '%.*s'",
-                    (int)(argument.size < 128 ? argument.size : 128), (const char *)argument.at);
+                resp_error(call->answer.out, "ERR No such user '%.*s'", QUOTED(argument));
                 return false;
             }
         } else if (argument_is(option, "skipme") && argument_is(argument, "yes")) {
@@ -506,31 +484,30 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
     return true;
 }
 
+static bool kill_matches(const struct kill_filter *filter, const struct session *session)
+{
+    return !filter->none && (session->flags & SESSION_CLOSING) == 0 &&
+        (filter->id == 0 || filter->id == (int64_t)session->id) &&
+        (filter->address == NULL ||
+            bytes_equal(*filter->address, bytes_of_text(session->address))) &&
+        (filter->local_address == NULL ||
+            bytes_equal(*filter->local_address, bytes_of_text(session->local_address)));
+}
+
 static void run_client_kill(struct call *call)
 {
     struct kill_filter filter;
     int64_t killed = 0;
     if (!parse_kill(call, &filter)) return;
-    struct session *session = filter.none ? NULL : call_server(call)->sessions;
-    while (session != NULL) {
-        struct session *next = session->next_all;
-        bool wanted = (session->flags & SESSION_CLOSING) == 0;
-        if (filter.by_address && !bytes_equal(filter.address, bytes_of_text(session->address)))
-            wanted = false;
-        if (filter.by_local_address &&
-            !bytes_equal(filter.local_address, bytes_of_text(session->local_address)))
-            wanted = false;
-        if (filter.id != 0 && (int64_t)session->id != filter.id) wanted = false;
-        if (filter.skip_me && session == call_session(call)) wanted = false;
-        if (wanted) {
-            killed++;
-            if (session == call_session(call)) {
-                session->flags |= SESSION_CLOSE_AFTER;
-            } else {
-                session_close(session, false);
-            }
+    LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
+        bool self = session == call_session(call);
+        if (!kill_matches(&filter, session) || (self && filter.skip_me)) continue;
+        killed++;
+        if (self) {
+            session->flags |= SESSION_CLOSE_AFTER;
+        } else {
+            session_close(session);
         }
-        session = next;
     }
     if (call->argc != 3) {
         resp_integer(call->answer.out, killed);

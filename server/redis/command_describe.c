@@ -37,41 +37,28 @@ static void reply_flags(struct call *call, const struct command *command)
     reply_words(call, words, count);
 }
 
-/* "@read @string" as a set of words. */
+enum { CATEGORY_SIZE = 24 };
+
+/* Takes the next word of a list such as "@read @string"; false: there is none. */
+static bool next_category(const char **at, char word_out[CATEGORY_SIZE])
+{
+    size_t size = strcspn(*at, " ");
+    ASSERT(size < CATEGORY_SIZE);
+    memcpy(word_out, *at, size);
+    word_out[size] = 0;
+    *at += size + ((*at)[size] == ' ');
+    return size > 0;
+}
+
 static void reply_categories(struct call *call, const struct command *command)
 {
     uint64_t count = 0;
     for (const char *at = command->categories; *at != 0; at++)
         count += *at == '@';
     resp_set(call->answer.out, call_version(call), count);
-    const char *at = command->categories;
-    while (*at != 0) {
-        char word[24];
-        size_t size = strcspn(at, " ");
-        ASSERT(size < sizeof word);
-        memcpy(word, at, size);
-        word[size] = 0;
+    char word[CATEGORY_SIZE];
+    for (const char *at = command->categories; next_category(&at, word);)
         resp_simple(call->answer.out, word);
-        at += size;
-        at += *at == ' ';
-    }
-}
-
-static void reply_pair(struct call *call, const char *name, int64_t value)
-{
-    answer_text(&call->answer, name);
-    resp_integer(call->answer.out, value);
-}
-
-/* The number of the keys stands before the first one. */
-static void reply_counted(struct call *call)
-{
-    answer_text(&call->answer, "keynum");
-    answer_text(&call->answer, "spec");
-    resp_map(call->answer.out, call_version(call), 3);
-    reply_pair(call, "keynumidx", 0);
-    reply_pair(call, "firstkey", 1);
-    reply_pair(call, "keystep", 1);
 }
 
 static void reply_key_specs(struct call *call, const struct command *command)
@@ -87,28 +74,24 @@ static void reply_key_specs(struct call *call, const struct command *command)
     resp_map(call->answer.out, call_version(call), 3);
     answer_text(&call->answer, "flags");
     reply_words(call, (command->flags & COMMAND_WRITE) != 0 ? writes : reads, 2);
-    answer_text(&call->answer, "begin_search");
-    resp_map(call->answer.out, call_version(call), 2);
-    answer_text(&call->answer, "type");
-    answer_text(&call->answer, "index");
-    answer_text(&call->answer, "spec");
-    resp_map(call->answer.out, call_version(call), 1);
-    reply_pair(call, "index", command->first_key - counted);
-    answer_text(&call->answer, "find_keys");
-    resp_map(call->answer.out, call_version(call), 2);
-    answer_text(&call->answer, "type");
-    if (counted) {
-        reply_counted(call);
+    reply_map_field(call, "begin_search", 2);
+    reply_text_field(call, "type", "index");
+    reply_map_field(call, "spec", 1);
+    reply_integer_field(call, "index", command->first_key - counted);
+    reply_map_field(call, "find_keys", 2);
+    reply_text_field(call, "type", counted ? "keynum" : "range");
+    reply_map_field(call, "spec", 3);
+    if (counted) { /* the number of the keys stands before the first one */
+        reply_integer_field(call, "keynumidx", 0);
+        reply_integer_field(call, "firstkey", 1);
+        reply_integer_field(call, "keystep", 1);
         return;
     }
-    answer_text(&call->answer, "range");
-    answer_text(&call->answer, "spec");
-    resp_map(call->answer.out, call_version(call), 3);
     /* counted from the first key, unless from the end */
-    reply_pair(call, "lastkey",
+    reply_integer_field(call, "lastkey",
         command->last_key < 0 ? command->last_key : command->last_key - command->first_key);
-    reply_pair(call, "keystep", command->step);
-    reply_pair(call, "limit", 0);
+    reply_integer_field(call, "keystep", command->step);
+    reply_integer_field(call, "limit", 0);
 }
 
 /* Returns a command that connections have. */
@@ -118,30 +101,31 @@ static const struct command *find_listed(struct bytes name)
     return command != NULL && command_has(command, COMMAND_VERSIONED) ? NULL : command;
 }
 
-static uint64_t count_subcommands(const struct command *container)
+/* Counts the subcommands of `container` (NULL: the commands of the top level), and shows each unless `show` is NULL.
+ * A container has no own run(), or (COMMAND) subcommands beside it. */
+static uint64_t each_below(struct call *call, const struct command *container,
+    void (*show)(struct call *, const struct command *))
 {
     uint32_t count;
     uint64_t found = 0;
     const struct command *table = command_table(&count);
-    for (uint32_t i = 0; i < count; i++)
-        found += command_is_subcommand_of(&table[i], container);
+    for (const struct command *command = table; command < table + count; command++) {
+        bool below = container == NULL ? command_is_top_level(command)
+                                       : command_is_subcommand_of(command, container);
+        found += below;
+        if (below && show != NULL) show(call, command);
+    }
     return found;
 }
 
-/* A container has no own run(), or (COMMAND) subcommands beside it. */
-static void each_subcommand(struct call *call, const struct command *container,
-    void (*show)(struct call *, const struct command *))
+static uint64_t count_below(const struct command *container)
 {
-    uint32_t count;
-    const struct command *table = command_table(&count);
-    for (uint32_t i = 0; i < count; i++) {
-        if (command_is_subcommand_of(&table[i], container)) show(call, &table[i]);
-    }
+    return each_below(NULL, container, NULL);
 }
 
 static void reply_info(struct call *call, const struct command *command)
 {
-    uint64_t subcommands = count_subcommands(command);
+    uint64_t subcommands = count_below(command);
     resp_array(call->answer.out, 10);
     answer_text(&call->answer, command->name);
     resp_integer(call->answer.out, command->arity);
@@ -158,58 +142,34 @@ static void reply_info(struct call *call, const struct command *command)
         resp_set(call->answer.out, call_version(call), 0);
     } else {
         resp_array(call->answer.out, subcommands);
-        each_subcommand(call, command, reply_info);
+        each_below(call, command, reply_info);
     }
 }
 
 static void reply_docs(struct call *call, const struct command *command)
 {
-    uint64_t subcommands = count_subcommands(command);
+    uint64_t subcommands = count_below(command);
     answer_text(&call->answer, command->name);
     resp_map(call->answer.out, call_version(call), subcommands == 0 ? 4 : 5);
-    answer_text(&call->answer, "summary");
-    answer_text(&call->answer, command->summary);
-    answer_text(&call->answer, "since");
-    answer_text(&call->answer, command->since);
-    answer_text(&call->answer, "group");
-    answer_text(&call->answer, command->group);
-    answer_text(&call->answer, "complexity");
-    answer_text(&call->answer, command->complexity);
+    reply_text_field(call, "summary", command->summary);
+    reply_text_field(call, "since", command->since);
+    reply_text_field(call, "group", command->group);
+    reply_text_field(call, "complexity", command->complexity);
     if (subcommands > 0) {
-        answer_text(&call->answer, "subcommands");
-        resp_map(call->answer.out, call_version(call), subcommands);
-        each_subcommand(call, command, reply_docs);
-    }
-}
-
-static uint64_t count_top_level(void)
-{
-    uint32_t count;
-    uint64_t found = 0;
-    const struct command *table = command_table(&count);
-    for (uint32_t i = 0; i < count; i++)
-        found += command_is_top_level(&table[i]);
-    return found;
-}
-
-static void each_top_level(struct call *call, void (*show)(struct call *, const struct command *))
-{
-    uint32_t count;
-    const struct command *table = command_table(&count);
-    for (uint32_t i = 0; i < count; i++) {
-        if (command_is_top_level(&table[i])) show(call, &table[i]);
+        reply_map_field(call, "subcommands", subcommands);
+        each_below(call, command, reply_docs);
     }
 }
 
 static void run_command_all(struct call *call)
 {
-    resp_array(call->answer.out, count_top_level());
-    each_top_level(call, reply_info);
+    resp_array(call->answer.out, count_below(NULL));
+    each_below(call, NULL, reply_info);
 }
 
 static void run_command_count(struct call *call)
 {
-    resp_integer(call->answer.out, (int64_t)count_top_level());
+    resp_integer(call->answer.out, (int64_t)count_below(NULL));
 }
 
 static void run_command_info(struct call *call)
@@ -232,8 +192,8 @@ static void run_command_info(struct call *call)
 static void run_command_docs(struct call *call)
 {
     if (call->argc == 2) {
-        resp_map(call->answer.out, call_version(call), count_top_level());
-        each_top_level(call, reply_docs);
+        resp_map(call->answer.out, call_version(call), count_below(NULL));
+        each_below(call, NULL, reply_docs);
         return;
     }
     uint64_t found = 0;
@@ -248,57 +208,32 @@ static void run_command_docs(struct call *call)
 
 static bool in_category(const struct command *command, struct bytes category)
 {
-    const char *at = command->categories;
-    while (*at != 0) {
-        size_t size = strcspn(at, " ");
-        char word[24];
-        ASSERT(size < sizeof word);
-        memcpy(word, at + 1, size - 1);
-        word[size - 1] = 0;
-        if (argument_is(category, word)) return true;
-        at += size;
-        at += *at == ' ';
+    char word[CATEGORY_SIZE];
+    for (const char *at = command->categories; next_category(&at, word);) {
+        if (argument_is(category, word + 1)) return true;
     }
     return false;
 }
 
 static void run_command_list(struct call *call)
 {
-    enum { ALL, MODULE, CATEGORY, PATTERN } filter = ALL;
-    struct bytes argument = {0};
-    if (call->argc > 2) {
-        bool valid = call->argc == 5 && argument_is(call->argv[2], "filterby");
-        if (valid && argument_is(call->argv[3], "module")) {
-            filter = MODULE;
-        } else if (valid && argument_is(call->argv[3], "aclcat")) {
-            filter = CATEGORY;
-        } else if (valid && argument_is(call->argv[3], "pattern")) {
-            filter = PATTERN;
-        } else {
-            reply_syntax_error(call);
-            return;
-        }
-        argument = call->argv[4];
+    bool filtered = call->argc == 5 && argument_is(call->argv[2], "filterby");
+    bool by_category = filtered && argument_is(call->argv[3], "aclcat");
+    bool by_pattern = filtered && argument_is(call->argv[3], "pattern");
+    bool by_module = filtered && argument_is(call->argv[3], "module");
+    if (call->argc > 2 && !by_category && !by_pattern && !by_module) {
+        reply_syntax_error(call);
+        return;
     }
     uint32_t count;
     uint64_t found = 0, work = 0;
     const struct command *table = command_table(&count);
     size_t mark = answer_array_begin(&call->answer);
     for (uint32_t i = 0; i < count; i++) {
-        bool wanted = false;
-        switch (filter) {
-        case ALL:
-            wanted = true;
-            break;
-        case MODULE:
-            break; /* there are no modules */
-        case CATEGORY:
-            wanted = in_category(&table[i], argument);
-            break;
-        case PATTERN:
-            wanted = glob_match_counted(argument, bytes_of_text(table[i].name), true, &work);
-            break;
-        }
+        bool wanted = !by_module; /* there are no modules */
+        if (by_category) wanted = in_category(&table[i], call->argv[4]);
+        if (by_pattern)
+            wanted = glob_match_counted(call->argv[4], bytes_of_text(table[i].name), true, &work);
         if (work > GLOB_WORK_MAX) {
             answer_back(&call->answer, mark);
             resp_error(call->answer.out, "ERR the pattern takes too long to match");
@@ -316,7 +251,7 @@ static void run_command_getkeys(struct call *call)
     uint32_t argc = call->argc - 2;
     const struct bytes *argv = call->argv + 2;
     const struct command *command = find_listed(argv[0]);
-    if (command != NULL && argc > 1 && count_subcommands(command) > 0)
+    if (command != NULL && argc > 1 && count_below(command) > 0)
         command = command_resolve(argc, argv, NULL);
     if (command == NULL) {
         resp_error(call->answer.out, "ERR Invalid command specified");

@@ -11,62 +11,43 @@
 
 /* The server itself: INFO, CONFIG, SLOWLOG, MEMORY and what little else Redis's tools ask for. */
 
+struct slowlog_entry {
+    struct list_link link;
+    uint64_t id;
+    int64_t wall_s;
+    uint64_t duration_us;
+    uint32_t argc;
+    char address[64], name[64];
+    struct bytes argv[]; /* shortened as Redis does: 32 arguments of 128 bytes */
+};
+
+static void slowlog_trim(struct server *server, uint32_t most)
+{
+    while (server->slowlog.count > most) {
+        struct list_link *oldest = server->slowlog.last;
+        list_remove(oldest);
+        free(CONTAINER_OF(oldest, struct slowlog_entry, link));
+    }
+}
+
 /* CONFIG. A parameter is here if the program has it, or if clients and benchmarks ask for it and
  * there is one true answer. Only a few can be set while running; setting one of the others to what it
  * is anyway is accepted, for scripts that do so to be sure. */
 
 struct parameter {
     const char *name;
-    const char *fixed; /* or NULL and: */
-    void (*get)(const struct server *server, struct buffer *out);
+    const char *text; /* its value; or NULL and: */
+    int64_t number;
     void (*set)(struct server *server, int64_t value); /* NULL: not while running */
     int64_t least, most;
 };
 
-static void get_directory(const struct server *server, struct buffer *out)
-{
-    buffer_printf(out, "%s", server->config.data == NULL ? "" : server->config.data);
-}
-
-static void get_clients_max(const struct server *server, struct buffer *out)
-{
-    buffer_printf(out, "%u", server->config.connections_max);
-}
-
-static void get_port(const struct server *server, struct buffer *out)
-{
-    const char *colon = strrchr(server->resp_text, ':');
-    buffer_printf(out, "%s", colon == NULL ? "0" : colon + 1);
-}
-
-static void get_bulk_max(const struct server *server, struct buffer *out)
-{
-    (void)server;
-    buffer_printf(out, "%d", (int)VALUE_SIZE_MAX);
-}
-
-static void get_cluster_enabled(const struct server *server, struct buffer *out)
-{
-    buffer_printf(out, server->config.redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no");
-}
-
-static void get_slowlog_us(const struct server *server, struct buffer *out)
-{
-    uint64_t us = server->config.slowlog_us;
-    buffer_printf(out, "%lld", us > INT64_MAX ? -1LL : (long long)us);
-}
+enum { PARAMETERS = 16, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
     server->config.slowlog_us = value < 0 ? UINT64_MAX : (uint64_t)value;
 }
-
-static void get_slowlog_max(const struct server *server, struct buffer *out)
-{
-    buffer_printf(out, "%u", server->config.slowlog_max);
-}
-
-static void slowlog_trim(struct server *server, uint32_t most);
 
 static void set_slowlog_max(struct server *server, int64_t value)
 {
@@ -74,59 +55,58 @@ static void set_slowlog_max(struct server *server, int64_t value)
     slowlog_trim(server, server->config.slowlog_max);
 }
 
-static void get_timeout(const struct server *server, struct buffer *out)
-{
-    buffer_printf(out, "%u", server->config.idle_timeout_s);
-}
-
 static void set_timeout(struct server *server, int64_t value)
 {
     server->config.idle_timeout_s = (uint32_t)value;
 }
 
-static const struct parameter parameters[] = {
-    {.name = "appendfsync", .fixed = "always"},
-    {.name = "appendonly", .fixed = "yes"},
-    {.name = "cluster-enabled", .get = get_cluster_enabled},
-    {.name = "databases", .fixed = "16"},
-    {.name = "dir", .get = get_directory},
-    {.name = "maxclients", .get = get_clients_max},
-    {.name = "maxmemory", .fixed = "0"},
-    {.name = "maxmemory-policy", .fixed = "noeviction"},
-    {.name = "notify-keyspace-events", .fixed = ""},
-    {.name = "port", .get = get_port},
-    {.name = "proto-max-bulk-len", .get = get_bulk_max},
-    {.name = "replica-read-only", .fixed = "yes"},
-    {.name = "save", .fixed = ""},
-    {.name = "slowlog-log-slower-than",
-        .get = get_slowlog_us,
-        .set = set_slowlog_us,
-        .least = -1,
-        .most = INT64_MAX},
-    {.name = "slowlog-max-len",
-        .get = get_slowlog_max,
-        .set = set_slowlog_max,
-        .least = 0,
-        .most = UINT32_MAX},
-    {.name = "timeout", .get = get_timeout, .set = set_timeout, .least = 0, .most = INT32_MAX},
-};
-
-enum { PARAMETERS = sizeof parameters / sizeof *parameters };
-
-static void parameter_text(
-    const struct server *server, const struct parameter *parameter, struct buffer *out)
+/* Fills in all parameters with their present values. */
+static void parameters_take(const struct server *server, struct parameter out[PARAMETERS])
 {
-    if (parameter->fixed != NULL) {
-        buffer_printf(out, "%s", parameter->fixed);
-    } else {
-        parameter->get(server, out);
-    }
+    const struct server_config *config = &server->config;
+    const char *colon = strrchr(server->resp_text, ':');
+    const struct parameter all[] = {
+        {"appendfsync", .text = "always"},
+        {"appendonly", .text = "yes"},
+        {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
+        {"databases", .number = 16},
+        {"dir", .text = config->data == NULL ? "" : config->data},
+        {"maxclients", .number = config->connections_max},
+        {"maxmemory", .number = 0},
+        {"maxmemory-policy", .text = "noeviction"},
+        {"notify-keyspace-events", .text = ""},
+        {"port", .text = colon == NULL ? "0" : colon + 1},
+        {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
+        {"replica-read-only", .text = "yes"},
+        {"save", .text = ""},
+        {"slowlog-log-slower-than",
+            .number = config->slowlog_us > INT64_MAX ? -1 : (int64_t)config->slowlog_us,
+            .set = set_slowlog_us, .least = -1, .most = INT64_MAX},
+        {"slowlog-max-len", .number = config->slowlog_max, .set = set_slowlog_max,
+            .most = UINT32_MAX},
+        {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
+    };
+    _Static_assert(sizeof all == PARAMETERS * sizeof *all, "PARAMETERS counts them");
+    memcpy(out, all, sizeof all);
+}
+
+static struct bytes number_text(int64_t number, char room[NUMBER_SIZE])
+{
+    return bytes_of(room, (size_t)snprintf(room, NUMBER_SIZE, "%lld", (long long)number));
+}
+
+static struct bytes parameter_text(const struct parameter *parameter, char room[NUMBER_SIZE])
+{
+    return parameter->text != NULL ? bytes_of_text(parameter->text)
+                                   : number_text(parameter->number, room);
 }
 
 static void run_config_get(struct call *call)
 {
     struct bytes names[PARAMETERS] = {{0}}; /* a name given whole is shown as it was spelled */
     uint64_t count = 0, work = 0;
+    struct parameter parameters[PARAMETERS];
+    parameters_take(call_server(call), parameters);
     for (size_t i = 0; i < PARAMETERS; i++) {
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
@@ -145,27 +125,22 @@ static void run_config_get(struct call *call)
     resp_map(call->answer.out, call_version(call), count);
     for (size_t i = 0; i < PARAMETERS; i++) {
         if (names[i].size == 0) continue;
-        struct buffer text = {0};
-        parameter_text(call_server(call), &parameters[i], &text);
+        char room[NUMBER_SIZE];
         resp_bulk(call->answer.out, names[i]);
-        resp_bulk(call->answer.out, buffer_view(&text));
-        buffer_deinit(&text);
+        resp_bulk(call->answer.out, parameter_text(&parameters[i], room));
     }
 }
 
-/* Why the parameter cannot become `value`; NULL: it can. */
-static const char *parameter_refusal(const struct server *server, const struct parameter *parameter,
-    struct bytes value, int64_t *number_out, char *room, size_t room_size)
+/* Takes `value` as the parameter's number. Returns why it cannot become that; NULL: it can. */
+static const char *parameter_refusal(
+    struct parameter *parameter, struct bytes value, char *room, size_t room_size)
 {
-    if (parameter->set == NULL) {
-        struct buffer text = {0};
-        parameter_text(server, parameter, &text);
-        bool same = bytes_equal(buffer_view(&text), value);
-        buffer_deinit(&text);
-        return same ? NULL : "can't set immutable config";
-    }
-    if (!bytes_integer(value, number_out)) return "argument couldn't be parsed into an integer";
-    if (*number_out < parameter->least || *number_out > parameter->most) {
+    if (parameter->set == NULL)
+        return bytes_equal(parameter_text(parameter, room), value) ? NULL
+                                                                   : "can't set immutable config";
+    if (!bytes_integer(value, &parameter->number))
+        return "argument couldn't be parsed into an integer";
+    if (parameter->number < parameter->least || parameter->number > parameter->most) {
         snprintf(room, room_size, "argument must be between %lld and %lld inclusive",
             (long long)parameter->least, (long long)parameter->most);
         return room;
@@ -176,8 +151,9 @@ static const char *parameter_refusal(const struct server *server, const struct p
 static void run_config_set(struct call *call)
 {
     /* first all are checked, then all are set: a command that fails has changed nothing */
-    int64_t numbers[PARAMETERS];
+    struct parameter parameters[PARAMETERS];
     bool chosen[PARAMETERS] = {false};
+    parameters_take(call_server(call), parameters);
     if (call->argc % 2 != 0) {
         reply_syntax_error(call);
         return;
@@ -190,13 +166,12 @@ static void run_config_set(struct call *call)
             at++;
         if (at == PARAMETERS) {
             resp_error(call->answer.out,
-                "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
-                (int)(name.size < 128 ? name.size : 128), (const char *)name.at);
+                "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
             return;
         }
-        const char *refusal = chosen[at] ? "duplicate parameter"
-                                         : parameter_refusal(call_server(call), &parameters[at],
-                                               call->argv[i + 1], &numbers[at], room, sizeof room);
+        const char *refusal = chosen[at]
+            ? "duplicate parameter"
+            : parameter_refusal(&parameters[at], call->argv[i + 1], room, sizeof room);
         if (refusal != NULL) {
             resp_error(call->answer.out,
                 "ERR CONFIG SET failed (possibly related to argument '%s') - %s",
@@ -207,7 +182,7 @@ static void run_config_set(struct call *call)
     }
     for (size_t i = 0; i < PARAMETERS; i++) {
         if (chosen[i] && parameters[i].set != NULL)
-            parameters[i].set(call_server(call), numbers[i]);
+            parameters[i].set(call_server(call), parameters[i].number);
     }
     reply_ok(call);
 }
@@ -255,27 +230,20 @@ static void run_info(struct call *call)
     buffer_deinit(&text);
 }
 
-static void reply_number_text(struct call *call, int64_t number)
-{
-    char text[24];
-    int size = snprintf(text, sizeof text, "%lld", (long long)number);
-    resp_bulk(call->answer.out, bytes_of(text, (size_t)size));
-}
-
 static void run_time(struct call *call)
 {
     /* the clock that EXPIREAT is judged by */
     int64_t now_ms = node_now_ms(call->node);
+    char room[NUMBER_SIZE];
     resp_array(call->answer.out, 2);
-    reply_number_text(call, now_ms / 1000);
-    reply_number_text(call, now_ms % 1000 * 1000);
+    resp_bulk(call->answer.out, number_text(now_ms / 1000, room));
+    resp_bulk(call->answer.out, number_text(now_ms % 1000 * 1000, room));
 }
 
 static void run_role(struct call *call)
 {
     resp_array(call->answer.out, 3);
-    answer_text(&call->answer, "master");
-    resp_integer(call->answer.out, 0);
+    reply_integer_field(call, "master", 0);
     resp_array(call->answer.out, 0);
 }
 
@@ -326,7 +294,7 @@ static void run_debug(struct call *call)
     }
     resp_error(call->answer.out,
         "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try DEBUG HELP.",
-        (int)(call->argv[1].size < 128 ? call->argv[1].size : 128), (const char *)call->argv[1].at);
+        QUOTED(call->argv[1]));
 }
 
 static void run_function_flush(struct call *call)
@@ -383,19 +351,6 @@ static void run_memory_help(struct call *call)
 
 enum { SLOWLOG_ARGUMENTS = 32, SLOWLOG_ARGUMENT_SIZE = 128, SLOWLOG_ROOM = 192 };
 
-static void slowlog_trim(struct server *server, uint32_t most)
-{
-    struct slowlog_entry **link = &server->slowlog;
-    for (uint32_t kept = 0; kept < most && *link != NULL; kept++)
-        link = &(*link)->next;
-    while (*link != NULL) {
-        struct slowlog_entry *entry = *link;
-        *link = entry->next;
-        free(entry);
-        server->slowlog_count--;
-    }
-}
-
 void slowlog_reset(struct server *server)
 {
     slowlog_trim(server, 0);
@@ -434,7 +389,7 @@ static size_t shorten(const struct call *call, uint32_t position, uint32_t kept,
 
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us)
 {
-    if (duration_us < server->config.slowlog_us || server->config.slowlog_max == 0) return;
+    if (server->config.slowlog_max == 0) return;
     uint32_t kept = call->argc < SLOWLOG_ARGUMENTS ? call->argc : SLOWLOG_ARGUMENTS;
     uint8_t room[SLOWLOG_ARGUMENTS][SLOWLOG_ROOM];
     size_t sizes[SLOWLOG_ARGUMENTS], total = 0;
@@ -456,9 +411,8 @@ void slowlog_record(struct server *server, const struct call *call, uint64_t dur
         entry->argv[i] = bytes_of(at, sizes[i]);
         at += sizes[i];
     }
-    entry->next = server->slowlog;
-    server->slowlog = entry;
-    server->slowlog_count++;
+    entry->link = (struct list_link){0};
+    list_prepend(&server->slowlog, &entry->link);
     slowlog_trim(server, server->config.slowlog_max);
 }
 
@@ -470,16 +424,15 @@ static void run_slowlog_get(struct call *call)
         reply_wrong_arity(call);
         return;
     }
-    if (call->argc == 3) {
-        if (!bytes_integer(call->argv[2], &wanted) || wanted < -1) {
-            resp_error(call->answer.out, "ERR count should be greater than or equal to -1");
-            return;
-        }
+    if (call->argc == 3 && (!bytes_integer(call->argv[2], &wanted) || wanted < -1)) {
+        resp_error(call->answer.out, "ERR count should be greater than or equal to -1");
+        return;
     }
-    if (wanted == -1 || wanted > (int64_t)server->slowlog_count) wanted = server->slowlog_count;
+    if (wanted == -1 || wanted > (int64_t)server->slowlog.count)
+        wanted = (int64_t)server->slowlog.count;
     resp_array(call->answer.out, (uint64_t)wanted);
-    const struct slowlog_entry *entry = server->slowlog;
-    for (; wanted > 0; wanted--, entry = entry->next) {
+    LIST_EACH (&server->slowlog, struct slowlog_entry, link, entry) {
+        if (wanted-- == 0) break;
         resp_array(call->answer.out, 6);
         resp_integer(call->answer.out, (int64_t)entry->id);
         resp_integer(call->answer.out, entry->wall_s);
@@ -494,7 +447,7 @@ static void run_slowlog_get(struct call *call)
 
 static void run_slowlog_len(struct call *call)
 {
-    resp_integer(call->answer.out, call_server(call)->slowlog_count);
+    resp_integer(call->answer.out, (int64_t)call_server(call)->slowlog.count);
 }
 
 static void run_slowlog_reset(struct call *call)

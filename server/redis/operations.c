@@ -60,17 +60,14 @@ static void on_wake(void *ctx)
     loop_wake(server->loop);
 }
 
-uint64_t reply_size_max(const struct server *server)
+/* Returns the longest reply to one command or transaction now. */
+static uint64_t reply_size_max(void *ctx)
 {
+    const struct server *server = ctx;
     uint64_t most = server->config.output_limit, room = clients_room(server);
     /* another node may have to hand it over */
     if (!node_alone(server->node) && most > NODE_REQUEST_MAX) most = NODE_REQUEST_MAX;
     return most < room ? most : room;
-}
-
-static uint64_t on_answer_max(void *ctx)
-{
-    return reply_size_max(ctx);
 }
 
 static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t spent_ns)
@@ -123,7 +120,7 @@ void operations_open(struct server *server)
         .turn_ns = on_turn,
         .deadline_ns = server->config.deadline_ms * UINT64_C(1000000),
         .wake = on_wake,
-        .answer_max = on_answer_max,
+        .answer_max = reply_size_max,
         .ran = on_ran,
         .refused = on_refused,
         .relayed = on_relayed,

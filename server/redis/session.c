@@ -32,7 +32,7 @@
  * EXEC came. A client that has some of them when its connection breaks cannot send the transaction again as it would
  * if it had none: libraries report an error of their own. What stands before the transaction does not wait for it.
  *
- * Sending. A session with released output is in the list DIRTY; at the end of the turn each gives all it
+ * Sending. A session with released output is in the list `dirty`; at the end of the turn each gives all it
  * may to the loop as one send. While that is out, `out` fills for the next: the two buffers take turns.
  *
  * Memory. client_bytes adds up all buffers of all sessions. No reply is longer than the output limit (the dispatcher
@@ -60,36 +60,24 @@ enum {
     VISITS = 10, /* ticks in which sessions_tick() gets around */
 };
 
+static void session_release(struct session *session);
+static void session_continue(struct session *session);
+
 static struct session *session_of(struct loop_stream *stream)
 {
-    return (struct session *)(void *)((char *)stream - offsetof(struct session, stream));
+    return CONTAINER_OF(stream, struct session, stream);
 }
 
-static void list_add(struct session *session, enum session_list list)
+/* Puts a session first in one of the server's lists, unless it is there. */
+static void enlist(struct list *list, struct list_link *link)
 {
-    struct session_link *link = &session->links[list];
-    if (link->at != NULL) return;
-    struct session **head = &session->server->session_lists[list];
-    link->next = *head;
-    link->at = head;
-    if (*head != NULL) (*head)->links[list].at = &link->next;
-    *head = session;
-    if (list == SESSION_LIST_HELD) session->server->held_count++;
-}
-
-static void list_leave(struct session *session, enum session_list list)
-{
-    struct session_link *link = &session->links[list];
-    if (link->at == NULL) return;
-    *link->at = link->next;
-    if (link->next != NULL) link->next->links[list].at = link->at;
-    link->at = NULL;
-    if (list == SESSION_LIST_HELD) session->server->held_count--;
+    if (!list_is_linked(link)) list_prepend(list, link);
 }
 
 /* ---- memory ---- */
 
-void session_count(struct session *session, uint64_t bytes)
+/* Adds to the memory that it is known to use, between two accounts; modulo 2^64: may be less. */
+static void session_count(struct session *session, uint64_t bytes)
 {
     session->counted_bytes += bytes;
     *session->counted_in += bytes;
@@ -105,11 +93,8 @@ static void account(struct session *session)
         if (session->counted_in != NULL) *session->counted_in -= session->counted_bytes;
         session->counted_in = counted_in;
         session->counted_bytes = 0;
-        if (stranger) {
-            list_add(session, SESSION_LIST_STRANGERS);
-        } else {
-            list_leave(session, SESSION_LIST_STRANGERS);
-        }
+        list_remove(&session->in_strangers);
+        if (stranger) list_prepend(&server->strangers, &session->in_strangers);
     }
     uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
         session->sending.capacity + session->parser.scratch.capacity +
@@ -118,7 +103,8 @@ static void account(struct session *session)
     session_count(session, bytes - session->counted_bytes);
 }
 
-bool session_greedy(const struct session *session, uint64_t held)
+/* All clients together use more memory than --client-memory allows, and this one has more than a little: `held`. */
+static bool session_greedy(const struct session *session, uint64_t held)
 {
     return held > CLIENT_LITTLE && clients_over_budget(session->server);
 }
@@ -149,14 +135,14 @@ static void drop_slow_reader(struct session *session)
     log_warn("a client that takes none of its replies was disconnected",
         "client=%s id=%llu waiting_bytes=%llu", session->address, (unsigned long long)session->id,
         (unsigned long long)output_bytes(session));
-    session_close(session, false);
+    session_close(session);
 }
 
 /* ---- output ---- */
 
 static void mark_dirty(struct session *session)
 {
-    list_add(session, SESSION_LIST_DIRTY);
+    enlist(&session->server->dirty, &session->in_dirty);
 }
 
 static struct held *held_last(const struct session *session)
@@ -186,7 +172,7 @@ static bool hold(struct session *session, ticket_t ticket, uint64_t end)
     if (added == NULL) return false;
     *added = (struct held){
         .end = end, .ticket = ticket, .replies = replies, .joined = session->open_bytes};
-    list_add(session, SESSION_LIST_HELD);
+    enlist(&session->server->held, &session->in_held);
     session->client.awaits_own = true;
     return true;
 }
@@ -199,7 +185,7 @@ static void replied(struct session *session, ticket_t ticket)
     session->out_total = total;
     if (session->out.failed) {
         log_error("no memory for a reply", "client=%s", session->address);
-        session_close(session, false);
+        session_close(session);
         return;
     }
     enum ticket_state state = ticket == 0 ? TICKET_DONE : node_ticket(server->node, ticket);
@@ -207,7 +193,7 @@ static void replied(struct session *session, ticket_t ticket)
         session->out_released = total;
         mark_dirty(session);
     } else if (!hold(session, state == TICKET_DONE ? 0 : ticket, total)) {
-        session_close(session, false);
+        session_close(session);
         return;
     }
     if (state == TICKET_UNKNOWN || state == TICKET_REFUSED) session_release(session);
@@ -247,7 +233,8 @@ static const char unknown_error[] =
 static const char refused_error[] =
     "CLUSTERDOWN the answer could not be confirmed by a majority; nothing was changed";
 
-void session_release(struct session *session)
+/* Releases what waits no more and hands it to the loop; replies that came to nothing become errors. */
+static void session_release(struct session *session)
 {
     size_t before = session->held.count;
     while (session->held.count > 0) {
@@ -257,7 +244,7 @@ void session_release(struct session *session)
         if (state == TICKET_WAITING) break;
         if (state != TICKET_DONE &&
             !replace_front(session, state == TICKET_UNKNOWN ? unknown_error : refused_error)) {
-            session_close(session, false);
+            session_close(session);
             return;
         }
         session->out_released = RING_FIRST(&session->held)->end;
@@ -267,7 +254,7 @@ void session_release(struct session *session)
     if (session->held.count == before) return;
     if (session->held.count == 0) {
         ASSERT(session->out_released == session->out_total);
-        list_leave(session, SESSION_LIST_HELD);
+        list_remove(&session->in_held);
         /* its next command may have waited for that */
         if ((session->flags & SESSION_PAUSED) != 0) loop_wake(session->server->loop);
     }
@@ -276,12 +263,8 @@ void session_release(struct session *session)
 
 void sessions_on_tickets(struct server *server)
 {
-    struct session *session = server->session_lists[SESSION_LIST_HELD];
-    while (session != NULL) {
-        struct session *next = session->links[SESSION_LIST_HELD].next;
+    LIST_EACH (&server->held, struct session, in_held, session)
         session_release(session);
-        session = next;
-    }
 }
 
 /* everything the peer will ever get from us is out */
@@ -302,12 +285,6 @@ static bool has_answered(const struct session *session)
 {
     return session->out_total == session->out_given && !session->client.blocked &&
         !session->client.in_flight && (session->flags & SESSION_PAUSED) == 0;
-}
-
-bool session_rests(const struct session *session)
-{
-    return has_answered(session) && session->in.size == session->in.head &&
-        !session->client.in_multi;
 }
 
 /* All that came together is answered: that took so long. */
@@ -344,7 +321,7 @@ static void give_output(struct session *session)
         } else if (buffer_append(sending, session->out.at + session->out.head, size) == OK) {
             buffer_consume(&session->out, size);
         } else {
-            session_close(session, false);
+            session_close(session);
             return;
         }
         session->out_given += size;
@@ -372,14 +349,14 @@ static void on_sent(struct loop_stream *stream)
 void sessions_turn_end(struct server *server)
 {
     struct session *session;
-    if (server->session_lists[SESSION_LIST_DIRTY] == NULL) return;
+    if (server->dirty.count == 0) return;
     uint64_t now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
-    while ((session = server->session_lists[SESSION_LIST_DIRTY]) != NULL) {
-        list_leave(session, SESSION_LIST_DIRTY);
+    while ((session = LIST_HEAD_OF(&server->dirty, struct session, in_dirty)) != NULL) {
+        list_remove(&session->in_dirty);
         if ((session->flags & SESSION_CLOSING) != 0) continue;
         give_output(session);
         note_answered(session, now_ns);
-        if (finished(session)) session_close(session, false);
+        if (finished(session)) session_close(session);
         account(session);
     }
 }
@@ -389,7 +366,7 @@ void sessions_turn_end(struct server *server)
 static void wait_for_retry(struct session *session)
 {
     session->flags |= SESSION_PAUSED;
-    list_add(session, SESSION_LIST_PAUSED);
+    enlist(&session->server->paused, &session->in_paused);
 }
 
 static void protocol_error(struct session *session, const char *error)
@@ -451,7 +428,7 @@ static size_t parse(struct session *session, struct bytes input)
             server->counters.protocol_errors++;
             log_warn("HTTP was sent to the RESP port; the connection was closed", "client=%s",
                 session->address);
-            session_close(session, false);
+            session_close(session);
             return input.size;
         }
     }
@@ -477,11 +454,11 @@ static void keep(struct session *session, struct bytes rest)
     }
     if (buffer_append(&session->in, rest.at, rest.size) != OK) {
         log_error("no memory for a client's command", "client=%s", session->address);
-        session_close(session, false);
+        session_close(session);
         return;
     }
     if (session_greedy(session, session->in.size - session->in.head) && !stopped(session) &&
-        resp_parser_refuse(&session->parser, OVER_BUDGET_ERROR)) {
+        resp_parser_refuse(&session->parser, "OOM " OVER_BUDGET)) {
         server->op.throttled++;
         parse_kept(session);
         buffer_reset(&session->in, session->in.size == 0 ? BUFFER_KEEP : SIZE_MAX);
@@ -539,11 +516,12 @@ static void on_end(struct loop_stream *stream)
     mark_dirty(session);
 }
 
-void session_continue(struct session *session)
+/* Goes on with parsing after a pause. */
+static void session_continue(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
     session->flags &= ~(uint32_t)SESSION_PAUSED;
-    list_leave(session, SESSION_LIST_PAUSED);
+    list_remove(&session->in_paused);
     if (!stopped(session)) parse_kept(session);
     settle(session);
 }
@@ -551,13 +529,14 @@ void session_continue(struct session *session)
 void sessions_retry(struct server *server)
 {
     /* those that must wait on go into the list anew */
-    struct session *list = server->session_lists[SESSION_LIST_PAUSED];
-    if (list == NULL) return;
-    server->session_lists[SESSION_LIST_PAUSED] = NULL;
-    list->links[SESSION_LIST_PAUSED].at = &list;
-    while (list != NULL) {
-        struct session *session = list;
-        list_leave(session, SESSION_LIST_PAUSED);
+    struct list due = {0};
+    struct session *session;
+    LIST_EACH (&server->paused, struct session, in_paused, paused) {
+        list_remove(&paused->in_paused);
+        list_append(&due, &paused->in_paused);
+    }
+    while ((session = LIST_HEAD_OF(&due, struct session, in_paused)) != NULL) {
+        list_remove(&session->in_paused);
         session_continue(session);
     }
 }
@@ -567,20 +546,17 @@ void sessions_retry(struct server *server)
 static void describe_address(const struct sockaddr_storage *address, char *text, size_t size)
 {
     char host[INET6_ADDRSTRLEN] = "?";
-    unsigned port = 0;
     if (address->ss_family == AF_INET) {
         const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
         inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
-        port = ntohs(in->sin_port);
-        snprintf(text, size, "%s:%u", host, port);
+        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
     } else if (address->ss_family == AF_INET6) {
         const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
         /* who listens on [::] hears IPv4 clients, too, who want to be told what they know */
         bool four = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
         inet_ntop(
             four ? AF_INET : AF_INET6, in6->sin6_addr.s6_addr + (four ? 12 : 0), host, sizeof host);
-        port = ntohs(in6->sin6_port);
-        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, port);
+        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
     } else {
         snprintf(text, size, "?:0");
     }
@@ -591,16 +567,13 @@ static void on_closed(struct loop_stream *stream)
     struct session *session = session_of(stream);
     struct server *server = session->server;
     session->flags |= SESSION_CLOSING;
-    for (int list = 0; list < SESSION_LISTS; list++)
-        list_leave(session, (enum session_list)list);
-    if (server->session_cursor == session) server->session_cursor = session->next_all;
-    if (session->previous_all != NULL) {
-        session->previous_all->next_all = session->next_all;
-    } else {
-        server->sessions = session->next_all;
-    }
-    if (session->next_all != NULL) session->next_all->previous_all = session->previous_all;
-    server->session_count--;
+    if (server->session_cursor == session)
+        server->session_cursor = LIST_NEXT_OF(session, struct session, link);
+    list_remove(&session->link);
+    list_remove(&session->in_held);
+    list_remove(&session->in_dirty);
+    list_remove(&session->in_paused);
+    list_remove(&session->in_strangers);
     connection_reset(session);
     session_count(session, 0 - session->counted_bytes);
     op_client_close(&session->client);
@@ -631,22 +604,16 @@ static void reject(struct server *server, int fd, const char *text)
 static bool push_out_stranger(struct server *server)
 {
     struct session *oldest = NULL;
-    for (struct session *session = server->session_lists[SESSION_LIST_STRANGERS]; session != NULL;
-         session = session->links[SESSION_LIST_STRANGERS].next) {
+    LIST_EACH (&server->strangers, struct session, in_strangers, session) {
         if ((session->flags & SESSION_CLOSING) == 0 && !session->client.blocked) oldest = session;
     }
     if (oldest == NULL) return false;
     server->counters.connections_rejected++;
-    session_close(oldest, false);
+    session_close(oldest);
     return true;
 }
 
 /* ---- the door of operations ---- */
-
-static struct session *session_of_client(const struct op_client *client)
-{
-    return (struct session *)(void *)((char *)client - offsetof(struct session, client));
-}
 
 static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
 {
@@ -671,7 +638,7 @@ static void on_resume(struct op_client *client)
 
 static void on_give_up(struct op_client *client)
 {
-    session_close(session_of_client(client), false);
+    session_close(session_of_client(client));
 }
 
 static void on_keeps(struct op_client *client, uint64_t bytes)
@@ -709,7 +676,7 @@ void session_accept(void *ctx, int fd)
         close(fd);
         return;
     }
-    if (server->session_count >= server->config.connections_max && !push_out_stranger(server)) {
+    if (server->sessions.count >= server->config.connections_max && !push_out_stranger(server)) {
         reject(server, fd, "-ERR max number of clients reached\r\n");
         return;
     }
@@ -746,32 +713,35 @@ void session_accept(void *ctx, int fd)
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     describe_address(&address, session->local_address, sizeof session->local_address);
 
-    session->next_all = server->sessions;
-    if (server->sessions != NULL) server->sessions->previous_all = session;
-    server->sessions = session;
-    server->session_count++;
+    list_prepend(&server->sessions, &session->link);
     server->counters.connections++;
     account(session);
     loop_start_stream(server->loop, &session->stream, &stream_ops, fd);
 }
 
-void session_close(struct session *session, bool after_output)
+void session_close(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
-    if (after_output) {
-        session->flags |= SESSION_CLOSE_AFTER;
-        mark_dirty(session);
-        return;
-    }
     session->flags |= SESSION_CLOSING;
     session->client.closing = true;
     loop_close_stream(&session->stream);
 }
 
+void sessions_end(struct server *server, bool late)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        bool rests = has_answered(session) && session->in.size == session->in.head &&
+            !session->client.in_multi;
+        if ((session->flags & SESSION_CLOSING) != 0 || !(late || rests)) continue;
+        session->flags |= SESSION_CLOSE_AFTER;
+        mark_dirty(session);
+    }
+}
+
 void sessions_close_all(struct server *server)
 {
-    for (struct session *session = server->sessions; session != NULL; session = session->next_all)
-        session_close(session, false);
+    LIST_EACH (&server->sessions, struct session, link, session)
+        session_close(session);
 }
 
 /* gives back what an idle session does not need */
@@ -810,14 +780,14 @@ static void visit(struct session *session)
     if (!session->client.known && !session->client.blocked &&
         server->now_ns - session->created_ns > UNAUTHENTICATED_MAX_S * second) {
         log_info("a client did not authenticate in time", "client=%s", session->address);
-        session_close(session, false);
+        session_close(session);
         return;
     }
     uint32_t timeout_s = server->config.idle_timeout_s;
     if (timeout_s > 0 && idle_ns > timeout_s * second && session->held.count == 0 &&
         !session->client.blocked && !session->client.in_flight &&
         (session->flags & SESSION_PAUSED) == 0) {
-        session_close(session, false);
+        session_close(session);
         return;
     }
     if (idle_ns > second) shrink(session);
@@ -825,12 +795,12 @@ static void visit(struct session *session)
 
 void sessions_tick(struct server *server)
 {
-    uint32_t visits = server->session_count / VISITS + 1;
-    for (uint32_t i = 0; i < visits; i++) {
+    size_t visits = server->sessions.count / VISITS + 1;
+    for (size_t i = 0; i < visits; i++) {
         struct session *session = server->session_cursor;
-        if (session == NULL) session = server->sessions;
+        if (session == NULL) session = LIST_HEAD_OF(&server->sessions, struct session, link);
         if (session == NULL) break;
-        server->session_cursor = session->next_all;
+        server->session_cursor = LIST_NEXT_OF(session, struct session, link);
         visit(session);
     }
     sessions_retry(server);

@@ -20,19 +20,6 @@ enum session_flags {
     SESSION_STOPPED_READING = 4096, /* loop_pause() is in force */
 };
 
-/* The server's lists of sessions; a session may be in each. */
-enum session_list {
-    SESSION_LIST_HELD, /* has replies that wait for a ticket */
-    SESSION_LIST_DIRTY, /* has something for the end of the turn: output, or to be closed */
-    SESSION_LIST_PAUSED, /* to be tried again */
-    SESSION_LIST_STRANGERS, /* has not given the password; newest first */
-};
-
-struct session_link {
-    struct session *next;
-    struct session **at; /* what points here; NULL: not in the list */
-};
-
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when
  * `ticket` is done. */
 struct held {
@@ -47,8 +34,7 @@ struct session {
     struct loop_stream stream;
     struct op_client client;
     struct server *server;
-    struct session *next_all, *previous_all;
-    struct session_link links[SESSION_LISTS];
+    struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
     uint64_t id;
     uint32_t flags;
     uint32_t source; /* IPv4 address or hash of it, for limits */
@@ -75,21 +61,14 @@ struct session {
 /* What operations ask of a session. A client that came through another door is no session. */
 extern const struct op_door session_door;
 
-/* server/redis/session.c */
+static inline struct session *session_of_client(const struct op_client *client)
+{
+    return CONTAINER_OF(client, struct session, client);
+}
+
 void session_accept(void *server, int fd);
-/* Goes on with parsing after a pause. */
-void session_continue(struct session *session);
-/* Releases what waits no more and hands it to the loop; replies that came to nothing become errors. */
-void session_release(struct session *session);
-/* Adds to the memory that it is known to use, between two accounts; modulo 2^64: may be less. */
-void session_count(struct session *session, uint64_t bytes);
-/* All clients together use more memory than --client-memory allows, and this one has more than a little: `held`. */
-bool session_greedy(const struct session *session, uint64_t held);
-#define OVER_BUDGET_ERROR "OOM " OVER_BUDGET
-/* Closes (CLIENT KILL, shutdown); after_output: what is written so far still goes out. */
-void session_close(struct session *session, bool after_output);
-/* The client has an answer to all that came from it, and is not within a transaction. */
-bool session_rests(const struct session *session);
+/* Closes at once: output that has not left is dropped. */
+void session_close(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick. */
 void sessions_retry(struct server *server);
 /* Some ticket is done, or came to nothing. */
@@ -98,6 +77,8 @@ void sessions_on_tickets(struct server *server);
 void sessions_turn_end(struct server *server);
 /* Periodic: idle and pre-auth time-outs, slow readers, paused sessions. */
 void sessions_tick(struct server *server);
+/* Shutdown: closes those that rest, or all if it is `late`, once their output is out. */
+void sessions_end(struct server *server, bool late);
 void sessions_close_all(struct server *server);
 
 #endif

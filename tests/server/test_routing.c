@@ -85,7 +85,7 @@ static void finish(void)
 {
     struct server *server = &fixture->server;
     sessions_close_all(server);
-    while (server->session_count > 0)
+    while (server->sessions.count > 0)
         turn();
     cr_assert_eq(fixture->node->request_count, 0, "a closed session's request goes on");
     cr_assert_eq(server->client_bytes, 0);
@@ -995,10 +995,14 @@ Test(routing, a_long_command_that_is_answered_takes_no_memory)
     int fd = dial();
     fake_node_leads_nothing(fixture->node);
     store_long(fd, 0, SIZE);
-    cr_assert_gt(op_client_bytes(&fixture->server.sessions->client), 2 * SIZE);
+    cr_assert_gt(
+        op_client_bytes(&LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client),
+        2 * SIZE);
     answer_all();
     EXPECT(fd, "+OK\r\n");
-    cr_assert_lt(op_client_bytes(&fixture->server.sessions->client), 64 << 10);
+    cr_assert_lt(
+        op_client_bytes(&LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client),
+        64 << 10);
     close(fd);
 }
 
@@ -1010,7 +1014,9 @@ Test(routing, few_commands_are_in_flight_when_clients_use_too_much_memory)
     fixture->server.config.client_memory = 1;
     store_long(fd, 1, 40000);
     store_long(fd, 2, 40000);
-    cr_assert_lt(op_client_bytes(&fixture->server.sessions->client), 120000);
+    cr_assert_lt(
+        op_client_bytes(&LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client),
+        120000);
     answer_all();
     EXPECT(fd, "+OK\r\n+OK\r\n+OK\r\n");
     close(fd);
@@ -1046,7 +1052,8 @@ Test(routing, replies_that_cannot_be_given_yet_are_not_heaped_up)
     uint64_t most = 0;
     while (fixture->node->request_count > 0) {
         answer(NODE_REPLIED);
-        uint64_t held = op_client_bytes(&fixture->server.sessions->client);
+        uint64_t held =
+            op_client_bytes(&LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client);
         if (held > most) most = held;
     }
     cr_assert_lt(most, 6 * SIZE, "%llu bytes wait", (unsigned long long)most);

@@ -199,7 +199,7 @@ Test(child, it_has_its_limit_of_memory_and_this_process_has_none)
     child_close(&child);
 }
 
-Test(child, it_can_be_cancelled_or_left)
+Test(child, it_can_be_left)
 {
     const char *const arguments[] = {"job", NULL};
     struct child_command command = command_of(arguments);
@@ -207,11 +207,6 @@ Test(child, it_can_be_cancelled_or_left)
     write_file("job", "#!/bin/sh\nsleep 600\n", 0755);
     start(&child, &command);
     cr_expect_not(child_step(&child));
-    child_cancel(&child);
-    wait_for(&child);
-    cr_expect_eq(child.end, CHILD_CANCELLED);
-    child_close(&child);
-    start(&child, &command);
     pid_t pid = child.pid;
     child_close(&child);
     cr_expect_eq(kill(pid, 0), -1);

@@ -208,7 +208,7 @@ static void finish(void)
     open_gate();
     auth_close(server);
     sessions_close_all(server);
-    while (server->session_count > 0)
+    while (server->sessions.count > 0)
         turn();
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
@@ -399,7 +399,7 @@ Test(session, a_client_that_sends_no_more_gets_its_replies_and_is_closed)
     say(fd, "SET k v\r\nGET k\r\n");
     shutdown(fd, SHUT_WR);
     cr_assert_str_eq(seen_by(fd), "");
-    cr_assert_eq(fixture->server.session_count, 1);
+    cr_assert_eq(fixture->server.sessions.count, 1);
     open_gate();
     expect(fd, "+OK\r\n$1\r\nv\r\n");
     cr_assert(is_closed(fd));
@@ -785,7 +785,7 @@ Test(session, a_client_that_does_not_read_is_dropped_and_costs_little_until_then
     }
     turn();
     cr_assert_eq(fixture->server.counters.slow_readers, 1);
-    cr_assert_eq(fixture->server.session_count, 0);
+    cr_assert_eq(fixture->server.sessions.count, 0);
     close(fd);
 }
 
@@ -916,12 +916,14 @@ Test(session, watched_keys_count_against_the_memory_of_clients)
     uint64_t before = fixture->server.client_bytes;
     say_many(fd, "WATCH", "k", 1000, true);
     expect(fd, "+OK\r\n");
-    uint64_t some = fixture->server.sessions->client.watched_bytes;
+    uint64_t some =
+        LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client.watched_bytes;
     cr_assert_gt(some, 100 * 1000);
     cr_assert_geq(fixture->server.client_bytes, before + some);
     say_many(fd, "WATCH", "k", 1000, true); /* the same ones */
     expect(fd, "+OK\r\n");
-    cr_assert_eq(fixture->server.sessions->client.watched_bytes, some);
+    cr_assert_eq(
+        LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client.watched_bytes, some);
     fixture->server.config.client_memory = fixture->server.client_bytes + (1 << 20);
     say_many(fd, "WATCH", "other", 20000, true);
     expect(fd, "-OOM command refused: connections use all the memory they may\r\n");
