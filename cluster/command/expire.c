@@ -1,3 +1,5 @@
+#include <stdio.h>
+
 #include "cluster/command/families.h"
 
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
@@ -148,6 +150,19 @@ static void run_persist(struct call *call)
     answer_integer(&call->answer, persists);
 }
 
+/* Tells the clock that EXPIREAT is judged by: seconds and microseconds. */
+static void run_time(struct call *call)
+{
+    int64_t now_ms = node_now_ms(call->node);
+    int64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
+    answer_array(&call->answer, 2);
+    for (size_t i = 0; i < 2; i++) {
+        char text[24];
+        snprintf(text, sizeof text, "%lld", (long long)parts[i]);
+        answer_text(&call->answer, text);
+    }
+}
+
 #define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
 #define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
 #define KEY_WRITE "@keyspace @write @fast"
@@ -171,6 +186,8 @@ const struct command commands_expire[] = {
         "Get the expiration Unix timestamp for a key in milliseconds", KEY_READ},
     {"pttl", 2, READ_FAST, 1, 1, 1, run_pttl, "generic", "2.6.0", "O(1)",
         "Get the time to live for a key in milliseconds", KEY_READ},
+    {"time", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_time, "server", "2.6.0", "O(1)",
+        "Return the current server time", "@fast"},
     {"ttl", 2, READ_FAST, 1, 1, 1, run_ttl, "generic", "1.0.0", "O(1)",
         "Get the time to live for a key in seconds", KEY_READ},
     {.name = NULL},

@@ -230,16 +230,6 @@ static void run_info(struct call *call)
     buffer_deinit(&text);
 }
 
-static void run_time(struct call *call)
-{
-    /* the clock that EXPIREAT is judged by */
-    int64_t now_ms = node_now_ms(call->node);
-    char room[NUMBER_SIZE];
-    resp_array(call->answer.out, 2);
-    resp_bulk(call->answer.out, number_text(now_ms / 1000, room));
-    resp_bulk(call->answer.out, number_text(now_ms % 1000 * 1000, room));
-}
-
 static void run_role(struct call *call)
 {
     resp_array(call->answer.out, 3);
@@ -517,8 +507,6 @@ const struct command commands_server[] = {
     {"slowlog|reset", 2, ADMIN, 0, 0, 0, run_slowlog_reset, "server", "2.2.12",
         "O(N) where N is the number of entries in the slowlog",
         "Clear all entries from the slow log", ADMIN_SLOW},
-    {"time", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_time, "server", "2.6.0", "O(1)",
-        "Return the current server time", "@fast"},
     {"wait", 3, 0, 0, 0, 0, run_wait, "generic", "3.0.0", "O(1)",
         "Wait for the synchronous replication of all write commands sent in the context of the "
         "current connection",

@@ -174,7 +174,7 @@ Test(keyspace, an_older_node_is_not_told_that_a_bucket_without_leaders_is_empty)
     struct forward_reader reader = {.rest = buffer_view(&out)};
     cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
     cr_assert(forward_get_failure(&reader, &failure));
-    cr_assert_not_null(strstr(failure.text, "NOTINMODE"));
+    cr_assert_eq(failure.error, ANSWER_NOT_IN_MODE);
 }
 
 Test(keyspace, older_leaders_are_not_asked_to_empty_a_bucket_without_leaders)
