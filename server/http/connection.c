@@ -49,12 +49,6 @@ static void count_memory(struct connection *connection)
     connection->counted = held;
 }
 
-void connection_wake(struct connection *connection)
-{
-    if (!list_is_linked(&connection->ready))
-        list_append(&connection->http->ready, &connection->ready);
-}
-
 void connection_close(struct connection *connection)
 {
     if (connection->phase == PHASE_CLOSED) return;
@@ -71,15 +65,6 @@ static void send_bytes(struct connection *connection, struct bytes bytes)
     connection->unsent = bytes.size;
     connection->sent_ns = connection->http->server->now_ns;
     (void)loop_send(&connection->stream, bytes.at, bytes.size); /* loop_sending() tells */
-}
-
-void connection_respond(struct connection *connection)
-{
-    if (connection->phase == PHASE_CLOSED) return;
-    ASSERT(connection->phase == PHASE_RUN);
-    connection->phase = PHASE_SEND;
-    connection->ends_with_client = false;
-    connection_wake(connection);
 }
 
 /* Says why, and ends the connection. No handler has run for the request. */
@@ -207,6 +192,7 @@ static struct bytes parse(struct connection *connection, struct bytes input)
         case HTTP_HEAD:
             enter(connection, PHASE_BODY);
             request_begin(&connection->request, http, &parser->head);
+            request_check_head(&connection->request);
             if (parser->head.expects_continue)
                 send_bytes(connection, bytes_of_text("HTTP/1.1 100 Continue\r\n\r\n"));
             break;

@@ -38,23 +38,6 @@ static const struct route routes[] = {
 };
 static const struct route asset_route = {.allow = READ, .run = request_show_asset};
 
-enum err request_query(struct request *request, struct parameter *parameters, size_t count)
-{
-    struct bytes rest = request->head->target.query;
-    struct bytes name;
-    struct bytes value;
-    while (http_query_next(&rest, &name, &value)) {
-        size_t i = 0;
-        while (i < count && !bytes_equal(name, bytes_of_text(parameters[i].name)))
-            i++;
-        if (i == count || parameters[i].found) return ERR_INVALID;
-        parameters[i].found = true;
-        TRY(http_percent_decode(
-            value, true, parameters[i].at, sizeof parameters[i].at, &parameters[i].size));
-    }
-    return OK;
-}
-
 static void request_refuse(struct request *request, struct outcome outcome)
 {
     if (request->outcome.status == 0) request->outcome = outcome;

@@ -226,10 +226,6 @@ static inline bool request_is_older(const struct request *request, uint64_t age_
 void connection_accept(void *ctx, int fd);
 /* Parses, runs and sends as far as it can; from the loop's own calls only. */
 void connection_advance(struct connection *connection);
-/* It advances at the end of the turn. */
-void connection_wake(struct connection *connection);
-/* The response is in `out` and `body`. */
-void connection_respond(struct connection *connection);
 void connection_on_verdict(void *ctx, enum auth_result result);
 void connection_check_time(struct connection *connection);
 void connection_close(struct connection *connection);
@@ -240,12 +236,12 @@ void connection_close(struct connection *connection);
 void request_check_head(struct request *request);
 /* The password was checked, or is being checked. */
 void request_take_auth(struct request *request, enum auth_result result);
-/* Each parameter at most once, and no other. */
-enum err request_query(struct request *request, struct parameter *parameters, size_t count);
 
 /* ---- server/http/request.c ---- */
 
 void request_begin(struct request *request, struct http *http, const struct http_head *head);
+/* Each parameter at most once, and no other. */
+enum err request_query(struct request *request, struct parameter *parameters, size_t count);
 void request_take_body(struct request *request, struct bytes data);
 void request_run(struct request *request);
 /* Takes back all that is under way, and frees all; harmless if it has ended. */
@@ -312,6 +308,8 @@ void copy_text(char *target, size_t size, struct bytes text);
 
 /* ---- server/http/response.c; `fields` are whole lines ---- */
 
+/* The connection advances at the end of the turn. */
+void connection_wake(struct connection *connection);
 /* Tells request->outcome. */
 void request_answer(struct request *request);
 /* Likewise a 200 or 304 that caches may keep; `body` outlives the request. */

@@ -12,7 +12,23 @@ void request_begin(struct request *request, struct http *http, const struct http
     *request = (struct request){
         .http = http, .head = head, .method = head->method, .began_ns = http->server->now_ns};
     http->server->counters.http_requests++;
-    request_check_head(request);
+}
+
+enum err request_query(struct request *request, struct parameter *parameters, size_t count)
+{
+    struct bytes rest = request->head->target.query;
+    struct bytes name;
+    struct bytes value;
+    while (http_query_next(&rest, &name, &value)) {
+        size_t i = 0;
+        while (i < count && !bytes_equal(name, bytes_of_text(parameters[i].name)))
+            i++;
+        if (i == count || parameters[i].found) return ERR_INVALID;
+        parameters[i].found = true;
+        TRY(http_percent_decode(
+            value, true, parameters[i].at, sizeof parameters[i].at, &parameters[i].size));
+    }
+    return OK;
 }
 
 void request_count_bytes(struct request *request)

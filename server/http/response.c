@@ -91,6 +91,22 @@ static const char *date_of(struct http *http)
     return http->date;
 }
 
+void connection_wake(struct connection *connection)
+{
+    if (!list_is_linked(&connection->ready))
+        list_append(&connection->http->ready, &connection->ready);
+}
+
+/* The response is in `out` and `body`. */
+static void connection_respond(struct connection *connection)
+{
+    if (connection->phase == PHASE_CLOSED) return;
+    ASSERT(connection->phase == PHASE_RUN);
+    connection->phase = PHASE_SEND;
+    connection->ends_with_client = false;
+    connection_wake(connection);
+}
+
 /* Commands count themselves. */
 static void count_in_bucket(const struct request *request, unsigned status)
 {
