@@ -5,6 +5,7 @@ script_test(../bugs/bank.py NAME tidy.bank_self_test ARGS --self-test LABELS qui
 script_test(scripts.sh NAME tidy.scripts LABELS quick)
 script_test(covered.py NAME tidy.covered LABELS quick)
 script_test(lint.py NAME tidy.lint LABELS quick)
+script_test(lint.py NAME tidy.lint.analyze ARGS --analyze LABELS long once)
 script_test(lint.py NAME tidy.lint.self_test ARGS --self-test LABELS quick)
 script_test(run_verdicts.py NAME tidy.run LABELS quick)
 script_test(circles.py NAME tidy.circles LABELS quick)

@@ -2,7 +2,8 @@
 """Linters for files that are new: all but those that older_files.txt names. Exit 1 if one finds something.
 
     tests/tidy/lint.py                what is new in the repository
-    tests/tidy/lint.py --fix          the same, after clang-tidy and clang-format have mended what they can
+    tests/tidy/lint.py --analyze      the same with clang's static analyzer, which takes seconds a file: the long run
+    tests/tidy/lint.py --fix          the first, after clang-tidy and clang-format have mended what they can
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
 """
 
@@ -18,6 +19,7 @@ from tidy import listed
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 SKIPPED = 77
+ANALYZER = "" if sys.argv[1:] == ["--analyze"] else ",-clang-analyzer-*"
 
 
 def is_shell(root, path):
@@ -36,7 +38,7 @@ LINTERS = (
     (lambda root, path: path.endswith((".c", ".h")),
      ["clang-format-14", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
     (lambda root, path: path.endswith(".c"),
-     ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=-bugprone-sizeof-expression",
+     ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=-bugprone-sizeof-expression" + ANALYZER,
       "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$",
       "--extra-arg=-std=c17", "--extra-arg=-I" + SOURCE, '--extra-arg=-DDURAMEN_VERSION=""']),
     (is_shell, ["shellcheck"]),
