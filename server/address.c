@@ -36,9 +36,10 @@ static int resolve(const char *flag, const char *text, struct addrinfo **found_o
     char host[256];
     const char *colon = strrchr(text, ':');
     size_t length = colon == NULL ? 0 : (size_t)(colon - text);
-    if (colon == NULL || length >= sizeof host || colon[1] == '\0')
+    if (colon == NULL || length >= sizeof host || colon[1] == '\0') {
         return SERVER_FAIL(
             EXIT_USAGE, "--%s %s: write it as HOST:PORT, for example 127.0.0.1:7379", flag, text);
+    }
     memcpy(host, text, length);
     host[length] = '\0';
     char *name = host;

@@ -7,10 +7,10 @@
 /* The floor of the cluster simulator: the record of a run, and the state of a machine. Calls no other part of it. */
 
 static const char *const fault_texts[] = {
-#define FAULT_TEXT(name, text) [SIM_FAULT_##name] = text,
+#define FAULT_TEXT(name, text) [SIM_FAULT_##name] = (text),
     SIM_FAULT_MAP(FAULT_TEXT)};
 static const char *const seen_texts[] = {
-#define SEEN_TEXT(name, text) [SIM_SEEN_##name] = text,
+#define SEEN_TEXT(name, text) [SIM_SEEN_##name] = (text),
     SIM_SEEN_MAP(SEEN_TEXT)};
 
 const char *sim_fault_text(enum sim_fault fault)

@@ -46,10 +46,11 @@ static void check_operations(const struct leaderless *leaderless)
         ASSERT_IF(operation->held, operation->core.count == 0 && operation->listeners == NULL);
         id = operation->id;
         if (operation->held || list_is_linked(&operation->in_ended)) continue;
-        if (operation->gossips)
+        if (operation->gossips) {
             check_by_gossip(operation);
-        else
+        } else {
             check_by_quorum(leaderless, operation);
+        }
     }
 }
 

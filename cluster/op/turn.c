@@ -22,10 +22,11 @@ void op_turn(struct op_host *host)
 
 void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
 {
-    if (bucket == JOB_WAITING_BUCKET)
+    if (bucket == JOB_WAITING_BUCKET) {
         job_ready(host, range);
-    else if (op_own(host) != NULL)
+    } else if (op_own(host) != NULL) {
         own_due(host->own, range, bucket, key);
+    }
 }
 
 void op_told(struct op_host *host, uint16_t from, struct bytes message)
