@@ -8,7 +8,9 @@
  * Callbacks of the node never move a connection on: they wake it, and http_turn() calls connection_advance(). A
  * request that is not answered ends in on_closed(), when the kernel holds none of its bytes any more. */
 
+#define _GNU_SOURCE
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -342,8 +344,11 @@ static bool has_place(struct http *http, uint32_t source)
 
 void connection_accept(void *ctx, int fd)
 {
-    static const struct loop_stream_ops ops = {
-        .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
+    static const struct loop_stream_ops ops = {.on_data = on_data,
+        .on_end = on_end,
+        .on_sent = on_sent,
+        .on_closed = on_closed,
+        .paced = true};
     struct http *http = ctx;
     struct sockaddr_storage peer = {0};
     socklen_t size = sizeof peer;
@@ -387,12 +392,22 @@ static void time_out(struct connection *connection, const char *reason)
     connection_wake(connection);
 }
 
+/* A stream that is paused does not tell of its end. */
+static bool has_left_unheard(const struct connection *connection)
+{
+    struct pollfd socket = {
+        .fd = connection->stream.fd, .events = connection->ends_with_client ? POLLRDHUP : 0};
+    return buffer_view(&connection->in).size >= INPUT_MAX && poll(&socket, 1, 0) > 0;
+}
+
 void connection_check_time(struct connection *connection)
 {
     const struct http_parser *parser = &connection->parser;
     uint64_t now_ns = connection->http->server->now_ns, age_ns = now_ns - connection->since_ns;
     if (connection->phase == PHASE_CLOSED) return;
-    if (loop_sending(&connection->stream)) {
+    if (has_left_unheard(connection)) {
+        connection_close(connection);
+    } else if (loop_sending(&connection->stream)) {
         if (connection->stream.send_left != connection->unsent) connection->sent_ns = now_ns;
         connection->unsent = connection->stream.send_left;
         if (now_ns - connection->sent_ns > STALL_SECONDS * SECOND) time_out(connection, NULL);

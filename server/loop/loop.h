@@ -29,6 +29,8 @@ struct loop_stream_ops {
     /* The last callback: peer gone, error, or loop_close_stream() finished. The descriptor is closed, and
      * the owner may free the struct. */
     void (*on_closed)(struct loop_stream *stream);
+    /* One receive at a time: slower for much data, but no more than one piece comes after a pause. */
+    bool paced;
 };
 
 struct loop_stream {
@@ -80,7 +82,8 @@ void loop_unlisten(struct loop *loop, int fd);
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd);
 /* Stops and restarts on_data (back-pressure reaches the peer through TCP). What the kernel has
- * handed over already still comes after a pause, some hundred KiB at most: the owner keeps it. */
+ * handed over already still comes after a pause, up to some MiB unless the stream is `paced`: the
+ * owner keeps it. */
 void loop_pause(struct loop_stream *stream);
 void loop_resume(struct loop_stream *stream);
 /* One send at a time. True: all bytes are out already and on_sent will not come. False: they must

@@ -46,7 +46,6 @@ struct loop_uring {
     struct io_uring ring;
     bool ring_open;
     int listeners; /* epoll set */
-    bool buffers_registered;
     struct io_uring_buf_ring *buffer_ring;
     uint8_t *buffers;
     struct __kernel_timespec tick;
@@ -91,7 +90,11 @@ static void arm_receive(struct loop_uring *self, struct loop_stream *stream, uin
 {
     ASSERT((stream->flags & LOOP_RECEIVING) == 0);
     struct io_uring_sqe *entry = new_entry(self);
-    io_uring_prep_recv_multishot(entry, stream->fd, NULL, 0, 0);
+    if (stream->ops->paced) {
+        io_uring_prep_recv(entry, stream->fd, NULL, BUFFER_SIZE, 0);
+    } else {
+        io_uring_prep_recv_multishot(entry, stream->fd, NULL, 0, 0);
+    }
     entry->ioprio |= (uint16_t)poll_first;
     entry->flags |= IOSQE_BUFFER_SELECT;
     entry->buf_group = GROUP;
@@ -180,7 +183,9 @@ static void on_receive(
         stream->next = self->starved;
         self->starved = stream;
     } else {
-        arm_receive(self, stream, 0);
+        /* a piece that did not fill its buffer has emptied the socket */
+        arm_receive(
+            self, stream, result > 0 && result < BUFFER_SIZE ? IORING_RECVSEND_POLL_FIRST : 0);
     }
 }
 

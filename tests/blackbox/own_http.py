@@ -3,6 +3,7 @@
 whatever becomes of the others."""
 
 import json
+import re
 import threading
 
 from cluster import Cluster
@@ -172,6 +173,24 @@ def test_who_goes_away_gives_its_place_up():
         eventually(lambda: len(queue_of(node)) == 1, 10, "its place is given up")
         check(ask(node, "DELETE", own + "?epoch=%d" % first)[0] == 204)
         check(stayer.result(10)[0] == 200)
+
+
+def test_what_is_sent_behind_a_wait_takes_little_memory_and_hides_no_end():
+    with Node() as node:
+        make_directory(node)
+        ask(node, "POST", "/buckets/jobs/own/a?ttl_ms=60000")
+        wait = b"POST /buckets/jobs/own/a?wait_ms=60000 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        put = b"PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9000000\r\n\r\n"
+        leavers = [node.http_connection() for _ in range(20)]
+        for number, leaver in enumerate(leavers):
+            leaver.connect()
+            leaver.sock.setblocking(False)
+            leaver.sock.send(wait + put + b"x" * (40000 if number == 0 else 4000000))
+        eventually(lambda: len(queue_of(node)) == 20, 10, "they wait")
+        held = int(re.search(rb"client_memory:(\d+)", node.client().must("INFO", "everything"))[1])
+        check(held < 20 * (256 << 10), held)
+        leavers[0].close()
+        eventually(lambda: len(queue_of(node)) == 19, 10, "its place is given up")
 
 
 def test_who_waits_when_the_node_stops_is_told():

@@ -114,7 +114,8 @@ static void on_closed(struct loop_stream *stream)
     cr_assert_eq(connection->closed, 1, "on_closed twice");
 }
 
-static const struct loop_stream_ops stream_ops = {on_data, on_end, on_sent, on_closed};
+static const struct loop_stream_ops stream_ops = {
+    .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
 
 static void on_accept(void *ctx, int fd)
 {
