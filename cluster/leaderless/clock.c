@@ -108,7 +108,8 @@ bool stamps_promise(struct leaderless *leaderless, uint64_t time)
     if (time > clock_bound(leaderless)) return false;
     if (local_note(leaderless, 0, PROMISED, &kept) && kept >= time) return true;
     /* enough for those who ask next */
-    leaderless->promised = time + ((uint64_t)leaderless->forget_after_ms / 2 << 16);
+    uint64_t promise = time + ((uint64_t)leaderless->forget_after_ms / 2 << 16);
+    if (leaderless->promised < promise) leaderless->promised = promise;
     stamps_from(leaderless, leaderless->promised);
     (void)clock_keep(leaderless);
     return false;
@@ -143,9 +144,9 @@ static int64_t ahead_ns(const struct leaderless *leaderless, const struct acquai
 static void return_stamps(struct leaderless *leaderless)
 {
     uint64_t now = stamp_time(clock_ns(leaderless));
-    if (leaderless->stamped <= clock_bound(leaderless) ||
-        leaderless->stamped == leaderless->promised)
-        return;
+    uint64_t bound = clock_bound(leaderless);
+    /* behind a promise that is far ahead the same stamps would be given again and again */
+    if (leaderless->stamped <= bound || leaderless->promised > bound) return;
     leaderless->stamped = now > leaderless->promised ? now : leaderless->promised;
     (void)clock_keep(leaderless);
 }

@@ -216,8 +216,9 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
 /* True: it is over. */
 static bool errand_go_on(struct errand *errand)
 {
-    /* the keeper is bound as those whom it asks: it may come back alone, with a clock that is late */
-    if (errand->aim == AIM_FLOOR && errand->round == 0 && errand->next == 0 &&
+    /* The keeper is bound as those whom it asks: it may come back alone, with a clock that is late. But only after the
+     * first round, in which the others' clocks have agreed with its own. */
+    if (errand->aim == AIM_FLOOR && errand->round == 1 && errand->next == 0 &&
         !stamps_promise(errand->leaderless, errand->floor))
         return ++errand->waited == PROMISE_STEPS;
     while (errand->next < errand->count && errand->running < AT_ONCE) {

@@ -291,6 +291,22 @@ Test(gossip_nodes, the_keeper_writes_above_its_floor_though_its_clock_went_back)
     heal();
 }
 
+/* Its stamps would be ahead until then, and win against what others write later. */
+Test(gossip_nodes, a_keeper_alone_promises_nothing_by_a_clock_that_is_ahead)
+{
+    struct node *keeper = &played.nodes[0];
+    struct leaderless_request deletion = {.change = clear};
+    pass(1000);
+    ask(keeper, &deletion, LEADERLESS_WRITE, "gone");
+    uint64_t bound = clock_bound(keeper->leaderless);
+    alone = keeper;
+    played_crash(keeper);
+    keeper->ahead_ms += INT64_C(3600000);
+    played_start(keeper);
+    pass(FORGOTTEN_MS);
+    cr_assert_leq(keeper->leaderless->promised, bound);
+}
+
 static void configure(struct node_voters voters)
 {
     played_configure(&voters);
