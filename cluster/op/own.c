@@ -98,7 +98,9 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
         }
         use->epoch = (uint64_t)epoch;
     }
-    if (command_has(command, COMMAND_IN_MULTI)) {
+    uint32_t skipped;
+    const struct command *inner = command_inner(command, argc, argv, &skipped);
+    if (inner != NULL && command_has(inner, COMMAND_IN_MULTI) && command_has(inner, COMMAND_KEYS)) {
         *text_out = "WATCH is not needed where only who has the right can change a key";
         return ANSWER_NOT_IN_MODE;
     }

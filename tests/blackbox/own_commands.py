@@ -152,7 +152,7 @@ def test_what_makes_no_sense():
                         ("OWN", "k" * 401), ("OWN", "x{tag}"), ("OWN.CHECK", "a", "one"), ("OWN.CHECK", "a", "0"),
                         ("FENCE", "one", "GET", "a"), ("FENCE", "-1", "GET", "a"), ("FENCE", epoch, "PING"), ("FENCE", epoch, "NOPE"),
                         ("WATCH", "a"), ("KEYS", "*"), ("SCAN", "0"), ("DBSIZE",), ("FLUSHDB",), ("DURAMEN.ONCE", "me", "1", "INCR", "n"),
-                        ("COPY", "{a}", "{a}2", "DB", "0")):
+                        ("FENCE", epoch, "WATCH", "a"), ("COPY", "{a}", "{a}2", "DB", "0")):
             refused(client, "ERR ", *command)
         refused(client, "FENCED ", "FENCE", epoch + 10**9, "SET", "a", "from the future")
         refused(client, "OWNED ", "BUCKET", "DROP", "jobs")
