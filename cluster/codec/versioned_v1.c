@@ -88,7 +88,7 @@ void versioned_v1_put_answer(struct buffer *out, const struct versioned_answer *
     forward_put_text(out, bytes_of_text(code->word));
     forward_put_text(out, found ? (struct bytes){0} : answer->text);
     forward_put_text(out, found ? answer->text : (struct bytes){0});
-    if (result == VERSIONED_UNCHANGED) forward_put_u64(out, answer->size);
+    if (result == VERSIONED_UNCHANGED && answer->size > 0) forward_put_u64(out, answer->size);
 }
 
 struct versioned_answer versioned_v1_get_answer(struct bytes written)

@@ -9,7 +9,7 @@
  *
  *   request  u8 method, u16 bucket, key, u8 conditions given, if-match, if-none-match, u64 ttl-ms, client,
  *            u64 sequence, u64 fence, value
- *   answer   u16 number, u64 version, word, text, value; if it is unchanged, u64 size */
+ *   answer   u16 number, u64 version, word, text, value; if it is unchanged, u64 size, unless that is 0 */
 
 void versioned_v1_put_request(
     struct buffer *out, uint16_t bucket, const struct versioned_request *request);

@@ -201,6 +201,7 @@ static bool execute_v1(struct context *context)
     context->execution->reply = reply;
     context->arguments.argv = NULL;
     struct versioned_answer answer = versioned_get_answer(buffer_view(&written));
+    if (node_level(context->host->node) < LEVEL_GROWTH) answer.size = 0;
     if (done) versioned_v1_put_answer(reply, &answer);
     reply->failed = reply->failed || written.failed;
     buffer_deinit(&written);
@@ -485,6 +486,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     struct context context = {
         .host = host, .execution = execution, .reader = {.rest = execution->body}};
     if (op_own(host) == NULL) return false;
+    context.client.host = host;
     context.client.address = "another node";
     context.client.name = "";
     execution->ticket = 0;

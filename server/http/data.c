@@ -134,6 +134,16 @@ static bool submit_key(struct request *request)
             "only what is in a bucket of the mode directory has a fence");
         return false;
     }
+    enum bucket_mode mode =
+        make ? BUCKET_LEADER : node_bucket_settings(node, request->bucket)->mode;
+    if (request->head->client.size > 0 && mode != BUCKET_LEADER) {
+        request_fail(request, 400, "not_in_mode",
+            mode == BUCKET_DIRECTORY
+                ? "a directory bucket has no versions and no Duramen-Client: who "
+                  "has the right to a key is alone with it"
+                : "exactly once needs a leader: use a bucket of another mode");
+        return false;
+    }
     if (make) key.new_bucket = bytes_of_text(request->bucket_name);
     request->commands.client.bucket = make ? 0 : request->bucket;
     request->commands.client.generation = node_bucket_generation(node);

@@ -181,6 +181,14 @@ Test(versioned, between_nodes_that_may_be_older)
     cr_assert_eq(kind_sent, FORWARD_KEY);
 }
 
+Test(versioned, the_first_release_gets_no_size_behind_an_answer)
+{
+    level = 1;
+    (void)ASK(.method = VERSIONED_PUT, .value = TEXT("value"));
+    struct versioned_answer answer = ASK(.method = VERSIONED_GET, .if_none_match = TEXT("*"));
+    cr_assert(answer.result == VERSIONED_UNCHANGED && answer.size == 0);
+}
+
 Test(versioned, a_connection_does_not_have_them)
 {
     client.dialect = 2;
