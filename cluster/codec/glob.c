@@ -89,16 +89,10 @@ static bool match(struct bytes pattern, struct bytes text, bool fold_case, uint3
     return in_pattern == pattern.size;
 }
 
-bool glob_match_counted(struct bytes pattern, struct bytes text, bool fold_case, uint64_t *work)
+bool glob_match(struct bytes pattern, struct bytes text, bool fold_case, uint64_t *work)
 {
     uint32_t steps = 0;
     bool matched = match(pattern, text, fold_case, &steps);
     *work += steps;
     return matched;
-}
-
-bool glob_match(struct bytes pattern, struct bytes text, bool fold_case)
-{
-    uint32_t steps = 0;
-    return match(pattern, text, fold_case, &steps);
 }

@@ -13,9 +13,7 @@ enum { GLOB_STEPS_MAX = 1 << 18 };
 /* One command spends no more on all its matches; some milliseconds. */
 enum { GLOB_WORK_MAX = 1 << 20 };
 
-/* fold_case: ASCII letters compare equal whatever their case. */
-bool glob_match(struct bytes pattern, struct bytes text, bool fold_case);
-/* The same; adds the comparisons it took to *work. */
-bool glob_match_counted(struct bytes pattern, struct bytes text, bool fold_case, uint64_t *work);
+/* fold_case: ASCII letters compare equal whatever their case. Adds the comparisons it took to *work. */
+bool glob_match(struct bytes pattern, struct bytes text, bool fold_case, uint64_t *work);
 
 #endif

@@ -33,8 +33,7 @@ static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
 {
     enum { LOOK_BYTES = 16 << 10, VALUE_BYTES = 256 };
     struct keys_walk *walk = ctx;
-    if (walk->strings &&
-        (walk->all || glob_match_counted(walk->pattern, key, false, &walk->work))) {
+    if (walk->strings && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
         answer_bytes(&walk->call->answer, key);
         walk->matched++;
     }

@@ -19,7 +19,6 @@ enum {
     ENVELOPE_GREETING_SIZE = 16, /* body of hello and welcome, at least: the sender's store id */
     ENVELOPE_FRAME_HEADER_SIZE = 8,
     ENVELOPE_BODY_MAX = NET_FRAME_MAX + ENVELOPE_FRAME_HEADER_SIZE,
-    ENVELOPE_PACKET_MAX = ENVELOPE_SIZE + ENVELOPE_BODY_MAX + ENVELOPE_TAG_SIZE,
 };
 
 enum envelope_kind {

@@ -57,7 +57,7 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
     walk->visited++;
     bool fits = !walk->typed || value->flags == walk->type;
     bool all = walk->pattern.size == 1 && walk->pattern.at[0] == '*';
-    if (fits && (all || glob_match_counted(walk->pattern, key, false, &walk->work))) {
+    if (fits && (all || glob_match(walk->pattern, key, false, &walk->work))) {
         forward_put_text(walk->reply, key);
         walk->count++;
     }

@@ -233,7 +233,7 @@ static void run_command_list(struct call *call)
         bool wanted = !by_module; /* there are no modules */
         if (by_category) wanted = in_category(&table[i], call->argv[4]);
         if (by_pattern)
-            wanted = glob_match_counted(call->argv[4], bytes_of_text(table[i].name), true, &work);
+            wanted = glob_match(call->argv[4], bytes_of_text(table[i].name), true, &work);
         if (work > GLOB_WORK_MAX) {
             answer_back(&call->answer, mark);
             resp_error(call->answer.out, "ERR the pattern takes too long to match");

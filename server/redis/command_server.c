@@ -116,7 +116,7 @@ static void run_config_get(struct call *call)
             }
             if (argument_is(call->argv[k], parameters[i].name)) {
                 names[i] = call->argv[k];
-            } else if (glob_match_counted(call->argv[k], name, true, &work)) {
+            } else if (glob_match(call->argv[k], name, true, &work)) {
                 names[i] = name;
             }
         }

@@ -3,9 +3,15 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+static bool matches_bytes(struct bytes pattern, struct bytes text, bool fold_case)
+{
+    uint64_t work = 0;
+    return glob_match(pattern, text, fold_case, &work);
+}
+
 static bool match(const char *pattern, const char *text)
 {
-    return glob_match(bytes_of_text(pattern), bytes_of_text(text), false);
+    return matches_bytes(bytes_of_text(pattern), bytes_of_text(text), false);
 }
 
 Test(glob, literals_match_themselves_only)
@@ -75,15 +81,15 @@ Test(glob, a_backslash_makes_the_next_byte_literal)
 
 Test(glob, case_is_folded_only_on_request)
 {
-    cr_assert(glob_match(bytes_of_text("MaxMem*"), bytes_of_text("maxmemory"), true));
-    cr_assert(glob_match(bytes_of_text("[A-C]x"), bytes_of_text("bX"), true));
-    cr_assert_not(glob_match(bytes_of_text("MaxMem*"), bytes_of_text("maxmemory"), false));
+    cr_assert(matches_bytes(bytes_of_text("MaxMem*"), bytes_of_text("maxmemory"), true));
+    cr_assert(matches_bytes(bytes_of_text("[A-C]x"), bytes_of_text("bX"), true));
+    cr_assert_not(matches_bytes(bytes_of_text("MaxMem*"), bytes_of_text("maxmemory"), false));
 }
 
 Test(glob, bytes_of_any_value_are_matched)
 {
-    cr_assert(glob_match(bytes_of("a\0*", 3), bytes_of("a\0\xff\n", 4), false));
-    cr_assert_not(glob_match(bytes_of("a\0b", 3), bytes_of("a", 1), false));
+    cr_assert(matches_bytes(bytes_of("a\0*", 3), bytes_of("a\0\xff\n", 4), false));
+    cr_assert_not(matches_bytes(bytes_of("a\0b", 3), bytes_of("a", 1), false));
 }
 
 /* A recursive matcher takes longer than the age of the universe for this. */
@@ -110,7 +116,7 @@ Test(glob, work_is_capped_whatever_the_pattern, .timeout = 60)
     memset(text, 'a', SIZE);
     pattern[0] = '*';
     pattern[SIZE / 2] = 'b';
-    cr_assert_not(glob_match(bytes_of(pattern, SIZE), bytes_of(text, SIZE), false));
+    cr_assert_not(matches_bytes(bytes_of(pattern, SIZE), bytes_of(text, SIZE), false));
     free(pattern);
     free(text);
 }
@@ -123,9 +129,9 @@ Test(glob, work_within_a_class_is_capped)
     pattern[0] = '[';
     pattern[SIZE - 2] = 'b';
     pattern[SIZE - 1] = ']';
-    cr_assert_not(glob_match(bytes_of(pattern, SIZE), bytes_of_text("b"), false));
+    cr_assert_not(matches_bytes(bytes_of(pattern, SIZE), bytes_of_text("b"), false));
     pattern[1] = '^';
-    cr_assert_not(glob_match(bytes_of(pattern, SIZE), bytes_of_text("c"), false));
+    cr_assert_not(matches_bytes(bytes_of(pattern, SIZE), bytes_of_text("c"), false));
     free(pattern);
 }
 

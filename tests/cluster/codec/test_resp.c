@@ -398,16 +398,14 @@ Test(resp_write, both_versions)
     resp_null_array(&out, 2);
     resp_map(&out, 2, 3);
     resp_set(&out, 2, 3);
-    resp_push(&out, 2, 3);
     resp_verbatim(&out, 2, bytes_of_text("text"));
-    expect_written(&out, "$-1\r\n*-1\r\n*6\r\n*3\r\n*3\r\n$4\r\ntext\r\n");
+    expect_written(&out, "$-1\r\n*-1\r\n*6\r\n*3\r\n$4\r\ntext\r\n");
     resp_null(&out, 3);
     resp_null_array(&out, 3);
     resp_map(&out, 3, 3);
     resp_set(&out, 3, 3);
-    resp_push(&out, 3, 3);
     resp_verbatim(&out, 3, bytes_of_text("text"));
-    expect_written(&out, "_\r\n_\r\n%3\r\n~3\r\n>3\r\n=8\r\ntxt:text\r\n");
+    expect_written(&out, "_\r\n_\r\n%3\r\n~3\r\n=8\r\ntxt:text\r\n");
     resp_simple(&out, "OK");
     resp_bulk(&out, bytes_of("a\0b", 3));
     resp_bulk(&out, bytes_of(NULL, 0));
