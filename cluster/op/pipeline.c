@@ -48,6 +48,7 @@ struct lane {
     struct node_request request;
     struct pipeline *pipeline;
     struct lane *next;
+    struct list_link idle; /* linked at least while it has pieces, and no request under way */
     uint16_t range;
     bool active; /* the request is under way, with `sent` pieces */
     bool batch; /* it is a FORWARD_BATCH */
@@ -62,7 +63,8 @@ struct lane {
 struct pipeline {
     struct waiter waiter;
     RING(struct piece) pieces; /* in the order of the commands */
-    struct lane *lanes, **lanes_end;
+    struct lane *lanes;
+    struct list idle;
     size_t argument_bytes, reply_bytes;
     size_t lane_bytes; /* memory of the lanes */
     uint32_t defining; /* pieces that define, and are not answered */
@@ -117,7 +119,6 @@ static struct pipeline *pipeline_of(struct op_client *client)
     size_t lanes = (node_ranges(client->host->node) + 1) * sizeof(struct lane *);
     pipeline = waiter_new(&waits, sizeof *pipeline + lanes, client->host, client);
     if (pipeline == NULL) return NULL;
-    pipeline->lanes_end = &pipeline->lanes;
     pipeline->lane_bytes = lanes;
     return pipeline;
 }
@@ -129,9 +130,8 @@ static struct lane *lane_of(struct pipeline *pipeline, uint16_t range)
     if (*at != NULL) return *at;
     *at = calloc(1, sizeof **at);
     if (*at == NULL) return NULL;
-    **at = (struct lane){.pipeline = pipeline, .range = range};
-    *pipeline->lanes_end = *at;
-    pipeline->lanes_end = &(*at)->next;
+    **at = (struct lane){.pipeline = pipeline, .next = pipeline->lanes, .range = range};
+    pipeline->lanes = *at;
     pipeline->lane_bytes += sizeof **at;
     return *at;
 }
@@ -165,6 +165,7 @@ static bool add_piece(
         .defines = defines(call)};
     pipeline->defining += piece->defines;
     if (lane->waiting++ == 0) lane->oldest = pipeline->dropped + pipeline->pieces.count - 1;
+    if (!lane->active && !list_is_linked(&lane->idle)) list_append(&pipeline->idle, &lane->idle);
     pipeline->argument_bytes += piece->size;
     pipeline->lane_bytes += lane->items.capacity - capacity; /* it never shrinks here */
     return !lane->items.failed;
@@ -472,6 +473,7 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     if (!request->read_only) op_client_writes(pipeline->waiter.client);
     ASSERT(lane->active && lane->sent > 0 && lane->sent <= lane->waiting);
     lane->active = false;
+    list_append(&pipeline->idle, &lane->idle);
     if (outcome == NODE_REPLIED) {
         take_reply(lane, reply);
     } else {
@@ -629,12 +631,9 @@ static void send_waiting(struct pipeline *pipeline)
 {
     /* who does not take its replies gets no more of them */
     if (pipeline->pieces.count == 0 || client_is_crowded(pipeline->waiter.client)) return;
-    /* of a single command the lane is known: most clients send one at a time */
-    struct lane *only = pipeline->pieces.count == 1 ? RING_FIRST(&pipeline->pieces)->lane : NULL;
-    if (only != NULL && !only->active && only->waiting > 0) send_lane(only);
-    if (only != NULL) return;
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (!lane->active && lane->waiting > 0) send_lane(lane);
+    LIST_EACH (&pipeline->idle, struct lane, idle, lane) {
+        if (lane->waiting > 0) send_lane(lane);
+        if (lane->active || lane->waiting == 0) list_remove(&lane->idle);
     }
 }
 
