@@ -23,7 +23,7 @@ plain_test(test_starts SOURCES test_starts.c node_world.c net/counters.c net/nng
 unit_test(test_map USES cluster_map SUITES map)
 unit_test(test_swim USES cluster_swim SUITES swim)
 unit_test(test_ring_routing SOURCES test_ring_routing.c driver_world.c USES cluster_node sim_world SUITES ring_routing)
-unit_test(test_chord USES sim_chord cluster_map SUITES chord chord_world)
+unit_test(test_chord USES sim_chord cluster_map SUITES chord chord_world LABELS search)
 unit_test(test_directory_core USES cluster_directory SUITES directory_core)
 unit_test(test_own_record USES cluster_own SUITES own_record)
 unit_test(test_swim_world USES cluster_swim SUITES swim_world)
