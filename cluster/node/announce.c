@@ -227,8 +227,12 @@ static void end_copy(
     uint64_t known = member != NULL ? member->incarnation : 0;
     if (peer != NULL && peer->started > known) known = peer->started;
     bool old_story = told->starts.count < known;
+    /* a program that does not fit says nothing of the next process on its folder */
+    char unfit[MEMBERS_DETAIL_MAX];
+    bool fits = members_understand(&node->membership.table, &told->program, unfit);
+    uint64_t boot = fits ? 0 : told->starts.boots[0];
     if (!old_story)
-        refuse_restart(node, number, 0, member != NULL ? member->peer : told->peer, why);
+        refuse_restart(node, number, boot, member != NULL ? member->peer : told->peer, why);
 }
 
 static void on_hearsay(struct node *node, uint32_t number, const struct join_question *question)

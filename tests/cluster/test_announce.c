@@ -1,0 +1,166 @@
+#include <criterion/criterion.h>
+
+#include "cluster/node/join.h"
+#include "tests/cluster/driver_world.h"
+
+/* What one driver does when a member tells of a start, or another tells of it. */
+
+TestSuite(announce, .fini = end, .timeout = 600);
+
+static void question_from(uint16_t number, uint16_t type, const struct join_question *question)
+{
+    uint8_t body[JOIN_MESSAGE_MAX];
+    struct join_question whole = *question;
+    whole.program = release_own;
+    size_t size = join_question_encode(body, &whole);
+    deliver_to(number, number, type, bytes_of(body, size), bytes_of(NULL, 0));
+    settle();
+}
+
+Test(announce, a_start_that_no_leader_has_noted_is_noted_by_the_next)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = {
+        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"};
+    question_from(0, WIRE_JOIN, &question);
+    const struct member *member = members_by_number(&world.node->membership.table, 2);
+    cr_assert_neq(member, NULL);
+    question.starts.count = 5;
+    world.node->handing_over = true; /* nobody leads the table */
+    question_from(2, WIRE_ANNOUNCE, &question);
+    cr_assert_lt(member->incarnation, 5);
+    world.node->handing_over = false;
+    run(2000);
+    cr_assert_eq(member->incarnation, 5, "an older copy of its folder could pass for the newest");
+}
+
+/* asks to join, in its first start */
+static struct join_question second_node(void)
+{
+    return (struct join_question){.store_id = "second",
+        .starts = {.count = 1, .boots = {10}},
+        .name = "n2",
+        .peer = "10.0.0.2:1"};
+}
+
+static bool copy_is_taken(void)
+{
+    struct members_decision decision;
+    struct members_identity copy = {.name = "n2",
+        .store_id = "second",
+        .starts = {.count = 4, .boots = {43, 42, 41, 10}},
+        .program = release_own};
+    return starts_take(world.node, 2, &copy, &decision);
+}
+
+Test(announce, a_start_that_was_confirmed_is_known_after_a_restart)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = second_node();
+    question_from(0, WIRE_JOIN, &question);
+    world.node->handing_over = true; /* nobody leads the table, which would have it, too */
+    question.starts = (struct start_history){.count = 2, .boots = {20, 10}};
+    question_from(2, WIRE_ANNOUNCE, &question);
+    cr_assert_not(copy_is_taken());
+    restart();
+    cr_assert_not(copy_is_taken(), "what was promised to the start before is forgotten");
+}
+
+static void third_tells_of_second(const struct join_question *question)
+{
+    uint8_t body[JOIN_MESSAGE_MAX];
+    size_t size = join_question_encode(body, question);
+    deliver_to(2, 3, WIRE_ANNOUNCE, bytes_of(body, size), bytes_of(NULL, 0));
+}
+
+Test(announce, a_copy_that_some_took_for_the_newest_is_ended_when_the_newest_is_told)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = second_node();
+    question_from(0, WIRE_JOIN, &question);
+    question.starts = (struct start_history){.count = 2, .boots = {21, 10}};
+    question_from(2, WIRE_ANNOUNCE, &question);
+    buffer_reset(&world.sent[0], 0);
+    /* peer 3 knows two starts that the copy has never seen */
+    question.starts = (struct start_history){.count = 3, .boots = {30, 20, 10}};
+    question.program = release_own;
+    third_tells_of_second(&question);
+    struct bytes rest = buffer_view(&world.sent[0]);
+    struct message message;
+    cr_assert_eq(message_next(&rest, &message), OK, "it is left alone, and waits for ever");
+    cr_assert_eq(load_u64(message.body.at), 0, "the refusal is not for whoever runs there");
+    cr_assert_eq(message.type, WIRE_ANNOUNCE);
+    cr_assert_eq(message.flags, 1);
+}
+
+Test(announce, nobody_is_ended_by_word_of_an_earlier_start)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = second_node();
+    question_from(0, WIRE_JOIN, &question);
+    struct join_question now = question;
+    now.starts = (struct start_history){.count = 2, .boots = {20, 10}};
+    question_from(2, WIRE_ANNOUNCE, &now);
+    run(100);
+    buffer_reset(&world.sent[0], 0);
+    /* what peer 3 was told long ago arrives only now */
+    third_tells_of_second(&question);
+    cr_assert_eq(buffer_view(&world.sent[0]).size, 0, "a healthy member is told to end");
+}
+
+Test(announce, word_of_a_program_that_is_refused_ends_no_later_one)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = second_node();
+    question_from(0, WIRE_JOIN, &question);
+    buffer_reset(&world.sent[0], 0);
+    question.program = (struct release){.lowest = 1, .highest = 1, .version = "0.2.0"};
+    third_tells_of_second(&question);
+    struct bytes rest = buffer_view(&world.sent[0]);
+    struct message message;
+    cr_assert_eq(message_next(&rest, &message), OK);
+    cr_assert_eq(load_u64(message.body.at), 10, "the refusal is for whoever runs there");
+}
+
+Test(announce, a_member_whose_connection_broke_gets_no_vote)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = {
+        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"};
+    question_from(0, WIRE_JOIN, &question);
+    question_from(2, WIRE_ANNOUNCE, &question);
+    world.node->membership.reconcile_ns = 0;
+    run(5000);
+    cr_assert(raft_config_is_learner(&group()->raft.config, 2));
+    peer_of(world.node, 2)->up = true;
+    run(5000);
+    cr_assert(raft_config_is_voter(&group()->raft.config, 2));
+}
+
+Test(announce, a_leader_is_named_to_clients_only_while_it_can_be_reached)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    struct join_question question = {
+        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1", .resp = "10.0.0.2:2"};
+    question_from(0, WIRE_JOIN, &question);
+    question_from(2, WIRE_ANNOUNCE, &question);
+    settle();
+    peer_of(world.node, 2)->up = true;
+    cr_assert_eq(node_leader_elsewhere(world.node, 1), 0, "this node leads it");
+    say(2, (struct raft_message){.type = RAFT_HEARTBEAT, .term = group()->raft.term + 1});
+    cr_assert_eq(node_range_leader(world.node, 1), 2);
+    cr_assert_eq(node_leader_elsewhere(world.node, 1), 2);
+    const char *resp, *peer;
+    cr_assert(node_member_addresses(world.node, 2, &resp, &peer));
+    cr_assert_str_eq(resp, "10.0.0.2:2");
+    cr_assert_not(node_member_addresses(world.node, 9, &resp, &peer));
+    peer_of(world.node, 2)->up = false;
+    cr_assert_eq(node_leader_elsewhere(world.node, 1), 0, "its process may be gone");
+}
