@@ -404,10 +404,10 @@ void connection_check_time(struct connection *connection)
 {
     const struct http_parser *parser = &connection->parser;
     uint64_t now_ns = connection->http->server->now_ns, age_ns = now_ns - connection->since_ns;
-    if (connection->phase == PHASE_CLOSED) return;
-    if (has_left_unheard(connection)) {
+    if (connection->phase != PHASE_CLOSED && has_left_unheard(connection))
         connection_close(connection);
-    } else if (loop_sending(&connection->stream)) {
+    if (connection->phase == PHASE_CLOSED) return;
+    if (loop_sending(&connection->stream)) {
         if (connection->stream.send_left != connection->unsent) connection->sent_ns = now_ns;
         connection->unsent = connection->stream.send_left;
         if (now_ns - connection->sent_ns > STALL_SECONDS * SECOND) time_out(connection, NULL);
