@@ -153,16 +153,22 @@ def test_buckets_without_leaders_refuse_and_delete():
                 client.must("BUCKET", "CREATE", mode, "MODE", mode)
             for mode in ("quorum", "gossip"):
                 client.must("SELECT", mode)
+                eventually(lambda: client.cmd("SET", "k0", value) == "OK", 20, "room for a first key")
                 refused = 0
-                for i in range(2000):
+                for i in range(1, 2000):
                     reply = client.cmd("SET", "k%d" % i, value)
                     check(reply == "OK" or reply.word == "OOM", mode, reply)
                     refused = 0 if reply == "OK" else refused + 1
-                    if refused == 20:
+                    if refused < 20:
+                        continue
+                    # the room of what was deleted before may come back just now
+                    status = node.http("PUT", "/buckets/%s/kv/large%d" % (mode, i), value * 24)[0]
+                    check(status in (201, 507), mode, status)
+                    if status == 507:
                         break
-                check(refused == 20, "the disk did not fill")
-                check(node.http("PUT", "/buckets/%s/kv/large" % mode, value * 24)[0] == 507, mode)
-                check(client.cmd("DEL", "k0") == 1, "a key can be deleted", mode)
+                check(refused >= 20 and status == 507, "the disk did not fill")
+                reply = client.cmd("DEL", "k0")
+                check(reply == 1, "a key can be deleted", mode, reply)
                 check(client.cmd("FLUSHDB") == "OK", mode)
                 eventually(lambda: client.cmd("SET", "again", value) == "OK", 20, "writes after keys were deleted")
     finally:

@@ -934,8 +934,8 @@ Test(routing, a_part_without_an_answer_is_not_taken_for_a_good_one)
         answer_with(nothing, sizeof nothing - 1);
     cr_assert(bytes_have_prefix(bytes_of_text(heard(fd)), bytes_of_text("-UNKNOWN ")));
     say(fd, "EXISTS a b c d e\r\n");
-    answer_with(much, sizeof much - 1);
-    answer_all();
+    while (fixture->node->request_count > 0)
+        answer_with(much, sizeof much - 1);
     cr_assert(bytes_have_prefix(bytes_of_text(heard(fd)), bytes_of_text("-ERR ")));
     close(fd);
 }
