@@ -25,7 +25,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     enum err err =
         config_read(config, "fuzz.conf", bytes_of(data, size), count_complaint, &complaints);
     ASSERT(err == OK || err == ERR_INVALID);
-    ASSERT((err == OK) == (complaints == 0));
+    /* of a file that is taken only one thing is said: how its password was read */
+    ASSERT(err == OK ? complaints <= 1 : complaints > 0);
     /* every text that was taken is one the same check takes again, unchanged */
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         const struct config_value *value = &config->values[i];
