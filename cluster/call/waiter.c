@@ -150,6 +150,7 @@ bool client_waits_long(const struct op_client *client)
     return false;
 }
 
+/* NOLINTBEGIN(clang-analyzer-unix.Malloc): it does not see that a waiter leaves its lists before it is freed */
 void client_end_waiters(struct op_client *client)
 {
     client->closing = true;
@@ -167,3 +168,4 @@ void waiters_close(struct op_host *host)
     }
     ASSERT(host->sleepers.count == 0);
 }
+/* NOLINTEND(clang-analyzer-unix.Malloc) */
