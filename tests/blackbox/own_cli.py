@@ -137,14 +137,14 @@ def test_nothing_runs_on_without_the_right():
         make_directory(node)
         ways = [(number, "") for number in (
             signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGALRM, signal.SIGKILL, signal.SIGSTOP)]
-        # a shell that traps the signal comes out of its wait, and ends as if by itself
-        for number, trap in ways + [(signal.SIGUSR1, "trap : USR1; ")]:
+        # a shell that traps the signal ends as if by itself, also if it has not come to its wait yet
+        for number, trap in ways + [(signal.SIGUSR1, "trap 'exit 0' USR1; ")]:
             process = own(node, "sh", "-c", trap + WORKER, flags=("--ttl", "3s"))
             worker = has_begun(process)
             process.send_signal(number)
             other = node.client()
             other.must("SELECT", "jobs")
-            check(other.must("OWN", "a", "WAIT", 60000) is not None)
+            check(other.must("OWN", "a", "WAIT", 60000) is not None, "the right is kept", number, trap)
             check(not lives(worker), "another has the right, and the worker runs", number)
             other.must("OWN.RELEASE", "a")
             process.kill()
