@@ -9,6 +9,13 @@ struct bytes effect_stored_key(uint8_t *at, uint16_t bucket, struct bytes key)
     return bytes_of(at, key.size + 2);
 }
 
+const char *type_name(uint8_t flags)
+{
+    static const char *const names[TYPE_COUNT] = {
+        "string", "set", "record", "hash", "list", "zset"};
+    return value_type(flags) < TYPE_COUNT ? names[value_type(flags)] : "unknown";
+}
+
 size_t effect_size(size_t key_size, size_t value_size)
 {
     return round_up(EFFECT_HEADER + key_size + value_size, 8);

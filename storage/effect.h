@@ -31,7 +31,7 @@ struct bytes effect_stored_key(uint8_t *at, uint16_t bucket, struct bytes key);
 
 struct effect {
     uint8_t kind;
-    uint8_t flags; /* data type of the value, TYPE_STRING so far */
+    uint8_t flags; /* of the value */
     uint16_t range;
     uint16_t bucket;
     int64_t expires_ms; /* 0: never */
@@ -39,8 +39,24 @@ struct effect {
     struct bytes value;
 };
 
-/* TYPE_RECORD: only in backups; a replica's record of a key without a leader. */
-enum { TYPE_STRING = 0, TYPE_SET = 1, TYPE_RECORD = 2 };
+/* The flags of a value. TYPE_RECORD: only in backups; a replica's record of a key without a leader.
+ * VALUE_LARGE: it is a header, and further keys have the elements (cluster/collection). It and they begin with its id,
+ * and that with its hash slot, big-endian. */
+enum { TYPE_STRING, TYPE_SET, TYPE_RECORD, TYPE_HASH, TYPE_LIST, TYPE_ZSET, TYPE_COUNT };
+enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18 };
+
+static inline uint8_t value_type(uint8_t flags)
+{
+    return flags & (VALUE_LARGE - 1);
+}
+
+static inline bool type_is_collection(uint8_t type)
+{
+    return type == TYPE_SET || (type >= TYPE_HASH && type <= TYPE_ZSET);
+}
+
+/* The word for the type of a value with these flags, as Redis has it. */
+const char *type_name(uint8_t flags);
 
 /* Encoded size, padding included. */
 size_t effect_size(size_t key_size, size_t value_size);

@@ -22,8 +22,9 @@ COLUMNS_MAX = 120
 STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
-                       "cluster/node "
-CALL = STORE + "cluster/codec cluster/node/node.h cluster/own/own.h cluster/leaderless/leaderless.h "
+                       "cluster/collection/collection.h cluster/node "
+CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/own/own.h " \
+               "cluster/leaderless/leaderless.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
@@ -37,6 +38,7 @@ FOLDERS = {
     "cluster/ring": "",
     "cluster/net": "",
     "cluster/jobs": "",
+    "cluster/collection": "storage/effect.h storage/memtable.h",
     "cluster/directory": "",
     "cluster/gossip": "",
     "cluster/quorum": "cluster/gossip/record.h",

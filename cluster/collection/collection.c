@@ -1,0 +1,555 @@
+#include <math.h>
+
+#include "base/check.h"
+#include "cluster/collection/internal.h"
+
+/* The four types, of up to two trees:
+ *
+ *               BY_MEMBER                    BY_RANK
+ *   set         members
+ *   hash        fields, values, expiries     the fields that expire, by expiry
+ *   sorted set  members and scores           the same, by score
+ *   list                                     values, with no keys
+ *
+ * A small collection is a single leaf, of the tree that walks take: BY_RANK for lists and sorted sets, else BY_MEMBER,
+ * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
+ * it over the limits, and stays so until it is empty.
+ *
+ * A large value: id | varint last part | for each tree varint root, count, and the two shifts in zigzag. */
+
+enum {
+    /* Each change of a small collection writes all of it. Those that are changed element by element become large when
+     * a leaf would be split; hashes and sets, mostly read and written as a whole, when they would leave a page of the
+     * bottom store half empty. */
+    SMALL_COUNT = 128,
+    SMALL_BYTES = 1500,
+    SMALL_RANKED_BYTES = LEAF_BYTES,
+    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX,
+};
+
+struct collection {
+    uint8_t type;
+    bool changed;
+    struct parts parts;
+    struct tree trees[TREES];
+    struct tree *walked;
+    uint32_t walk_flags;
+};
+
+static struct work *work_of(const struct collection *collection)
+{
+    return collection->parts.work;
+}
+
+static bool is_ranked(const struct collection *collection)
+{
+    return collection->type == TYPE_LIST || collection->type == TYPE_ZSET;
+}
+
+static struct tree *main_tree(struct collection *collection)
+{
+    return &collection->trees[is_ranked(collection) ? BY_RANK : BY_MEMBER];
+}
+
+static bool has_expired(const struct collection *collection, const struct item *item)
+{
+    struct work *work = work_of(collection);
+    if (collection->type != TYPE_HASH || !item->numbered || item->number > (double)work->now_ms)
+        return false;
+    work->saw_expired = true;
+    return true;
+}
+
+/* ---- opening and saving ---- */
+
+static uint64_t zigzag(int64_t number)
+{
+    return number < 0 ? ~((uint64_t)number << 1) : (uint64_t)number << 1;
+}
+
+static bool take_shift(struct bytes *rest, int64_t *shift_out)
+{
+    uint64_t number;
+    if (!varint_take(rest, &number) || number > UINT32_MAX) return false;
+    *shift_out = (number & 1) != 0 ? -(int64_t)(number >> 1) - 1 : (int64_t)(number >> 1);
+    return true;
+}
+
+bool header_decode(struct bytes header, struct parts *parts, struct tree trees[TREES])
+{
+    if (header.size < VALUE_ID_SIZE) return false;
+    parts->large = true;
+    memcpy(parts->id, header.at, VALUE_ID_SIZE);
+    struct bytes rest = bytes_skip(header, VALUE_ID_SIZE);
+    bool sound = varint_take(&rest, &parts->last);
+    for (struct tree *tree = trees; tree < trees + TREES && sound; tree++) {
+        sound = varint_take(&rest, &tree->root_part) && varint_take(&rest, &tree->count) &&
+            take_shift(&rest, &tree->shifts[FRONT]) && take_shift(&rest, &tree->shifts[BACK]) &&
+            (tree->root_part == 0) == (tree->count == 0) && tree->count <= INT64_MAX;
+    }
+    return sound && rest.size == 0;
+}
+
+static size_t header_encode(const struct collection *collection, uint8_t at[HEADER_MAX])
+{
+    memcpy(at, collection->parts.id, VALUE_ID_SIZE);
+    size_t size = VALUE_ID_SIZE + varint_put(at + VALUE_ID_SIZE, collection->parts.last);
+    for (const struct tree *tree = collection->trees; tree < collection->trees + TREES; tree++) {
+        size += varint_put(at + size, tree->root_part);
+        size += varint_put(at + size, tree->count);
+        size += varint_put(at + size, zigzag(tree->shifts[FRONT]));
+        size += varint_put(at + size, zigzag(tree->shifts[BACK]));
+    }
+    return size;
+}
+
+static void make_empty(
+    struct collection *collection, struct work *work, struct collection_store *store)
+{
+    collection->parts = (struct parts){.work = work, .store = store};
+    collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts};
+    collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
+    collection->walked = NULL;
+}
+
+struct collection *collection_open(
+    struct work *work, struct collection_store *store, const struct value *value)
+{
+    struct collection *collection = work_take(work, sizeof *collection);
+    if (collection == NULL || !work_spend(work, STEPS_TO_OPEN)) return NULL;
+    collection->type = value_type(value->flags);
+    collection->changed = false;
+    make_empty(collection, work, store);
+    bool sound = type_is_collection(collection->type);
+    if (sound && (value->flags & VALUE_LARGE) != 0) {
+        sound = header_decode(value->bytes, &collection->parts, collection->trees);
+    } else if (sound && value->bytes.size > 0) {
+        struct tree *tree = main_tree(collection);
+        tree->root = page_decode(work, value->bytes);
+        sound = tree->root != NULL && tree->root->height == 0;
+        if (sound) tree->count = tree->root->count;
+    }
+    if (sound) return collection;
+    work_fail(work, ERR_CORRUPT);
+    return NULL;
+}
+
+bool collection_save(struct collection *collection, struct value *value_out)
+{
+    struct work *work = work_of(collection);
+    const struct page *leaf = main_tree(collection)->root;
+    /* nothing is written of an empty one: the value that goes is swept as it was stored */
+    if (collection_count(collection) == 0) return false;
+    bool large = collection->parts.large;
+    size_t size = large ? HEADER_MAX : page_size(leaf);
+    uint8_t *at = work_take(work, size);
+    if (at == NULL) return false;
+    if (large) {
+        tree_write(&collection->trees[BY_MEMBER]);
+        tree_write(&collection->trees[BY_RANK]);
+        parts_write_changes(&collection->parts);
+        size = header_encode(collection, at);
+    } else {
+        page_encode(leaf, at);
+    }
+    value_out->bytes = bytes_of(at, size);
+    value_out->flags = (uint8_t)(collection->type | (large ? VALUE_LARGE : 0));
+    return work->err == OK;
+}
+
+void collection_clear(struct collection *collection)
+{
+    collection->changed = collection->changed || main_tree(collection)->count > 0;
+    make_empty(collection, work_of(collection), collection->parts.store);
+}
+
+uint8_t collection_type(const struct collection *collection)
+{
+    return collection->type;
+}
+
+bool collection_is_small(const struct collection *collection)
+{
+    return !collection->parts.large;
+}
+
+bool collection_is_changed(const struct collection *collection)
+{
+    return collection->changed;
+}
+
+static uint64_t count_expired(struct collection *collection)
+{
+    const struct page *leaf = collection->trees[BY_MEMBER].root;
+    uint64_t count = 0;
+    if (collection->parts.large) {
+        count = collection_rank_of_score(collection, (double)work_of(collection)->now_ms, true);
+        if (count > 0) work_of(collection)->saw_expired = true;
+        return count;
+    }
+    for (uint32_t i = 0; leaf != NULL && i < leaf->count; i++)
+        count += has_expired(collection, &leaf->items[i]);
+    return count;
+}
+
+uint64_t collection_count(struct collection *collection)
+{
+    uint64_t count = main_tree(collection)->count;
+    uint64_t expired = collection->type == TYPE_HASH ? count_expired(collection) : 0;
+    if (expired > count) work_fail(work_of(collection), ERR_CORRUPT);
+    return work_of(collection)->err == OK ? count - expired : 0;
+}
+
+/* ---- walking ---- */
+
+static bool element_of(
+    struct collection *collection, struct item *item, uint32_t flags, struct element *element_out)
+{
+    bool values = (flags & WALK_NO_VALUES) == 0;
+    if (!item->whole && !parts_read_member(&collection->parts, item)) return false;
+    if (values && item->value_part != 0 && !parts_read_value(&collection->parts, item))
+        return false;
+    bool expires = collection->type == TYPE_HASH && item->number > 0 && item->number < 0x1p63;
+    *element_out = (struct element){
+        .member = item->member,
+        .value = values ? item->value : bytes_of("", 0),
+        .score = collection->type == TYPE_ZSET ? item->number : 0,
+        .expires_ms = expires ? (int64_t)item->number : 0,
+    };
+    return true;
+}
+
+void collection_walk(struct collection *collection, uint64_t position, uint32_t flags)
+{
+    struct tree *tree = main_tree(collection);
+    bool back = (flags & WALK_BACK) != 0;
+    ASSERT(is_ranked(collection) || (position == 0 && !back));
+    collection->walked = position < tree->count ? tree : NULL;
+    collection->walk_flags = flags;
+    if (collection->walked != NULL) tree_seek_position(tree, position + back);
+}
+
+void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags)
+{
+    ASSERT(collection->type != TYPE_LIST && (flags & WALK_BACK) == 0);
+    if (!collection->parts.large) {
+        collection_walk(collection, 0, flags);
+        return;
+    }
+    collection->walked = &collection->trees[BY_MEMBER];
+    collection->walk_flags = flags;
+    (void)tree_seek(collection->walked, 0, from);
+}
+
+bool collection_next(struct collection *collection, struct element *element_out)
+{
+    struct tree *tree = collection->walked;
+    while (tree != NULL && work_spend(work_of(collection), 1)) {
+        struct item *item =
+            (collection->walk_flags & WALK_BACK) != 0 ? tree_previous(tree) : tree_next(tree);
+        if (item == NULL) return false;
+        if (!has_expired(collection, item))
+            return element_of(collection, item, collection->walk_flags, element_out);
+    }
+    return false;
+}
+
+bool collection_random(struct collection *collection, struct element *element_out)
+{
+    struct tree *tree = main_tree(collection);
+    struct item *item = NULL;
+    if (collection_count(collection) == 0) return false;
+    do {
+        tree_seek_random(tree);
+        item = tree_next(tree);
+    } while (item != NULL && has_expired(collection, item));
+    return item != NULL && element_of(collection, item, 0, element_out);
+}
+
+/* ---- finding members ---- */
+
+/* The tree in which members are found. */
+static struct tree *member_tree(struct collection *collection)
+{
+    return collection->parts.large ? &collection->trees[BY_MEMBER] : main_tree(collection);
+}
+
+/* Sets the cursor of member_tree() to the member, or to where it would be added; NULL: it is not there. */
+static struct item *seek_member(struct collection *collection, struct bytes member)
+{
+    ASSERT(collection->type != TYPE_LIST);
+    struct tree *tree = member_tree(collection);
+    if (!work_spend(work_of(collection), STEPS_TO_FIND)) return NULL;
+    if (collection->parts.large)
+        return tree_seek(tree, 0, member) ? &tree->leaf->items[tree->leaf->index] : NULL;
+    struct page *leaf = tree->leaf = tree->root;
+    if (leaf == NULL || !work_spend(work_of(collection), leaf->count / 16)) return NULL;
+    uint32_t i = 0;
+    while (i < leaf->count && !(leaf->items[i].whole && bytes_equal(leaf->items[i].member, member)))
+        i++;
+    leaf->index = i;
+    return i < leaf->count ? &leaf->items[i] : NULL;
+}
+
+bool collection_find(
+    struct collection *collection, struct bytes member, struct element *element_out)
+{
+    struct item *item = seek_member(collection, member);
+    if (item == NULL || has_expired(collection, item)) return false;
+    return element_out == NULL || element_of(collection, item, 0, element_out);
+}
+
+uint64_t collection_rank(
+    struct collection *collection, double score, struct bytes member, bool inclusive)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (tree->count == 0 || !work_spend(work_of(collection), STEPS_TO_FIND)) return 0;
+    bool equal = tree_seek(tree, score, member);
+    uint64_t rank = tree_position(tree) + (equal && inclusive);
+    if (rank > tree->count) work_fail(work_of(collection), ERR_CORRUPT);
+    return work_of(collection)->err == OK ? rank : 0;
+}
+
+uint64_t collection_rank_of_score(struct collection *collection, double score, bool inclusive)
+{
+    if (inclusive && score == INFINITY) return collection_count(collection);
+    return collection_rank(
+        collection, inclusive ? nextafter(score, INFINITY) : score, bytes_of("", 0), false);
+}
+
+/* ---- changing ---- */
+
+/* In a large collection a member with a number is in both trees. */
+static void add_rank(struct collection *collection, const struct item *item)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (!item->numbered) return;
+    if (tree_seek(tree, item->number, item->member)) work_fail(work_of(collection), ERR_CORRUPT);
+    tree_insert(
+        tree, (struct item){.member = item->member, .number = item->number, .numbered = true});
+}
+
+static void remove_rank(struct collection *collection, const struct item *item, struct bytes member)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (!item->numbered) return;
+    if (!tree_seek(tree, item->number, member)) work_fail(work_of(collection), ERR_CORRUPT);
+    tree_remove(tree);
+}
+
+static void become_large(struct collection *collection)
+{
+    struct collection_store *store = collection->parts.store;
+    const struct page *leaf = main_tree(collection)->root;
+    struct tree *tree = &collection->trees[collection->type == TYPE_LIST ? BY_RANK : BY_MEMBER];
+    make_empty(collection, work_of(collection), store);
+    collection->parts.large = true;
+    store->new_id(store, collection->parts.id);
+    for (const struct item *item = leaf->items; item < leaf->items + leaf->count; item++) {
+        if (!item->whole || item->value_part != 0) work_fail(work_of(collection), ERR_CORRUPT);
+        if (collection->type == TYPE_LIST) {
+            tree_seek_position(tree, tree->count);
+        } else if (work_of(collection)->err == OK && tree_seek(tree, 0, item->member)) {
+            work_fail(work_of(collection), ERR_CORRUPT);
+        }
+        tree_insert(tree, *item);
+        if (work_of(collection)->err != OK) return;
+        add_rank(collection, item);
+    }
+}
+
+/* After an element was added, or has grown. */
+static void check_form(struct collection *collection)
+{
+    const struct page *leaf = main_tree(collection)->root;
+    collection->changed = true;
+    if (collection->parts.large || work_of(collection)->err != OK) return;
+    size_t size = page_size(leaf);
+    if (collection->parts.store->new_id == NULL) {
+        if (leaf->count > COLLECTION_PLAIN_COUNT || size > COLLECTION_PLAIN_BYTES)
+            work_fail(work_of(collection), ERR_UNSUPPORTED);
+    } else if (leaf->count > SMALL_COUNT ||
+        size > (is_ranked(collection) ? SMALL_RANKED_BYTES : SMALL_BYTES)) {
+        become_large(collection);
+    }
+}
+
+/* Where an integer goes in a small set of integers, which clients of Redis know sorted; else to the end. */
+static uint32_t place_in_set(const struct page *leaf, struct bytes member)
+{
+    int64_t number, other;
+    uint32_t place = 0;
+    if (!bytes_integer(member, &number)) return leaf->count;
+    for (uint32_t i = 0; i < leaf->count; i++) {
+        if (!leaf->items[i].whole || !bytes_integer(leaf->items[i].member, &other))
+            return leaf->count;
+        place += other < number;
+    }
+    return place;
+}
+
+/* The cursor is where seek_member() has left it. */
+static void put_small(struct collection *collection, struct item *old, const struct item *item)
+{
+    struct tree *tree = main_tree(collection);
+    if (collection->type == TYPE_ZSET) {
+        if (old != NULL) tree_remove(tree);
+        add_rank(collection, item);
+    } else if (old != NULL) {
+        tree_update(tree, item);
+    } else {
+        if (collection->type == TYPE_SET && tree->leaf != NULL)
+            tree->leaf->index = place_in_set(tree->leaf, item->member);
+        tree_insert(tree, *item);
+    }
+}
+
+static void put_large(struct collection *collection, struct item *old, const struct item *item)
+{
+    struct tree *tree = &collection->trees[BY_MEMBER];
+    if (old == NULL || old->numbered != item->numbered || old->number != item->number) {
+        if (old != NULL) remove_rank(collection, old, item->member);
+        add_rank(collection, item);
+    }
+    if (old != NULL) {
+        tree_update(tree, item);
+    } else {
+        tree_insert(tree, *item);
+    }
+}
+
+bool collection_put(struct collection *collection, const struct element *element)
+{
+    struct work *work = work_of(collection);
+    bool hash = collection->type == TYPE_HASH;
+    ASSERT(!isnan(element->score));
+    struct item item = {
+        .number = hash ? (double)element->expires_ms : element->score,
+        .numbered = hash ? element->expires_ms != 0 : collection->type == TYPE_ZSET,
+        .whole = true,
+    };
+    struct item *old = seek_member(collection, element->member);
+    if (old != NULL && !hash && (!item.numbered || old->number == item.number)) return false;
+    bool is_new = old == NULL || has_expired(collection, old);
+    item.member = work_copy(work, element->member);
+    /* a value that was found, and only gets another expiry, keeps its part */
+    bool same =
+        old != NULL && old->value.at == element->value.at && old->value.size == element->value.size;
+    if (hash) item.value = same ? old->value : work_copy(work, element->value);
+    if (work->err != OK) return false;
+    (collection->parts.large ? put_large : put_small)(collection, old, &item);
+    check_form(collection);
+    return is_new && work->err == OK;
+}
+
+bool collection_remove(struct collection *collection, struct bytes member)
+{
+    struct item *item = seek_member(collection, member);
+    if (item == NULL) return false;
+    bool expired = has_expired(collection, item);
+    if (collection->parts.large) remove_rank(collection, item, member);
+    tree_remove(member_tree(collection));
+    collection->changed = true;
+    return !expired && work_of(collection)->err == OK;
+}
+
+/* Removes the member that has this position in BY_RANK. */
+static void remove_at(struct collection *collection, uint64_t position)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    uint64_t before = tree->count;
+    tree_seek_position(tree, position);
+    struct item *item = tree_next(tree);
+    if (item != NULL && parts_read_member(&collection->parts, item))
+        (void)collection_remove(collection, item->member);
+    if (tree->count == before) work_fail(work_of(collection), ERR_CORRUPT);
+}
+
+void collection_cut(struct collection *collection, uint64_t first, uint64_t count)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (count == 0 || work_of(collection)->err != OK) return;
+    ASSERT(is_ranked(collection) && first <= tree->count && count <= tree->count - first);
+    if (count == tree->count) {
+        collection_clear(collection);
+    } else if (collection->type == TYPE_LIST || !collection->parts.large) {
+        tree_cut(tree, first, count);
+    } else {
+        for (; count > 0 && work_of(collection)->err == OK; count--)
+            remove_at(collection, first);
+    }
+    collection->changed = true;
+}
+
+/* Sets the cursor of a list, and returns the item for a value. */
+static struct item seek_in_list(
+    struct collection *collection, uint64_t position, struct bytes value)
+{
+    ASSERT(collection->type == TYPE_LIST);
+    if (work_spend(work_of(collection), STEPS_TO_FIND))
+        tree_seek_position(&collection->trees[BY_RANK], position);
+    return (struct item){.value = work_copy(work_of(collection), value), .whole = true};
+}
+
+void collection_insert(struct collection *collection, uint64_t position, struct bytes value)
+{
+    tree_insert(&collection->trees[BY_RANK], seek_in_list(collection, position, value));
+    check_form(collection);
+}
+
+void collection_set(struct collection *collection, uint64_t position, struct bytes value)
+{
+    struct item item = seek_in_list(collection, position, value);
+    tree_update(&collection->trees[BY_RANK], &item);
+    check_form(collection);
+}
+
+void collection_copy(struct collection *from, struct collection *to)
+{
+    struct element element;
+    ASSERT(from != to && from->type == to->type);
+    collection_walk(from, 0, 0);
+    while (collection_next(from, &element)) {
+        if (to->type == TYPE_LIST) {
+            collection_insert(to, to->trees[BY_RANK].count, element.value);
+        } else {
+            (void)collection_put(to, &element);
+        }
+    }
+}
+
+/* ---- fields that expire ---- */
+
+/* The field that expires first; NULL: none does. */
+static struct item *first_to_expire(struct collection *collection)
+{
+    if (collection->type != TYPE_HASH || work_of(collection)->err != OK) return NULL;
+    if (collection->parts.large) {
+        tree_seek_position(&collection->trees[BY_RANK], 0);
+        return tree_next(&collection->trees[BY_RANK]);
+    }
+    struct page *leaf = collection->trees[BY_MEMBER].root;
+    struct item *first = NULL;
+    for (uint32_t i = 0; leaf != NULL && i < leaf->count; i++) {
+        struct item *item = &leaf->items[i];
+        if (item->numbered && (first == NULL || item->number < first->number)) first = item;
+    }
+    return first;
+}
+
+int64_t collection_next_expiry(struct collection *collection)
+{
+    struct item *item = first_to_expire(collection);
+    return item != NULL && item->number > 0 && item->number < 0x1p63 ? (int64_t)item->number : 0;
+}
+
+void collection_expire(struct collection *collection, uint32_t most)
+{
+    for (; most > 0; most--) {
+        struct item *item = first_to_expire(collection);
+        if (item == NULL || !has_expired(collection, item) ||
+            !parts_read_member(&collection->parts, item))
+            return;
+        (void)collection_remove(collection, item->member);
+    }
+}

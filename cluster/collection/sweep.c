@@ -1,0 +1,68 @@
+#include "cluster/collection/internal.h"
+
+/* Takes trees apart that nobody needs, a few pages at a time. What is left to do is a stack of pages, a u64 each: one
+ * is taken from its top and removed, with its strings, and its children take its place. So it never has more than a
+ * page's children for each height. */
+
+struct stack {
+    uint8_t *at;
+    size_t size, capacity;
+};
+
+static void push(struct work *work, struct stack *stack, uint64_t part)
+{
+    if (part == 0) return;
+    if (stack->size == stack->capacity) {
+        size_t capacity = 2 * stack->capacity + INNER_ITEMS * sizeof part;
+        uint8_t *at = work_take(work, capacity);
+        if (at == NULL) return;
+        if (stack->size > 0) memcpy(at, stack->at, stack->size);
+        stack->at = at;
+        stack->capacity = capacity;
+    }
+    store_u64(stack->at + stack->size, part);
+    stack->size += sizeof part;
+}
+
+/* Returns how many parts that were. */
+static uint32_t remove_page(struct parts *parts, struct stack *stack, uint64_t part)
+{
+    struct work *work = parts->work;
+    uint32_t removed = 1;
+    struct page *page = parts_read_page(parts, part);
+    if (work->err == ERR_CORRUPT || work->err == ERR_UNREADABLE) work->err = OK;
+    for (uint32_t i = 0; page != NULL && i < page->count; i++) {
+        const struct item *item = &page->items[i];
+        uint64_t value_part = page->height == 0 ? item->value_part : 0;
+        if (page->height > 0) push(work, stack, item->child_part);
+        parts_drop(parts, item->member_part);
+        parts_drop(parts, value_part);
+        removed += (uint32_t)(item->member_part != 0) + (uint32_t)(value_part != 0);
+    }
+    parts_drop(parts, part);
+    parts_write_changes(parts);
+    if (page != NULL) page_recycle(work, page);
+    return removed;
+}
+
+struct bytes collection_sweep(struct work *work, struct collection_store *store, struct bytes key,
+    const struct value *chore, uint32_t most)
+{
+    struct parts parts = {.work = work, .store = store, .large = true};
+    struct tree trees[TREES] = {0};
+    struct stack stack = {0};
+    if (key.size < VALUE_ID_SIZE) return bytes_of(NULL, 0);
+    memcpy(parts.id, key.at, VALUE_ID_SIZE);
+    if ((chore->flags & VALUE_LARGE) == 0) {
+        for (size_t at = 0; at + sizeof(uint64_t) <= chore->bytes.size; at += sizeof(uint64_t))
+            push(work, &stack, load_u64(chore->bytes.at + at));
+    } else if (header_decode(chore->bytes, &parts, trees)) {
+        push(work, &stack, trees[BY_MEMBER].root_part);
+        push(work, &stack, trees[BY_RANK].root_part);
+    }
+    for (uint32_t removed = 0; removed < most && stack.size > 0 && work->err == OK;) {
+        stack.size -= sizeof(uint64_t);
+        removed += remove_page(&parts, &stack, load_u64(stack.at + stack.size));
+    }
+    return bytes_of(stack.at, stack.size);
+}
