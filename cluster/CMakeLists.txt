@@ -7,6 +7,7 @@ layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_directory SOURCES directory/vertex.c directory/home.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
+layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c USES base m)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
@@ -25,7 +26,8 @@ layer(cluster_leaderless
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/staged.c call/watch.c call/cursor.c
-  USES cluster_codec cluster_own cluster_leaderless cluster_node)
+    call/collections.c call/part_store.c
+  USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c

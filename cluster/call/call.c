@@ -7,9 +7,9 @@
 
 /* The keys of a call, in the range that they hash to, in the one that has their right, or staged. */
 
-/* Returns the range that has a key of the call. Routing has hashed the keys already; on a node alone the first one is
+/* Routing has hashed the keys already; on a node alone the first one is
  * hashed here, once. */
-static uint16_t range_of(struct call *call, struct bytes key)
+uint16_t call_range_of(struct call *call, struct bytes key)
 {
     ASSERT_IF(call->place != 0 && call->range != 0, call->place == call->range);
     if (call->place != 0) return call->place;
@@ -18,6 +18,19 @@ static uint16_t range_of(struct call *call, struct bytes key)
     if (!first) return node_range_of(call->node, key);
     if (call->first_range == 0) call->first_range = node_range_of(call->node, key);
     return call->first_range;
+}
+
+bool call_reaches(struct call *call, struct bytes key)
+{
+    if (call->place != 0 || call->staged != NULL) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "only in a bucket of mode leader a command reads keys that it does not name");
+        return false;
+    }
+    if (call->range == 0 ? node_alone(call->node) : node_range_of(call->node, key) == call->range)
+        return true;
+    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return false;
 }
 
 void count_lookup(struct call *call, enum err found)
@@ -33,25 +46,28 @@ enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= KEY_SIZE_MAX);
     if (call->staged != NULL) return staged_get(call, key, value_out);
-    return node_get_in(call->node, call->view, range_of(call, key), call->bucket, key, value_out);
+    return node_get_in(
+        call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
+}
+
+enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call_look(call, key, value_out);
+    if (command_has(call->command, COMMAND_READ)) count_lookup(call, err);
+    if (err == OK || err == ERR_NOT_FOUND) return err;
+    reply_unreadable(call, err);
+    return ERR_CORRUPT;
 }
 
 enum err call_get(struct call *call, struct bytes key, struct value *value_out)
 {
-    enum err err = call_look(call, key, value_out);
-    bool typed =
-        err == OK && value_out->flags == TYPE_SET && !command_has(call->command, COMMAND_ANY_TYPE);
-    if (command_has(call->command, COMMAND_READ)) count_lookup(call, typed ? ERR_CORRUPT : err);
-    if ((err == OK && !typed) || err == ERR_NOT_FOUND) return err;
-    if (typed) {
-        answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
-    } else {
-        reply_unreadable(call, err);
-    }
+    enum err err = call_get_any(call, key, value_out);
+    if (err != OK || value_out->flags == TYPE_STRING) return err;
+    reply_wrong_type(call);
     return ERR_CORRUPT;
 }
 
-static void refuse_no_room(struct call *call, enum err err)
+void call_refuse_no_room(struct call *call, enum err err)
 {
     call->abort = true;
     call->retry = err == ERR_AGAIN;
@@ -88,12 +104,11 @@ static enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucke
 }
 
 /* Where the right to the key is; NULL: an error is answered. */
-static uint8_t *put_owned(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+static uint8_t *put_owned(struct call *call, struct bytes key, const struct value *value)
 {
-    enum err err = own_puts(call->host, call->place, call->bucket, key, size, expires_ms);
-    uint8_t *at = err != OK
-        ? NULL
-        : node_put_in(call->node, call->place, call->bucket, key, size, expires_ms);
+    enum err err =
+        own_puts(call->host, call->place, call->bucket, key, value->bytes.size, value->expires_ms);
+    uint8_t *at = err != OK ? NULL : node_put_as(call->node, call->place, call->bucket, key, value);
     if (err == ERR_TOO_LARGE || err == ERR_FULL) {
         call->abort = true;
         answer_error(&call->answer, err == ERR_FULL ? ANSWER_TOO_MANY_KEYS : ANSWER_TOO_LARGE,
@@ -103,13 +118,15 @@ static uint8_t *put_owned(struct call *call, struct bytes key, size_t size, int6
                   "64 KiB with a hash tag)",
             err == ERR_FULL ? (int)OWN_KEYS_MAX : (int)OWN_VALUE_MAX);
     } else if (at == NULL) {
-        refuse_no_room(call, err);
+        call_refuse_no_room(call, err);
     }
     return at;
 }
 
-uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+/* As node_put_as(). */
+static uint8_t *put_begin(struct call *call, struct bytes key, const struct value *value)
 {
+    size_t size = value->bytes.size;
     ASSERT(call->staged != NULL || call->view == NODE_PENDING);
     /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
      * EXPIRE of a big one): it is asked for here. */
@@ -123,35 +140,62 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
         return NULL;
     }
     if (call->staged != NULL) {
-        if (err == OK) at = staged_put(call, key, size, expires_ms);
-        if (at == NULL) refuse_no_room(call, err);
+        if (err == OK) at = staged_put(call, key, size, value->expires_ms);
+        if (at == NULL) call_refuse_no_room(call, err);
         return at;
     }
-    if (err == OK && call->place != 0) return put_owned(call, key, size, expires_ms);
+    if (err == OK && call->place != 0) return put_owned(call, key, value);
     watch_touch(call->host, call->bucket, key);
-    if (err == OK)
-        at = node_put_in(call->node, range_of(call, key), call->bucket, key, size, expires_ms);
-    if (at == NULL) refuse_no_room(call, err);
+    if (err == OK) at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
+    if (at == NULL) call_refuse_no_room(call, err);
     return at;
+}
+
+uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+{
+    return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
+}
+
+/* False: an error is answered. */
+static bool may_store_collections(struct call *call)
+{
+    if (call->staged != NULL) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a set in a bucket of mode gossip is neither copied, renamed nor given an expiry");
+    } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "hashes, lists, sets and sorted sets wait until all members run %s or newer",
+            release_with(LEVEL_COLLECTIONS));
+    } else {
+        return true;
+    }
+    return false;
+}
+
+bool call_put_value(struct call *call, struct bytes key, const struct value *value)
+{
+    if (value->flags != TYPE_STRING && !may_store_collections(call)) return false;
+    if (call->staged != NULL && staged_put_argument(call, key, value->bytes, value->expires_ms))
+        return true;
+    uint8_t *at = put_begin(call, key, value);
+    if (at == NULL) return false;
+    if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
+    return true;
 }
 
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
 {
-    if (call->staged != NULL && staged_put_argument(call, key, value, expires_ms)) return true;
-    uint8_t *at = call_put_begin(call, key, value.size, expires_ms);
-    if (at == NULL) return false;
-    if (value.size > 0) memcpy(at, value.at, value.size);
-    return true;
+    return call_put_value(call, key, &(struct value){.bytes = value, .expires_ms = expires_ms});
 }
 
 bool call_delete(struct call *call, struct bytes key)
 {
     ASSERT(command_has(call->command, COMMAND_WRITE));
     if (call->staged != NULL) return staged_delete(call, key);
-    bool done = node_delete_in(call->node, range_of(call, key), call->bucket, key) &&
+    bool done = node_delete_in(call->node, call_range_of(call, key), call->bucket, key) &&
         (call->place == 0 || own_deletes(call->host, call->place, call->bucket, key) == OK);
     if (done) return true;
-    refuse_no_room(call, ERR_TOO_LARGE);
+    call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
 }
 
@@ -160,7 +204,7 @@ bool call_put_hidden(
 {
     ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
     uint8_t *at = node_put(call->node, bucket, key, value.size, expires_ms);
-    if (at == NULL) refuse_no_room(call, ERR_TOO_LARGE);
+    if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
     return at != NULL;
 }
@@ -169,7 +213,7 @@ bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
 {
     ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
     if (node_delete(call->node, bucket, key)) return true;
-    refuse_no_room(call, ERR_TOO_LARGE);
+    call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
 }
 

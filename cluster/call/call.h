@@ -9,6 +9,7 @@
  * for COMMAND_WRITE. The command reads through call_get(), writes through call_put() and call_delete(), and gives
  * exactly one answer. It never begins or commits. Inside EXEC all queued commands share one transaction. */
 
+struct call_collections; /* cluster/call/collections.c */
 struct staged_keys; /* cluster/call/staged.h */
 
 struct call {
@@ -25,6 +26,7 @@ struct call {
     uint16_t first_range; /* of argument 1, once it was hashed */
     uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */
     struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
+    struct call_collections *collections; /* that it has opened; NULL: none */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;
@@ -38,11 +40,19 @@ struct call {
 
 /* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_CORRUPT after answering an error. Keys over KEY_SIZE_MAX
  * were refused already. */
+enum err call_get_any(struct call *call, struct bytes key, struct value *value_out);
+/* The same for a string: another type is such an error. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
-/* The same, but takes any type, neither counts nor answers, and returns any error as it is. */
+/* As call_get_any(), but neither counts nor answers, and returns any error as it is. */
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
-/* Stores bytes; on lack of room answers an error and returns false. */
+/* The range that has a key of the call. */
+uint16_t call_range_of(struct call *call, struct bytes key);
+/* A key that is not among the call's own is where these are, and may be read. False: an error is answered. */
+bool call_reaches(struct call *call, struct bytes key);
+/* Stores a string; on lack of room answers an error and returns false. */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
+/* The same for a value of any type; a large one is the key's own. */
+bool call_put_value(struct call *call, struct bytes key, const struct value *value);
 /* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
 bool call_delete(struct call *call, struct bytes key);
@@ -50,6 +60,8 @@ bool call_delete(struct call *call, struct bytes key);
 bool call_put_hidden(
     struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms);
 bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key);
+/* Answers what it means that node_admit() has said `err`, or a put has failed, and has the transaction aborted. */
+void call_refuse_no_room(struct call *call, enum err err);
 /* Counts a hit or miss of a command that writes as well, which call_get() does not count. */
 void count_lookup(struct call *call, enum err found);
 /* Checks the size of a value that is put together; false: an error is answered. */
@@ -68,6 +80,7 @@ void reply_ok(struct call *call);
 void reply_syntax_error(struct call *call);
 void reply_not_integer(struct call *call);
 void reply_wrong_arity(struct call *call);
+void reply_wrong_type(struct call *call);
 void reply_no_memory(struct call *call);
 void reply_unreadable(struct call *call, enum err err);
 /* Answers that there is no room for a write, and has the transaction aborted. */

@@ -22,7 +22,9 @@ enum command_flags {
     COMMAND_COUNTED = 1 << 9, /* its keys follow their number, which stands before first_key */
     COMMAND_SPREADS = 1 << 10, /* its keys may be in several ranges: each does its part */
     COMMAND_NAMES = 1 << 11, /* its keys are names, in no bucket of the client's */
-    COMMAND_ANY_TYPE = 1 << 12, /* takes keys of any type */
+    /* A further key takes its result. With COMMAND_COUNTED: argument 1. Else the one behind the last STORE or STOREDIST
+     * among its options, which begin at argument `step`. */
+    COMMAND_STORES = 1 << 12,
     COMMAND_REMOVES = 1 << 13, /* a write that can only remove: a full disk does not refuse it */
     COMMAND_DELETES = 1 << 14, /* deletes the keys that exist: this needs no leader */
     COMMAND_KEYSPACE = 1 << 15, /* is about all keys: see call.scatters */
@@ -89,9 +91,11 @@ static inline bool command_has(const struct command *command, uint32_t flags)
  * argument where it begins. */
 const struct command *command_inner(
     const struct command *command, uint32_t argc, const struct bytes *argv, uint32_t *skipped_out);
-/* Where the keys are among the arguments, one every *step_out; false: it has none. */
+/* Where the keys are among the arguments, one every *step_out, but for command_skipped(); false: it has none. */
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
     uint32_t *first_out, uint32_t *last_out, uint32_t *step_out);
+/* The argument between its keys that is none, but their number; 0: there is none such. */
+uint32_t command_skipped(const struct command *command, uint32_t argc, const struct bytes *argv);
 /* It is about keys and their values, or names, whoever runs it; others are about a connection, or this node. */
 bool command_is_of_keys(const struct command *command);
 /* No key of the command is over KEY_SIZE_MAX. */

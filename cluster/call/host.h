@@ -46,6 +46,7 @@ struct op_host {
     struct prng random; /* op_random()'s */
     struct table cursors; /* of SCAN, by their ids, */
     struct list cursors_by_use; /* and the one that was used longest ago first */
+    void *spare_work; /* memory for the next work on collections */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
     struct own *own; /* op_own()'s */

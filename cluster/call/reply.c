@@ -52,6 +52,11 @@ void reply_wrong_arity(struct call *call)
         call->command->name);
 }
 
+void reply_wrong_type(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
+}
+
 void reply_no_memory(struct call *call)
 {
     answer_error(&call->answer, ANSWER_FAILED, "out of memory");

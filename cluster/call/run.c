@@ -1,5 +1,5 @@
 #include "base/check.h"
-#include "cluster/call/call.h"
+#include "cluster/call/collections.h"
 
 /* From a command to its answer and what that waits for.
  *
@@ -49,6 +49,7 @@ void call_run(struct call *call)
     uint64_t start_ns = op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
     call->command->run(call);
+    if (call->collections != NULL) call_close_collections(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     if (call->retry) return;
     call->client->commands++;

@@ -10,12 +10,12 @@
  * never change. Names are hashed as folded to lower case; the table is at most a quarter full, so most look-ups compare
  * one name. */
 
-enum { COMMANDS_MAX = 192, SLOTS = 1024 };
+enum { COMMANDS_MAX = 512, SLOTS = 2048 };
 
 struct command_index {
     struct command commands[COMMANDS_MAX];
     uint32_t count;
-    uint8_t slots[SLOTS]; /* position in commands + 1 */
+    uint16_t slots[SLOTS]; /* position in commands + 1 */
 };
 
 static struct command_index command_index;
@@ -50,7 +50,7 @@ void command_table_add(const struct command *family)
         while (command_index.slots[slot] != 0)
             slot = (slot + 1) % SLOTS;
         command_index.commands[command_index.count++] = *family;
-        command_index.slots[slot] = (uint8_t)command_index.count;
+        command_index.slots[slot] = (uint16_t)command_index.count;
     }
 }
 
@@ -194,15 +194,30 @@ const struct command *command_inner(
     return argc > skipped ? command_resolve(argc - skipped, argv + skipped, NULL) : NULL;
 }
 
-/* Keys that follow their number, with nothing behind them but ARGS and what belongs to it. */
-static bool counted_keys(
-    uint32_t first, uint32_t argc, const struct bytes *argv, uint32_t *last_out)
+/* Keys that follow their number; behind those of a job there is nothing but ARGS and what belongs to it. */
+static bool counted_keys(const struct command *command, uint32_t first, uint32_t argc,
+    const struct bytes *argv, uint32_t *last_out)
 {
     int64_t count;
     if (first >= argc || !bytes_integer(argv[first - 1], &count)) return false;
     if (count < 1 || count > (int64_t)argc - first) return false;
     *last_out = first + (uint32_t)count - 1;
-    return *last_out + 1 == argc || argument_is(argv[*last_out + 1], "args");
+    return !command_has(command, COMMAND_JOB) || *last_out + 1 == argc ||
+        argument_is(argv[*last_out + 1], "args");
+}
+
+/* The key that the options from `from` on name for the result; 0: none. */
+static uint32_t stored_key(uint32_t from, uint32_t argc, const struct bytes *argv)
+{
+    uint32_t key = 0;
+    for (uint32_t i = from; i + 1 < argc; i++) {
+        if (argument_is(argv[i], "store") || argument_is(argv[i], "storedist")) {
+            key = ++i;
+        } else if (argument_is(argv[i], "by") || argument_is(argv[i], "get")) {
+            i++; /* a pattern, whatever it says */
+        }
+    }
+    return key;
 }
 
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
@@ -214,7 +229,16 @@ bool command_keys(const struct command *command, uint32_t argc, const struct byt
     if (command_has(command, COMMAND_COUNTED)) {
         *first_out = skipped + (uint32_t)command->first_key;
         *step_out = 1;
-        return counted_keys(*first_out, argc, argv, last_out);
+        bool counted = counted_keys(command, *first_out, argc, argv, last_out);
+        if (command_has(command, COMMAND_STORES)) *first_out = skipped + 1;
+        return counted;
+    }
+    if (command_has(command, COMMAND_STORES)) {
+        uint32_t stored = stored_key(skipped + (uint32_t)command->step, argc, argv);
+        *first_out = skipped + (uint32_t)command->first_key;
+        *last_out = stored != 0 ? stored : *first_out;
+        *step_out = stored != 0 ? stored - *first_out : 1;
+        return *first_out < argc;
     }
     int64_t last = command->last_key < 0 ? (int64_t)argc + command->last_key
                                          : (int64_t)skipped + command->last_key;
@@ -226,13 +250,23 @@ bool command_keys(const struct command *command, uint32_t argc, const struct byt
     return true;
 }
 
+uint32_t command_skipped(const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    uint32_t skipped, both = COMMAND_COUNTED | COMMAND_STORES;
+    command = command_inner(command, argc, argv, &skipped);
+    if (command == NULL || (command->flags & both) != both) return 0;
+    return skipped + (uint32_t)command->first_key - 1;
+}
+
 bool command_range(struct node *node, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out)
 {
     uint32_t first, last, step;
     *range_out = 0;
     if (!command_keys(command, argc, argv, &first, &last, &step)) return true;
+    uint32_t skipped = first == last ? 0 : command_skipped(command, argc, argv);
     for (uint32_t i = first; i <= last; i += step) {
+        if (i == skipped) continue;
         uint16_t range = node_range_of(node, argv[i]);
         if (i > first && range != *range_out) return false;
         *range_out = range;

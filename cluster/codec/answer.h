@@ -81,7 +81,10 @@ struct answer_format {
     void (*bytes)(struct buffer *out, struct bytes value);
     void (*array)(struct buffer *out, uint64_t count); /* so many values follow */
     void (*map)(struct buffer *out, uint64_t pairs); /* so many names, each followed by its value */
-    /* The same when the count is known only at the end: begin() returns a place for end(). */
+    void (*set)(struct buffer *out, uint64_t count); /* so many values, in no order */
+    void (*real)(struct buffer *out, struct bytes text); /* a number that need not be whole */
+    bool nests_pairs; /* answer_pairs() */
+    /* An array when the count is known only at the end: begin() returns a place for end(). */
     size_t (*array_begin)(struct buffer *out);
     void (*array_end)(struct buffer *out, size_t place, uint64_t count);
     void (*error)(struct buffer *out, enum answer_error error, const char *text);
@@ -140,6 +143,27 @@ static inline void answer_array(struct answer *answer, uint64_t count)
 static inline void answer_map(struct answer *answer, uint64_t pairs)
 {
     answer->format->map(answer->out, pairs);
+}
+
+static inline void answer_set(struct answer *answer, uint64_t count)
+{
+    answer->format->set(answer->out, count);
+}
+
+static inline void answer_real(struct answer *answer, struct bytes text)
+{
+    answer->format->real(answer->out, text);
+}
+
+/* An array of pairs, as of members and scores; each is answer_pair() and two values. RESP 2 has them in one row. */
+static inline void answer_pairs(struct answer *answer, uint64_t count)
+{
+    answer_array(answer, answer->format->nests_pairs ? count : 2 * count);
+}
+
+static inline void answer_pair(struct answer *answer)
+{
+    if (answer->format->nests_pairs) answer_array(answer, 2);
 }
 
 static inline size_t answer_array_begin(struct answer *answer)

@@ -37,6 +37,22 @@ static void map_3(struct buffer *out, uint64_t pairs)
     resp_map(out, 3, pairs);
 }
 
+static void set_3(struct buffer *out, uint64_t count)
+{
+    resp_set(out, 3, count);
+}
+
+static void real_3(struct buffer *out, struct bytes text)
+{
+    uint8_t *at = buffer_reserve(out, text.size + 3);
+    if (at == NULL) return;
+    at[0] = ',';
+    memcpy(at + 1, text.at, text.size);
+    at[text.size + 1] = '\r';
+    at[text.size + 2] = '\n';
+    buffer_wrote(out, text.size + 3);
+}
+
 /* The place is counted from the live start: a buffer may slide its content when it grows. */
 static size_t array_begin(struct buffer *out)
 {
@@ -150,13 +166,23 @@ static bool take(struct bytes *rest, struct answer_piece *piece_out)
     .status = resp_simple, .integer = resp_integer, .bytes = resp_bulk, .array = resp_array,       \
     .array_begin = array_begin, .array_end = array_end, .begins = begins, .take = take
 
+#define RESP_3                                                                                     \
+    .null = null_3, .null_array = null_array_3, .map = map_3, .set = set_3, .real = real_3,        \
+    .nests_pairs = true, COMMON
+
 const struct answer_format *resp_format(int dialect)
 {
     static const struct answer_format formats[] = {
-        {.null = null_2, .null_array = null_array_2, .map = map_2, .error = error, COMMON},
-        {.null = null_3, .null_array = null_array_3, .map = map_3, .error = error, COMMON},
-        {.null = null_3, .null_array = null_array_3, .map = map_3, .error = exact_error, COMMON},
-        {.null = null_3, .null_array = null_array_3, .map = map_3, .error = own_error, COMMON},
+        {.null = null_2,
+            .null_array = null_array_2,
+            .map = map_2,
+            .set = resp_array,
+            .real = resp_bulk,
+            .error = error,
+            COMMON},
+        {.error = error, RESP_3},
+        {.error = exact_error, RESP_3},
+        {.error = own_error, RESP_3},
     };
     return &formats[dialect >= 3 && dialect <= RESP_VERSIONED ? dialect - 2 : 0];
 }

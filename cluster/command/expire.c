@@ -68,7 +68,7 @@ static void expire(struct call *call, uint32_t unit)
         return;
     }
     when += base;
-    enum err found = call_get(call, call->argv[1], &value);
+    enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND || !expire_allowed(options, value.expires_ms, when)) {
         answer_integer(&call->answer, 0);
@@ -77,7 +77,8 @@ static void expire(struct call *call, uint32_t unit)
     if (when <= node_now_ms(call->node)) {
         if (!call_delete(call, call->argv[1])) return;
     } else {
-        if (!call_put(call, call->argv[1], value.bytes, when)) return;
+        value.expires_ms = when;
+        if (!call_put_value(call, call->argv[1], &value)) return;
     }
     answer_integer(&call->answer, 1);
 }
@@ -106,7 +107,7 @@ static void run_pexpireat(struct call *call)
 static void remaining(struct call *call, uint32_t unit)
 {
     struct value value;
-    enum err found = call_get(call, call->argv[1], &value);
+    enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     int64_t answer = -1;
     if (found == ERR_NOT_FOUND) {
@@ -143,10 +144,11 @@ static void run_pexpiretime(struct call *call)
 static void run_persist(struct call *call)
 {
     struct value value;
-    enum err found = call_get(call, call->argv[1], &value);
+    enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     bool persists = found == OK && value.expires_ms != 0;
-    if (persists && !call_put(call, call->argv[1], value.bytes, 0)) return;
+    value.expires_ms = 0;
+    if (persists && !call_put_value(call, call->argv[1], &value)) return;
     answer_integer(&call->answer, persists);
 }
 
@@ -163,8 +165,8 @@ static void run_time(struct call *call)
     }
 }
 
-#define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
-#define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_ANY_TYPE | COMMAND_FAST
+#define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST
+#define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_FAST
 #define KEY_WRITE "@keyspace @write @fast"
 #define KEY_READ "@keyspace @read @fast"
 

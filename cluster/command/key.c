@@ -1,3 +1,4 @@
+#include "cluster/call/collections.h"
 #include "cluster/command/families.h"
 
 /* Commands on keys of any type. */
@@ -8,7 +9,7 @@ static void run_del(struct call *call)
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
         size_t mark = answer_size(&call->answer);
-        enum err found = call_get(call, call->argv[i], &value);
+        enum err found = call_get_any(call, call->argv[i], &value);
         /* a damaged value is the one thing left to do with which is deleting it */
         if (found == ERR_CORRUPT) answer_back(&call->answer, mark);
         if (found == ERR_NOT_FOUND) continue;
@@ -23,7 +24,7 @@ static void run_exists(struct call *call)
     int64_t count = 0;
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
-        enum err found = call_get(call, call->argv[i], &value);
+        enum err found = call_get_any(call, call->argv[i], &value);
         if (found == ERR_CORRUPT) return;
         if (found == OK) count++;
     }
@@ -33,17 +34,16 @@ static void run_exists(struct call *call)
 static void run_type(struct call *call)
 {
     struct value value;
-    enum err found = call_get(call, call->argv[1], &value);
+    enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
-    const char *type = found != OK ? "none" : value.flags == TYPE_SET ? "set" : "string";
-    answer_status(&call->answer, type);
+    answer_status(&call->answer, found == OK ? type_name(value.flags) : "none");
 }
 
 static void rename_key(struct call *call, bool only_new)
 {
     struct value value, other;
     struct bytes from = call->argv[1], to = call->argv[2];
-    enum err found = call_get(call, from, &value);
+    enum err found = call_get_any(call, from, &value);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND) {
         answer_error(&call->answer, ANSWER_WRONG, "no such key");
@@ -51,14 +51,11 @@ static void rename_key(struct call *call, bool only_new)
     }
     bool done = !bytes_equal(from, to);
     if (done && only_new) {
-        enum err taken = call_get(call, to, &other);
+        enum err taken = call_get_any(call, to, &other);
         if (taken == ERR_CORRUPT) return;
         if (taken == OK) done = false;
     }
-    if (done) {
-        if (!call_put(call, to, value.bytes, value.expires_ms)) return;
-        if (!call_delete(call, from)) return;
-    }
+    if (done && !call_move(call, from, &value, to)) return;
     if (only_new) {
         answer_integer(&call->answer, done);
     } else {
@@ -102,15 +99,15 @@ static void run_copy(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "source and destination objects are the same");
         return;
     }
-    enum err found = call_get(call, call->argv[1], &value);
+    enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     bool copied = found == OK;
     call->bucket = target;
     if (copied && !replace) {
-        found = call_get(call, call->argv[2], &other);
+        found = call_get_any(call, call->argv[2], &other);
         copied = found == ERR_NOT_FOUND;
     }
-    if (copied && !call_put(call, call->argv[2], value.bytes, value.expires_ms)) {
+    if (copied && !call_copy(call, source, call->argv[1], &value, call->argv[2])) {
         found = ERR_CORRUPT; /* the error is written */
     }
     call->bucket = source;
@@ -122,7 +119,7 @@ static void run_copy(struct call *call)
 static void object_value(struct call *call, void (*show)(struct call *, const struct value *))
 {
     struct value value;
-    enum err found = call_get(call, call->argv[2], &value);
+    enum err found = call_get_any(call, call->argv[2], &value);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);
@@ -200,8 +197,8 @@ static void run_object_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS | COMMAND_ANY_TYPE
-#define READ COMMAND_READ | COMMAND_KEYS | COMMAND_ANY_TYPE
+#define WRITE COMMAND_WRITE | COMMAND_KEYS
+#define READ COMMAND_READ | COMMAND_KEYS
 #define DELETES COMMAND_REMOVES | COMMAND_DELETES | COMMAND_SPREADS
 #define FAST COMMAND_FAST
 #define KEY_WRITE "@keyspace @write @slow"

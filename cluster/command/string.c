@@ -112,7 +112,8 @@ static void run_set(struct call *call)
         return;
     }
     if ((request.options & (SET_NX | SET_XX | SET_GET | SET_KEEPTTL)) != 0) {
-        found = call_get(call, call->argv[1], &old);
+        found =
+            ((request.options & SET_GET) != 0 ? call_get : call_get_any)(call, call->argv[1], &old);
         if (found == ERR_CORRUPT) return;
     }
     if ((request.options & SET_GET) != 0) count_lookup(call, found);
@@ -138,7 +139,7 @@ static void run_set(struct call *call)
 static void run_setnx(struct call *call)
 {
     struct value old;
-    enum err found = call_get(call, call->argv[1], &old);
+    enum err found = call_get_any(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND && !call_put(call, call->argv[1], call->argv[2], 0)) return;
     answer_integer(&call->answer, found == ERR_NOT_FOUND);
@@ -214,7 +215,7 @@ static void run_mget(struct call *call)
     answer_array(&call->answer, call->argc - 1);
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
-        enum err found = call_get(call, call->argv[i], &value);
+        enum err found = call_get_any(call, call->argv[i], &value);
         if (found == ERR_CORRUPT) {
             /* an error amid an array is no reply: it becomes the whole one */
             answer_back(&call->answer, mark);
@@ -222,7 +223,8 @@ static void run_mget(struct call *call)
                 &call->answer, ANSWER_DAMAGED, "a stored value is damaged: it fails its checksum");
             return;
         }
-        reply_value(call, found, &value);
+        reply_value(
+            call, found == OK && value.flags != TYPE_STRING ? ERR_NOT_FOUND : found, &value);
         if (call_too_long(call, mark)) return; /* the dispatcher says so */
     }
 }
@@ -252,7 +254,7 @@ static void run_msetnx(struct call *call)
     }
     for (uint32_t i = 1; i < call->argc; i += 2) {
         struct value value;
-        enum err found = call_get(call, call->argv[i], &value);
+        enum err found = call_get_any(call, call->argv[i], &value);
         if (found == ERR_CORRUPT) return;
         if (found == OK) {
             answer_integer(&call->answer, 0);

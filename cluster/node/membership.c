@@ -154,7 +154,7 @@ static bool put_record(struct node *node, const char *key, const uint8_t *value,
 {
     ASSERT(size > 0 && size <= MEMBERS_VALUE_MAX);
     struct value record = {.bytes = bytes_of(value, size)};
-    return txn_put(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(key), record);
+    return node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(key), &record);
 }
 
 bool membership_is_changed(const struct members_decision *decision)

@@ -44,11 +44,21 @@ enum {
     NODE_BUCKETS_NUMBERED = 16,
     NODE_BUCKETS_MAX = 1024,
     NUMBERS_BUCKET = NODE_BUCKETS_MAX + 64, /* hidden: cluster/node/numbers.c */
+    NODE_PART_BUCKETS = 2048, /* + a bucket: the parts of its large values */
     NODE_BUCKETS_DUE = 4096,
     NODE_VERTEX_BUCKETS = NODE_BUCKETS_DUE, /* + a bucket: its directories; cluster/own/record.h */
     NODE_HOME_BUCKETS = NODE_VERTEX_BUCKETS + NODE_BUCKETS_MAX,
+    NODE_CHORE_BUCKETS = 7168, /* + a bucket: what is to be done later about its collections */
     NODE_BUCKET_NAME_MAX = 64
 };
+
+/* It has parts or chores: each key begins with its hash slot, big-endian. The bucket of clients that they belong to is
+ * its number modulo NODE_BUCKETS_MAX. */
+static inline bool node_is_of_collections(uint16_t bucket)
+{
+    uint32_t first = bucket - bucket % (uint32_t)NODE_BUCKETS_MAX;
+    return first == NODE_PART_BUCKETS || first == NODE_CHORE_BUCKETS;
+}
 
 /* What kind of bucket it is: of its creation. */
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
@@ -174,6 +184,7 @@ bool node_has(const struct node *node, uint16_t range);
 /* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of. */
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket);
 uint16_t node_range_of(const struct node *node, struct bytes key);
+uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key);
 /* Another member that leads the range and that this node can reach now: who is able to may ask it directly. 0: there is
  * none, and a request is best given to this node, which leads the range, or waits for a leader. */
 uint16_t node_leader_elsewhere(struct node *node, uint16_t range);
@@ -291,6 +302,7 @@ enum {
     LEVEL_GROWTH = 2, /* bodies of all messages may grow at their end */
     LEVEL_STOPPING = 2, /* a node that stops says so */
     LEVEL_VERSIONED = 3, /* versioned commands are forwarded as any other */
+    LEVEL_COLLECTIONS = 4, /* values of other types than string */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);
@@ -438,6 +450,9 @@ enum node_bucket_state node_bucket_state(
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
     struct value *value_out) MUST_CHECK;
 
+/* What is answered now takes something in the range for expired at that time, as a read of a key would. */
+void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
+
 /* One transaction at a time; its effects are visible to NODE_PENDING reads at once and become one log
  * record at commit. Callers ask node_admit() first, so that nothing here can fail half way. */
 /* OK, ERR_FULL, ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN: keep the command and try again after the
@@ -447,19 +462,33 @@ enum err node_admit(struct node *node, size_t size) MUST_CHECK;
 enum err node_admit_removal(struct node *node, size_t size) MUST_CHECK;
 void node_txn_begin(struct node *node);
 /* Returns where to write value_size bytes before anything else is called; NULL: this transaction
- * would become too large or there is no memory, and nothing was changed by this call. */
+ * would become too large or there is no memory, and is to be aborted. A large value (VALUE_LARGE) that is replaced or
+ * deleted becomes a chore of its bucket, under its id and 8 zeros, which is due at once. */
 uint8_t *node_put(
     struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms);
 /* The same into a range that is not the key's own: for records that belong to other keys. */
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
+/* The same with the size, expiry and flags of `value`, whose bytes must be there only if it is large. One with the id
+ * of what it replaces leaves no chore. */
+uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value);
+/* And copies its bytes. */
+bool node_put_value(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value);
+/* Writes an id for a large value that never comes again, in this cluster or one that is restored from it. */
+void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE]);
 /* Reads such a record. */
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
 /* Deleting what is absent is allowed (and logged): look first. False: as NULL above. */
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key);
 bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
-/* Removes all keys of a bucket in one range; range 0xffff: in all, only while node_alone(). */
+/* Deletes a large value that another key has now: it leaves no chore. */
+bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
+/* How many effects the open transaction has. */
+size_t node_txn_effects(const struct node *node);
+/* Removes all keys of a bucket, with parts and chores, in one range; range 0xffff: in all, only while node_alone(). */
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
 /* Proposes the effects; 0 if there were none. They must be of one range that this node serves, or node_alone(). */
 ticket_t node_txn_commit(struct node *node);

@@ -80,6 +80,8 @@ struct lead {
     /* numbers.c */
     uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
     uint64_t numbers_term; /* in which that was last looked at for leading */
+    /* txn.c */
+    uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
 };
 
 struct named_bucket {
@@ -116,6 +118,7 @@ struct node_txn {
     uint32_t generation_before;
     uint16_t *touched; /* ranges */
     uint32_t touched_count;
+    uint32_t ids; /* of large values, that all transactions have made */
 };
 
 /* txn.c: keys whose time has passed */
@@ -270,9 +273,6 @@ void node_check(const struct node *node);
 void receive_start(struct node *node);
 
 /* txn.c, read.c, bucket.c */
-/* Puts a copy of the value into the open transaction. False: no room. */
-bool txn_put(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, struct value value);
 /* Commits the open transaction if it is complete; else aborts it and returns 0. */
 ticket_t txn_end(struct node *node, bool complete);
 void txn_remove_expired(struct node *node);
@@ -282,6 +282,9 @@ void txn_deinit(struct node *node);
 void txn_seal(struct node *node, uint16_t range);
 /* Something about the key is proposed and not yet applied. */
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
+/* As node_get_in(), and finds expired keys too. */
+enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out) MUST_CHECK;
 /* Takes note of a record of META_BUCKET. */
 void bucket_load(struct node *node, struct bytes key, struct bytes value);
 

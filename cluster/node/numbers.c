@@ -15,17 +15,24 @@
 
 static const char range_key[] = "generation";
 
-/* The bucket of clients that keys under this number belong to: also what is hidden of a directory. 0: none of those
+/* The bucket of clients that keys under this number belong to: also what is hidden of it. 0: none of those
  * that have names. */
 static uint16_t owner_of(uint16_t bucket)
 {
-    if (bucket >= NODE_HOME_BUCKETS) {
+    if (node_is_of_collections(bucket)) {
+        bucket %= NODE_BUCKETS_MAX;
+    } else if (bucket >= NODE_HOME_BUCKETS) {
         bucket -= NODE_HOME_BUCKETS;
     } else if (bucket >= NODE_VERTEX_BUCKETS) {
         bucket -= NODE_VERTEX_BUCKETS;
     }
     return bucket >= NODE_BUCKETS_NUMBERED && bucket < NODE_BUCKETS_MAX ? bucket : 0;
 }
+
+/* The numbers under which bucket 0 has keys; those of others follow. */
+static const uint16_t firsts[] = {
+    0, NODE_VERTEX_BUCKETS, NODE_HOME_BUCKETS, NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
+enum { FIRSTS = sizeof firsts / sizeof *firsts };
 
 static bool is_there(const struct named_bucket *bucket)
 {
@@ -97,11 +104,11 @@ bool numbers_ahead(const struct node *node, struct group *group)
 /* In the open transaction; false: no room. */
 static bool clear(struct node *node, uint16_t range, uint16_t id)
 {
-    uint16_t all[] = {id, NODE_VERTEX_BUCKETS + id, NODE_HOME_BUCKETS + id};
     bool room = true;
-    for (int i = 0; i < 3 && room; i++) {
-        if (node_count(node, NODE_PENDING, range, all[i]) > 0)
-            room = node_clear(node, all[i], range);
+    for (size_t i = 0; i < FIRSTS && room; i++) {
+        uint16_t bucket = (uint16_t)(firsts[i] + id);
+        if (node_count(node, NODE_PENDING, range, bucket) > 0)
+            room = node_clear(node, bucket, range);
     }
     return room;
 }
@@ -135,9 +142,11 @@ bool numbers_enter(struct node *node, uint16_t range, uint16_t bucket)
 /* Keys of all kinds, whatever bucket they are of. */
 static bool has_keys(const struct node *node, uint16_t range, uint16_t id)
 {
-    return engine_count_range(node->host.engine, range, id) > 0 ||
-        engine_count_range(node->host.engine, range, NODE_VERTEX_BUCKETS + id) > 0 ||
-        engine_count_range(node->host.engine, range, NODE_HOME_BUCKETS + id) > 0;
+    for (size_t i = 0; i < FIRSTS; i++) {
+        if (engine_count_range(node->host.engine, range, (uint16_t)(firsts[i] + id)) > 0)
+            return true;
+    }
+    return false;
 }
 
 /* What is left of dropped buckets in the range goes. The number of one that was dropped in an earlier generation may

@@ -124,7 +124,8 @@ static bool put(struct node *node, const struct place_range *ranges)
     if (bytes == NULL) return false;
     struct value record = {
         .bytes = bytes_of(bytes, place_encode(ranges, node->config.ranges, bytes))};
-    bool done = txn_put(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(placement_key), record);
+    bool done =
+        node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(placement_key), &record);
     free(bytes);
     return done;
 }

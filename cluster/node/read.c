@@ -40,29 +40,39 @@ static enum err get_raw(struct node *node, enum node_view view, uint16_t range, 
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */
+void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms)
+{
+    struct group *group = group_of(&node->host, range);
+    if (group == NULL || expires_ms <= group->told.gone_ms) return;
+    group->told.gone_ms = expires_ms;
+    node->expiry.untold = true;
+}
+
 static bool has_expired(
     struct node *node, uint16_t range, uint16_t bucket, const struct value *value)
 {
     if (bucket >= NODE_BUCKETS_DUE) return false; /* it stays */
     if (value->expires_ms == 0 || value->expires_ms > node->now_ms) return false;
-    struct group *group = group_of(&node->host, range);
-    if (group != NULL && value->expires_ms > group->told.gone_ms) {
-        group->told.gone_ms = value->expires_ms;
-        node->expiry.untold = true;
-    }
+    node_note_expired(node, range, value->expires_ms);
     return true;
+}
+
+enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out)
+{
+    enum err err = OK;
+    if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
+    if (err == OK) err = get_raw(node, view, range, bucket, key, value_out);
+    struct group *group = group_of(&node->host, range);
+    if (err != OK && group != NULL) copy_note_damage(group, err);
+    return err;
 }
 
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out)
 {
     struct value value;
-    enum err err = OK;
-    if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
-    if (err == OK) err = get_raw(node, view, range, bucket, key, &value);
-    struct group *group = group_of(&node->host, range);
-    if (err != OK && group != NULL) copy_note_damage(group, err);
-    if (err != OK) return err;
+    TRY(read_with_expired(node, view, range, bucket, key, &value));
     if (has_expired(node, range, bucket, &value)) return ERR_NOT_FOUND;
     *value_out = value;
     return OK;

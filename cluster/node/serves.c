@@ -93,6 +93,13 @@ uint64_t node_starts(const struct node *node)
     return node->config.starts.count;
 }
 
+uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    (void)node;
+    (void)bucket;
+    return map_slot(key);
+}
+
 uint16_t node_range_of(const struct node *node, struct bytes key)
 {
     return map_range(key, node->config.ranges);

@@ -140,6 +140,7 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
     effect->value = bytes_of(value, value_size);
     touch(node, effect->range);
     uint64_t index = group->raft.last + 1;
+    if (node_is_of_collections(effect->bucket)) lead_of(group)->parts_index = index;
     struct txn_effect *entry = &node->txn.effects.at[node->txn.effects.count++];
     *entry = (struct txn_effect){.at = at, .size = size, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
@@ -151,19 +152,86 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
     return value;
 }
 
+/* ---- large values ---- */
+
+/* The range may have parts or chores of the bucket, which is one of clients. Cheap: all writes ask. */
+static bool has_hidden(const struct node *node, uint16_t range, uint16_t bucket, uint16_t first)
+{
+    if (bucket >= NODE_BUCKETS_MAX || range == META_RANGE || range > node->config.ranges)
+        return false;
+    const struct group *group = group_of(&node->host, range);
+    return lead_of(group)->parts_index > group->applied ||
+        engine_count_range(node->host.engine, range, (uint16_t)(first + bucket)) > 0;
+}
+
+/* Adds an effect on a key, and a chore for the large value that the key loses by it, expired or not. The parts of one
+ * that is damaged stay until the bucket is cleared. */
+static uint8_t *replace(struct node *node, struct effect *effect, struct bytes bytes)
+{
+    struct value old;
+    uint16_t range = effect->range, bucket = effect->bucket;
+    bool lost = has_hidden(node, range, bucket, NODE_PART_BUCKETS) &&
+        read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK &&
+        (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
+    if (lost && (effect->flags & VALUE_LARGE) != 0)
+        lost = !bytes_have_prefix(bytes, bytes_of(old.bytes.at, VALUE_ID_SIZE));
+    uint8_t *at = txn_add_effect(node, effect, bytes.size);
+    if (at == NULL || !lost) return at;
+    uint8_t key[VALUE_ID_SIZE + 8] = {0};
+    memcpy(key, old.bytes.at, VALUE_ID_SIZE);
+    struct effect chore = {.kind = EFFECT_PUT,
+        .flags = old.flags,
+        .range = range,
+        .bucket = (uint16_t)(NODE_CHORE_BUCKETS + bucket),
+        .expires_ms = node->now_ms,
+        .key = bytes_of(key, sizeof key)};
+    uint8_t *room = txn_add_effect(node, &chore, old.bytes.size);
+    if (room == NULL) return NULL;
+    memcpy(room, old.bytes.at, old.bytes.size);
+    return at;
+}
+
+/* The index tells ids of one range apart, and the serial number those of one entry. A restored cluster counts its
+ * entries anew, but its time goes on. */
+void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE])
+{
+    uint64_t index = group_of(&node->host, range)->raft.last + 1;
+    uint32_t serial = node->txn.ids++;
+    store_u16_be(id_out, slot);
+    store_u64_be(id_out + 2, (uint64_t)node->now_ms << 16 | index >> 32);
+    store_u64_be(id_out + 10, index << 32 | serial);
+}
+
+/* ---- effects ---- */
+
+uint8_t *node_put_as(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    ASSERT(key.size <= EFFECT_KEY_MAX && value->bytes.size <= VALUE_SIZE_MAX);
+    struct effect effect = {
+        .kind = EFFECT_PUT,
+        .flags = value->flags,
+        .range = range,
+        .bucket = bucket,
+        .expires_ms = value->expires_ms,
+        .key = key,
+    };
+    return replace(node, &effect, value->bytes);
+}
+
+bool node_put_value(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    uint8_t *at = node_put_as(node, range, bucket, key, value);
+    if (at != NULL && value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
+    return at != NULL;
+}
+
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms)
 {
-    ASSERT(key.size <= EFFECT_KEY_MAX && value_size <= VALUE_SIZE_MAX);
-    struct effect effect = {
-        .kind = EFFECT_PUT,
-        .flags = TYPE_STRING,
-        .range = range,
-        .bucket = bucket,
-        .expires_ms = expires_ms,
-        .key = key,
-    };
-    return txn_add_effect(node, &effect, value_size);
+    struct value value = {.bytes.size = value_size, .expires_ms = expires_ms};
+    return node_put_as(node, range, bucket, key, &value);
 }
 
 uint8_t *node_put(
@@ -176,7 +244,18 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 {
     ASSERT(key.size <= EFFECT_KEY_MAX);
     struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
+    return replace(node, &effect, bytes_of(NULL, 0)) != NULL;
+}
+
+bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
     return txn_add_effect(node, &effect, 0) != NULL;
+}
+
+size_t node_txn_effects(const struct node *node)
+{
+    return node->txn.effects.count;
 }
 
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
@@ -192,6 +271,13 @@ bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
         struct effect effect = {
             .kind = EFFECT_CLEAR_BUCKET, .range = (uint16_t)id, .bucket = bucket};
         if (txn_add_effect(node, &effect, 0) == NULL) return false;
+        static const uint16_t hidden[] = {NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
+        for (size_t i = 0; i < sizeof hidden / sizeof *hidden; i++) {
+            effect.bucket = (uint16_t)(hidden[i] + bucket);
+            if (has_hidden(node, effect.range, bucket, hidden[i]) &&
+                txn_add_effect(node, &effect, 0) == NULL)
+                return false;
+        }
     }
     return true;
 }
@@ -311,14 +397,6 @@ void node_txn_abort(struct node *node)
     if (node->txn.bucket_reused != 0)
         node->buckets.named[node->txn.bucket_reused - 1] = node->txn.bucket_before;
     scratch_reset(node);
-}
-
-bool txn_put(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, struct value value)
-{
-    uint8_t *at = node_put_in(node, range, bucket, key, value.bytes.size, value.expires_ms);
-    if (at != NULL && value.bytes.size > 0) memcpy(at, value.bytes.at, value.bytes.size);
-    return at != NULL;
 }
 
 ticket_t txn_end(struct node *node, bool complete)

@@ -108,8 +108,10 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
         *text_out = "this command has no keys to which there could be a right";
         return ANSWER_NOT_IN_MODE;
     }
+    uint32_t number = command_skipped(command, argc, argv);
     for (uint32_t i = first; i <= last; i += step) {
         struct own_object object;
+        if (i == number) continue;
         if (!own_object_of(bucket, argv[i], &object)) {
             *text_out = "in a directory bucket a hash tag stands at the beginning of the key";
             return ANSWER_BAD_KEY;

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/collections.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
@@ -24,6 +25,8 @@ void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes 
 {
     if (bucket == JOB_WAITING_BUCKET) {
         job_ready(host, range);
+    } else if (node_is_of_collections(bucket)) {
+        chore_due(host, range, bucket, key);
     } else if (op_own(host) != NULL) {
         own_due(host->own, range, bucket, key);
     }
@@ -71,6 +74,8 @@ void op_close(struct op_host *host)
     cursors_close(host);
     watches_close(host);
     ASSERT(host->waiters.count == 0 && host->clearings.count == 0);
+    free(host->spare_work);
+    host->spare_work = NULL;
     free(host->once_tags);
     host->once_tags = NULL;
 }

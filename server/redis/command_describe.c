@@ -271,9 +271,11 @@ static void run_command_getkeys(struct call *call)
         resp_error(call->answer.out, "ERR The command has no key arguments");
         return;
     }
-    resp_array(call->answer.out, (last - first) / step + 1);
-    for (uint32_t i = first; i <= last; i += step)
-        resp_bulk(call->answer.out, argv[i]);
+    uint32_t skipped = command_skipped(command, argc, argv);
+    resp_array(call->answer.out, (last - first) / step + (skipped == 0));
+    for (uint32_t i = first; i <= last; i += step) {
+        if (i != skipped) resp_bulk(call->answer.out, argv[i]);
+    }
 }
 
 static void run_command_help(struct call *call)
