@@ -100,6 +100,8 @@ static bool make_bucket(struct call *call, struct bytes name)
     if (err == ERR_FULL) {
         answer_error(&call->answer, ANSWER_TOO_MANY_BUCKETS, "the limit of %d buckets is reached",
             NODE_BUCKETS_MAX);
+    } else if (err == ERR_AGAIN) {
+        answer_error(&call->answer, ANSWER_AGAIN, "another bucket is being changed; try again");
     } else if (err != OK) {
         answer_error(&call->answer, ANSWER_FAILED, "the bucket cannot be made: %s", err_text(err));
     }

@@ -146,9 +146,18 @@ static bool is_settled(struct node *node)
     if (buckets->proposed_term != meta->raft.term) {
         buckets->proposed_term = meta->raft.term;
         buckets->proposed_count = 0;
-        buckets->reused_until = 0;
+        buckets->reused_until = buckets->dropped_until = 0;
     }
     return node->membership.alone || meta->applied >= buckets->reused_until;
+}
+
+/* A bucket that is still shown when a generation begins is taken to live on in it, and its keys are kept. So who shows
+ * that at once must have applied the drops of the generation before; others apply both in the order of the log. */
+static bool may_begin_generation(const struct node *node)
+{
+    const struct group *meta = group_of(&node->host, META_RANGE);
+    return !node->membership.alone || meta->applied >= node->buckets.dropped_until ||
+        meta->applied == meta->raft.last; /* the drop was given up */
 }
 
 static void note_proposed(struct node *node, uint16_t id, bool used)
@@ -211,6 +220,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     if (!is_settled(node) || is_proposed(node, name)) return ERR_AGAIN;
     bool used;
     if (!numbers_choose(node, &id, &generation, &used)) return ERR_FULL;
+    if (generation != node->buckets.generation && !may_begin_generation(node)) return ERR_AGAIN;
     if (used && !node_delete_in(node, META_RANGE, META_BUCKET, number_key(at, dropped_prefix, id)))
         return ERR_NOMEM;
     struct bytes present = bytes_of(bucket_prefix, sizeof bucket_prefix - 1);
@@ -245,6 +255,7 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
                                 number_key(at, dropped_prefix, bucket), sizeof(uint64_t), 0);
     if (when == NULL) return ERR_NOMEM;
     store_u64(when, (uint64_t)node->now_ms);
+    node->buckets.dropped_until = group_of(&node->host, META_RANGE)->raft.last + 1;
     return put_generation(node, number_key(at, bucket_prefix, bucket), node->buckets.generation)
         ? OK
         : ERR_NOMEM;

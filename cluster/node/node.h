@@ -415,7 +415,7 @@ void node_leave(struct node *node);
 
 /* ERR_NOT_FOUND, ERR_INVALID (not a legal name: a letter, then letters, digits, '_', '.', '-'). */
 enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out) MUST_CHECK;
-/* Within a txn: finds or creates. ERR_FULL at NODE_BUCKETS_MAX. */
+/* Within a txn: finds or creates. ERR_FULL at NODE_BUCKETS_MAX; ERR_AGAIN, as below. */
 enum err node_bucket_make(struct node *node, struct bytes name, uint16_t *bucket_out) MUST_CHECK;
 /* Within a txn, of range 0: makes a bucket of this kind; ERR_EXISTS. ERR_AGAIN: another change is under way. With
  * several nodes it is known here when the txn is committed. */

@@ -136,6 +136,7 @@ struct node_buckets {
     /* What this node has proposed as range 0's leader in this term, and the others are not told of yet: so many numbers
      * are used then, and up to this index one of a dropped bucket is given out again. */
     uint64_t proposed_term, reused_until;
+    uint64_t dropped_until; /* up to this index buckets are dropped */
     uint32_t proposed_count;
     char numbers[NODE_BUCKETS_NUMBERED][4];
 };

@@ -243,6 +243,45 @@ Test(numbers, several_buckets_are_made_before_the_first_is_committed)
     end();
 }
 
+Test(numbers, a_node_alone_begins_no_generation_before_what_it_has_dropped_is_gone)
+{
+    uint16_t anna, ben, zoe, tim;
+    begin_with_numbers(2);
+    cr_assert_eq(create("anna", BUCKET_LEADER, &anna), OK);
+    cr_assert_eq(create("ben", BUCKET_LEADER, &ben), OK);
+    put_into(ben, "old");
+    drop(anna);
+    node_txn_begin(world.node);
+    cr_assert_eq(node_bucket_drop(world.node, ben), OK);
+    (void)node_txn_commit(world.node);
+    /* The first key of the new generation would leave ben's, as of a bucket that stays. */
+    enum err err = propose("zoe", &zoe);
+    if (err == ERR_AGAIN) {
+        settle();
+        err = propose("zoe", &zoe);
+    }
+    cr_assert_eq(err, OK);
+    put_into(zoe, "new");
+    cr_assert_eq(create("tim", BUCKET_LEADER, &tim), OK);
+    cr_assert_eq(tim, ben);
+    expect_keys(tim, 0);
+    end();
+}
+
+Test(numbers, a_drop_that_is_given_up_holds_up_no_generation)
+{
+    uint16_t anna, ben;
+    begin_with_numbers(2);
+    cr_assert_eq(create("anna", BUCKET_LEADER, &anna), OK);
+    cr_assert_eq(create("ben", BUCKET_LEADER, &ben), OK);
+    drop(anna);
+    node_txn_begin(world.node);
+    cr_assert_eq(node_bucket_drop(world.node, ben), OK);
+    node_txn_abort(world.node);
+    cr_assert_eq(create("zoe", BUCKET_LEADER, &anna), OK);
+    end();
+}
+
 Test(numbers, a_transaction_that_is_given_up_begins_no_generation)
 {
     uint16_t id;
