@@ -278,12 +278,26 @@ static void demand(
     }
 }
 
+/* What is written while all is deleted may stay, and so does what only a node that is away has of a bucket of mode
+ * gossip. Others may still have something alone: that has to be found. */
+static void demand_handover(struct sim_cluster *cluster, const struct machine *leaving)
+{
+    uint64_t ticks = 0;
+    while (going(cluster) && !(tenants_idle(cluster->tenants) && op_has_spread(&leaving->op))) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > BUCKETS_MS)
+            stuck(cluster, "the last writes to buckets", "they do not reach other nodes");
+    }
+}
+
 /* All is deleted while one node is away, and stays so when that is back. */
 static void demand_emptiness(struct sim_cluster *cluster)
 {
     enum { AWAY_MS = 8000 };
     if (cluster->tenants == NULL || !going(cluster)) return;
     unsigned away = (unsigned)prng_below(&cluster->prng, cluster->member_count);
+    demand_handover(cluster, &cluster->machines[away]);
+    if (!going(cluster)) return;
     unsigned via = 0;
     while (via == away || !machine_serves(&cluster->machines[via]))
         via++;

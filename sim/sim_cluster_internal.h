@@ -410,6 +410,8 @@ void tenants_process_ends(struct machine *machine);
 uint64_t tenants_lives(const struct tenants *tenants);
 /* They ask for nothing more. */
 void tenants_pause(struct tenants *tenants);
+/* None of them waits for an answer. */
+bool tenants_idle(const struct tenants *tenants);
 /* Empties all buckets through this machine; done? Then looks through all machines whether they are empty; done? */
 void tenants_empty(struct tenants *tenants, unsigned machine);
 bool tenants_emptied(const struct tenants *tenants);

@@ -427,13 +427,12 @@ static void next_look(struct tenants *tenants)
     if (emptying->machine >= cluster->machine_count) emptying->stage = EMPTYING_DONE;
 }
 
-/* What is written at the same time may stay. */
-static bool is_any_asked(const struct tenants *tenants)
+bool tenants_idle(const struct tenants *tenants)
 {
     bool any = false;
     for (unsigned i = 0; i < TENANTS; i++)
         any = any || tenants->at[i].asked;
-    return any;
+    return !any;
 }
 
 static void ask_all(struct machine *machine)
@@ -447,7 +446,6 @@ static void ask_all(struct machine *machine)
         connection_retry(emptying->connection);
         return;
     }
-    if (flushes && is_any_asked(tenants)) return;
     const struct tenant *tenant = &tenants->at[emptying->tenant];
     if (!flushes && !can_be_counted(tenant)) {
         next_look(tenants);
