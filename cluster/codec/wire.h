@@ -19,7 +19,8 @@
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
  *            u8 type (TYPE_STRING, TYPE_SET) if not all are wanted n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text
- *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made         -> u8 result; u8 1: it goes on, ask again
+ *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made;        -> u8 result; u8 enum forward_clear: ask again
+ *            u8 1 once the range has said FORWARD_CLEAR_BEGUN
  *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry
  *   BUCKET   u8 make, name                                      -> u8 result, u16 bucket (0xffff: there is none),
  *                                                                  u64 as of which version of the table, u64 made
@@ -38,6 +39,9 @@
  * A result that is not FORWARD_DONE is followed by a text, the error as RESP has it without the '-'. */
 
 enum { FORWARD_VERSION = 1, FORWARD_ARGUMENTS_MAX = 1 << 20 };
+
+/* Keys without a leader are still to be deleted; BEGUN: by the node that says so, and by no other. */
+enum forward_clear { FORWARD_CLEAR_GOES_ON = 1, FORWARD_CLEAR_BEGUN };
 
 enum forward_kind {
     FORWARD_COMMAND = 1,

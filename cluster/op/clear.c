@@ -8,7 +8,12 @@
 /* FLUSHDB and FLUSHALL in buckets without leaders: each key is deleted by itself, as by DEL, so that a replica which is
  * away finds the deletions when it is back, and what is written later stays. The leader of the range takes in what the
  * other replicas have, goes through the keys, and sees to it that those replicas get the deletions: in mode gossip they
- * answer by themselves. That may take longer than a request: who asks comes again with the same id. */
+ * answer by themselves. That may take longer than a request: who asks comes again with the same id.
+ *
+ * A deletion is newer than whatever it meets, and needs no leader. If another leader began anew and said "done", those
+ * of the former one could still remove what is written after that. So keys are deleted by one node only: the first
+ * deletions start together with the reply that they have begun, who asks repeats that from then on, and any other node
+ * answers that the outcome is not known. More of them start only while a request waits here. */
 
 enum { AT_ONCE = 256, PAGES_MAX = 64, FORGOTTEN_MS = 5000 };
 
@@ -25,7 +30,8 @@ struct clearing {
     uint16_t range;
     uint16_t bucket, last; /* those from here to there are left */
     uint32_t generation; /* as of which these are their numbers */
-    enum { FETCHES, DELETES, SPREADS, ENDED } stage;
+    enum { FETCHES, FETCHED, DELETES, SPREADS, ENDED } stage;
+    bool begun; /* keys may have been deleted */
     struct node_position position; /* so far the keys of `bucket` were gone through */
     bool listed; /* to the end */
     struct buffer keys; /* that are deleted next, a text each */
@@ -38,6 +44,11 @@ struct clearing {
 static uint64_t awaits_of(const struct clearing *clearing)
 {
     return clearing->id + clearing->range;
+}
+
+static bool is_awaited(const struct clearing *clearing)
+{
+    return node_awaited(clearing->host->node, awaits_of(clearing));
 }
 
 static void clearing_free(struct clearing *clearing)
@@ -79,7 +90,7 @@ static void on_deleted(struct leaderless_request *request, enum node_outcome out
     clearing->running--;
     if (outcome == NODE_REPLIED && request->err != OK) outcome = NODE_UNAVAILABLE;
     if (outcome != NODE_REPLIED && clearing->outcome != NODE_UNKNOWN) clearing->outcome = outcome;
-    go_on(clearing);
+    if (is_awaited(clearing)) go_on(clearing);
 }
 
 static void start(struct clearing *clearing, struct bytes key)
@@ -185,30 +196,50 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
     return clearing;
 }
 
+/* Returns false, as execution_clear() does then. */
+static bool fail(struct node_execution *execution, enum node_outcome outcome)
+{
+    const char *text;
+    enum answer_error error = forward_outcome_error(outcome, true, &text);
+    return !execution_fail(execution, error, text);
+}
+
 bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
-    uint16_t first, uint16_t last, bool *done_out)
+    bool begun, uint16_t first, uint16_t last, bool *done_out)
 {
     struct clearing *clearing = find(host, id, execution->range);
     *done_out = true;
+    if (begun && (clearing == NULL || !clearing->begun)) return fail(execution, NODE_UNKNOWN);
     if (clearing == NULL) clearing = clearing_new(host, execution, id, first, last);
     if (clearing == NULL) return !execution_fail(execution, ANSWER_FAILED, "out of memory");
     clearing->wanted_ns = host->turn_ns(host->ctx);
+    bool fetched = clearing->stage == FETCHED;
+    if (fetched) clearing->stage = DELETES;
+    if (clearing->stage == DELETES) go_on(clearing);
+    /* where there are no keys, another leader may as well begin anew */
+    bool begins = fetched && clearing->stage == DELETES;
+    clearing->begun = clearing->begun || begins;
     if (clearing->stage == ENDED) {
         enum node_outcome outcome = clearing->outcome;
-        const char *text;
-        clearing_free(clearing);
         if (outcome == NODE_REPLIED) return true;
-        enum answer_error error = forward_outcome_error(outcome, true, &text);
-        return !execution_fail(execution, error, text);
+        clearing_free(clearing);
+        return fail(execution, outcome);
     }
-    *done_out = execution->late;
-    if (execution->late) {
+    *done_out = execution->late || begins;
+    if (*done_out) {
         forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u8(execution->reply, true); /* it goes on */
+        forward_put_u8(
+            execution->reply, clearing->begun ? FORWARD_CLEAR_BEGUN : FORWARD_CLEAR_GOES_ON);
     } else {
         execution->awaits = awaits_of(clearing);
     }
     return false;
+}
+
+void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id)
+{
+    struct clearing *clearing = find(host, id, execution->range);
+    if (clearing != NULL) clearing_free(clearing);
 }
 
 void clearings_turn(struct op_host *host)
@@ -224,9 +255,13 @@ void clearings_turn(struct op_host *host)
             !leaderless_gathered(
                 host->leaderless, clearing->range, awaits_of(clearing) + clearing->stage))
             continue;
-        if (clearing->stage == FETCHES) clearing->stage = DELETES;
+        if (clearing->stage == FETCHES) {
+            clearing->stage = FETCHED;
+            node_wake(host->node, awaits_of(clearing));
+        }
         if (clearing->stage == SPREADS) end(clearing);
-        if (clearing->stage == DELETES && clearing->running == 0) go_on(clearing);
+        if (clearing->stage == DELETES && clearing->running == 0 && is_awaited(clearing))
+            go_on(clearing);
     }
 }
 

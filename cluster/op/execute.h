@@ -22,9 +22,11 @@ bool execution_malformed(struct node_execution *execution);
 bool execution_gather(
     struct op_host *host, struct node_execution *execution, bool majority, bool *done_out);
 /* The same, until the range's keys of these buckets without leaders are deleted. `id` is of whoever wants that, and who
- * is told that it goes on comes again with it. */
+ * is told that it goes on comes again with it; `begun`: it was told FORWARD_CLEAR_BEGUN. */
 bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
-    uint16_t first, uint16_t last, bool *done_out);
+    bool begun, uint16_t first, uint16_t last, bool *done_out);
+/* The request has its last reply. Until then it may be evaluated again, and finds that the keys are deleted. */
+void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id);
 void clearings_turn(struct op_host *host);
 void clearings_close(struct op_host *host);
 

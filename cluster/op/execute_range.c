@@ -332,6 +332,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
 {
     struct node *node = host->node;
     bool done = true;
+    uint64_t id = 0; /* of who clears */
     if (kind == FORWARD_BUCKET) return answer_bucket(host, reader, execution);
     uint16_t bucket = forward_get_u16(reader);
     if (reader->failed || (bucket >= NODE_BUCKETS_MAX && bucket != ALL_BUCKETS))
@@ -345,8 +346,9 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
     if (kind == FORWARD_CLEAR && (leaderless_concerns(node, bucket) || bucket == ALL_BUCKETS)) {
         /* nodes of older versions do not say who they are, and would not ask again: such buckets are left alone */
-        uint64_t id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
+        id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         uint64_t made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
+        bool begun = !forward_at_end(reader) && forward_get_u8(reader) != 0;
         bool all = bucket == ALL_BUCKETS;
         if (all && buckets_made(node) < made) return false;
         if (!all && id == 0) {
@@ -356,7 +358,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
         uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
         if (id != 0 && leaderless_is_used(node) &&
             !execution_clear(
-                host, execution, id, all ? NODE_BUCKETS_NUMBERED : bucket, last, &done))
+                host, execution, id, begun, all ? NODE_BUCKETS_NUMBERED : bucket, last, &done))
             return done;
     } else if (leaderless_concerns(node, bucket)) {
         if (!execution_gather(host, execution, !leaderless_merges(node, bucket), &done))
@@ -375,6 +377,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
         break;
     case FORWARD_CLEAR:
         done = answer_clear(host, bucket, execution);
+        if (done) execution_cleared(host, execution, id);
         break;
     case FORWARD_PAGE:
         done = answer_page(host, bucket, reader, execution);

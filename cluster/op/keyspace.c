@@ -129,6 +129,7 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         forward_put_u16(body, command->bucket);
         forward_put_u64(body, command->id);
         forward_put_u64(body, command->made);
+        if (slot->place.size > 0) forward_put_u8(body, true);
         break;
     }
 }
@@ -198,6 +199,16 @@ static bool take_scan(
     return enough || command->ended;
 }
 
+/* The slot's place is empty until the range has begun to delete keys one by one. */
+static bool take_clear(struct scatter_slot *slot, struct forward_reader *reader)
+{
+    uint8_t how = forward_at_end(reader) ? 0 : forward_get_u8(reader);
+    if (how == FORWARD_CLEAR_BEGUN && slot->place.size == 0 &&
+        buffer_append(&slot->place, &how, sizeof how) != OK)
+        reader->failed = true;
+    return how == 0;
+}
+
 static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
 {
     struct keyspace_command *command = command_of(scatter);
@@ -229,7 +240,7 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forw
         }
         break;
     case WORK_CLEAR:
-        return forward_at_end(reader) || forward_get_u8(reader) == 0;
+        return take_clear(slot, reader);
     }
     return true;
 }

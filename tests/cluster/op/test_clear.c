@@ -11,6 +11,8 @@ enum { FIRST = NODE_BUCKETS_NUMBERED, BUCKETS = 2, ID = 100 };
 static struct fixture {
     uint32_t generations[BUCKETS]; /* in which they have got their numbers */
     bool gathered;
+    bool left; /* no request waits any more */
+    enum answer_error error; /* that was answered */
     uint32_t deleted[BUCKETS]; /* keys */
     struct leaderless_request *under_way[BUCKETS];
 } fixture;
@@ -27,6 +29,12 @@ enum node_bucket_state node_bucket_state(
 void node_wake(struct node *node, uint64_t awaits)
 {
     (void)node, (void)awaits;
+}
+
+bool node_awaited(const struct node *node, uint64_t awaits)
+{
+    (void)node, (void)awaits;
+    return !fixture.left;
 }
 
 struct leaderless *op_leaderless(struct op_host *host)
@@ -73,17 +81,17 @@ void leaderless_cancel(struct leaderless *leaderless, struct leaderless_request 
 
 bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text)
 {
-    (void)execution, (void)error;
-    cr_assert_fail("%s", text);
+    (void)execution, (void)text;
+    fixture.error = error;
     return true;
 }
 
 enum answer_error forward_outcome_error(
     enum node_outcome outcome, bool writes, const char **text_out)
 {
-    (void)outcome, (void)writes;
+    (void)writes;
     *text_out = "it has failed";
-    return ANSWER_FAILED;
+    return outcome == NODE_UNKNOWN ? ANSWER_UNKNOWN : ANSWER_FAILED;
 }
 
 /* ---- */
@@ -104,19 +112,103 @@ static void turn(struct op_host *host)
     }
 }
 
+static struct op_host host_new(void)
+{
+    return (struct op_host){.leaderless = (void *)&fixture, .turn_ns = still_ns};
+}
+
+/* What comes of a request, besides enum forward_clear. */
+enum { CLEARED = -1, WAITS = -2, FAILED = -3 };
+
+static int ask(struct op_host *host, bool begun)
+{
+    struct buffer reply = {0};
+    struct node_execution execution = {.range = 1, .generation = 3, .reply = &reply};
+    bool done;
+    if (execution_clear(host, &execution, ID, begun, FIRST, FIRST + BUCKETS - 1, &done))
+        return CLEARED;
+    if (!done) return WAITS;
+    int how = reply.size == 2 ? reply.at[1] : FAILED;
+    buffer_deinit(&reply);
+    return how;
+}
+
+static void pass(struct op_host *host)
+{
+    for (int i = 0; i < 4; i++)
+        turn(host);
+}
+
+static void begin_deleting(struct op_host *host)
+{
+    fixture.gathered = true;
+    cr_assert_eq(ask(host, false), WAITS);
+    turn(host);
+    cr_assert_eq(ask(host, false), FORWARD_CLEAR_BEGUN);
+}
+
 Test(clear, a_bucket_that_has_got_its_number_meanwhile_keeps_its_keys)
 {
-    struct op_host host = {.leaderless = (void *)&fixture, .turn_ns = still_ns};
-    struct node_execution execution = {.range = 1, .generation = 3};
-    bool done;
-    cr_assert_not(execution_clear(&host, &execution, ID, FIRST, FIRST + BUCKETS - 1, &done));
+    struct op_host host = host_new();
+    cr_assert_eq(ask(&host, false), WAITS);
     turn(&host);
     fixture.generations[0] = 4;
-    fixture.gathered = true;
-    for (int i = 0; i < 4; i++)
-        turn(&host);
-    cr_assert(execution_clear(&host, &execution, ID, FIRST, FIRST + BUCKETS - 1, &done));
+    begin_deleting(&host);
+    pass(&host);
+    cr_assert_eq(ask(&host, true), CLEARED);
     cr_assert_eq(fixture.deleted[0], 0);
     cr_assert_eq(fixture.deleted[1], 1);
+    cr_assert_eq(ask(&host, true), CLEARED, "the rest of the request may have found no room");
+    execution_cleared(&host, &(struct node_execution){.range = 1}, ID);
     cr_assert_eq(host.clearings.count, 0);
+}
+
+Test(clear, a_former_leader_deletes_nothing_when_the_next_one_has_answered)
+{
+    struct op_host former = host_new(), next = host_new();
+    cr_assert_eq(ask(&former, false), WAITS);
+    begin_deleting(&next);
+    pass(&next);
+    cr_assert_eq(ask(&next, true), CLEARED);
+    fixture.deleted[0] = 0; /* the key is written again */
+    pass(&former);
+    cr_assert_eq(fixture.deleted[0], 0);
+    clearings_close(&former);
+    clearings_close(&next);
+}
+
+Test(clear, what_one_leader_has_begun_no_other_calls_done)
+{
+    struct op_host first = host_new(), earlier = host_new(), next = host_new();
+    cr_assert_eq(ask(&earlier, false), WAITS);
+    begin_deleting(&first);
+    cr_assert_eq(ask(&next, true), FAILED);
+    cr_assert_eq(fixture.error, ANSWER_UNKNOWN);
+    cr_assert_eq(ask(&earlier, true), FAILED);
+    clearings_close(&first);
+    clearings_close(&earlier);
+}
+
+Test(clear, keys_are_deleted_only_while_a_request_waits)
+{
+    struct op_host host = host_new();
+    begin_deleting(&host);
+    fixture.left = true;
+    pass(&host);
+    cr_assert_eq(fixture.deleted[1], 0);
+    cr_assert_eq(ask(&host, true), WAITS);
+    cr_assert_eq(fixture.deleted[1], 1);
+    clearings_close(&host);
+}
+
+Test(clear, nothing_has_begun_where_there_are_no_keys)
+{
+    struct op_host host = host_new();
+    fixture = (struct fixture){.gathered = true, .deleted = {1, 1}};
+    cr_assert_eq(ask(&host, false), WAITS);
+    turn(&host);
+    cr_assert_eq(ask(&host, false), WAITS);
+    turn(&host);
+    cr_assert_eq(ask(&host, false), CLEARED);
+    clearings_close(&host);
 }

@@ -177,6 +177,24 @@ Test(keyspace, an_older_node_is_not_told_that_a_bucket_without_leaders_is_empty)
     cr_assert_eq(failure.error, ANSWER_NOT_IN_MODE);
 }
 
+Test(keyspace, who_was_told_that_keys_are_being_deleted_says_so_to_the_next_leader)
+{
+    static const uint8_t begun[] = {FORWARD_DONE, FORWARD_CLEAR_BEGUN};
+    hear_of_bucket(&asker, BUCKET_QUORUM);
+    hear_of_bucket(&leader, BUCKET_QUORUM);
+    client.bucket = NODE_BUCKETS_NUMBERED;
+    say("FLUSHDB");
+    struct node_request *request = asker.node->requests[0];
+    node_request_cancel(asker.node, request);
+    request->done(request, NODE_REPLIED, bytes_of(begun, sizeof begun));
+    cr_assert(execute(request->range, &request->body));
+    struct forward_reader reader = {.rest = buffer_view(&out)};
+    struct answer_failure failure;
+    cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
+    cr_assert(forward_get_failure(&reader, &failure));
+    cr_assert_eq(failure.error, ANSWER_UNKNOWN);
+}
+
 Test(keyspace, older_leaders_are_not_asked_to_empty_a_bucket_without_leaders)
 {
     level = 1;
