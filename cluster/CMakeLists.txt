@@ -36,4 +36,5 @@ layer(cluster_op
   USES cluster_jobs cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
+    command/score.c
   USES cluster_op)
