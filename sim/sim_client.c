@@ -118,7 +118,7 @@ static bool agrees_below(const struct sim_client *client, struct node *node)
             const struct model_value *expected = &client->model.committed[bucket][i];
             struct bytes key = model_key(i, buffer);
             struct value value;
-            enum err err = engine_get(node_engine(node), node_range_of(node, key),
+            enum err err = engine_get(node_engine(node), node_range_of(node, NODE_SPREAD, key),
                 effect_stored_key(stored, client->buckets[bucket], key), &value);
             if (err == OK && (!expected->present || !model_matches(expected, value.bytes)))
                 return false;

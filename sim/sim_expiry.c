@@ -110,7 +110,7 @@ void expiry_evaluated(struct expiry *expiry, struct machine *machine, struct byt
     /* by quorum: whoever is asked, and it has not counted with the others */
     const struct watched *watched = expiry->cluster->nemesis.scenario.quorum
         ? &nobody
-        : &machine->watched[node_range_of(machine->node, key)];
+        : &machine->watched[node_range_of(machine->node, NODE_SPREAD, key)];
     struct clock clock = sim_clock_io(&machine->clock);
     uint64_t mono_ns = clock.monotonic_ns(clock.ctx);
     struct moment *moment = ARRAY_ADD(&expiry->moments);

@@ -15,8 +15,8 @@ uint16_t call_range_of(struct call *call, struct bytes key)
     if (call->place != 0) return call->place;
     if (call->range != 0) return call->range;
     bool first = call->argc > 1 && key.at == call->argv[1].at && key.size == call->argv[1].size;
-    if (!first) return node_range_of(call->node, key);
-    if (call->first_range == 0) call->first_range = node_range_of(call->node, key);
+    if (!first) return node_range_of(call->node, call->bucket, key);
+    if (call->first_range == 0) call->first_range = node_range_of(call->node, call->bucket, key);
     return call->first_range;
 }
 
@@ -27,7 +27,23 @@ bool call_reaches(struct call *call, struct bytes key)
             "only in a bucket of mode leader a command reads keys that it does not name");
         return false;
     }
-    if (call->range == 0 ? node_alone(call->node) : node_range_of(call->node, key) == call->range)
+    if (node_bucket_range(call->node, call->bucket) != 0) return true;
+    if (call->range == 0 ? node_alone(call->node)
+                         : node_range_of(call->node, call->bucket, key) == call->range)
+        return true;
+    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return false;
+}
+
+bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
+{
+    struct node *node = call->node;
+    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN) {
+        answer_error(&call->answer, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+        return false;
+    }
+    if (node_alone(node) ||
+        node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key))
         return true;
     answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     return false;

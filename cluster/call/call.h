@@ -62,6 +62,9 @@ bool call_put_hidden(
 bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key);
 /* Answers what it means that node_admit() has said `err`, or a put has failed, and has the transaction aborted. */
 void call_refuse_no_room(struct call *call, enum err err);
+/* A key of the call may be used in another bucket, too, where it may belong to another range; false: an error is
+ * answered. */
+bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key);
 /* Counts a hit or miss of a command that writes as well, which call_get() does not count. */
 void count_lookup(struct call *call, enum err found);
 /* Checks the size of a value that is put together; false: an error is answered. */

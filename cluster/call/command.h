@@ -100,8 +100,10 @@ uint32_t command_skipped(const struct command *command, uint32_t argc, const str
 bool command_is_of_keys(const struct command *command);
 /* No key of the command is over KEY_SIZE_MAX. */
 bool command_keys_fit(const struct command *command, uint32_t argc, const struct bytes *argv);
-/* The one range of all keys; 0: there are none. False: they are in several. */
-bool command_range(struct node *node, const struct command *command, uint32_t argc,
+/* Its keys are names, or those of the command that it wraps are. */
+bool command_takes_names(const struct command *command, uint32_t argc, const struct bytes *argv);
+/* The one range of all its keys in this bucket; 0: there are none. False: they are in several. */
+bool command_range(struct node *node, uint16_t bucket, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out);
 /* Asks node_admit() or node_admit_removal(), as fits the command; OK for one that does not write. */
 enum err command_admit(struct node *node, const struct command *command, size_t size) MUST_CHECK;
@@ -119,6 +121,7 @@ static inline bool argument_is(struct bytes argument, const char *word)
 #define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
 #define KEY_TOO_LONG_TEXT "key is longer than 400 bytes"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
+#define BUCKET_CLOSED_TEXT "the bucket is being put together in one range; nothing was changed"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
 
 #endif

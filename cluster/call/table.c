@@ -258,16 +258,24 @@ uint32_t command_skipped(const struct command *command, uint32_t argc, const str
     return skipped + (uint32_t)command->first_key - 1;
 }
 
-bool command_range(struct node *node, const struct command *command, uint32_t argc,
+bool command_takes_names(const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    uint32_t skipped;
+    command = command_inner(command, argc, argv, &skipped);
+    return command != NULL && command_has(command, COMMAND_NAMES);
+}
+
+bool command_range(struct node *node, uint16_t bucket, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out)
 {
     uint32_t first, last, step;
     *range_out = 0;
     if (!command_keys(command, argc, argv, &first, &last, &step)) return true;
+    if (command_takes_names(command, argc, argv)) bucket = NODE_SPREAD;
     uint32_t skipped = first == last ? 0 : command_skipped(command, argc, argv);
     for (uint32_t i = first; i <= last; i += step) {
         if (i == skipped) continue;
-        uint16_t range = node_range_of(node, argv[i]);
+        uint16_t range = node_range_of(node, bucket, argv[i]);
         if (i > first && range != *range_out) return false;
         *range_out = range;
     }

@@ -64,6 +64,7 @@ static bool watch_is(const struct watch *watch, uint16_t bucket, struct bytes ke
 uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
 {
     struct value value;
+    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN) return UINT64_MAX;
     enum err err = node_get(node, NODE_PENDING, bucket, key, &value);
     ASSERT_IF(err == OK, value.version != 0);
     if (err == OK) return value.version;
@@ -72,20 +73,21 @@ uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
 
 /* ---- absent keys ---- */
 
-/* Returns the term in which this node leads the key's range: in another one the key may have been written elsewhere. */
-static uint64_t term_of(struct node *node, struct bytes key)
+/* Returns the key's range with the term in which this node leads it: in another one the key may have been written
+ * elsewhere. */
+static uint64_t term_of(struct node *node, uint16_t bucket, struct bytes key)
 {
     if (node_alone(node)) return 0;
     struct node_range range;
-    node_range_status(node, node_range_of(node, key), &range);
-    return range.term;
+    node_range_status(node, node_range_of(node, bucket, key), &range);
+    return range.term << 16 | range.id;
 }
 
 static bool watch_enter(struct op_host *host, struct watch *watch)
 {
     struct bytes key = buffer_view(&watch->base.key);
     ASSERT(!watch->entered && !watch->touched && watch->base.version == 0);
-    watch->term = term_of(host->node, key);
+    watch->term = term_of(host->node, watch->base.bucket, key);
     watch->entered = table_insert(
         &host->watches->absent, &watch->absent, watch_hash(host, watch->base.bucket, key));
     return watch->entered;
@@ -192,7 +194,8 @@ bool watched_changed(const struct op_client *client)
         uint64_t version = watch_version(node, key->bucket, name);
         if (version != key->version || watch->touched) return true;
         /* absent then and now, but watched elsewhere, or in another term */
-        if (version == 0 && (!watch->entered || watch->term != term_of(node, name))) return true;
+        if (version == 0 && (!watch->entered || watch->term != term_of(node, key->bucket, name)))
+            return true;
     }
     return false;
 }
@@ -227,5 +230,5 @@ bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, stru
     const struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
     ASSERT_IF(watch->base.token == token, watch->entered);
     return watch->base.token == token && !watch->touched && watch_is(watch, bucket, key) &&
-        watch->term == term_of(host->node, key);
+        watch->term == term_of(host->node, bucket, key);
 }

@@ -29,6 +29,8 @@
  *   FILL     u8 step, id, u64 done; of a begin u64 time, u64 epoch; with entries u32 n, n * {u16 bucket, struct
  *            forward_entry}                                     -> u8 result; of a look u8 keys, u8 own, u8 ended, u64;
  *                                                                  with entries u32 n, n * {u32 which, u8 fate}
+ *   TOGETHER u8 step (cluster/op/together.h), u16 bucket, u32 generation, u32 closing, u16 slot
+ *                                                               -> u8 result, u32 closing
  *
  * `made` is buckets_made() of who sends it: a leader clears all buckets only when it has heard of as many.
  *
@@ -60,7 +62,8 @@ enum forward_kind {
     FORWARD_CHANNEL, /* cluster/own/channel.c */
     FORWARD_NEW_KEY, /* as COMMAND */
     FORWARD_JOB, /* cluster/op/job.h */
-    FORWARD_KIND_LAST = FORWARD_JOB,
+    FORWARD_TOGETHER,
+    FORWARD_KIND_LAST = FORWARD_TOGETHER,
 };
 
 enum forward_batch_flags {

@@ -4,7 +4,7 @@
 #include "cluster/command/families.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/own_view.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/together.h"
 
 /* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
 
@@ -63,17 +63,30 @@ static void answer_figures(
     answer_number(answer, "replicas_differ", hints > 0);
 }
 
+static void answer_together(const struct node *node, struct answer *answer, uint16_t bucket)
+{
+    uint16_t range = node_bucket_range(node, bucket);
+    const char *leader = node_member_name(node, node_range_leader(node, range));
+    answer_number(answer, "together", 1);
+    answer_number(answer, "range", range);
+    answer_text(answer, "leader");
+    answer_text(answer, leader != NULL ? leader : "");
+    answer_text(answer, "cost");
+    answer_text(answer, TOGETHER_COST);
+}
+
 /* `more` pairs follow. */
 static void answer_bucket(
     const struct node *node, struct answer *answer, uint16_t bucket, uint64_t more)
 {
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
     bool directory = settings->mode == BUCKET_DIRECTORY;
-    answer_map(answer, (directory ? 5 : 2) + more);
+    answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
     answer_text(answer, "name");
     answer_text(answer, node_bucket_name(node, bucket));
     answer_text(answer, "mode");
     answer_text(answer, bucket_mode_name(settings->mode));
+    if (settings->together) answer_together(node, answer, bucket);
     if (!directory) return;
     answer_text(answer, "protocol");
     answer_text(answer, bucket_protocol_name(settings->policy));
@@ -94,8 +107,8 @@ static void answer_all(const struct node *node, struct answer *answer)
 {
     uint64_t count = 0;
     size_t place = answer_array_begin(answer);
-    for (uint32_t id = NODE_BUCKETS_NUMBERED; id < node_bucket_count(node); id++) {
-        if (node_bucket_name(node, (uint16_t)id) == NULL) continue;
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        if (!bucket_is_listed(node, (uint16_t)id)) continue;
         answer_bucket(node, answer, (uint16_t)id, 0);
         count++;
     }
@@ -141,9 +154,10 @@ static void on_counted(struct scatter *scatter, const struct answer_failure *fai
 static bool count_keys(struct bucket_command *command)
 {
     struct op_host *host = command->waiter.host;
+    struct range_run ranges = scatter_ranges(host->node, command->bucket);
     command->scatter = (struct scatter){.host = host,
-        .first = 1,
-        .last = (uint16_t)node_ranges(host->node),
+        .first = ranges.first,
+        .last = ranges.last,
         .copies = leaderless_merges(host->node, command->bucket),
         .ask = ask_count,
         .take = take_count,
@@ -174,17 +188,22 @@ static void on_done(void *ctx, const struct answer_failure *failure)
     waiter_finish(&command->waiter);
 }
 
-/* For the bucket that the third argument names; `settings` NULL: it is dropped, or told about. */
+/* For the bucket that the third argument names; NULL: an error is answered. */
+static struct bucket_command *command_of_named(struct call *call)
+{
+    uint16_t bucket;
+    if (node_bucket_find(call->node, call->argv[2], &bucket) != ERR_INVALID)
+        return command_new(call, call->argv[2]);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
+    return NULL;
+}
+
+/* `settings` NULL: it is dropped, or told about. */
 static void start(struct call *call, const struct bucket_settings *settings, bool drops)
 {
     struct bytes name = call->argv[2];
-    uint16_t bucket;
-    if (node_bucket_find(call->node, name, &bucket) == ERR_INVALID) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
-        return;
-    }
-    struct bucket_command *command = command_new(call, name);
+    struct bucket_command *command = command_of_named(call);
     if (command == NULL) return;
     command->tells = settings == NULL && !drops;
     command->change = settings != NULL
@@ -197,17 +216,34 @@ static void run_create(struct call *call)
 {
     struct bucket_wish wish = {0};
     char text[160];
-    if (call->argc % 2 == 0) {
-        reply_syntax_error(call);
-        return;
-    }
     bool fits = true;
-    for (uint32_t i = 3; fits && i < call->argc; i += 2)
-        fits = bucket_wish_take(&wish, call->argv[i], call->argv[i + 1], text);
+    for (uint32_t i = 3; fits && i < call->argc; i++) {
+        if (argument_is(call->argv[i], "together")) {
+            bucket_wish_together(&wish);
+        } else if (++i < call->argc) {
+            fits = bucket_wish_take(&wish, call->argv[i - 1], call->argv[i], text);
+        } else {
+            reply_syntax_error(call);
+            return;
+        }
+    }
     if (fits && bucket_wish_end(&wish, call->node, text))
         start(call, &wish.settings, false);
     else
         answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+}
+
+static void run_set(struct call *call)
+{
+    if (!argument_is(call->argv[3], "together")) {
+        answer_error(&call->answer, ANSWER_WRONG, "all that can be set of a bucket is TOGETHER");
+        return;
+    }
+    struct bucket_command *command = command_of_named(call);
+    if (command == NULL) return;
+    command->change =
+        bucket_put_together(call->host, call->argv[2], BUCKET_ANY_SLOT, on_done, command);
+    waiter_block(call, command, command->change != NULL);
 }
 
 static void run_drop(struct call *call)
@@ -244,11 +280,13 @@ static void run_list(struct call *call)
 static void run_help(struct call *call)
 {
     static const char *const lines[] = {
-        "CREATE <name> MODE leader|directory|quorum|gossip [REPLICAS <n>] "
+        "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
         "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>]",
         "    Make a bucket of a kind.", "DROP <name>", "    Drop a bucket with all it has.",
         "INFO <name>", "    What kind of bucket it is, and how it is used.", "LIST",
-        "    All named buckets.", NULL};
+        "    All named buckets, and numbered ones that are together.",
+        "SET <name>|<number> TOGETHER",
+        "    Keep all keys of a bucket, which is empty now, in one range.", NULL};
     reply_help(call, lines);
 }
 
@@ -363,6 +401,8 @@ const struct command commands_bucket[] = {
         "What kind of bucket it is", "@slow"},
     {"bucket|list", 2, 0, 0, 0, 0, run_list, "server", "1.0.0", "O(N) with the buckets",
         "All named buckets", "@slow"},
+    {"bucket|set", 4, COMMAND_NO_MULTI, 0, 0, 0, run_set, "server", "1.0.0", "O(N) with the ranges",
+        "Keep all keys of an empty bucket in one range", "@admin @slow"},
     {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS, 0, 0, 0, run_select,
         "connection", "1.0.0", "O(1)",
         "Change the selected database or bucket for the current connection", "@fast @connection"},

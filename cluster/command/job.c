@@ -98,7 +98,8 @@ static bool ask(struct job_wait *wait)
     /* at first to hear how it stands, however short the wait is */
     job_put_ask(&body, wait->heard ? JOB_ASK_END : JOB_ASK_STATE, id);
     wait->request = (struct node_request){.done = on_end, .ctx = wait, .read_only = true};
-    wait->asking = op_request(host, &wait->request, node_range_of(host->node, id), &body) == OK;
+    wait->asking = op_request(host, &wait->request,
+                       node_range_of(host->node, JOB_WAITING_BUCKET, id), &body) == OK;
     return wait->asking;
 }
 

@@ -99,6 +99,7 @@ static void run_copy(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "source and destination objects are the same");
         return;
     }
+    if (!call_reaches_bucket(call, target, call->argv[2])) return;
     enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     bool copied = found == OK;

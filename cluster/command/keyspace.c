@@ -24,6 +24,12 @@ struct keys_walk {
     size_t bytes; /* read since the last look at the clock */
 };
 
+/* The range that has all keys of the bucket, which a transaction may use with several nodes, too; 0: none has. */
+static uint16_t only_range(const struct call *call)
+{
+    return node_bucket_range(call->node, call->bucket);
+}
+
 static bool is_enough(const struct keys_walk *walk)
 {
     return answer_size(&walk->call->answer) >= walk->stop_at || walk->work >= walk->work_max;
@@ -74,7 +80,7 @@ static void reply_walk_error(struct call *call, enum err err)
 
 static void walk_keys(struct call *call)
 {
-    struct node_position position = {0};
+    struct node_position position = {.only_range = only_range(call)};
     bool done = false;
     struct keys_walk walk = {.call = call,
         .pattern = call->argv[1],
@@ -151,7 +157,7 @@ static void run_scan(struct call *call)
     }
     uint64_t cursor = scan.cursor;
     int64_t count = scan.count;
-    struct node_position position = {0};
+    struct node_position position = {.only_range = only_range(call)};
     struct keys_walk walk = {.call = call,
         .pattern = scan.pattern,
         .all = scan.pattern.size == 1 && scan.pattern.at[0] == '*',
@@ -161,6 +167,7 @@ static void run_scan(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
         return;
     }
+    if (position.only_range != 0 && position.range != position.only_range) position.range = 0;
     /* the cursor comes first in the reply and is known last: keys go behind, then both change places */
     size_t mark = answer_size(&call->answer);
     size_t array = answer_array_begin(&call->answer);
@@ -213,8 +220,8 @@ static void run_randomkey(struct call *call)
         keyspace_random(call);
         return;
     }
-    uint64_t count = node_count(call->node, call->view, 0, call->bucket);
-    uint32_t ranges = node_ranges(call->node);
+    uint64_t count = node_count(call->node, call->view, only_range(call), call->bucket);
+    uint32_t ranges = only_range(call) != 0 ? 1 : node_ranges(call->node);
     if (count > 0) {
         /* few keys: any of all; many: any of the first of a random range, from the start if it is empty */
         for (int attempt = 0; attempt < 3; attempt++) {
@@ -223,9 +230,9 @@ static void run_randomkey(struct call *call)
             if (attempt == 2) most = 1; /* some are expired: whichever comes first */
             if (most > RANDOM_STEPS_MAX) most = RANDOM_STEPS_MAX;
             struct random_walk walk = {.call = call, .skip = op_random(call->host, most)};
-            struct node_position position = {0};
+            struct node_position position = {.only_range = only_range(call)};
             bool done = false;
-            if (!few && attempt == 0)
+            if (!few && attempt == 0 && ranges > 1)
                 position.range = (uint16_t)(1 + op_random(call->host, ranges));
             while (!done && !walk.found) {
                 enum err err = node_walk(call->node, call->view, call->bucket, &position,
@@ -249,7 +256,8 @@ static void run_dbsize(struct call *call)
     if (call->scatters) {
         keyspace_count(call);
     } else {
-        answer_integer(&call->answer, (int64_t)node_count(call->node, call->view, 0, call->bucket));
+        answer_integer(&call->answer,
+            (int64_t)node_count(call->node, call->view, only_range(call), call->bucket));
     }
 }
 
@@ -270,13 +278,15 @@ enum { RANGES_ALL = 0xffff };
 
 static bool clear(struct call *call, uint16_t bucket)
 {
-    if (node_count(call->node, call->view, 0, bucket) == 0) return true;
+    uint16_t only = node_bucket_range(call->node, bucket);
+    struct range_run ranges = scatter_ranges(call->node, bucket);
+    if (node_count(call->node, call->view, only, bucket) == 0) return true;
     bool room = true;
-    for (uint32_t range = 1; range <= node_ranges(call->node) && room; range++) {
+    for (uint32_t range = ranges.first; range <= ranges.last && room; range++) {
         if (node_count(call->node, call->view, (uint16_t)range, bucket) > 0)
             room = fill_forget(call->host, (uint16_t)range);
     }
-    if (room && node_clear(call->node, bucket, RANGES_ALL)) return true;
+    if (room && node_clear(call->node, bucket, only != 0 ? only : RANGES_ALL)) return true;
     reply_no_room(call);
     return false;
 }

@@ -66,7 +66,7 @@ static bool is_in_range(const struct leaderless *leaderless, const struct tellin
 {
     if (telling->key.size < 2) return false;
     struct bytes key = bytes_of(telling->key.at + 2, telling->key.size - 2);
-    return node_range_of(leaderless->node, key) == telling->range;
+    return node_range_of(leaderless->node, NODE_SPREAD, key) == telling->range;
 }
 
 void leaderless_told(struct leaderless *leaderless, uint16_t from, struct bytes message)

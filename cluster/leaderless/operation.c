@@ -308,7 +308,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     operation->generation = node_bucket_generation(leaderless->node);
     operation->id = ++leaderless->next_id;
     operation->key_size = (uint16_t)local_key(operation->key, bucket, key).size;
-    operation->range = node_range_of(leaderless->node, key);
+    operation->range = node_range_of(leaderless->node, NODE_SPREAD, key);
     operation->started_ns = operation->again_ns = leaderless->now_ns;
     operation->pause_ms = AGAIN_MS;
     if (!table_insert(&leaderless->operations, &operation->by_id, operation->id)) {

@@ -40,7 +40,7 @@ struct node_position local_behind(const struct leaderless *leaderless, uint16_t 
 
 static uint16_t range_of(const struct leaderless *leaderless, struct bytes key)
 {
-    return node_range_of(leaderless->node, bytes_of(key.at + 2, key.size - 2));
+    return node_range_of(leaderless->node, NODE_SPREAD, bytes_of(key.at + 2, key.size - 2));
 }
 
 /* Another error than ERR_NOMEM: it cannot be read, so nobody knows whether something else is newer. */

@@ -43,8 +43,13 @@ int map_ranges_valid(uint32_t ranges)
     return ranges >= 1 && ranges <= MAP_RANGES_MAX && (ranges & (ranges - 1)) == 0;
 }
 
+uint16_t map_slot_range(uint16_t slot, uint32_t ranges)
+{
+    ASSERT(slot < MAP_SLOTS && map_ranges_valid(ranges));
+    return (uint16_t)(slot * ranges / MAP_SLOTS + 1);
+}
+
 uint16_t map_range(struct bytes key, uint32_t ranges)
 {
-    ASSERT(map_ranges_valid(ranges));
-    return (uint16_t)(map_slot(key) / (MAP_SLOTS / ranges) + 1);
+    return map_slot_range(map_slot(key), ranges);
 }

@@ -15,6 +15,8 @@ enum { MAP_SLOTS = 16384, MAP_RANGES_MAX = 16384 };
 uint16_t map_slot(struct bytes key);
 /* The id of the key's range, from 1. `ranges` is a power of two <= MAP_RANGES_MAX. */
 uint16_t map_range(struct bytes key, uint32_t ranges);
+/* The same of a hash slot. */
+uint16_t map_slot_range(uint16_t slot, uint32_t ranges);
 /* True if `ranges` is a legal number of ranges. */
 int map_ranges_valid(uint32_t ranges);
 

@@ -56,6 +56,12 @@ size_t place_work_size(void);
 void place_change(struct place_range *placement, const struct place_node *nodes, uint32_t count,
     uint32_t ranges, uint32_t replicas, struct place_work *work);
 
+/* After place_change(): a range that has all keys of a bucket is more work than others, so nodes exchange leads until
+ * no exchange spreads those buckets more evenly. Each leads as many ranges as before. `of_buckets`: the range of
+ * each. */
+void place_wholes(
+    struct place_range *placement, uint32_t ranges, const uint16_t *of_buckets, uint32_t count);
+
 /* ---- stored form ---- */
 
 /* The most bytes that place_encode() writes. */

@@ -105,3 +105,60 @@ void place_leaders(struct place_work *work)
             continue;
     }
 }
+
+/* ---- ranges that have whole buckets ---- */
+
+struct wholes {
+    struct place_range *placement;
+    uint32_t ranges, count;
+    const uint16_t *of_buckets;
+};
+
+static uint32_t wholes_led_by(const struct wholes *wholes, uint16_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < wholes->count; i++)
+        count += wholes->placement[wholes->of_buckets[i]].leader == node;
+    return count;
+}
+
+static uint32_t wholes_in(const struct wholes *wholes, uint32_t id)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < wholes->count; i++)
+        count += wholes->of_buckets[i] == id;
+    return count;
+}
+
+/* The range's leader exchanges it for one of `to` with fewer buckets, if the two are more even then. */
+static bool exchange(const struct wholes *wholes, uint32_t id, uint16_t to)
+{
+    uint16_t from = wholes->placement[id].leader;
+    uint32_t given = wholes_in(wholes, id);
+    uint32_t more = wholes_led_by(wholes, from), fewer = wholes_led_by(wholes, to);
+    for (uint32_t other = 1; other <= wholes->ranges && more > fewer + 1; other++) {
+        struct place_range *range = &wholes->placement[other];
+        if (range->leader != to || !place_has(range, from)) continue;
+        uint32_t taken = wholes_in(wholes, other);
+        if (taken >= given || more <= fewer + given - taken) continue;
+        range->leader = from;
+        wholes->placement[id].leader = to;
+        return true;
+    }
+    return false;
+}
+
+void place_wholes(
+    struct place_range *placement, uint32_t ranges, const uint16_t *of_buckets, uint32_t count)
+{
+    struct wholes wholes = {placement, ranges, count, of_buckets};
+    /* it ends: each exchange lowers the sum of the squares of what nodes lead */
+    for (bool exchanged = true; exchanged;) {
+        exchanged = false;
+        for (uint32_t i = 0; i < count; i++) {
+            const struct place_range *range = &placement[of_buckets[i]];
+            for (uint32_t k = 0; k < range->count; k++)
+                exchanged = exchange(&wholes, of_buckets[i], range->nodes[k]) || exchanged;
+        }
+    }
+}

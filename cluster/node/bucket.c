@@ -1,19 +1,22 @@
 #include <stdio.h>
 
+#include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
 
 /* Buckets: numbered ones exist always, names are keys of range 0.
  *
- *   bucket/NAME   u16 id, and unless it is a plain one: u8 mode, u8 policy, u8 tree
+ *   bucket/NAME   cluster/map/bucket_record.h; also of a numbered one that was ever closed, with its number as NAME
  *   dropped/ID    u64 when, in milliseconds since 1970
  *   bucket/ID     u32 generation of numbers in which it got its name, or was dropped; absent: 0
  *   bucket/       u32 present generation; absent: 0
+ *   closings      u32 how often buckets were closed (together.c); absent: 0
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
 
 static const char bucket_prefix[] = "bucket/", dropped_prefix[] = "dropped/";
+static const char closings_key[] = "closings";
 
-enum { ID_SIZE = 2, SETTINGS_SIZE = 5, GENERATION_SIZE = 4, NUMBER_KEY_MAX = 16 };
+enum { GENERATION_SIZE = 4, NUMBER_KEY_MAX = 16 };
 
 static bool legal_bucket_name(struct bytes name)
 {
@@ -25,6 +28,19 @@ static bool legal_bucket_name(struct bytes name)
         if (!letter && (i == 0 || !other)) return false;
     }
     return true;
+}
+
+static bool numbered_bucket(struct bytes name, uint16_t *bucket_out)
+{
+    if (name.size == 0 || name.size > 2) return false;
+    uint16_t number = 0;
+    for (size_t i = 0; i < name.size; i++) {
+        if (name.at[i] < '0' || name.at[i] > '9') return false;
+        number = (uint16_t)(number * 10 + (name.at[i] - '0'));
+    }
+    if (name.size == 2 && name.at[0] == '0') return false;
+    *bucket_out = number;
+    return number < NODE_BUCKETS_NUMBERED;
 }
 
 /* The one of a record; NULL: there is no such id. */
@@ -60,17 +76,26 @@ static void load_generation(struct node *node, struct bytes id, uint32_t generat
     if (bucket != NULL) bucket->generation = generation;
 }
 
-static void load_name(struct node *node, struct bytes name, struct bytes record)
+static void load_name(struct node *node, struct bytes name, struct bytes value)
 {
-    if (record.size == GENERATION_SIZE) load_generation(node, name, load_u32(record.at));
-    if (!legal_bucket_name(name) || (record.size != ID_SIZE && record.size != SETTINGS_SIZE))
-        return;
-    struct named_bucket *bucket = bucket_of_id(node, load_u16(record.at));
+    struct bucket_record record;
+    struct named_bucket *bucket = NULL;
+    uint16_t number;
+    if (value.size == GENERATION_SIZE) load_generation(node, name, load_u32(value.at));
+    if (!bucket_record_decode(value, &record)) return;
+    if (numbered_bucket(name, &number))
+        bucket = &node->buckets.numbered[number];
+    else if (legal_bucket_name(name))
+        bucket = bucket_of_id(node, record.id);
     if (bucket == NULL) return;
-    *bucket = (struct named_bucket){.generation = bucket->generation};
+    if (record.settings.together) node->membership.tended_epoch = 0; /* leads may be uneven now */
+    bool same = bucket->closing == record.closing;
+    if (!same) node_wake(node, NODE_AWAITS_OPENING);
+    *bucket = (struct named_bucket){.settings = record.settings,
+        .generation = bucket->generation,
+        .closing = record.closing,
+        .closed_ns = same ? bucket->closed_ns : node->host.now_ns};
     memcpy(bucket->name, name.at, name.size);
-    if (record.size == SETTINGS_SIZE)
-        bucket->settings = (struct bucket_settings){record.at[2], record.at[3], record.at[4]};
 }
 
 void bucket_load(struct node *node, struct bytes key, struct bytes value)
@@ -80,22 +105,11 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value)
         load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
     if (bytes_have_prefix(key, bytes_of(bucket_prefix, named)))
         load_name(node, bytes_of(key.at + named, key.size - named), value);
+    if (bytes_equal(key, bytes_of_text(closings_key)) && value.size == sizeof(uint32_t))
+        node->buckets.closings = load_u32(value.at);
 }
 
 /* ---- buckets ---- */
-
-static bool numbered_bucket(struct bytes name, uint16_t *bucket_out)
-{
-    if (name.size == 0 || name.size > 2) return false;
-    uint16_t number = 0;
-    for (size_t i = 0; i < name.size; i++) {
-        if (name.at[i] < '0' || name.at[i] > '9') return false;
-        number = (uint16_t)(number * 10 + (name.at[i] - '0'));
-    }
-    if (name.size == 2 && name.at[0] == '0') return false;
-    *bucket_out = number;
-    return number < NODE_BUCKETS_NUMBERED;
-}
 
 enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out)
 {
@@ -178,20 +192,47 @@ static bool put_generation(struct node *node, struct bytes key, uint32_t generat
     return generation == 0 || value != NULL;
 }
 
-static enum err put_name(
-    struct node *node, uint16_t id, struct bytes name, const struct bucket_settings *settings)
+static enum err put_name(struct node *node, struct bytes name, const struct bucket_record *record)
+{
+    uint8_t key[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX], at[BUCKET_RECORD_MAX];
+    struct value value = {.bytes = bytes_of(at, bucket_record_encode(record, at))};
+    return node_put_value(node, META_RANGE, META_BUCKET, name_key(key, name), &value) ? OK
+                                                                                      : ERR_NOMEM;
+}
+
+enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out)
 {
     uint8_t at[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX];
-    struct bytes key = name_key(at, name);
-    bool plain = settings->mode == BUCKET_LEADER;
-    uint8_t *value =
-        node_put_in(node, META_RANGE, META_BUCKET, key, plain ? ID_SIZE : SETTINGS_SIZE, 0);
-    if (value == NULL) return ERR_NOMEM;
-    store_u16(value, id);
-    if (plain) return OK;
-    value[2] = settings->mode;
-    value[3] = settings->policy;
-    value[4] = settings->tree;
+    struct value value;
+    const char *name = node_bucket_name(node, id);
+    if (name == NULL) return ERR_NOT_FOUND;
+    struct bytes key = name_key(at, bytes_of_text(name));
+    struct bucket_record record = {.id = id};
+    enum err err = node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value);
+    if (err != OK && (err != ERR_NOT_FOUND || id >= NODE_BUCKETS_NUMBERED)) return err;
+    if (err == OK && !bucket_record_decode(value.bytes, &record)) return ERR_CORRUPT;
+    if (record.id != id) return ERR_NOT_FOUND;
+    *record_out = record;
+    return OK;
+}
+
+enum err bucket_write(struct node *node, const struct bucket_record *record)
+{
+    return put_name(node, bytes_of_text(node_bucket_name(node, record->id)), record);
+}
+
+enum err bucket_count_closing(struct node *node, uint32_t *closing_out)
+{
+    struct bytes key = bytes_of_text(closings_key);
+    struct value value;
+    enum err err = node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value);
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    if (err == OK && value.bytes.size != sizeof(uint32_t)) return ERR_CORRUPT;
+    uint32_t closing = err == OK ? load_u32(value.bytes.at) + 1 : 1;
+    uint8_t *at = node_put_in(node, META_RANGE, META_BUCKET, key, sizeof closing, 0);
+    if (at == NULL) return ERR_NOMEM;
+    store_u32(at, closing);
+    *closing_out = closing;
     return OK;
 }
 
@@ -226,10 +267,13 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     struct bytes present = bytes_of(bucket_prefix, sizeof bucket_prefix - 1);
     if (generation != node->buckets.generation && !put_generation(node, present, generation))
         return ERR_NOMEM;
-    TRY(put_name(node, id, name, settings));
+    struct bucket_record record = {.id = id, .settings = *settings};
+    if (settings->together && settings->slot >= MAP_SLOTS)
+        record.settings.slot = together_choose(node, id);
+    TRY(put_name(node, name, &record));
     if (!put_generation(node, number_key(at, bucket_prefix, id), generation)) return ERR_NOMEM;
     if (node->membership.alone)
-        show(node, id, name, settings, generation, used);
+        show(node, id, name, &record.settings, generation, used);
     else
         note_proposed(node, id, used);
     *bucket_out = id;
@@ -263,18 +307,14 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
 
 const char *node_bucket_name(const struct node *node, uint16_t bucket)
 {
-    if (bucket < NODE_BUCKETS_NUMBERED) return node->buckets.numbers[bucket];
-    uint32_t index = (uint32_t)bucket - NODE_BUCKETS_NUMBERED;
-    bool known = index < node->buckets.count && node->buckets.named[index].name[0] != 0;
-    return known ? node->buckets.named[index].name : NULL;
+    const struct named_bucket *known = bucket_known(node, bucket);
+    return known != NULL && known->name[0] != '\0' ? known->name : NULL;
 }
 
 const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket)
 {
-    static const struct bucket_settings plain = {0};
-    if (bucket < NODE_BUCKETS_NUMBERED) return &plain;
-    uint32_t index = (uint32_t)bucket - NODE_BUCKETS_NUMBERED;
-    return index < node->buckets.count ? &node->buckets.named[index].settings : NULL;
+    const struct named_bucket *known = bucket_known(node, bucket);
+    return known != NULL ? &known->settings : NULL;
 }
 
 uint32_t node_bucket_count(const struct node *node)

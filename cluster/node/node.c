@@ -172,7 +172,7 @@ enum err node_open(
     for (int i = 0; i < 16; i++)
         snprintf(node->cluster_id + (size_t)i * 2, 3, "%02x", config->cluster_id[i]);
     for (int i = 0; i < NODE_BUCKETS_NUMBERED; i++)
-        snprintf(node->buckets.numbers[i], sizeof node->buckets.numbers[i], "%d", i);
+        snprintf(node->buckets.numbered[i].name, NODE_BUCKET_NAME_MAX, "%d", i);
     node->requests.next_id = hash64(config->io->seed, bytes_of(&config->starts.count, 8)) | 1;
     enum err err = make_tables(node);
     if (err == OK) {
@@ -297,6 +297,7 @@ void node_tick(struct node *node)
     if (node->host.now_ns >= node->mend.due_ns) {
         node->mend.due_ns = node->host.now_ns + REPAIR_NS;
         buckets_sweep(node);
+        together_tend(node);
         mend_tick(node);
         catchup_repair(&node->host);
     }

@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "base/start_history.h"
 #include "base/table.h"
+#include "cluster/map/bucket_record.h"
 #include "cluster/map/move_settings.h"
 #include "cluster/map/release.h"
 #include "cluster/replica/types.h"
@@ -59,13 +60,6 @@ static inline bool node_is_of_collections(uint16_t bucket)
     uint32_t first = bucket - bucket % (uint32_t)NODE_BUCKETS_MAX;
     return first == NODE_PART_BUCKETS || first == NODE_CHORE_BUCKETS;
 }
-
-/* What kind of bucket it is: of its creation. */
-enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
-struct bucket_settings {
-    uint8_t mode; /* enum bucket_mode */
-    uint8_t policy, tree; /* of a directory; cluster/own/own.h has the values */
-};
 
 struct node_config {
     const struct io *io;
@@ -183,8 +177,10 @@ uint64_t node_term(const struct node *node, uint16_t range);
 bool node_has(const struct node *node, uint16_t range);
 /* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of. */
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket);
-uint16_t node_range_of(const struct node *node, struct bytes key);
+/* The hash slot of a key: its own, or that of its bucket if that is together. And the range which has that. */
+enum { NODE_SPREAD = 0xfffe }; /* in the place of a bucket that cannot be together */
 uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key);
+uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key);
 /* Another member that leads the range and that this node can reach now: who is able to may ask it directly. 0: there is
  * none, and a request is best given to this node, which leads the range, or waits for a leader. */
 uint16_t node_leader_elsewhere(struct node *node, uint16_t range);
@@ -443,6 +439,31 @@ enum node_bucket_state {
 };
 enum node_bucket_state node_bucket_state(
     const struct node *node, uint16_t bucket, uint32_t generation);
+
+/* Buckets that are together, and the steps by which an empty one becomes so: cluster/node/together.c. */
+
+/* The range that has all its keys; 0: they are spread. */
+uint16_t node_bucket_range(const struct node *node, uint16_t bucket);
+/* While a bucket is closed nobody knows where its keys belong: none is read, and none can be put. When it opens,
+ * executions that await NODE_AWAITS_OPENING are woken. */
+enum node_access {
+    NODE_ACCESS_OPEN,
+    NODE_ACCESS_CLOSED,
+    NODE_ACCESS_OVERDUE, /* closed for longer than a request waits */
+};
+enum { NODE_AWAITS_OPENING = 1 };
+enum node_access node_bucket_access(const struct node *node, uint16_t bucket);
+/* Within a txn, of range 0: closes it, unless it is closed. *closing_out: under which number; 0: it is together.
+ * ERR_NOT_FOUND; ERR_MISMATCH: it is not of mode leader. */
+enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing_out) MUST_CHECK;
+/* Within a txn: the range has no key of the bucket, and gets none until this closing ends (0: it has none now).
+ * ERR_EXISTS: it has some. ERR_AGAIN: this node cannot say yet. */
+enum err node_bucket_vouch(
+    struct node *node, uint16_t range, uint16_t bucket, uint32_t closing) MUST_CHECK;
+/* Within a txn, of range 0: ends the closing; `wanted` is together only if all ranges have vouched. OK also if it is
+ * together already. ERR_NOT_FOUND; ERR_MISMATCH: the closing was given up. */
+enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing,
+    const struct bucket_settings *wanted) MUST_CHECK;
 
 /* ERR_NOT_FOUND if absent or expired at node_now_ms(); ERR_CORRUPT if its stored bytes are damaged;
  * ERR_TOO_LARGE for a key over KEY_SIZE_MAX (no such key can exist: callers check first). The value

@@ -80,6 +80,7 @@ struct lead {
     /* numbers.c */
     uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
     uint64_t numbers_term; /* in which that was last looked at for leading */
+    uint64_t closings_term; /* together.c: in which this node has heard of all that the range has */
     /* txn.c */
     uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
 };
@@ -89,6 +90,8 @@ struct named_bucket {
     struct bucket_settings settings;
     uint32_t generation; /* of numbers, in which it got this one; or in which it was dropped, */
     int64_t dropped_ms; /* and when */
+    uint32_t closing; /* under which it is closed; 0: it is open */
+    uint64_t closed_ns; /* when this node heard of that */
 };
 
 /* Memory of the open transaction: effects side by side, never moved. */
@@ -138,7 +141,8 @@ struct node_buckets {
     uint64_t proposed_term, reused_until;
     uint64_t dropped_until; /* up to this index buckets are dropped */
     uint32_t proposed_count;
-    char numbers[NODE_BUCKETS_NUMBERED][4];
+    struct named_bucket numbered[NODE_BUCKETS_NUMBERED];
+    uint32_t closings; /* there have been: together.c */
 };
 
 /* request.c */
@@ -253,6 +257,14 @@ static inline struct lead *lead_of(const struct group *group)
     return &node_of(group->host)->leads[group->id];
 }
 
+/* NULL: it is hidden, or this node has not heard of it. */
+static inline const struct named_bucket *bucket_known(const struct node *node, uint16_t id)
+{
+    if (id < NODE_BUCKETS_NUMBERED) return &node->buckets.numbered[id];
+    uint32_t index = (uint32_t)id - NODE_BUCKETS_NUMBERED;
+    return index < node->buckets.count ? &node->buckets.named[index] : NULL;
+}
+
 /* peer.c */
 /* Makes it if nothing was known of it. NULL: there is no such number, or no memory. */
 struct peer *peer_of(struct node *node, uint16_t number);
@@ -288,8 +300,28 @@ enum err read_with_expired(struct node *node, enum node_view view, uint16_t rang
     struct bytes key, struct value *value_out) MUST_CHECK;
 /* Takes note of a record of META_BUCKET. */
 void bucket_load(struct node *node, struct bytes key, struct bytes value);
+/* The bucket's record in the pending view of range 0; ERR_NOT_FOUND: it is dropped there. */
+enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out) MUST_CHECK;
+/* In the open transaction: writes one that was read; counts one more closing, and gives its number. */
+enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
+enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
+
+/* together.c: buckets whose keys have one hash slot */
+/* A key of the bucket may be put into the range. */
+bool together_admits(const struct node *node, uint16_t range, uint16_t bucket);
+/* The range, which this node leads, knows of a closing that it has not heard of. */
+bool together_ahead(const struct node *node, struct group *group);
+/* Returns how many such buckets there are, and gives the range of each. */
+uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX]);
+/* A slot for one more: in the range with the fewest of them, among those whose leaders have the fewest. */
+uint16_t together_choose(const struct node *node, uint16_t id);
+/* Gives up closings that take too long; about once a second. */
+void together_tend(struct node *node);
 
 /* numbers.c: numbers of buckets are given out again */
+/* A number that the range keeps in NUMBERS_BUCKET; 0 if it has none. */
+enum err numbers_read(struct node *node, enum node_view view, uint16_t range, struct bytes key,
+    uint32_t *number_out) MUST_CHECK;
 /* OK: what the range has under this number is that bucket's. ERR_NOT_FOUND: it is an older one's, or this node has not
  * heard of all. Another error: it cannot be read. */
 enum err numbers_look(

@@ -41,17 +41,23 @@ static bool is_there(const struct named_bucket *bucket)
 
 /* ---- what a range has ---- */
 
+enum err numbers_read(
+    struct node *node, enum node_view view, uint16_t range, struct bytes key, uint32_t *number_out)
+{
+    struct value value;
+    *number_out = 0;
+    enum err err = node_get_in(node, view, range, NUMBERS_BUCKET, key, &value);
+    if (err == ERR_NOT_FOUND) return OK;
+    if (err == OK && value.bytes.size != sizeof(uint32_t)) err = ERR_CORRUPT;
+    if (err == OK) *number_out = load_u32(value.bytes.at);
+    return err;
+}
+
 static enum err generation_of(
     struct node *node, enum node_view view, uint16_t range, uint32_t *generation_out)
 {
-    struct value value;
-    *generation_out = 0;
-    enum err err = node_get_in(
-        node, view, range, NUMBERS_BUCKET, bytes_of(range_key, sizeof range_key - 1), &value);
-    if (err == ERR_NOT_FOUND) return OK;
-    if (err == OK && value.bytes.size != sizeof(uint32_t)) err = ERR_CORRUPT;
-    if (err == OK) *generation_out = load_u32(value.bytes.at);
-    return err;
+    return numbers_read(
+        node, view, range, bytes_of(range_key, sizeof range_key - 1), generation_out);
 }
 
 static bool has_numbers(const struct node *node, uint16_t range)

@@ -112,6 +112,8 @@ static bool draft_make(struct node *node, const struct members *table, struct dr
     struct place_node places[MEMBERS_MAX];
     uint32_t count = without_idle(node, table, places, members_places(table, places));
     place_change(draft.ranges, places, count, node->config.ranges, table->replicas, draft.work);
+    uint16_t wholes[NODE_BUCKETS_MAX];
+    place_wholes(draft.ranges, node->config.ranges, wholes, together_ranges(node, wholes));
     *draft_out = draft;
     return true;
 }

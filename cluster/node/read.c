@@ -82,7 +82,7 @@ enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struc
     struct value *value_out)
 {
     if (key.size > KEY_SIZE_MAX) return ERR_TOO_LARGE;
-    return node_get_in(node, view, node_range_of(node, key), bucket, key, value_out);
+    return node_get_in(node, view, node_range_of(node, bucket, key), bucket, key, value_out);
 }
 
 /* ---- walking ---- */

@@ -287,7 +287,7 @@ static void add_step(struct node_path *path, uint16_t number)
 
 bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct node_route *out)
 {
-    uint16_t slot = map_slot(key), range = map_range(key, node->config.ranges);
+    uint16_t slot = node_slot_of(node, bucket, key), range = node_range_of(node, bucket, key);
     *out = (struct node_route){.identifier = chord_key_id(slot, bucket, key),
         .slot = slot,
         .range = range,

@@ -1,4 +1,3 @@
-#include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
 
 /* Who serves what: asked before anything is evaluated. */
@@ -23,7 +22,7 @@ bool node_serves(const struct node *node, uint16_t range)
     /* of its own records nobody else can take care: these it serves until it ends */
     bool handed_over = node->handing_over && range != node_local_range(node);
     return group != NULL && !node->host.failed && !handed_over && group_serves(group) &&
-        !is_mistaken(node) && !numbers_ahead(node, group);
+        !is_mistaken(node) && !numbers_ahead(node, group) && !together_ahead(node, group);
 }
 
 uint64_t node_term(const struct node *node, uint16_t range)
@@ -91,16 +90,4 @@ int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out)
 uint64_t node_starts(const struct node *node)
 {
     return node->config.starts.count;
-}
-
-uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
-{
-    (void)node;
-    (void)bucket;
-    return map_slot(key);
-}
-
-uint16_t node_range_of(const struct node *node, struct bytes key)
-{
-    return map_range(key, node->config.ranges);
 }

@@ -131,6 +131,8 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
     if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
+    if (effect->kind == EFFECT_PUT && !together_admits(node, effect->range, effect->bucket))
+        return NULL;
     size_t size = effect_size(effect->key.size, value_size);
     if (!reserve_effect(node, group, size)) return NULL;
     uint8_t *at = effect_take(node, size);
@@ -237,7 +239,7 @@ uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct 
 uint8_t *node_put(
     struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms)
 {
-    return node_put_in(node, node_range_of(node, key), bucket, key, value_size, expires_ms);
+    return node_put_in(node, node_range_of(node, bucket, key), bucket, key, value_size, expires_ms);
 }
 
 bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
@@ -260,7 +262,7 @@ size_t node_txn_effects(const struct node *node)
 
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
 {
-    return node_delete_in(node, node_range_of(node, key), bucket, key);
+    return node_delete_in(node, node_range_of(node, bucket, key), bucket, key);
 }
 
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range)

@@ -7,9 +7,15 @@
 #include "base/check.h"
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
-#include "cluster/op/scatter.h"
+#include "cluster/op/together.h"
 
 /* ---- what is wished ---- */
+
+bool bucket_is_listed(const struct node *node, uint16_t bucket)
+{
+    return bucket < NODE_BUCKETS_NUMBERED ? node_bucket_range(node, bucket) != 0
+                                          : node_bucket_name(node, bucket) != NULL;
+}
 
 const char *bucket_mode_name(uint32_t mode)
 {
@@ -98,9 +104,16 @@ bool bucket_wish_take(
     }
     if (argument_is(property, "replicas")) return take_replicas(wish, value, text_out);
     snprintf(text_out, 160,
-        "'%.*s' is no property of a bucket; there is mode, protocol, policy, tree and replicas",
+        "'%.*s' is no property of a bucket; there is mode, protocol, policy, tree, replicas and "
+        "together",
         (int)(property.size < 32 ? property.size : 32), (const char *)property.at);
     return false;
+}
+
+void bucket_wish_together(struct bucket_wish *wish)
+{
+    wish->settings.together = true;
+    wish->settings.slot = BUCKET_ANY_SLOT;
 }
 
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160])
@@ -125,6 +138,11 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
         snprintf(text_out, 160, "protocol, policy and tree are for buckets of mode directory");
         return false;
     }
+    bool leads = wish->settings.mode == BUCKET_LEADER;
+    if (wish->settings.together && (!leads || node_level(node) < LEVEL_COLLECTIONS)) {
+        snprintf(text_out, 160, "%s", leads ? TOGETHER_NEEDS_LEVEL : TOGETHER_NEEDS_LEADER);
+        return false;
+    }
     bool arvy = !wish->policy || policy >= DIRECTORY_RANDOM;
     if (wish->protocol && wish->policy &&
         (wish->protocol_number == 2 ? !arvy : wish->protocol_number != policy)) {
@@ -143,6 +161,7 @@ struct bucket_change {
     void *ctx;
     struct bucket_request request;
     struct scatter scatter;
+    struct together together; /* .host NULL: that is not wanted */
     bool drops;
     bool searching; /* whether a client has the right to one of its keys */
     uint16_t bucket;
@@ -243,13 +262,45 @@ static void on_searched(struct scatter *scatter, const struct answer_failure *fa
     change->done(change->ctx, failure);
 }
 
+/* ---- together ---- */
+
+static void on_together(struct together *together, const struct answer_failure *failure)
+{
+    struct bucket_change *change = CONTAINER_OF(together, struct bucket_change, together);
+    /* range 0 is asked once more: that tells all nodes what it has committed, and this one waits for it */
+    change->request.all = true;
+    change->request.done = on_changed;
+    if (failure != NULL || bucket_request_start(&change->request) != OK)
+        change->done(change->ctx, failure);
+}
+
+static void put_together(struct bucket_change *change, uint16_t id)
+{
+    const struct node *node = change->host->node;
+    struct answer_failure refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
+    change->together.bucket = id;
+    if (node_bucket_settings(node, id)->mode != BUCKET_LEADER)
+        refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
+    else if (node_level(node) < LEVEL_COLLECTIONS)
+        refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEVEL);
+    else if (together_start(&change->together) == OK)
+        return;
+    change->done(change->ctx, &refusal);
+}
+
+/* ---- what begins with finding it ---- */
+
 static void on_found(
     struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
 {
     struct bucket_change *change = change_of_request(request);
-    struct answer_failure refusal = answer_failure_of(ANSWER_WRONG, "there is no such bucket");
+    struct answer_failure refusal = answer_failure_of(ANSWER_WRONG, BUCKET_NOT_FOUND);
     ASSERT(request->what == BUCKET_FIND && !change->is_held);
     if (failure == NULL && id == BUCKET_ABSENT) failure = &refusal;
+    if (failure == NULL && change->together.host != NULL) {
+        put_together(change, id);
+        return;
+    }
     if (failure != NULL || !change->drops) {
         change->done(change->ctx, failure);
         return;
@@ -297,6 +348,15 @@ struct bucket_change *bucket_find_all(struct op_host *host, bucket_changed *done
     return start(change);
 }
 
+struct bucket_change *bucket_put_together(
+    struct op_host *host, struct bytes name, uint16_t slot, bucket_changed *done, void *ctx)
+{
+    struct bucket_change *change = find(host, name, done, ctx, false);
+    if (change != NULL)
+        change->together = (struct together){.host = host, .slot = slot, .done = on_together};
+    return change;
+}
+
 struct bucket_change *bucket_drop(
     struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
 {
@@ -307,6 +367,7 @@ void bucket_change_free(struct bucket_change *change)
 {
     if (change == NULL) return;
     if (change->searching) scatter_cancel(&change->scatter);
+    if (change->together.step != 0) scatter_cancel(&change->together.scatter);
     bucket_request_cancel(&change->request);
     buffer_deinit(&change->held);
     free(change);

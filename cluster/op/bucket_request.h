@@ -9,7 +9,8 @@
 /* What is asked about a bucket; in requests between nodes. */
 enum bucket_ask { BUCKET_MAKE, BUCKET_FIND, BUCKET_CREATE, BUCKET_DROP };
 
-/* Texts of ANSWER_WRONG when one is not made, or not dropped. */
+/* Texts of ANSWER_WRONG when one is not found, not made, or not dropped. */
+#define BUCKET_NOT_FOUND "there is no such bucket"
 #define BUCKET_EXISTS "there is a bucket of this name"
 #define BUCKET_NOT_THERE "there is no such bucket that could be dropped"
 

@@ -8,6 +8,7 @@
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
+#include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
 
 /* Commands of other nodes' clients, evaluated by the same code as those of this node's own. */
@@ -19,6 +20,8 @@ struct context {
     struct node_execution *execution;
     struct forward_reader reader;
     bool disk_full; /* what a transaction may still do is remove */
+    bool closed; /* a command was not run, as its bucket is closed */
+    bool uncounted; /* or as keys are being counted */
     /* the keys are of a directory bucket, and this is what is used of it */
     bool owned;
     struct own_use use;
@@ -72,7 +75,7 @@ static bool is_in_place(const struct context *context, const struct call *call)
             use.object.bucket == context->use.object.bucket &&
             bytes_equal(use.object.tag, context->use.object.tag);
     return !context->owned &&
-        command_range(call->node, call->command, call->argc, call->argv, &range) &&
+        command_range(call->node, call->bucket, call->command, call->argc, call->argv, &range) &&
         (range == 0 || range == context->execution->range);
 }
 
@@ -81,16 +84,44 @@ static enum node_bucket_state state_of(const struct context *context, uint16_t b
     return node_bucket_state(context->host->node, bucket, context->execution->generation);
 }
 
+/* Who asks has not heard that the bucket's keys are together in another range, or nobody knows yet where they are. */
+static bool is_displaced(struct context *context, uint16_t bucket)
+{
+    const struct node *node = context->host->node;
+    uint16_t range = node_bucket_range(node, bucket);
+    context->closed = node_bucket_access(node, bucket) != NODE_ACCESS_OPEN;
+    return context->closed || (range != 0 && range != context->execution->range);
+}
+
+/* True: the request comes again when the bucket opens. */
+static bool awaits_opening(const struct context *context)
+{
+    bool awaits = context->closed && !context->execution->late;
+    if (awaits) context->execution->awaits = NODE_AWAITS_OPENING;
+    return awaits;
+}
+
+static bool is_for_others(const struct call *call)
+{
+    const struct command *command = call->command;
+    if (command_has(command, COMMAND_KEYSPACE))
+        return call->in_exec && transaction_keyspace_range(call->node, call->bucket, command) != 0;
+    return command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
+        !command_has(command, COMMAND_IN_MULTI);
+}
+
 /* The command, if it is one that may be run for others in this range; else its error is replied. */
-static const struct command *resolve(const struct context *context, struct call *call)
+static const struct command *resolve(struct context *context, struct call *call)
 {
     const struct command *command = command_resolve(call->argc, call->argv, &call->answer);
     if (command == NULL) return NULL;
     call->command = command;
     if (state_of(context, call->bucket) != NODE_BUCKET_THERE) {
         answer_error(&call->answer, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
-    } else if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS) ||
-        (command_has(command, COMMAND_IN_MULTI))) {
+    } else if (is_displaced(context, call->bucket) &&
+        (context->closed || !command_takes_names(command, call->argc, call->argv))) {
+        answer_error(&call->answer, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    } else if (!is_for_others(call)) {
         answer_error(
             &call->answer, ANSWER_WRONG, "'%s' is not for other nodes to run", command->name);
     } else if (!command_keys_fit(command, call->argc, call->argv)) {
@@ -151,7 +182,7 @@ static bool run_command(struct context *context, int version, uint16_t bucket, b
         return true;
     }
     call.command = resolve(context, &call);
-    if (call.command == NULL) return true;
+    if (call.command == NULL) return !awaits_opening(context);
     if (only_new && !execution->again && context->owned &&
         own_is_known(op_own(context->host), &context->use.object)) {
         execution->ticket = node_read_ticket(call.node, execution->range, NODE_PENDING);
@@ -223,15 +254,17 @@ static bool watched_unchanged(struct context *context)
             reader->failed = true;
             break;
         }
-        if (state_of(context, bucket) != NODE_BUCKET_THERE ||
+        if (state_of(context, bucket) != NODE_BUCKET_THERE || is_displaced(context, bucket) ||
             watch_version(context->host->node, bucket, key) != version ||
             (version == 0 && !watch_untouched(context->host, token, bucket, key)))
             same = false;
+        if (context->closed) break;
     }
     return same;
 }
 
-/* Runs the commands in the open transaction, each reply behind its size. False: an error is replied instead. */
+/* Runs the commands in the open transaction, each reply behind its size. False: an error is replied instead, or
+ * not now. */
 static bool run_commands(struct context *context, int version, bool *wrote_out)
 {
     struct buffer *reply = context->execution->reply;
@@ -246,6 +279,13 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
         forward_put_u32(reply, 0);
         size_t mark = reply->size - reply->head;
         call.command = resolve(context, &call);
+        if (call.answer.error == ANSWER_AGAIN) {
+            (void)execution_fail(context->execution, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+            return false;
+        }
+        context->uncounted = call.command != NULL && command_has(call.command, COMMAND_COUNTS) &&
+            !node_counted(call.node);
+        if (context->uncounted) return false;
         bool stores = call.command != NULL && command_has(call.command, COMMAND_WRITE) &&
             !command_has(call.command, COMMAND_REMOVES);
         if (stores && context->disk_full) {
@@ -322,6 +362,7 @@ static bool execute_exec(struct context *context)
     } else {
         node_txn_abort(node);
     }
+    if (!keep && (context->uncounted || awaits_opening(context))) return false;
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
     leave(context);
@@ -351,7 +392,8 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     struct buffer *reply = context->execution->reply;
     uint16_t bucket = forward_get_u16(&context->reader);
     if (!forward_get_arguments(&context->reader, &context->arguments) ||
-        state_of(context, bucket) == NODE_BUCKET_UNHEARD)
+        state_of(context, bucket) == NODE_BUCKET_UNHEARD ||
+        node_bucket_access(context->host->node, bucket) != NODE_ACCESS_OPEN)
         return BATCHED_LEFT;
     size_t before = reply->size - reply->head;
     struct call call = call_of(context, batch->version, bucket);
@@ -457,6 +499,9 @@ static bool execute_watch(struct context *context)
     enum node_bucket_state state = state_of(context, bucket);
     if (state == NODE_BUCKET_UNHEARD) return false;
     if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
+    if (is_displaced(context, bucket))
+        return !awaits_opening(context) &&
+            execution_fail(execution, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     forward_put_u8(execution->reply, FORWARD_DONE);
     for (uint32_t i = 0; i < arguments->argc; i++) {
         struct bytes key = arguments->argv[i];
@@ -518,6 +563,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         break;
     case FORWARD_JOB:
         done = job_execute(host, &context.reader, execution);
+        break;
+    case FORWARD_TOGETHER:
+        done = together_execute(host, &context.reader, execution);
         break;
     case FORWARD_COUNT:
     case FORWARD_KEYS:

@@ -278,6 +278,8 @@ static bool answer_bucket(
         settings.mode = forward_get_u8(reader);
         settings.policy = forward_get_u8(reader);
         settings.tree = forward_get_u8(reader);
+        settings.together = !forward_at_end(reader) && settings.mode == BUCKET_LEADER;
+        if (settings.together) settings.slot = forward_get_u16(reader);
     }
     uint16_t bucket = 0;
     if (reader->failed || execution->range != META_RANGE || what > BUCKET_DROP)

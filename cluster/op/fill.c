@@ -124,7 +124,8 @@ static enum err add_client(struct fill *fill, struct bytes key, const struct val
     char front = once_front(key, &client);
     if (front == '\0') return ERR_CORRUPT;
     uint32_t count = there == 0 || here <= there ? 1 : here / there;
-    uint32_t first = (node_range_of(fill->request.host->node, key) - 1u) / count * count + 1;
+    uint32_t first =
+        (node_range_of(fill->request.host->node, ONCE_BUCKET, key) - 1u) / count * count + 1;
     for (uint32_t range = first; range < first + count; range++) {
         size_t size = once_key(fill->request.host, (uint16_t)range, front, client, at);
         TRY(add(fill, (uint16_t)range, ONCE_BUCKET, bytes_of(at, size), value));
@@ -144,7 +145,8 @@ static enum err add_job(struct fill *fill, struct bytes id, const struct value *
     enum err err = job_put_record(&renewed, record, node_bucket_generation(host->node));
     waiting.bytes = buffer_view(&renewed);
     if (err == OK)
-        err = add(fill, node_range_of(host->node, here), JOB_WAITING_BUCKET, here, &waiting);
+        err = add(fill, node_range_of(host->node, JOB_WAITING_BUCKET, here), JOB_WAITING_BUCKET,
+            here, &waiting);
     buffer_deinit(&renewed);
     return err;
 }
@@ -152,7 +154,7 @@ static enum err add_job(struct fill *fill, struct bytes id, const struct value *
 enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
 {
     const struct node *node = fill->request.host->node;
-    uint16_t range = node_range_of(node, key);
+    uint16_t range = node_range_of(node, bucket, key);
     char number[24];
     struct value shown = *value;
     ASSERT(fill->step == 0);

@@ -186,7 +186,7 @@ static bool is_sound(
 {
     return fill_takes(bucket) && entry->key.size <= KEY_SIZE_MAX &&
         entry->value.size <= VALUE_SIZE_MAX && entry->expires_ms >= 0 &&
-        node_range_of(filling->host->node, entry->key) == filling->execution->range;
+        node_range_of(filling->host->node, bucket, entry->key) == filling->execution->range;
 }
 
 enum taken { TAKEN, TAKEN_NO_ROOM, TAKEN_NO_SENSE, TAKEN_DAMAGED };
@@ -224,6 +224,7 @@ static bool knows_buckets(const struct filling *filling, struct forward_reader r
     for (uint32_t left = forward_get_u32(&reader); left > 0 && !reader.failed; left--) {
         uint16_t bucket = forward_get_u16(&reader);
         forward_get_entry(&reader, &entry);
+        if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
         if (bucket < NODE_BUCKETS_MAX &&
             node_bucket_state(filling->host->node, bucket, filling->execution->generation) !=
                 NODE_BUCKET_THERE)

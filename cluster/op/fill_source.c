@@ -28,18 +28,18 @@ static void learn_bucket(struct source *source, const struct backup_entry *entry
 {
     size_t head = sizeof BACKUP_NAME_PREFIX - 1;
     struct bytes key = entry->key, record = entry->value.bytes;
+    struct bucket_record kind;
     uint64_t id;
     if (!bytes_have_prefix(key, bytes_of((const uint8_t *)BACKUP_NAME_PREFIX, head))) return;
     if (record.size == sizeof(uint32_t) &&
         bytes_decimal(bytes_of(key.at + head, key.size - head), NODE_BUCKETS_MAX - 1, &id))
         source->buckets[id].generation = load_u32(record.at);
-    if ((record.size != 2 && record.size != 5) || key.size - head > NODE_BUCKET_NAME_MAX ||
-        load_u16(record.at) >= NODE_BUCKETS_MAX)
+    if (!bucket_record_decode(record, &kind) || key.size - head > NODE_BUCKET_NAME_MAX ||
+        kind.id >= NODE_BUCKETS_MAX)
         return;
-    struct source_bucket *bucket = &source->buckets[load_u16(record.at)];
+    struct source_bucket *bucket = &source->buckets[kind.id];
     memcpy(bucket->name, key.at + head, key.size - head);
-    if (record.size == 5)
-        bucket->settings = (struct bucket_settings){record.at[2], record.at[3], record.at[4]};
+    bucket->settings = kind.settings;
 }
 
 static enum err learn_lane(struct source *source, const struct backup_entry *entry)

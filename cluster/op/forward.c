@@ -72,7 +72,7 @@ static void forget(struct forwarded *forwarded)
 
 static bool has_keys(const struct queued_command *queued)
 {
-    return command_has(queued->command, COMMAND_KEYS | COMMAND_WRAPS);
+    return command_has(queued->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE);
 }
 
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
@@ -333,7 +333,7 @@ void forward_command(struct call *call, bool is_new)
     const char *text;
     uint16_t vertex = call->range;
     if (is_new && own_use_of_command(call, &use, &text) == ANSWER_SOUND)
-        call->range = node_range_of(call->node, use.object.tag);
+        call->range = node_range_of(call->node, NODE_SPREAD, use.object.tag);
     is_new = call->range != vertex;
     struct forwarded *forwarded = begin(call, is_new ? FORWARD_NEW_KEY : FORWARD_COMMAND);
     if (forwarded == NULL) return;

@@ -37,7 +37,8 @@ void gather_free(struct gather *gather)
 static void sort_keys(struct gather *gather, const struct call *call, uint16_t *part_of)
 {
     for (uint32_t i = 0; i < gather->key_count; i++) {
-        uint16_t range = node_range_of(call->node, call->argv[gather->first + i * gather->step]);
+        uint16_t range =
+            node_range_of(call->node, call->bucket, call->argv[gather->first + i * gather->step]);
         if (part_of[range] == NO_PART) {
             part_of[range] = (uint16_t)gather->part_count;
             gather->parts[gather->part_count++] = (struct gather_part){.range = range, .first = i};

@@ -58,7 +58,7 @@ bool job_execute(
     struct bytes name = forward_get_text(reader);
     bool lists = what == JOB_ASK_LIST || what == JOB_ASK_NAMES;
     if (reader->failed || name.size > KEY_SIZE_MAX ||
-        (!lists && node_range_of(host->node, name) != execution->range))
+        (!lists && node_range_of(host->node, JOB_TEXT_BUCKET, name) != execution->range))
         return execution_malformed(execution);
     switch (what) {
     case JOB_ASK_TEXT:

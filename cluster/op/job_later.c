@@ -119,8 +119,10 @@ static bool run(struct call *call, bool sound, enum node_bucket_state state, str
         answer_error(&call->answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
     else if (state == NODE_BUCKET_GONE)
         answer_error(&call->answer, ANSWER_WRONG, "its bucket was dropped");
-    else if (!command_range(call->node, call->command, call->argc, call->argv, &range) ||
-        range != call->range) /* it is from a cluster with fewer ranges */
+    else if (!command_range(
+                 call->node, call->bucket, call->command, call->argc, call->argv, &range) ||
+        range !=
+            call->range) /* it is from a cluster with fewer ranges, or the keys are together now */
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     else
         return job_work_of(call, work) && job_perform(call, work, result);
@@ -171,7 +173,9 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
         .view = NODE_PENDING};
     if (sound) call.command = command_resolve(call.argc, call.argv, NULL);
     enum node_bucket_state state = node_bucket_state(node, waiting.bucket, waiting.generation);
-    bool known = !sound || state != NODE_BUCKET_UNHEARD;
+    bool known = !sound ||
+        (state != NODE_BUCKET_UNHEARD &&
+            node_bucket_access(node, waiting.bucket) == NODE_ACCESS_OPEN);
     if (known) node_txn_begin(node);
     bool done = known && perform(&call, id, sound && call.command != NULL, state);
     if (done) {
@@ -217,14 +221,14 @@ void job_run_submit(struct call *call)
             "a job is submitted to where its keys are: one without keys is for JOB RUN");
         return;
     }
-    if (!command_range(call->node, call->command, call->argc, call->argv, &range)) {
+    if (!command_range(call->node, call->bucket, call->command, call->argc, call->argv, &range)) {
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
         return;
     }
     if (!has_room(call, range)) return;
     uint8_t at[KEY_SIZE_MAX];
     struct bytes id = job_new_id(call->host, range, at);
-    ASSERT_IF(id.size > 0, node_range_of(call->node, id) == range);
+    ASSERT_IF(id.size > 0, node_range_of(call->node, JOB_WAITING_BUCKET, id) == range);
     struct buffer record = {0};
     int64_t now_ms = node_now_ms(call->node);
     uint32_t generation = node_bucket_generation(call->node);
@@ -323,14 +327,14 @@ struct bytes job_id_here(
     struct op_host *host, struct bytes id, struct bytes record, uint8_t at[KEY_SIZE_MAX])
 {
     struct waiting waiting = {0};
-    uint16_t range = node_range_of(host->node, id);
+    uint16_t range = node_range_of(host->node, JOB_WAITING_BUCKET, id);
     bool sound = read_waiting(record, &waiting);
     const struct command *command =
         sound ? command_resolve(waiting.arguments.argc, waiting.arguments.argv, NULL) : NULL;
     uint16_t wanted = range;
     if (command != NULL)
-        (void)command_range(
-            host->node, command, waiting.arguments.argc, waiting.arguments.argv, &wanted);
+        (void)command_range(host->node, waiting.bucket, command, waiting.arguments.argc,
+            waiting.arguments.argv, &wanted);
     forward_arguments_deinit(&waiting.arguments);
     const uint8_t *close = id.size == 0 ? NULL : memchr(id.at, '}', id.size);
     if (wanted == 0 || wanted == range || id.size > JOB_ID_MAX || close == NULL ||

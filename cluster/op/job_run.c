@@ -222,7 +222,7 @@ static bool run_program(struct run *run, const struct job_program *program, stru
 /* The range whose leader has the keys. */
 static uint16_t range_of(const struct call *call, struct bytes key)
 {
-    return call->place != 0 ? call->place : node_range_of(call->node, key);
+    return call->place != 0 ? call->place : node_range_of(call->node, call->bucket, key);
 }
 
 static void count(const struct call *call, const struct job_work *work)

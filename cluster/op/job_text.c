@@ -93,8 +93,8 @@ static bool ask(struct job_found *found, struct bytes name)
     ASSERT(!pipeline_defines(found->waiter.client));
     job_put_ask(&body, JOB_ASK_TEXT, name);
     found->request = (struct node_request){.done = on_text, .ctx = found, .read_only = true};
-    found->asked =
-        op_request(found->waiter.host, &found->request, node_range_of(node, name), &body) == OK;
+    found->asked = op_request(found->waiter.host, &found->request,
+                       node_range_of(node, JOB_TEXT_BUCKET, name), &body) == OK;
     return found->asked;
 }
 

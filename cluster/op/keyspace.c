@@ -23,6 +23,7 @@ struct keyspace_command {
     struct waiter waiter;
     enum work work;
     uint16_t bucket;
+    struct range_run ranges; /* that may have its keys */
     uint64_t id; /* WORK_CLEAR */
     uint64_t made; /* WORK_CLEAR: buckets_made() when it began */
     struct scatter scatter;
@@ -78,7 +79,8 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
         return NULL;
     }
     command->work = work;
-    command->bucket = call->bucket;
+    command->bucket = command_has(call->command, COMMAND_ALL_BUCKETS) ? ALL_BUCKETS : call->bucket;
+    command->ranges = scatter_ranges(call->node, command->bucket);
     command->shows = true;
     return command;
 }
@@ -186,7 +188,7 @@ static bool take_scan(
     struct scatter *scatter = &command->scatter;
     if (done) {
         command->visited_ranges++;
-        command->ended = slot->range == node_ranges(scatter->host->node);
+        command->ended = slot->range == command->ranges.last;
     }
     uint64_t most = scatter->host->answer_max(scatter->host->ctx);
     bool enough = command->wanted <= 0 || command->visited_ranges >= SCAN_RANGES_MAX ||
@@ -256,8 +258,7 @@ static void answer_found(struct keyspace_command *command, struct answer *answer
 static void answer_scan(struct keyspace_command *command, struct answer *answer)
 {
     uint64_t next = 0;
-    ASSERT_IF(!command->ended && !command->resume,
-        command->scatter.last < node_ranges(command->waiter.host->node));
+    ASSERT_IF(!command->ended && !command->resume, command->scatter.last < command->ranges.last);
     if (!command->ended) {
         struct node_position position = {0};
         struct bytes after = buffer_view(&command->after);
@@ -380,10 +381,10 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
 
 /* ---- beginnings ---- */
 
-/* Others lead all ranges. */
-static bool has_no_share(struct node *node)
+/* Others lead all these ranges. */
+static bool has_no_share(struct node *node, struct range_run ranges)
 {
-    for (uint32_t range = 1; range <= node_ranges(node); range++) {
+    for (uint32_t range = ranges.first; range <= ranges.last; range++) {
         if (node_leader_elsewhere(node, (uint16_t)range) == 0) return false;
     }
     return true;
@@ -392,12 +393,12 @@ static bool has_no_share(struct node *node)
 static void ask_all(struct call *call, struct keyspace_command *command)
 {
     if (command == NULL) return;
-    if (adds_up(command) && has_no_share(call->node)) {
+    if (adds_up(command) && has_no_share(call->node, command->ranges)) {
         answer_done(command, call);
         waiter_end(&command->waiter);
         return;
     }
-    waiter_block(call, command, start(command, 1, (uint16_t)node_ranges(call->node)));
+    waiter_block(call, command, start(command, command->ranges.first, command->ranges.last));
 }
 
 void keyspace_count(struct call *call)
@@ -416,6 +417,7 @@ void keyspace_find(struct call *call, uint16_t range, const struct key_filter *f
     struct keyspace_command *command = command_new(call, WORK_KEYS, bytes_of_text("*"));
     if (command == NULL) return;
     command->filter = *filter;
+    if (command->ranges.first == command->ranges.last) range = command->ranges.first;
     waiter_block(call, command, start(command, range, range));
 }
 
@@ -431,6 +433,8 @@ void keyspace_scan(struct call *call, const struct scan_arguments *scan)
     }
     struct keyspace_command *command = command_new(call, WORK_SCAN, scan->pattern);
     if (command == NULL) return;
+    if (position.range < command->ranges.first || position.range > command->ranges.last)
+        position = (struct node_position){.range = command->ranges.first};
     command->wanted = scan->count;
     /* an older leader would refuse a request that names a type: there all keys pass for strings */
     command->typed = scan->strings != scan->sets && leaderless_merges(call->node, call->bucket) &&
@@ -449,7 +453,8 @@ void keyspace_random(struct call *call)
     struct keyspace_command *command = command_new(call, WORK_RANDOM, bytes_of_text(""));
     if (command == NULL) return;
     command->counts = calloc(ranges + 1u, sizeof *command->counts);
-    waiter_block(call, command, command->counts != NULL && start(command, 1, ranges));
+    waiter_block(call, command,
+        command->counts != NULL && start(command, command->ranges.first, command->ranges.last));
 }
 
 static void on_buckets_known(
@@ -477,7 +482,6 @@ void keyspace_clear(struct call *call)
     struct keyspace_command *command = command_new(call, WORK_CLEAR, bytes_of_text(""));
     if (command == NULL) return;
     command->id = 1 + op_random(call->host, UINT64_MAX - 1);
-    if (all) command->bucket = ALL_BUCKETS;
     if (!all || node_alone(call->node)) {
         ask_all(call, command);
         return;

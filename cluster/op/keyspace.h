@@ -27,7 +27,7 @@ void keyspace_keys(struct call *call);
 void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
 void keyspace_clear(struct call *call);
-/* Answers the keys of `range` in the call's bucket that are wanted. */
+/* Answers the keys in the call's bucket that are wanted: of `range`, or of all if they are together. */
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter);
 
 #endif

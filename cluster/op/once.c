@@ -28,7 +28,7 @@ static uint32_t tag_of(struct op_host *host, uint16_t range)
     for (uint32_t tag = 1;; tag++) {
         char text[16];
         int size = snprintf(text, sizeof text, "%u", tag);
-        if (node_range_of(host->node, bytes_of(text, (size_t)size)) != range) continue;
+        if (node_range_of(host->node, ONCE_BUCKET, bytes_of(text, (size_t)size)) != range) continue;
         if (known != NULL) *known = tag;
         return tag;
     }
@@ -143,7 +143,9 @@ static void run_once(struct call *call)
         return;
     }
     uint8_t at[KEY_SIZE_MAX];
-    uint16_t range = call->range != 0 ? call->range : node_range_of(call->node, call->argv[first]);
+    uint16_t range = call->range,
+             bucket = command_has(inner, COMMAND_NAMES) ? NODE_SPREAD : call->bucket;
+    if (range == 0) range = node_range_of(call->node, bucket, call->argv[first]);
     char front = client_is_versioned(call->client) ? 'h' : 'r';
     struct bytes key = bytes_of(at, once_key(call->host, range, front, client, at));
     struct value value = {0};

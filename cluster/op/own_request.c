@@ -147,7 +147,8 @@ static bool ask_epoch(struct own_request *own, enum own_ask what, uint64_t epoch
 {
     ASSERT(!own->orphan && !own->queued);
     uint16_t range = own_epoch_range(own->waiter.host->node, epoch);
-    own->range = range != 0 ? range : node_range_of(own->waiter.host->node, own->object.tag);
+    own->range =
+        range != 0 ? range : node_range_of(own->waiter.host->node, NODE_SPREAD, own->object.tag);
     own->id = epoch;
     own->ttl_ms = ttl_ms;
     return ask(own, what);

@@ -247,7 +247,8 @@ struct own_view_request *own_view_start(
     if (object->tag.size > 0) memcpy(request->tag, object->tag.at, object->tag.size);
     request->view.object =
         (struct own_object){object->bucket, bytes_of(request->tag, object->tag.size)};
-    if (ask(&request->home, node_range_of(host->node, object->tag), OWN_SHOW_HOME, on_home))
+    if (ask(&request->home, node_range_of(host->node, NODE_SPREAD, object->tag), OWN_SHOW_HOME,
+            on_home))
         return request;
     own_view_free(request);
     return NULL;

@@ -68,8 +68,8 @@ static void advance(struct source *source)
 
 static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
 {
-    struct source *source = &page_of(scatter)->sources[slot->range - 1];
-    ASSERT(slot->range <= page_of(scatter)->source_count && source->entries.size == 0);
+    struct source *source = &page_of(scatter)->sources[slot->range - scatter->first];
+    ASSERT(slot->range <= scatter->last && source->entries.size == 0);
     source->more = forward_get_u8(reader) != 0;
     source->left = forward_get_u32(reader);
     if (buffer_append(&source->entries, reader->rest.at, reader->rest.size) != OK)
@@ -91,7 +91,8 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     enum { LIMIT_LEAST = 16 };
     struct node *node = request->host->node;
     bool walks = node_alone(node) && !leaderless_concerns(node, request->bucket);
-    uint32_t ranges = walks ? 0 : node_ranges(node);
+    struct range_run run = scatter_ranges(node, request->bucket);
+    uint32_t ranges = walks ? 0 : run.last - run.first + 1u;
     ASSERT(request->prefix.size <= KEY_SIZE_MAX && request->after.size <= KEY_SIZE_MAX);
     struct page *page = calloc(1, sizeof *page + ranges * sizeof page->sources[0]);
     if (page == NULL) return NULL;
@@ -107,8 +108,8 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     page->range_limit = 2 * request->limit / ranges + LIMIT_LEAST;
     if (page->range_limit > request->limit) page->range_limit = request->limit;
     page->scatter = (struct scatter){.host = request->host,
-        .first = 1,
-        .last = (uint16_t)ranges,
+        .first = run.first,
+        .last = run.last,
         .copies = leaderless_merges(node, request->bucket),
         .ask = ask,
         .take = take,

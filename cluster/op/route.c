@@ -20,7 +20,8 @@
  * view. What asks other ranges than those of its keys finds only what is committed there: it begins when all that its
  * client has written is.
  *
- * A write for which there is no room right now is not run; the client's door keeps it and comes again. */
+ * A write for which there is no room right now is not run, nor a command in a bucket that is closed for a moment;
+ * the client's door keeps it and comes again. */
 
 enum {
     QUEUE_BYTES_MAX = 64 << 20,
@@ -63,7 +64,8 @@ static bool is_elsewhere(const struct call *call, char text_out[CLIENT_PLACE_MAX
     const struct op_client *client = call->client;
     uint32_t first, last, step;
     if (!client->direct || call->range == 0 || node_serves(call->node, call->range)) return false;
-    if (may_be_stale(call)) return false;
+    /* where keys do not go by their slots, it would learn something wrong about a slot */
+    if (may_be_stale(call) || node_bucket_range(call->node, call->bucket) != 0) return false;
     uint16_t leader = node_leader_elsewhere(call->node, call->range);
     return leader != 0 &&
         command_keys(call->command, call->argc, call->argv, &first, &last, &step) &&
@@ -78,7 +80,8 @@ static bool begins_elsewhere(struct call *call, char text_out[CLIENT_PLACE_MAX])
     bool begun = client->queue_count > 0 || client->watched != NULL;
     if (!client->direct || begun) return false;
     return !node_alone(call->node) &&
-        command_range(call->node, call->command, call->argc, call->argv, &call->range) &&
+        command_range(
+            call->node, call->bucket, call->command, call->argc, call->argv, &call->range) &&
         is_elsewhere(call, text_out);
 }
 
@@ -264,7 +267,7 @@ static bool run_in_cluster(struct call *call)
     if (command_has(command, COMMAND_EXEC)) return exec_in_cluster(call);
     if (command_has(command, COMMAND_KEYSPACE)) return run_scattered(call);
     if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) return run_here(call);
-    if (!command_range(call->node, command, call->argc, call->argv, &call->range))
+    if (!command_range(call->node, call->bucket, command, call->argc, call->argv, &call->range))
         return run_spread(call);
     if (call->range == 0) return run_here(call);
     if (stale_wanted(call)) return run_stale(call);
@@ -327,7 +330,7 @@ static bool transaction_uses(
 {
     struct node *node = client->host->node;
     uint16_t bucket = client->bucket;
-    if (client->spoiled || node_bucket_count(node) == NODE_BUCKETS_NUMBERED) return false;
+    if (client->spoiled) return false;
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {
         if (concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
@@ -417,6 +420,29 @@ static bool refuse_bucket(struct call *call)
     return refuse(call, ANSWER_DISCARDED, DISCARDED_BECAUSE BUCKET_GONE_TEXT);
 }
 
+static bool is_closed(const struct node *node, uint16_t bucket)
+{
+    return node_bucket_access(node, bucket) != NODE_ACCESS_OPEN;
+}
+
+static bool is_overdue(const struct node *node, uint16_t bucket)
+{
+    return node_bucket_access(node, bucket) == NODE_ACCESS_OVERDUE;
+}
+
+/* The command, or the transaction that it runs, has keys in such a bucket. */
+static bool uses(const struct call *call, bool (*is)(const struct node *node, uint16_t bucket))
+{
+    if (command_has(call->command, COMMAND_EXEC)) return transaction_uses(call->client, is);
+    return command_has(call->command, COMMAND_KEYS | COMMAND_WRAPS) && is(call->node, call->bucket);
+}
+
+static bool refuse_closed(struct call *call)
+{
+    if (command_has(call->command, COMMAND_EXEC)) transaction_discard(call->client);
+    return refuse(call, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+}
+
 static void set_command(struct call *call, const struct command *command)
 {
     call->command = command;
@@ -439,7 +465,7 @@ static bool may_join(const struct call *call)
     return command != NULL && command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_has(command, COMMAND_IN_MULTI) &&
         command_keys_fit(command, call->argc, call->argv) && !lacks_bucket(call) &&
-        !is_owned(call) && !is_hidden(call);
+        !is_closed(call->node, call->bucket) && !is_owned(call) && !is_hidden(call);
 }
 
 /* As join_flight(), in a bucket without leaders. */
@@ -475,7 +501,8 @@ static bool join_flight(struct call *call)
     }
     joins = joins && !job_is_executable(call);
     if (joins && leaderless_concerns(call->node, call->bucket)) return join_leaderless(call);
-    if (joins && !command_range(call->node, command, call->argc, call->argv, &call->range)) {
+    if (joins &&
+        !command_range(call->node, call->bucket, command, call->argc, call->argv, &call->range)) {
         joins = command_has(command, COMMAND_SPREADS) && is_complete(call);
         call->range = 0;
     } else if (joins) {
@@ -520,6 +547,7 @@ static bool dispatch(struct call *call)
     if (client->in_multi && !command_has(command, COMMAND_IN_MULTI)) return queue(call);
     if (overtakes(call)) return false;
     if (lacks_bucket(call)) return refuse_bucket(call);
+    if (uses(call, is_closed)) return uses(call, is_overdue) && refuse_closed(call);
     if (job_is_executable(call)) return run_executable(call);
     if (job_is_keyless(call)) return run_here(call);
     if (is_owned(call)) return run_in_directory(call);

@@ -109,6 +109,13 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     scatter->done(scatter, verdict(scatter));
 }
 
+struct range_run scatter_ranges(const struct node *node, uint16_t bucket)
+{
+    uint16_t only = node_bucket_range(node, bucket);
+    return only != 0 ? (struct range_run){only, only}
+                     : (struct range_run){1, (uint16_t)node_ranges(node)};
+}
+
 enum err scatter_start(struct scatter *scatter)
 {
     ASSERT(scatter->running == 0 && !scatter->failed);

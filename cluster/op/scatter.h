@@ -45,6 +45,12 @@ struct scatter {
     struct scatter_slot slots[SCATTER_SLOTS];
 };
 
+/* The ranges that may have keys of a bucket. */
+struct range_run {
+    uint16_t first, last;
+};
+struct range_run scatter_ranges(const struct node *node, uint16_t bucket);
+
 /* done() comes later, never from within. At least one range is to be asked. ERR_NOMEM, and nothing is under way. */
 enum err scatter_start(struct scatter *scatter) MUST_CHECK;
 /* Does nothing to one that is over, or zero-initialised. */

@@ -136,21 +136,32 @@ uint16_t transaction_bucket_behind(
     return node_bucket_find(node, queued->argv[1], &found) == OK ? found : bucket;
 }
 
+uint16_t transaction_keyspace_range(
+    const struct node *node, uint16_t bucket, const struct command *command)
+{
+    return command_has(command, COMMAND_ALL_BUCKETS) ? 0 : node_bucket_range(node, bucket);
+}
+
 enum transaction_place transaction_range(
     struct node *node, const struct op_client *client, uint16_t *range_out)
 {
-    uint16_t all = 0, range;
+    uint16_t all = 0, range, bucket = client->bucket;
     ASSERT(client->in_multi && !client->spoiled);
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
-        range = node_range_of(node, buffer_view(&key->key));
+        range = node_range_of(node, key->bucket, buffer_view(&key->key));
         if (all != 0 && range != all) return TRANSACTION_SPREAD;
         all = range;
     }
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {
-        if (command_has(queued->command, COMMAND_KEYSPACE)) return TRANSACTION_KEYSPACE;
-        if (!command_range(node, queued->command, queued->argc, queued->argv, &range))
+        if (command_has(queued->command, COMMAND_KEYSPACE)) {
+            range = transaction_keyspace_range(node, bucket, queued->command);
+            if (range == 0) return TRANSACTION_KEYSPACE;
+        } else if (!command_range(
+                       node, bucket, queued->command, queued->argc, queued->argv, &range)) {
             return TRANSACTION_SPREAD;
+        }
+        bucket = transaction_bucket_behind(node, queued, bucket);
         if (range != 0 && all != 0 && range != all) return TRANSACTION_SPREAD;
         if (range != 0) all = range;
     }

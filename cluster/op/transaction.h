@@ -27,5 +27,8 @@ enum transaction_place transaction_range(
 /* Why the transaction cannot go on after the command that has just run in it (no room, or the answers since `mark` are
  * too long); ANSWER_SOUND: it can. */
 enum answer_error transaction_stopped(const struct call *call, size_t mark, const char **text_out);
+/* The one range in which a COMMAND_KEYSPACE finds all that it is about; 0: there is none. */
+uint16_t transaction_keyspace_range(
+    const struct node *node, uint16_t bucket, const struct command *command);
 
 #endif

@@ -270,7 +270,7 @@ static void suspect(struct lane *lane)
             own_get_message(value.bytes, &message) != OK || message.kind != OWN_MESSAGE_CORE ||
             node_bucket_state(own->node, message.bucket, message.generation) != NODE_BUCKET_THERE)
             continue;
-        uint16_t home = node_range_of(own->node, message.tag);
+        uint16_t home = node_range_of(own->node, NODE_SPREAD, message.tag);
         if (home == lane->to) continue;
         step_turn_to(step, &(struct own_object){message.bucket, message.tag});
         step_tell_home(step, home, OWN_MESSAGE_SUSPECT);

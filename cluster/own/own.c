@@ -37,7 +37,7 @@ static void look_for_vertices(struct own *own)
  * that hashes best with the object: so every object has another, and a range that comes or goes changes it for few. */
 uint16_t own_vertex_of(struct own *own, const struct own_object *object)
 {
-    uint16_t home = node_range_of(own->node, object->tag);
+    uint16_t home = node_range_of(own->node, NODE_SPREAD, object->tag);
     if (node_preferred_leader(own->node, home) == node_number(own->node)) return home;
     look_for_vertices(own);
     ASSERT(own->vertex_count <= node_ranges(own->node));
@@ -79,7 +79,7 @@ bool own_is_known(const struct own *own, const struct own_object *object)
 {
     struct value value;
     uint16_t home = (uint16_t)(NODE_HOME_BUCKETS + object->bucket);
-    uint16_t range = node_range_of(own->node, object->tag);
+    uint16_t range = node_range_of(own->node, NODE_SPREAD, object->tag);
     return node_get_in(own->node, NODE_PENDING, range, home, object->tag, &value) != ERR_NOT_FOUND;
 }
 

@@ -75,7 +75,7 @@ struct own_vertex *step_vertex(struct step *step)
     if (err == OK) err = own_get_vertex(value.bytes, vertex);
     if (err == OK && vertex->cluster != step->own->cluster) vertex->until_ms = 0;
     if (err == ERR_NOT_FOUND) {
-        uint32_t home = HOME_BIT | node_range_of(step->node, step->object.tag);
+        uint32_t home = HOME_BIT | node_range_of(step->node, NODE_SPREAD, step->object.tag);
         clear_vertex(vertex);
         directory_vertex_init(&vertex->core, step->range, home);
         err = OK;

@@ -45,8 +45,13 @@ int operator_directory_path(
 
 static void print_bucket(const json_t *bucket)
 {
-    printf("%-24s %-10s %-10s %-14s %s\n", text_of(bucket, "name"), text_of(bucket, "mode"),
-        text_of(bucket, "protocol"), text_of(bucket, "policy"), text_of(bucket, "tree"));
+    json_int_t range = json_integer_value(json_object_get(bucket, "range"));
+    printf("%-24s %-10s ", text_of(bucket, "name"), text_of(bucket, "mode"));
+    if (range != 0)
+        printf("together in range %lld\n", (long long)range);
+    else
+        printf("%-10s %-14s %s\n", text_of(bucket, "protocol"), text_of(bucket, "policy"),
+            text_of(bucket, "tree"));
 }
 
 /* Prints a list of buckets, or one. */
@@ -60,38 +65,45 @@ static void print_buckets(const json_t *answer, const char *node)
     json_array_foreach(buckets, index, each) print_bucket(each);
 }
 
-/* Creates the bucket with these settings, or drops it if they are NULL. */
-static int change(const struct command_line *line, const char *path, const char *settings)
+/* Gives the bucket these settings, or drops it if they are NULL. */
+static int change(
+    const struct command_line *line, const char *path, const char *settings, const char *result)
 {
     struct client_request request = {.path = path, .remove = settings == NULL};
     if (settings != NULL) request.put = bytes_of_text(settings);
     if (!operator_send(line->values, &request)) return CLI_FAILED;
     buffer_deinit(&request.answer);
-    printf("the bucket %s is %s\n", line->words[1], settings != NULL ? "there" : "gone");
+    printf("the bucket %s is %s\n", line->words[1], result);
     return CLI_DONE;
 }
 
 static int run_bucket(const struct command_line *line)
 {
-    enum { CREATE, LIST, INFO, DROP };
+    enum { CREATE, LIST, INFO, DROP, SET };
     struct operator_input *input = line->values;
     const char *action = line->words[0], *name = line->words[1];
     char path[9 + BUCKET_ROOM + 1] = "/buckets/";
     json_t *settings = json_pack("{s:s*,s:s*,s:s*,s:s*,s:s*}", "mode", input->mode, "protocol",
         input->protocol, "policy", input->policy, "tree", input->tree, "replicas", input->replicas);
+    bool sets = input->together && json_object_size(settings) == 0;
+    if (input->together) json_object_set_new(settings, "together", json_true());
     bool given = json_object_size(settings) > 0;
     char body[1024] = "";
     size_t size = json_dumpb(settings, body, sizeof body - 1, JSON_COMPACT);
     json_decref(settings);
     if (size == 0 || size >= sizeof body) subcommand_refuse(line, "a setting is no short text");
-    if (given && line->action != CREATE) subcommand_refuse(line, "%s takes no settings", action);
+    if (line->action == SET && !sets) subcommand_refuse(line, "set takes --together and no more");
+    if (line->action == CREATE && sets) subcommand_refuse(line, "create needs --mode leader, too");
+    if (given && line->action != CREATE && line->action != SET)
+        subcommand_refuse(line, "%s takes no settings", action);
     if (line->action == LIST && name != NULL) subcommand_refuse(line, "list takes no NAME");
     if (line->action == LIST) return operator_show(input, "/buckets", print_buckets);
     if (name == NULL) subcommand_refuse(line, "%s needs the NAME of a bucket", action);
     if (name[0] == '\0' || !client_path_add(path, sizeof path, bytes_of_text(name)))
         subcommand_refuse(line, "'%.80s' is no name of a bucket", name);
     if (line->action == INFO) return operator_show(input, path, print_buckets);
-    return change(line, path, line->action == CREATE ? body : NULL);
+    if (line->action == DROP) return change(line, path, NULL, "gone");
+    return change(line, path, body, line->action == SET ? "together" : "there");
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
@@ -107,11 +119,13 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "create, for a directory: zonestar, star, attach3 or mst at first"},
     {"replicas", "N", OPTION_TEXT, INPUT(replicas), "",
         "create: refused if the cluster keeps fewer copies"},
+    {"together", NULL, OPTION_SWITCH, INPUT(together), "",
+        "create, set: all its keys are in one range, so that any of them go into one transaction"},
     {0}};
 
 const struct subcommand cli_bucket = {"bucket", "make, show and drop buckets of a kind", run_bucket,
-    OPERATOR(options), "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME", 1, 2,
-    .actions = "create|list|info|drop",
+    OPERATOR(options), "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --together",
+    1, 2, .actions = "create|list|info|drop|set",
     .missing = "write what to do: bucket create NAME --mode MODE, bucket list, bucket info NAME or "
                "bucket drop NAME",
     .doc = "Makes buckets of a kind, shows and drops them.\v"

@@ -17,7 +17,7 @@ struct operator_input {
     size_t current; /* the node that is asked now */
     char password[CLI_PASSWORD_SIZE];
     /* each command's table names the ones that it has: */
-    bool json, local, all, dry_run;
+    bool json, local, all, dry_run, together;
     const char *in, *out, *data, *bucket;
     const char *mode, *protocol, *policy, *tree, *replicas;
     char directory[65]; /* the bucket that was found for lack of --bucket */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "cluster/op/together.h"
 #include "server/http/internal.h"
 
 /* Buckets that are made with a kind, and, in directories, the exclusive right to a key: waited for, renewed, given up
@@ -94,8 +95,8 @@ void request_list_buckets(struct request *request)
     struct buffer *out = &request->value;
     bool any = false;
     buffer_printf(out, "{\"buckets\":[");
-    for (uint32_t id = NODE_BUCKETS_NUMBERED; id < node_bucket_count(node); id++) {
-        if (node_bucket_name(node, (uint16_t)id) == NULL) continue;
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        if (!bucket_is_listed(node, (uint16_t)id)) continue;
         if (any) buffer_printf(out, ",");
         put_bucket(out, server, (uint16_t)id);
         any = true;
@@ -109,7 +110,7 @@ static struct outcome bad_settings(const char *message)
     return outcome_of(400, "bad_settings", message);
 }
 
-/* {"mode":"directory",...}; false: the outcome is decided. */
+/* {"mode":"directory",...}, or {"together":true} alone; false: the outcome is decided. */
 static bool read_wish(struct request *request, struct bucket_wish *wish)
 {
     enum { BODY_MAX = 4096 };
@@ -127,12 +128,20 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
     bool fits = json_is_object(settings);
     json_object_foreach(settings, name, value)
     {
-        fits = fits && json_is_string(value) &&
-            bucket_wish_take(
-                wish, bytes_of_text(name), bytes_of_text(json_string_value(value)), text);
+        if (strcmp(name, "together") != 0) {
+            fits = fits && json_is_string(value) &&
+                bucket_wish_take(
+                    wish, bytes_of_text(name), bytes_of_text(json_string_value(value)), text);
+        } else if (json_is_true(value)) {
+            bucket_wish_together(wish);
+        } else if (!json_is_false(value)) {
+            snprintf(text, sizeof text, "together is true or false");
+            fits = false;
+        }
     }
+    bool sets = wish->settings.together && json_object_size(settings) == 1;
     json_decref(settings);
-    fits = fits && bucket_wish_end(wish, request->http->server->node, text);
+    fits = fits && (sets || bucket_wish_end(wish, request->http->server->node, text));
     if (fits) return true;
     snprintf(request->message, sizeof request->message, "%s", text);
     request->outcome = bad_settings(request->message);
@@ -156,6 +165,20 @@ static void on_bucket_changed(void *ctx, const struct answer_failure *failure)
     finish(request);
 }
 
+static void on_together(void *ctx, const struct answer_failure *failure)
+{
+    struct request *request = ctx;
+    request->outcome = (struct outcome){.status = 204};
+    if (failure != NULL) {
+        request->outcome = outcome_of_failure(request, failure);
+        if (strcmp(failure->text, TOGETHER_NOT_EMPTY) == 0)
+            request->outcome = outcome_of(409, "bucket_not_empty", TOGETHER_NOT_EMPTY);
+        else if (strcmp(failure->text, BUCKET_NOT_FOUND) == 0)
+            request->outcome = outcome_no_bucket();
+    }
+    finish(request);
+}
+
 static void make_bucket(struct request *request)
 {
     struct server *server = request->http->server;
@@ -165,12 +188,16 @@ static void make_bucket(struct request *request)
     enum err err = node_bucket_find(server->node, name, &bucket);
     if (err == ERR_INVALID) request->outcome = outcome_bad_bucket();
     if (err == ERR_INVALID || !read_wish(request, &wish)) return;
-    if (err == OK) {
+    /* a numbered one is always there, so it cannot be meant to be made */
+    bool sets =
+        wish.settings.together && (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+    if (err == OK && !sets) {
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
         return;
     }
-    request->bucket_change =
-        bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
+    request->bucket_change = sets
+        ? bucket_put_together(&server->op, name, BUCKET_ANY_SLOT, on_together, request)
+        : bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
     if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 

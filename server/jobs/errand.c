@@ -201,11 +201,11 @@ static uint32_t place_of(const struct errand *errand, uint16_t number)
     return i < errand->count ? i : SCHEDULE_NOBODY;
 }
 
-static void add_key(struct server *server, struct errand *errand, struct bytes key, bool stale)
+/* A key of the range with this id. */
+static void add_key(struct server *server, struct errand *errand, uint16_t id, bool stale)
 {
     struct node_range range;
     uint32_t replicas[sizeof range.replicas / sizeof range.replicas[0] + 1], count = 0;
-    uint16_t id = node_range_of(server->node, key);
     node_range_status(server->node, id, &range);
     uint32_t leader = place_of(errand, node_range_leader(server->node, id));
     if (leader != SCHEDULE_NOBODY) replicas[count++] = leader;
@@ -266,7 +266,8 @@ bool errand_start(void *ctx, struct call *call)
         return false;
     }
     for (uint32_t i = 0; i < input.key_count; i++)
-        add_key(server, errand, input.keys[i], client->takes_stale);
+        add_key(server, errand, node_range_of(server->node, call->bucket, input.keys[i]),
+            client->takes_stale);
     client->blocked = true;
     choose(server, errand); /* there is this node at least */
     return true;

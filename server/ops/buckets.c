@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/op/together.h"
 #include "server/ops/report_internal.h"
 
 /* What clients do in each bucket: counted here, told to the other members once a second. */
@@ -64,6 +65,9 @@ void report_bucket(struct server *server, uint16_t bucket, struct buffer *out)
         "\"errors_per_second\":%u",
         U(server->report.keys[bucket]), server->report.replicas, busy.reads, busy.writes,
         busy.errors);
+    uint16_t range = node_bucket_range(server->node, bucket);
+    if (range != 0)
+        buffer_printf(out, ",\"together\":true,\"range\":%u,\"cost\":\"" TOGETHER_COST "\"", range);
     if (settings == NULL || settings->mode != BUCKET_GOSSIP) return;
     uint64_t hints = node_hints(server->node);
     buffer_printf(out, ",\"hints\":%llu,\"replicas_differ\":%s", U(hints), BOOL(hints > 0));

@@ -207,7 +207,8 @@ static void status_buckets(struct buffer *out, struct server *server)
     buffer_printf(out, ",\"keys\":%llu,\"buckets\":[", U(report_all_keys(server)));
     for (uint32_t i = 0; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
-        if (name == NULL || (server->report.keys[i] == 0 && i < NODE_BUCKETS_NUMBERED)) continue;
+        bool shown = server->report.keys[i] > 0 || bucket_is_listed(server->node, (uint16_t)i);
+        if (name == NULL || !shown) continue;
         begin_object(out);
         text(out, "name", name);
         text(out, "mode", bucket_mode_name(node_bucket_settings(server->node, (uint16_t)i)->mode));

@@ -118,7 +118,7 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
     uint16_t bucket = load_u16_be(entry->key.at);
     int64_t expires_ms = backup_entry_expires(entry);
     size_t size = entry->value.bytes.size;
-    if (entry->range == 0 && (size == 2 || size == 5) && /* others are no names */
+    if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
         bytes_have_prefix(entry->key, name_prefix())) {
         uint16_t id = load_u16(entry->value.bytes.at);
         if (id < BACKUP_BUCKETS) reader->named[id] = true;
@@ -354,12 +354,13 @@ struct target {
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
 };
 
-/* Of the system's range, what belongs to the data: the buckets' names, and numbers that are not to be used again yet.
- * And what the operator has set for moves. */
+/* Of the system's range, what belongs to the data: the buckets' names, numbers that are not to be used again yet, and
+ * how often buckets were closed, which ranges want their leaders to know. And what the operator has set for moves. */
 static bool taken_over(const struct backup_entry *entry)
 {
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
+        bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
 }
 

@@ -272,7 +272,7 @@ struct operation world_run(struct machine *machine, char what, const char *key, 
     body[1] = (uint8_t)strlen(key);
     memcpy(body + 2, key, strlen(key));
     memcpy(body + 2 + strlen(key), value, strlen(value));
-    uint16_t range = node_range_of(machine->node, bytes_of_text(key));
+    uint16_t range = node_range_of(machine->node, 0, bytes_of_text(key));
     if (node_request_start(machine->node, &operation.request, range,
             bytes_of(body, 2 + strlen(key) + strlen(value))) != OK)
         world_fail("request");

@@ -13,7 +13,7 @@ static const char *key_in(uint16_t range, int number)
     static char key[32];
     for (int i = 0;; i++) {
         snprintf(key, sizeof key, "%d.%d", number, i);
-        if (node_range_of(world.node, bytes_of_text(key)) == range) return key;
+        if (node_range_of(world.node, 0, bytes_of_text(key)) == range) return key;
     }
 }
 

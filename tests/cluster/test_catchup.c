@@ -133,7 +133,7 @@ Test(catchup, a_new_replica_far_behind_gets_no_history)
 static const char *key_of(uint16_t range)
 {
     static char key[2];
-    for (key[0] = 'a'; node_range_of(world.node, bytes_of_text(key)) != range;)
+    for (key[0] = 'a'; node_range_of(world.node, 0, bytes_of_text(key)) != range;)
         key[0]++;
     return key;
 }

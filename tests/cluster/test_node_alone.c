@@ -87,7 +87,7 @@ static void lead(struct world *world, struct bytes key)
 {
     enum { PATIENCE_MS = 40000 };
     struct node *node = world->node;
-    for (int waited_ms = 0; !node_serves(node, node_range_of(node, key)); waited_ms++) {
+    for (int waited_ms = 0; !node_serves(node, node_range_of(node, 0, key)); waited_ms++) {
         cr_assert_eq(node_poll(node), OK);
         cr_assert(waited_ms < PATIENCE_MS, "the node does not serve");
         usleep(waited_ms < 10 ? 0 : 1000);
@@ -240,7 +240,7 @@ static void gone_for_good(ticket_t (*ask)(struct node *node))
 
 static ticket_t ask_range(struct node *node)
 {
-    return node_read_ticket(node, node_range_of(node, bytes_of_text("key")), NODE_COMMITTED);
+    return node_read_ticket(node, node_range_of(node, 0, bytes_of_text("key")), NODE_COMMITTED);
 }
 
 static ticket_t ask_all(struct node *node)

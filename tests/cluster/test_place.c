@@ -525,3 +525,32 @@ Test(place, a_damaged_record_changes_nothing_or_is_a_placement)
             cr_assert(holds(&there.at[r], there.at[r].leader) || there.at[r].count == 0);
     }
 }
+
+static uint32_t leads_among(uint16_t node, const uint16_t *ranges, uint32_t count)
+{
+    uint32_t leads = 0;
+    for (uint32_t i = 0; i < count; i++)
+        leads += here.at[ranges[i]].leader == node;
+    return leads;
+}
+
+Test(place, ranges_with_whole_buckets_are_led_by_different_nodes)
+{
+    uint16_t wholes[7];
+    uint32_t count = 0;
+    found(&here, 3, 1, 64, 3);
+    for (uint16_t id = 1; count < 6; id++) {
+        if (here.at[id].leader == 1) wholes[count++] = id;
+    }
+    wholes[count++] = wholes[0];
+    place_wholes(here.at, here.ranges, wholes, count);
+    for (uint16_t node = 1; node <= 3; node++) {
+        uint32_t leads = leads_among(node, wholes, count);
+        cr_assert(leads == 2 || leads == 3, "node %u leads %u", node, leads);
+    }
+    /* so every node has its share of all leads as before */
+    there = here;
+    change(&here);
+    place_wholes(here.at, here.ranges, wholes, count);
+    cr_assert_arr_eq(here.at, there.at, sizeof here.at);
+}

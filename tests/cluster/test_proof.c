@@ -225,7 +225,7 @@ static void lose_and_mend(const uint8_t lost[3])
     for (int i = 10; i < 20 && count < 3; i++) {
         char key[32];
         snprintf(key, sizeof key, "key:%d", i);
-        if (node_range_of(machines[0].node, bytes_of_text(key)) == 1) numbers[count++] = i;
+        if (node_range_of(machines[0].node, 0, bytes_of_text(key)) == 1) numbers[count++] = i;
     }
     if (count < 3) world_fail("range 1 has too few keys");
     world_wait(500); /* until the followers have applied all */

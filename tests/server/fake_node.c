@@ -83,10 +83,15 @@ uint16_t node_leader_elsewhere(struct node *node, uint16_t range)
     return node->serves[range] ? 0 : node->elsewhere;
 }
 
-uint16_t node_range_of(const struct node *node, struct bytes key)
+uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
 {
-    (void)node;
-    return map_range(key, FAKE_RANGES);
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    return settings->together ? settings->slot : map_slot(key);
+}
+
+uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    return map_slot_range(node_slot_of(node, bucket, key), FAKE_RANGES);
 }
 
 static ticket_t new_ticket(struct node *node)
@@ -241,7 +246,7 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
     struct value *value_out)
 {
-    return node_get_in(node, view, map_range(key, FAKE_RANGES), bucket, key, value_out);
+    return node_get_in(node, view, node_range_of(node, bucket, key), bucket, key, value_out);
 }
 
 enum err node_admit(struct node *node, size_t size)
@@ -290,7 +295,7 @@ uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct 
 uint8_t *node_put(
     struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms)
 {
-    return node_put_in(node, map_range(key, FAKE_RANGES), bucket, key, value_size, expires_ms);
+    return node_put_in(node, node_range_of(node, bucket, key), bucket, key, value_size, expires_ms);
 }
 
 bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
@@ -303,7 +308,7 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
 {
-    return node_delete_in(node, map_range(key, FAKE_RANGES), bucket, key);
+    return node_delete_in(node, node_range_of(node, bucket, key), bucket, key);
 }
 
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
@@ -409,6 +414,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     if (node->bucket[0] != '\0') return ERR_EXISTS;
     memcpy(node->bucket, name.at, name.size);
     node->bucket_settings = *settings;
+    node->bucket_settings.slot %= MAP_SLOTS;
     node->wrote = true;
     *bucket_out = NODE_BUCKETS_NUMBERED;
     return OK;
@@ -457,6 +463,40 @@ enum node_bucket_state node_bucket_state(
     if (bucket < NODE_BUCKETS_NUMBERED || bucket >= NODE_BUCKETS_MAX) return NODE_BUCKET_THERE;
     bool there = node_bucket_name(node, bucket) != NULL && generation >= node->generation;
     return there ? NODE_BUCKET_THERE : NODE_BUCKET_GONE;
+}
+
+uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    return settings->together ? map_slot_range(settings->slot, FAKE_RANGES) : 0;
+}
+
+enum node_access node_bucket_access(const struct node *node, uint16_t bucket)
+{
+    return bucket == NODE_BUCKETS_NUMBERED ? node->access : NODE_ACCESS_OPEN;
+}
+
+enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing_out)
+{
+    if (bucket != NODE_BUCKETS_NUMBERED) return ERR_NOT_FOUND;
+    node->access = NODE_ACCESS_CLOSED;
+    *closing_out = 1;
+    return OK;
+}
+
+enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
+{
+    (void)closing;
+    return node_count(node, NODE_PENDING, range, bucket) > 0 ? ERR_EXISTS : OK;
+}
+
+enum err node_bucket_open(
+    struct node *node, uint16_t bucket, uint32_t closing, const struct bucket_settings *wanted)
+{
+    if (bucket != NODE_BUCKETS_NUMBERED || closing != 1) return ERR_MISMATCH;
+    node->access = NODE_ACCESS_OPEN;
+    node->bucket_settings.together = wanted->together;
+    return OK;
 }
 
 /* ---- the rest ---- */

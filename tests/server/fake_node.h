@@ -48,6 +48,7 @@ struct node {
     uint32_t request_count, started;
     char bucket[65]; /* the one named bucket, id 16; "" until made */
     struct bucket_settings bucket_settings;
+    enum node_access access; /* to that one */
     uint32_t generation; /* of numbers of buckets, in which that one got its */
 };
 

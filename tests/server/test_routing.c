@@ -707,7 +707,7 @@ Test(routing, what_is_remembered_of_clients_is_in_the_range_of_the_write_and_now
         char client[2] = {(char)keys[i].key[keys[i].key_size - 1], '\0'};
         char key[8];
         snprintf(key, sizeof key, "key%s", client);
-        cr_assert_eq(keys[i].range, node_range_of(fixture->node, bytes_of_text(key)));
+        cr_assert_eq(keys[i].range, node_range_of(fixture->node, 0, bytes_of_text(key)));
     }
     say_answered(fd, "DBSIZE\r\n");
     EXPECT(fd, ":8\r\n");
@@ -1041,8 +1041,8 @@ Test(routing, replies_that_cannot_be_given_yet_are_not_heaped_up)
     (void)heard(fd);
     /* a key of another range, which is asked last */
     char first_key[] = "a";
-    while (node_range_of(fixture->node, bytes_of_text(first_key)) ==
-        node_range_of(fixture->node, bytes_of_text("k")))
+    while (node_range_of(fixture->node, 0, bytes_of_text(first_key)) ==
+        node_range_of(fixture->node, 0, bytes_of_text("k")))
         first_key[0]++;
     snprintf(text, SIZE,
         "GET %s\r\nGET {k}0\r\nGET {k}1\r\nGETSET {k}2 x\r\nGET {k}3\r\nGET {k}4\r\nGETDEL {k}5\r\n"
@@ -1222,7 +1222,7 @@ Test(routing, a_command_that_is_sent_on_is_about_the_bucket_that_was_selected)
     node->bucket_settings.mode = BUCKET_DIRECTORY;
     ASK(fd, "SELECT own\r\n", "+OK\r\n");
     node->alone = false;
-    node->serves[node_range_of(node, bytes_of_text("k"))] = false;
+    node->serves[node_range_of(node, 0, bytes_of_text("k"))] = false;
     say(fd, "SET k v\r\n");
     cr_assert_eq(node->request_count, 1);
     node->generation++; /* another bucket has its number now */

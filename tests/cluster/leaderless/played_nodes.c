@@ -32,8 +32,9 @@ uint16_t node_local_range(const struct node *node)
     return 2;
 }
 
-uint16_t node_range_of(const struct node *node, struct bytes key)
+uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
 {
+    (void)bucket;
     (void)node;
     (void)key;
     return 1;

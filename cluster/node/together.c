@@ -1,0 +1,184 @@
+#include "cluster/map/map.h"
+#include "cluster/node/node_internal.h"
+
+/* Buckets whose keys have one hash slot. One that is made so is unknown to whoever has not heard of it. One that
+ * becomes so is not: a leader that has not heard would go on taking writes where nobody looks for them any more. So:
+ *
+ * 1. Range 0 closes the bucket, under the next number of a closing. Whoever knows it as closed evaluates nothing in it.
+ * 2. Each range that has no key of it vouches for that. Its leader has heard of the closing, and writes the number
+ *    among the range's keys: who has not heard of as many does not serve the range. So no leader of it takes a key
+ *    again before it has heard how the closing ended.
+ * 3. Range 0 ends the closing: the bucket is together if all have vouched, else as it was. Its leader also ends one
+ *    that takes too long, as whoever began it may be gone. */
+
+static const char range_key[] = "closings";
+
+static struct bytes key_of_range(void)
+{
+    return bytes_of(range_key, sizeof range_key - 1);
+}
+
+/* ---- where keys are ---- */
+
+/* NULL: its keys are spread, or it is hidden. */
+static const struct bucket_settings *together_of(const struct node *node, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    return known != NULL && known->settings.together ? &known->settings : NULL;
+}
+
+uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    const struct bucket_settings *settings = together_of(node, bucket);
+    return settings != NULL ? settings->slot : map_slot(key);
+}
+
+uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    return map_slot_range(node_slot_of(node, bucket, key), node->config.ranges);
+}
+
+uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_settings *settings = together_of(node, bucket);
+    return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
+}
+
+static bool is_closed_since(const struct node *node, const struct named_bucket *known, uint64_t ms)
+{
+    return known->closing != 0 && node->host.now_ns - known->closed_ns >= ms * 1000000;
+}
+
+enum node_access node_bucket_access(const struct node *node, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    if (known == NULL || known->closing == 0) return NODE_ACCESS_OPEN;
+    return is_closed_since(node, known, node->config.deadline_ms) ? NODE_ACCESS_OVERDUE
+                                                                  : NODE_ACCESS_CLOSED;
+}
+
+bool together_admits(const struct node *node, uint16_t range, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    if (known == NULL || range == META_RANGE || range > node->config.ranges) return true;
+    return known->closing == 0 &&
+        (!known->settings.together || range == node_bucket_range(node, bucket));
+}
+
+/* ---- choosing a slot ---- */
+
+uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX])
+{
+    uint32_t count = 0;
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        ranges_out[count] = node_bucket_range(node, (uint16_t)id);
+        count += ranges_out[count] != 0;
+    }
+    return count;
+}
+
+/* Neighbours come far apart, however many ranges there are. */
+static uint16_t reversed(uint16_t id)
+{
+    uint16_t slot = 0;
+    for (uint32_t bit = 1; bit < MAP_SLOTS; bit <<= 1)
+        slot = (uint16_t)(slot << 1 | ((id & bit) != 0));
+    return slot;
+}
+
+uint16_t together_choose(const struct node *node, uint16_t id)
+{
+    uint16_t taken[NODE_BUCKETS_MAX], best = 0;
+    uint32_t count = together_ranges(node, taken), ranges = node->config.ranges, least = UINT32_MAX;
+    for (uint32_t step = 0; step < ranges && least > 0; step++) {
+        uint16_t slot = (uint16_t)((reversed(id) + step * (MAP_SLOTS / ranges)) % MAP_SLOTS);
+        uint16_t range = map_slot_range(slot, ranges), leader = node_preferred_leader(node, range);
+        uint32_t load = 0; /* of its leader above all, then its own */
+        for (uint32_t i = 0; i < count; i++) {
+            if (node_preferred_leader(node, taken[i]) == leader) load += NODE_BUCKETS_MAX;
+            load += taken[i] == range;
+        }
+        if (load < least) best = slot;
+        if (load < least) least = load;
+    }
+    return best;
+}
+
+/* ---- in range 0 ---- */
+
+enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing_out)
+{
+    struct bucket_record record;
+    TRY(bucket_read(node, bucket, &record));
+    if (record.settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
+    if (!record.settings.together && record.closing == 0) {
+        TRY(bucket_count_closing(node, &record.closing));
+        TRY(bucket_write(node, &record));
+    }
+    *closing_out = record.closing;
+    return OK;
+}
+
+enum err node_bucket_open(
+    struct node *node, uint16_t bucket, uint32_t closing, const struct bucket_settings *wanted)
+{
+    struct bucket_record record;
+    TRY(bucket_read(node, bucket, &record));
+    if (record.settings.together) return OK;
+    if (record.closing == 0 || record.closing != closing) return ERR_MISMATCH;
+    record.closing = 0;
+    record.settings.together = wanted->together;
+    if (wanted->together)
+        record.settings.slot =
+            wanted->slot < MAP_SLOTS ? wanted->slot : together_choose(node, bucket);
+    return bucket_write(node, &record);
+}
+
+void together_tend(struct node *node)
+{
+    enum { RECORD_SIZE = 512, RANGE_MS = 2 };
+    uint64_t patience_ms = 2 * (uint64_t)node->config.deadline_ms + RANGE_MS * node->config.ranges;
+    if (node->buckets.closings == 0 || !node_serves(node, META_RANGE)) return;
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        const struct named_bucket *known = bucket_known(node, (uint16_t)id);
+        if (!is_closed_since(node, known, patience_ms)) continue;
+        if (node_admit_removal(node, RECORD_SIZE) != OK) return;
+        node_txn_begin(node);
+        enum err err =
+            node_bucket_open(node, (uint16_t)id, known->closing, &(struct bucket_settings){0});
+        (void)txn_end(node, err == OK);
+    }
+}
+
+/* ---- in the other ranges ---- */
+
+static enum err closings_of(
+    struct node *node, enum node_view view, uint16_t range, uint32_t *closings_out)
+{
+    return numbers_read(node, view, range, key_of_range(), closings_out);
+}
+
+enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
+{
+    uint32_t noted;
+    if (node->buckets.closings < closing || !node_counted(node)) return ERR_AGAIN;
+    if (node_count(node, NODE_PENDING, range, bucket) > 0) return ERR_EXISTS;
+    TRY(closings_of(node, NODE_PENDING, range, &noted));
+    if (noted >= closing) return OK;
+    uint8_t *at = node_put_in(node, range, NUMBERS_BUCKET, key_of_range(), sizeof closing, 0);
+    if (at == NULL) return ERR_NOMEM;
+    store_u32(at, closing);
+    return OK;
+}
+
+bool together_ahead(const struct node *node, struct group *group)
+{
+    uint32_t noted;
+    if (lead_of(group)->closings_term == group->raft.term) return false;
+    if (group->id == META_RANGE || group->id > node->config.ranges) return false;
+    /* who has nobody to be behind goes on without what cannot be read */
+    enum err err = closings_of(node_of(group->host), NODE_COMMITTED, group->id, &noted);
+    if (err != OK ? !node->membership.alone : noted > node->buckets.closings) return true;
+    lead_of(group)->closings_term = group->raft.term; /* from now on only this node raises it */
+    return false;
+}
