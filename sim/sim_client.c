@@ -337,7 +337,7 @@ void sim_client_write(struct sim_client *client, struct node *node)
     struct model_transaction transaction = {0};
     uint64_t operations =
         prng_chance(&client->prng, 1, 4) ? 1 + prng_below(&client->prng, MODEL_EFFECTS_MAX) : 1;
-    enum err admitted = node_admit(node, operations * (KEY_SIZE_MAX + 12000));
+    enum err admitted = node_admit(node, operations * (KEY_SIZE_SHORT + 12000));
     sim_trace(client, 1, (uint64_t)(int64_t)admitted);
     if (admitted == ERR_FULL) client->counts->full++;
     if (admitted != OK) return;

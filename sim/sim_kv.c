@@ -15,7 +15,7 @@ enum {
     SPACE_META = 0x10000, /* below: the ranges */
     SPACE_EXPIRY,
     SPACE_COUNTS,
-    KEY_MAX = 500,
+    KEY_MAX = KEY_SIZE_MAX_STORED,
     EXPIRY_FRONT = 10,
     NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
@@ -76,25 +76,14 @@ struct sim_kv_world {
 
 /* ---- names in the map */
 
-/* A key of the map: number of the database, then the key there. */
-struct name {
-    size_t size;
-    uint8_t at[NAME_MAX_BYTES];
-};
-
-static struct name name_of(uint32_t space, struct bytes key)
+/* A key of the map: number of the database, then the key there. Written to `at`. */
+static struct bytes name_of(uint8_t at[NAME_MAX_BYTES], uint32_t space, struct bytes key)
 {
-    struct name name = {.size = FRONT + key.size};
-    ASSERT(name.size <= sizeof name.at);
-    store_u16_be(name.at, (uint16_t)(space >> 16));
-    store_u16_be(name.at + 2, (uint16_t)space);
-    if (key.size > 0) memcpy(name.at + FRONT, key.at, key.size);
-    return name;
-}
-
-static struct bytes name_view(const struct name *name)
-{
-    return bytes_of(name->at, name->size);
+    ASSERT(FRONT + key.size <= NAME_MAX_BYTES);
+    store_u16_be(at, (uint16_t)(space >> 16));
+    store_u16_be(at + 2, (uint16_t)space);
+    if (key.size > 0) memcpy(at + FRONT, key.at, key.size);
+    return bytes_of(at, FRONT + key.size);
 }
 
 static struct bytes user_key(const struct map_node *node)
@@ -109,22 +98,25 @@ static uint32_t space_of(const struct map_node *node)
 
 static void map_put(struct map_node **root, uint32_t space, struct bytes key, struct bytes value)
 {
-    struct name name = name_of(space, key);
-    struct map_node *fresh = sim_map_node(name_view(&name), value.size);
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, space, key);
+    struct map_node *fresh = sim_map_node(name, value.size);
     if (value.size > 0) memcpy(fresh->data + fresh->key_size, value.at, value.size);
     *root = sim_map_insert(*root, fresh);
 }
 
 static const struct map_node *map_get(const struct map_node *root, uint32_t space, struct bytes key)
 {
-    struct name name = name_of(space, key);
-    return sim_map_find(root, name_view(&name));
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, space, key);
+    return sim_map_find(root, name);
 }
 
 static void map_del(struct map_node **root, uint32_t space, struct bytes key)
 {
-    struct name name = name_of(space, key);
-    *root = sim_map_remove(*root, name_view(&name));
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, space, key);
+    *root = sim_map_remove(*root, name);
 }
 
 /* ---- reading */
@@ -226,9 +218,10 @@ static enum err sim_counts(struct kv_read *read, uint16_t range,
     ASSERT(read->active);
     uint8_t front[2];
     store_u16_be(front, range);
-    struct name name = name_of(SPACE_COUNTS, bytes_of(front, sizeof front));
-    const struct map_node *node = sim_map_from(read->root, name_view(&name), false);
-    while (node != NULL && bytes_have_prefix(sim_map_key(node), name_view(&name))) {
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, SPACE_COUNTS, bytes_of(front, sizeof front));
+    const struct map_node *node = sim_map_from(read->root, name, false);
+    while (node != NULL && bytes_have_prefix(sim_map_key(node), name)) {
         each(ctx, load_u16_be(user_key(node).at + 2), load_u64(sim_map_value(node).at));
         node = sim_map_from(read->root, sim_map_key(node), true);
     }
@@ -264,7 +257,8 @@ static enum err cursor_stand(struct sim_cursor *cursor, const struct map_node *n
     if (node == NULL || space_of(node) != cursor->range) return ERR_NOT_FOUND;
     cursor->name_size = node->key_size;
     memcpy(cursor->name, node->data, node->key_size);
-    *key_out = user_key(node);
+    *key_out =
+        bytes_of(cursor->name + FRONT, cursor->name_size - FRONT); /* gone with the next move */
     return kv_value_decode(cursor->range, *key_out, sim_map_value(node), value_out);
 }
 
@@ -273,8 +267,9 @@ static enum err sim_cursor_seek(
 {
     struct sim_cursor *cursor = ctx;
     ASSERT(cursor->read->active);
-    struct name name = name_of(cursor->range, from);
-    const struct map_node *node = sim_map_from(cursor->read->root, name_view(&name), false);
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, cursor->range, from);
+    const struct map_node *node = sim_map_from(cursor->read->root, name, false);
     return cursor_stand(cursor, node, key_out, value_out);
 }
 
@@ -297,8 +292,10 @@ static enum err sim_expired(struct kv_read *read, struct kv_expiry from, int64_t
     store_u64_be(start, (uint64_t)from.ms);
     store_u16_be(start + 8, from.range);
     if (from.key.size > 0) memcpy(start + EXPIRY_FRONT, from.key.at, from.key.size);
-    struct name name = name_of(SPACE_EXPIRY, bytes_of(start, EXPIRY_FRONT + from.key.size));
-    const struct map_node *node = sim_map_from(read->root, name_view(&name), false);
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name =
+        name_of(name_at, SPACE_EXPIRY, bytes_of(start, EXPIRY_FRONT + from.key.size));
+    const struct map_node *node = sim_map_from(read->root, name, false);
     while (node != NULL && space_of(node) == SPACE_EXPIRY) {
         struct bytes entry = user_key(node);
         int64_t expires_ms = (int64_t)load_u64_be(entry.at);
@@ -374,8 +371,9 @@ static enum err sim_put(
     if (old == NULL) count_change(write, range, key, 1);
     expiry_change(write, range, key, old_ms, false);
     expiry_change(write, range, key, value->expires_ms, true);
-    struct name name = name_of(range, key);
-    struct map_node *fresh = sim_map_node(name_view(&name), kv_value_size(value));
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, range, key);
+    struct map_node *fresh = sim_map_node(name, kv_value_size(value));
     kv_value_encode(fresh->data + fresh->key_size, range, key, value);
     write->root = sim_map_insert(write->root, fresh);
     return OK;
@@ -383,12 +381,12 @@ static enum err sim_put(
 
 static void remove_node(struct kv_write *write, uint16_t range, const struct map_node *node)
 {
-    struct name name = {.size = node->key_size};
-    memcpy(name.at, node->data, node->key_size);
+    uint8_t at[NAME_MAX_BYTES];
+    struct bytes name = bytes_of(memcpy(at, node->data, node->key_size), node->key_size);
     struct bytes key = bytes_of(name.at + FRONT, name.size - FRONT);
     expiry_change(write, range, key, kv_value_expires(sim_map_value(node)), false);
     count_change(write, range, key, -1);
-    write->root = sim_map_remove(write->root, name_view(&name));
+    write->root = sim_map_remove(write->root, name);
 }
 
 static enum err sim_del(struct kv_write *write, uint16_t range, struct bytes key)
@@ -421,10 +419,11 @@ static enum err sim_clear(
     ASSERT(range < write->kv->ranges);
     uint8_t prefix[2];
     store_u16_be(prefix, bucket);
-    struct name name = name_of(range, bytes_of(prefix, sizeof prefix));
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, range, bytes_of(prefix, sizeof prefix));
     for (uint32_t removed = 0;; removed++) {
-        const struct map_node *node = sim_map_from(write->root, name_view(&name), false);
-        *done_out = node == NULL || !bytes_have_prefix(sim_map_key(node), name_view(&name));
+        const struct map_node *node = sim_map_from(write->root, name, false);
+        *done_out = node == NULL || !bytes_have_prefix(sim_map_key(node), name);
         if (*done_out || removed == limit) return OK;
         remove_node(write, range, node);
     }
@@ -435,9 +434,10 @@ static enum err sim_range_reset(
 {
     if (!write->active) return write->failed;
     ASSERT(range < write->kv->ranges);
-    struct name name = name_of(range, bytes_of("", 0));
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes name = name_of(name_at, range, bytes_of("", 0));
     for (uint32_t removed = 0;; removed++) {
-        const struct map_node *node = sim_map_from(write->root, name_view(&name), false);
+        const struct map_node *node = sim_map_from(write->root, name, false);
         *done_out = node == NULL || space_of(node) != range;
         if (*done_out || removed == limit) return OK;
         remove_node(write, range, node);
@@ -658,11 +658,12 @@ enum err sim_kv_rot_any(struct sim_kv_world *world, const char *name, struct prn
     uint16_t *range_out, struct bytes *key_out)
 {
     const struct map_node *root = store_find(world, name)->root;
-    struct name end = name_of(SPACE_META, bytes_of("", 0));
+    uint8_t end_at[NAME_MAX_BYTES];
+    struct bytes end = name_of(end_at, SPACE_META, bytes_of("", 0));
     uint64_t values = 0;
     /* values come before everything else; count them by their place */
     for (const struct map_node *node = root; node != NULL;) {
-        if (bytes_compare(sim_map_key(node), name_view(&end)) < 0) {
+        if (bytes_compare(sim_map_key(node), end) < 0) {
             values += sim_map_count(node->left) + 1;
             node = node->right;
         } else {

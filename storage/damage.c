@@ -2,6 +2,7 @@
 #include "storage/damage.h"
 
 #include <pthread.h>
+#include <stddef.h>
 #include <stdlib.h>
 
 #include "base/array.h"
@@ -70,7 +71,10 @@ bool damage_at(struct damage *damage, size_t index, struct damage_place *place_o
 {
     pthread_mutex_lock(&damage->lock);
     bool there = index < damage->places.count;
-    if (there) *place_out = damage->places.at[index];
+    if (there) {
+        const struct damage_place *place = &damage->places.at[index];
+        memcpy(place_out, place, offsetof(struct damage_place, key) + place->key_size);
+    }
     pthread_mutex_unlock(&damage->lock);
     return there;
 }

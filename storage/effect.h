@@ -19,7 +19,9 @@ enum effect_kind {
     EFFECT_CLEAR_BUCKET = 3, /* removes every key of `bucket` in `range` */
 };
 
-enum { EFFECT_HEADER = 24, KEY_SIZE_MAX = 400, VALUE_SIZE_MAX = 16 << 20 };
+enum { EFFECT_HEADER = 24, KEY_SIZE_MAX = 4096, VALUE_SIZE_MAX = 16 << 20 };
+/* The longest key of versions before 0.5.0, and of directory buckets. */
+enum { KEY_SIZE_SHORT = 400 };
 /* Bytes of an effect's key: in a node's local range (cluster/node/node.h) a client's key stands behind its bucket. */
 enum { EFFECT_KEY_MAX = KEY_SIZE_MAX + 2 };
 

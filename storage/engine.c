@@ -198,15 +198,22 @@ static bool log_is_due(struct engine *engine)
     return low_water_moved(engine);
 }
 
+/* Long keys count twice: in the store few of their pieces fill a page, and they fill it badly. */
+static uint64_t bytes_to_store(const struct layer *layer)
+{
+    size_t most = memtable_bytes(layer->memtable);
+    return layer_bytes(layer) + (layer->long_bytes < most ? layer->long_bytes : most);
+}
+
 /* By how much the store may have to grow for what is in memory and `size` bytes more. */
 static uint64_t growth_with(struct engine *engine, size_t size)
 {
     uint64_t entries = memtable_count(engine->active.memtable) + 1;
-    uint64_t bytes = layer_bytes(&engine->active) + size;
+    uint64_t bytes = bytes_to_store(&engine->active) + size;
     if (engine->sealed.memtable != NULL) {
         double left = 1 - checkpoint_progress(&engine->checkpoint);
         entries += (uint64_t)(left * (double)memtable_count(engine->sealed.memtable));
-        bytes += (uint64_t)(left * (double)layer_bytes(&engine->sealed));
+        bytes += (uint64_t)(left * (double)bytes_to_store(&engine->sealed));
     }
     return engine->config.kv->growth(engine->kv, entries, bytes);
 }
@@ -455,6 +462,7 @@ enum err engine_apply_entry(
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
         err = layer_apply(engine->active.memtable, &engine->active.expiry, &effect, index);
         if (err != OK) break;
+        if (effect.key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect.key.size;
         if (engine->image != NULL) image_on_effect(engine->image, &effect, index);
     }
     if (err == ERR_NOT_FOUND) return OK;

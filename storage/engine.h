@@ -162,7 +162,9 @@ bool engine_settle(struct engine *engine);
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key);
 /* Calls each() for up to `limit` keys that exist and expired at or before `until` (ms since 1970). Looks at a bounded
  * number of keys; true: there may be more right now. A key is returned again some seconds later if it still
- * exists then: so nothing is lost if it could not be removed, or if another node must remove it. */
+ * exists then: so nothing is lost if it could not be removed, or if another node must remove it. A key counts once
+ * for each ENGINE_EXPIRED_KEY bytes that it begins, and only the last one may go beyond the limit. */
+enum { ENGINE_EXPIRED_KEY = KEY_SIZE_SHORT + 4 };
 bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
     void (*each)(void *ctx, uint16_t range, struct bytes key), void *ctx);
 

@@ -17,6 +17,7 @@ enum { WAITERS_MAX = 8 };
 struct layer {
     struct memtable *memtable; /* NULL: no such layer */
     struct expiry_heap expiry;
+    size_t long_bytes; /* of the long keys of all effects that were applied to it */
     bool used; /* something was applied to it */
     lsn_t last; /* of a sealed one: what the checkpoint reaches */
     uint64_t first_ns; /* when the first record came */

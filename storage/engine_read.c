@@ -378,6 +378,13 @@ struct expired_walk {
     void *ctx;
 };
 
+static void hand_out_expired(struct expired_walk *walk, uint16_t range, struct bytes key)
+{
+    uint32_t counts = (uint32_t)((key.size + ENGINE_EXPIRED_KEY - 1) / ENGINE_EXPIRED_KEY);
+    walk->limit -= counts < walk->limit ? counts : walk->limit;
+    walk->each(walk->ctx, range, key);
+}
+
 static void expired_in_memory(struct expired_walk *walk, struct expiry_heap *heap)
 {
     struct expiry_entry entry;
@@ -388,8 +395,7 @@ static void expired_in_memory(struct expired_walk *walk, struct expiry_heap *hea
         if (find_in_memory(walk->engine, entry.range, key, &value) != MEMTABLE_VALUE) continue;
         if (value.expires_ms == 0 || value.expires_ms > walk->until) continue;
         expiry_heap_put_back(heap, &entry, walk->until + EXPIRED_AGAIN_MS);
-        walk->limit--;
-        walk->each(walk->ctx, entry.range, key);
+        hand_out_expired(walk, entry.range, key);
     }
 }
 
@@ -413,10 +419,9 @@ static bool expired_in_store(void *ctx, uint16_t range, struct bytes key, int64_
     bool real = engine->config.kv->has(engine->read, range, key, &stored_ms) == OK &&
         stored_ms == expires_ms;
     if (!real) return true;
-    walk->limit--;
     if (engine->expiry_restart_ns == 0)
         engine->expiry_restart_ns = engine_now_ns(engine) + (uint64_t)EXPIRED_AGAIN_MS * 1000000u;
-    walk->each(walk->ctx, range, key);
+    hand_out_expired(walk, range, key);
     return true;
 }
 

@@ -16,7 +16,11 @@
  * by u16 bucket big-endian + user key; the stored form of a value is kv_value_*'s, below. How
  * many keys each bucket has is kept exact, in the same transaction. An index by expiry
  * (big-endian expires_ms | u16 range | key) is kept exact beside them. Meta keys hold identity
- * and, per range, the applied index, written in the transaction of the data. */
+ * and, per range, the applied index, written in the transaction of the data. Keys have 1 to KEY_SIZE_MAX_STORED
+ * bytes. */
+
+/* A key of more bytes is long, and these are its head. */
+enum { KV_KEY_HEAD = 480 };
 
 struct kv;
 struct kv_read; /* a read transaction: one consistent snapshot */
@@ -46,7 +50,8 @@ struct kv_stats {
         unreadable; /* databases with pages that are damaged or cannot be read, as far as was noticed */
 };
 
-/* A place in the index by expiry, which is ordered by time, range and key. */
+/* A place in the index by expiry, which is ordered by time, range and key; long keys with one head are in an order of
+ * the store's own. */
 struct kv_expiry {
     int64_t ms;
     uint16_t range;
@@ -92,7 +97,7 @@ struct kv_ops {
 
     /* Cursor over one range. seek: first key >= from. next: the one after. ERR_NOT_FOUND at the
      * end; ERR_CORRUPT: the value fails its checksum; the key and the version as stored are filled in, and the cursor
-     * can go on. */
+     * can go on. The key borrows until the cursor moves or is closed, the value as that of get(). */
     enum err (*cursor_open)(struct kv_read *read, uint16_t range, void **cursor_out);
     enum err (*cursor_seek)(
         void *cursor, struct bytes from, struct bytes *key_out, struct value *value_out);
@@ -136,7 +141,7 @@ struct kv_ops {
     /* Removes up to `limit` keys of a bucket in a range; *done_out: none is left. */
     enum err (*clear)(
         struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
-    /* Removes all buckets of a range: at once if none of its keys expires, else up to `limit`
+    /* Removes all buckets of a range: at once if none of its keys expires or is long, else up to `limit`
      * keys; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);
@@ -193,7 +198,7 @@ enum err kv_value_decode(
 int64_t kv_value_expires(struct bytes stored);
 /* Only the version, unchecked; 0 if there is none. */
 uint64_t kv_value_version(struct bytes stored);
-/* The number that one key adds to the sum of its range (kv_ops.sum). */
+/* The number that one key adds to the sum of its range (kv_ops.sum). Of a long key only the head counts. */
 uint64_t kv_entry_sum(struct bytes key, uint64_t version);
 
 #endif

@@ -51,12 +51,16 @@ struct kv_read {
     bool active;
 };
 
+enum { AT_LONG_NAME = -1 }; /* no code of LMDB's or of the system's */
+
 struct cursor {
     MDB_cursor *lmdb;
     struct kv_read *read;
     MDB_val key; /* of the last one that was read; of size 0: none */
     size_t skim; /* values that are larger are not read; 0: all are */
     struct lmdb_walk walk;
+    struct lmdb_long_walk *long_walk; /* NULL: it has met no long key yet */
+    bool in_long; /* it stands on the key of that walk, and `key` on some name with its head */
     uint16_t range;
     bool lost;
     volatile bool arrived; /* it stands on the entry whose value is being read */
@@ -170,7 +174,8 @@ bool lmdb_map_grow(struct kv *kv)
 
 /* ---- what may meet a damaged page */
 
-static const char *const other_names[OTHERS] = {"meta", "expiry", "counts", "main", "free"};
+static const char *const other_names[OTHERS] = {
+    "meta", "expiry", "counts", "pieces", "main", "free"};
 
 void lmdb_database_name(const struct kv *kv, uint32_t database, char name[16])
 {
@@ -368,10 +373,11 @@ static enum err lmdb_get(
 {
     ASSERT(read->active);
     ASSERT(range < read->kv->range_count);
-    MDB_val name = val_of(key), stored;
+    uint8_t at[KEY_NAME_MAX];
+    MDB_val name = val_of(lmdb_name(key, at)), stored;
     int code = lmdb_entry_get(read->txn, read->kv->ranges[range], &name, &stored);
     if (code != MDB_SUCCESS) return read_result(read, range, code);
-    return lmdb_decode(range, key, stored, value_out);
+    return lmdb_decode(range, bytes_of_val(name), stored, value_out);
 }
 
 static enum err lmdb_has(
@@ -379,7 +385,8 @@ static enum err lmdb_has(
 {
     ASSERT(read->active);
     ASSERT(range < read->kv->range_count);
-    MDB_val name = val_of(key), stored;
+    uint8_t at[KEY_NAME_MAX];
+    MDB_val name = val_of(lmdb_name(key, at)), stored;
     int code = lmdb_entry_get(read->txn, read->kv->ranges[range], &name, &stored);
     if (code != MDB_SUCCESS) return read_result(read, range, code);
     if (expires_ms_out != NULL) *expires_ms_out = kv_value_expires(bytes_of_val(stored));
@@ -537,8 +544,21 @@ static enum err cursor_failed(struct cursor *cursor, int code)
     return err;
 }
 
+static inline __attribute__((always_inline)) enum err read_value(
+    const struct cursor *cursor, struct bytes name, MDB_val stored, struct value *value_out)
+{
+    struct bytes bytes = bytes_of_val(stored);
+    bool whole = cursor->skim == 0 || bytes.size <= cursor->skim;
+    if (whole) value_ahead(stored);
+    enum err err = whole ? kv_value_decode(cursor->range, name, bytes, value_out) : OK;
+    if (!whole || err != OK) /* the front is on the value's first page */
+        *value_out = (struct value){
+            .version = kv_value_version(bytes), .expires_ms = whole ? 0 : kv_value_expires(bytes)};
+    return err;
+}
+
 /* Within a section, and inline for each kind of move, since walks are judged by each nanosecond. *err_out is the
- * value's. */
+ * value's. AT_LONG_NAME: nothing is read yet. */
 static inline __attribute__((always_inline)) int read_entry(struct cursor *cursor,
     MDB_cursor_op move, struct bytes *key_out, struct value *value_out, enum err *err_out)
 {
@@ -546,20 +566,57 @@ static inline __attribute__((always_inline)) int read_entry(struct cursor *curso
     struct bytes before = bytes_of_val(cursor->key);
     int code = mdb_cursor_get(cursor->lmdb, &cursor->key, &stored, move);
     if (code != MDB_SUCCESS) return code;
-    if (cursor->key.mv_size == 0 || cursor->key.mv_size > KEY_MAX) return MDB_CORRUPTED;
+    if (cursor->key.mv_size == 0 || cursor->key.mv_size > KEY_NAME_MAX) return MDB_CORRUPTED;
     bool other_page = move != MDB_NEXT || begins_page(cursor->key.mv_data);
     if (other_page && check_order(before, cursor->key, move) != MDB_SUCCESS) return MDB_CORRUPTED;
     if (other_page && cursor->walk.next-- == 0) go_on(cursor);
+    if (lmdb_is_long(bytes_of_val(cursor->key))) return AT_LONG_NAME;
     cursor->arrived = true;
     if (move == MDB_NEXT) entry_prefetch(cursor->key, stored);
     *key_out = bytes_of_val(cursor->key);
-    struct bytes bytes = bytes_of_val(stored);
-    bool whole = cursor->skim == 0 || bytes.size <= cursor->skim;
-    if (whole) value_ahead(stored);
-    *err_out = whole ? kv_value_decode(cursor->range, *key_out, bytes, value_out) : OK;
-    if (!whole || *err_out != OK) /* the front is on the value's first page */
-        *value_out = (struct value){
-            .version = kv_value_version(bytes), .expires_ms = whole ? 0 : kv_value_expires(bytes)};
+    *err_out = read_value(cursor, *key_out, stored, value_out);
+    return MDB_SUCCESS;
+}
+
+/* The cursor has come to a long name: to the first key with its head that is not below `from`. */
+static int enter_long(struct cursor *cursor, struct bytes from)
+{
+    const struct kv *kv = cursor->read->kv;
+    if (cursor->key.mv_size != KEY_NAME_MAX || !kv->has_pieces) return MDB_CORRUPTED;
+    if (cursor->long_walk == NULL) cursor->long_walk = calloc(1, sizeof *cursor->long_walk);
+    struct lmdb_long_walk *walk = cursor->long_walk;
+    if (walk == NULL) return ENOMEM;
+    if (walk->pieces == NULL) {
+        int code = cursor_new(mdb_cursor_txn(cursor->lmdb), kv->pieces, &walk->pieces);
+        if (code != MDB_SUCCESS) return code;
+    }
+    struct bytes head = bytes_of(cursor->key.mv_data, KEY_PIECE);
+    return lmdb_long_seek(walk, cursor->range, bytes_have_prefix(from, head) ? from : head);
+}
+
+/* As read_entry(), after a move of the walk through long keys that came to `code`. */
+static int read_long(struct cursor *cursor, int code, struct bytes *key_out,
+    struct value *value_out, enum err *err_out)
+{
+    uint8_t at[KEY_NAME_MAX];
+    cursor->in_long = false;
+    while (code == MDB_NOTFOUND) {
+        cursor->key = val_of(bytes_of(at, lmdb_behind_head(bytes_of_val(cursor->key), at)));
+        code = cursor->key.mv_size == 0
+            ? MDB_NOTFOUND
+            : read_entry(cursor, MDB_SET_RANGE, key_out, value_out, err_out);
+        if (code != AT_LONG_NAME) return code;
+        code = enter_long(cursor, bytes_of(NULL, 0));
+    }
+    if (code != MDB_SUCCESS) return code;
+    const struct lmdb_path *path = &cursor->long_walk->path;
+    MDB_val name = val_of(lmdb_path_name(path, at)), stored = {0};
+    code = mdb_get(mdb_cursor_txn(cursor->lmdb), mdb_cursor_dbi(cursor->lmdb), &name, &stored);
+    /* a value that is missing is a damaged one: its name was changed */
+    if (code != MDB_SUCCESS && code != MDB_NOTFOUND) return code;
+    cursor->in_long = cursor->arrived = true;
+    *key_out = path->key;
+    *err_out = read_value(cursor, bytes_of_val(name), stored, value_out);
     return MDB_SUCCESS;
 }
 
@@ -576,12 +633,15 @@ static enum err lmdb_cursor_seek(
     struct fault_guard guard;
     enum err err;
     if (cursor->lost) return ERR_UNREADABLE;
-    cursor->key = val_of(from);
+    uint8_t lowest[KEY_PIECE + 1];
+    cursor->key = val_of(lmdb_is_long(from) ? lmdb_lowest_name(from, lowest) : from);
     cursor->walk = (struct lmdb_walk){.next = 1};
-    cursor->arrived = false;
+    cursor->arrived = cursor->in_long = false;
     if (FAULT_CAUGHT(&guard)) return cursor_fault(cursor);
     int code =
         read_entry(cursor, from.size == 0 ? MDB_FIRST : MDB_SET_RANGE, key_out, value_out, &err);
+    if (code == AT_LONG_NAME)
+        code = read_long(cursor, enter_long(cursor, from), key_out, value_out, &err);
     fault_guard_end(&guard);
     return code == MDB_SUCCESS ? err : cursor_failed(cursor, code);
 }
@@ -594,7 +654,11 @@ static enum err lmdb_cursor_next(void *ctx, struct bytes *key_out, struct value 
     if (cursor->lost) return ERR_UNREADABLE;
     cursor->arrived = false;
     if (FAULT_CAUGHT(&guard)) return cursor_fault(cursor);
-    int code = read_entry(cursor, MDB_NEXT, key_out, value_out, &err);
+    int code = cursor->in_long
+        ? read_long(cursor, lmdb_long_next(cursor->long_walk), key_out, value_out, &err)
+        : read_entry(cursor, MDB_NEXT, key_out, value_out, &err);
+    if (code == AT_LONG_NAME)
+        code = read_long(cursor, enter_long(cursor, bytes_of(NULL, 0)), key_out, value_out, &err);
     fault_guard_end(&guard);
     return code == MDB_SUCCESS ? err : cursor_failed(cursor, code);
 }
@@ -609,6 +673,8 @@ static void lmdb_cursor_close(void *ctx)
     struct cursor *cursor = ctx;
     if (cursor == NULL) return;
     mdb_cursor_close(cursor->lmdb);
+    if (cursor->long_walk != NULL) mdb_cursor_close(cursor->long_walk->pieces);
+    free(cursor->long_walk);
     free(cursor);
 }
 
@@ -620,9 +686,9 @@ static enum err lmdb_behind(struct kv_read *read, uint16_t range, struct bytes k
         read, range, lmdb_walk_behind(read->txn, read->kv, range, key, at, size_out));
 }
 
-MDB_val lmdb_expiry_name(uint8_t at[EXPIRY_FRONT + KEY_MAX], struct kv_expiry expiry)
+MDB_val lmdb_expiry_name(uint8_t at[EXPIRY_FRONT + KEY_NAME_MAX], struct kv_expiry expiry)
 {
-    ASSERT(expiry.key.size <= KEY_MAX);
+    ASSERT(expiry.key.size <= KEY_NAME_MAX);
     store_u64_be(at, (uint64_t)expiry.ms);
     store_u16_be(at + 8, expiry.range);
     if (expiry.key.size > 0) memcpy(at + EXPIRY_FRONT, expiry.key.at, expiry.key.size);
@@ -637,19 +703,22 @@ static enum err lmdb_expired(struct kv_read *read, struct kv_expiry from, int64_
     MDB_cursor *cursor;
     int code = cursor_new(read->txn, read->kv->expiry, &cursor);
     if (code != MDB_SUCCESS) return read_result(read, database, code);
-    uint8_t start[EXPIRY_FRONT + KEY_MAX];
+    uint8_t start[EXPIRY_FRONT + KEY_NAME_MAX], long_key[KEY_SIZE_MAX_STORED];
     if (from.ms < 1) from = (struct kv_expiry){.ms = 1};
+    from.key = lmdb_name(from.key, long_key);
     MDB_val name = lmdb_expiry_name(start, from), stored;
     code = lmdb_cursor_move(cursor, &name, &stored, MDB_SET_RANGE);
     while (code == MDB_SUCCESS) {
         const uint8_t *at = name.mv_data;
-        if (name.mv_size < EXPIRY_FRONT || name.mv_size > EXPIRY_FRONT + KEY_MAX) {
+        if (name.mv_size < EXPIRY_FRONT || name.mv_size > EXPIRY_FRONT + KEY_NAME_MAX) {
             code = MDB_CORRUPTED;
             break;
         }
         int64_t expires_ms = (int64_t)load_u64_be(at);
         struct bytes key = bytes_of(at + EXPIRY_FRONT, name.mv_size - EXPIRY_FRONT);
-        if (expires_ms > until || !each(ctx, load_u16_be(at + 8), key, expires_ms)) break;
+        if (expires_ms > until) break;
+        if (lmdb_is_long(key)) code = lmdb_long_join(&key, stored, long_key);
+        if (code != MDB_SUCCESS || !each(ctx, load_u16_be(at + 8), key, expires_ms)) break;
         code = lmdb_cursor_move(cursor, &name, &stored, MDB_NEXT);
     }
     mdb_cursor_close(cursor);
@@ -686,7 +755,7 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
         if (code != MDB_SUCCESS) return lmdb_err(code);
         code = mdb_env_set_assert(kv->env, on_lmdb_assert);
         if (code == MDB_SUCCESS) code = mdb_env_set_mapsize(kv->env, map_size);
-        if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(kv->env, config->ranges + 3);
+        if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(kv->env, config->ranges + OTHER_MAIN);
         if (code == MDB_SUCCESS) code = mdb_env_set_maxreaders(kv->env, READERS_MAX);
         if (code == MDB_SUCCESS) code = env_map(kv->env, config->folder, flags);
         if (code == MDB_SUCCESS) return OK;
@@ -744,16 +813,21 @@ static int databases_in(struct kv *kv, MDB_txn *txn, unsigned create, bool *lack
         code = database_in(txn, name, create, &kv->ranges[range]);
         *lacks_last_out = code == MDB_NOTFOUND && range > 0 && range + 1 == kv->range_count;
     }
+    if (code == MDB_SUCCESS) {
+        code = database_in(txn, other_names[OTHER_PIECES], create, &kv->pieces);
+        kv->has_pieces = code == MDB_SUCCESS;
+        if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
+    }
     fault_guard_end(&guard);
     return code;
 }
 
-static int database_add(struct kv *kv, uint32_t range)
+static int database_add(struct kv *kv, uint32_t database)
 {
     MDB_txn *txn;
     MDB_dbi handle;
     char name[16];
-    lmdb_database_name(kv, range, name);
+    lmdb_database_name(kv, database, name);
     int code = mdb_txn_begin(kv->env, NULL, 0, &txn);
     if (code != MDB_SUCCESS) return code;
     code = mdb_dbi_open(txn, name, MDB_CREATE, &handle);
@@ -763,7 +837,8 @@ static int database_add(struct kv *kv, uint32_t range)
 }
 
 /* They are made in one transaction, so a file has all of them or none: one that misses some is not ours, or damaged,
- * and is not filled up with empty ones. But for the last one, if the caller says that it may be missing. */
+ * and is not filled up with empty ones. But for the last one, if the caller says that it may be missing,
+ * and that of pieces, which older versions did not have. */
 static enum err databases_open(struct kv *kv, bool grows)
 {
     MDB_txn *txn;
@@ -786,6 +861,11 @@ static enum err databases_open(struct kv *kv, bool grows)
         }
         if (code != MDB_NOTFOUND) return lmdb_err(code);
         return fresh ? ERR_NOT_FOUND : lacks_last ? ERR_GAP : ERR_CORRUPT;
+    }
+    if (!kv->has_pieces && !kv->read_only) {
+        mdb_txn_abort(txn);
+        code = database_add(kv, kv->range_count + OTHER_PIECES);
+        return code == MDB_SUCCESS ? databases_open(kv, false) : lmdb_err(code);
     }
     /* in a read transaction too this is what keeps the handles */
     return lmdb_err(mdb_txn_commit(txn));
@@ -862,6 +942,7 @@ static enum err sync_names(const struct kv *kv)
 static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
 {
     ASSERT(config->ranges >= 1 && config->ranges <= UINT16_MAX + 1u);
+    TRY(lmdb_long_setup());
     struct kv *kv = calloc(1, sizeof *kv);
     if (kv == NULL) return ERR_NOMEM;
     kv->folder_fd = -1;

@@ -10,12 +10,16 @@
 #include "storage/kv.h"
 #include "storage/lmdb_pages.h"
 
-/* Between kv_lmdb.c (opening, reading, the map) and kv_lmdb_write.c. */
+/* Between kv_lmdb.c (opening, reading, the map) and kv_lmdb_write.c. The name of a key is what LMDB has in its
+ * place: the key itself, unless it is long (kv_lmdb_long.c). */
 
 enum {
     FORMAT = 2,
     READERS_MAX = 510,
-    KEY_MAX = 500, /* LMDB's 511 less the front of an expiry key */
+    KEY_PIECE = KV_KEY_HEAD,
+    KEY_PIECES_MAX = (KEY_SIZE_MAX_STORED + KEY_PIECE - 1) / KEY_PIECE,
+    KEY_DIGEST = 20,
+    KEY_NAME_MAX = KEY_PIECE + KEY_DIGEST, /* LMDB's 511 less the front of an expiry key */
     EXPIRY_FRONT = 10,
     INLINE_MAX = 1000, /* larger values have pages of their own; LMDB decides near 2 KiB */
     WRITERS_MAX = 8,
@@ -30,14 +34,14 @@ enum {
 #define GIB (UINT64_C(1) << 30)
 
 /* databases that are not of one range; behind the ranges in kv.unreadable */
-enum other { OTHER_META, OTHER_EXPIRY, OTHER_COUNTS, OTHER_MAIN, OTHER_FREE, OTHERS };
+enum other { OTHER_META, OTHER_EXPIRY, OTHER_COUNTS, OTHER_PIECES, OTHER_MAIN, OTHER_FREE, OTHERS };
 
 /* what the write transaction knows of a range it has touched */
 struct range_write {
     MDB_cursor *cursor; /* NULL: not in this transaction yet */
     struct lmdb_tree tree; /* as the transaction found it */
     size_t last_size; /* at least as great as the last key of the range; 0: the range is empty */
-    uint8_t last[KEY_MAX];
+    uint8_t last[KEY_NAME_MAX];
     uint64_t sum; /* of the range, as it will be committed */
     bool sum_changed;
     bool sum_lost; /* a damaged value went, and nobody knows what it had added: count anew */
@@ -61,6 +65,7 @@ struct kv_write {
     MDB_txn *txn; /* NULL: no transaction */
     enum err failed; /* why it is gone */
     MDB_cursor *expiry;
+    MDB_cursor *pieces;
     bool replaced; /* by the last put or del */
     bool swept; /* the index has nothing of the buckets that are cleared */
     struct lmdb_tree others[OTHERS]; /* as range_write.tree */
@@ -75,6 +80,8 @@ struct kv {
     MDB_dbi meta;
     MDB_dbi expiry;
     MDB_dbi counts;
+    MDB_dbi pieces;
+    bool has_pieces; /* else it is read only, and of a version without long keys */
     MDB_dbi main; /* LMDB's own: a record for each of the others */
     MDB_dbi *ranges;
     struct lmdb_pages pages; /* for the write transaction */
@@ -136,9 +143,10 @@ enum err lmdb_decode(uint16_t range, struct bytes key, MDB_val stored, struct va
 int lmdb_count_get(
     MDB_txn *txn, const struct kv *kv, uint16_t range, const uint16_t *bucket, uint64_t *count_out);
 enum err lmdb_sum_read(MDB_txn *txn, const struct kv *kv, uint16_t range, uint64_t *sum_out);
-/* The keys of records in the databases of counts and of expiry (docs/formats/store.md), written to `at`. */
+/* The keys of records in the databases of counts and of expiry (docs/formats/store.md), written to `at`;
+ * expiry.key is a name. */
 MDB_val lmdb_count_name(uint8_t at[COUNT_NAME], uint16_t range, const uint16_t *bucket);
-MDB_val lmdb_expiry_name(uint8_t at[EXPIRY_FRONT + KEY_MAX], struct kv_expiry expiry);
+MDB_val lmdb_expiry_name(uint8_t at[EXPIRY_FRONT + KEY_NAME_MAX], struct kv_expiry expiry);
 /* CRC-32C of name and value. */
 uint32_t lmdb_meta_checksum(const char *name, struct bytes value);
 
@@ -156,6 +164,63 @@ void lmdb_walk_on(
 /* kv_ops.behind */
 int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key,
     uint8_t at[KEY_SIZE_MAX_STORED], size_t *size_out);
+
+/* ---- long keys, in kv_lmdb_long.c */
+
+/* A long key, or only a head, with the digests of what comes before each of its pieces. */
+struct lmdb_path {
+    struct bytes key;
+    uint16_t range;
+    unsigned last; /* the level of its last piece; that of the head is 0 */
+    uint8_t digests[KEY_PIECES_MAX][KEY_DIGEST];
+};
+
+/* Goes through the keys of one head, in order. */
+struct lmdb_long_walk {
+    MDB_cursor *pieces; /* the caller's */
+    MDB_val entry; /* where that stands */
+    struct lmdb_path path; /* of `key` */
+    uint8_t key[KEY_SIZE_MAX_STORED];
+};
+
+/* Before the first of these is used. */
+enum err lmdb_long_setup(void) MUST_CHECK;
+/* It borrows the key. */
+void lmdb_path_init(struct lmdb_path *path, uint16_t range, struct bytes key);
+/* These write the name of a long key to `at`. */
+struct bytes lmdb_path_name(const struct lmdb_path *path, uint8_t at[KEY_NAME_MAX]);
+struct bytes lmdb_long_name(struct bytes key, uint8_t at[KEY_NAME_MAX]);
+/* Within a guarded section: to the first key that is not below `from` and has its head, which a name of the range must
+ * have; to the next one. MDB_NOTFOUND: there is no more with this head. */
+int lmdb_long_seek(struct lmdb_long_walk *walk, uint16_t range, struct bytes from);
+int lmdb_long_next(struct lmdb_long_walk *walk);
+/* What lies between the head of `key` and all names with it; written to `at`. */
+struct bytes lmdb_lowest_name(struct bytes key, uint8_t at[KEY_PIECE + 1]);
+/* Writes the lowest key that is above all with the head of `key` to `at`; its size, 0: there is none. */
+size_t lmdb_behind_head(struct bytes key, uint8_t *at);
+/* From the name *key and what the key has behind its head, which lies in the map, to the key; written to `at`. */
+int lmdb_long_join(struct bytes *key, MDB_val rest, uint8_t at[KEY_SIZE_MAX_STORED]);
+/* In a write transaction: the pieces of a key come and go; the first key with the head of a name. */
+int lmdb_pieces_add(struct kv_write *write, const struct lmdb_path *path);
+int lmdb_pieces_remove(struct kv_write *write, const struct lmdb_path *path);
+int lmdb_long_first(
+    struct kv_write *write, uint16_t range, struct bytes name, struct lmdb_long_walk *walk_out);
+bool lmdb_has_long_keys(struct kv_write *write, uint16_t range);
+/* A bucket, or with no bytes the range, has lost its keys: removes the pieces that damage has left. */
+int lmdb_pieces_sweep(struct kv_write *write, uint16_t range, struct bytes bucket);
+/* In kv_lmdb_write.c: whether the pages are sound that LMDB is going to edit for this entry of a piece. */
+int lmdb_look_before_piece(struct kv_write *write, MDB_val entry, bool removes);
+
+static inline bool lmdb_is_long(struct bytes key_or_name)
+{
+    return key_or_name.size > KEY_PIECE;
+}
+
+/* It borrows from `key` or from `at`. */
+static inline struct bytes lmdb_name(struct bytes key, uint8_t at[KEY_NAME_MAX])
+{
+    return lmdb_is_long(key) ? lmdb_long_name(key, at) : key;
+}
 
 /* kv_ops of the same names, in kv_lmdb_write.c */
 enum err lmdb_write_begin(struct kv *kv, struct kv_write **write_out);

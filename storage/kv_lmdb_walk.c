@@ -41,6 +41,10 @@ static int tree_of(MDB_txn *txn, const struct kv *kv, uint16_t range, struct lmd
 int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key,
     uint8_t at[KEY_SIZE_MAX_STORED], size_t *size_out)
 {
+    if (lmdb_is_long(key)) { /* the page may be one of pieces */
+        *size_out = lmdb_behind_head(key, at);
+        return *size_out > 0 ? MDB_SUCCESS : MDB_NOTFOUND;
+    }
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
     struct lmdb_pages pages;

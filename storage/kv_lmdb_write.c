@@ -27,7 +27,7 @@ static void write_forget(struct kv_write *write)
         write->ranges[write->touched[i]]->cursor = NULL; /* closed with the transaction */
     write->touched_count = 0;
     write->changes.count = 0;
-    write->expiry = NULL;
+    write->expiry = write->pieces = NULL;
     write->swept = false;
     write->txn = NULL;
 }
@@ -92,6 +92,11 @@ static int look_before_other(
     struct kv_write *write, enum other other, struct bytes key, bool removes)
 {
     return look_before(write, write->kv->range_count + other, &write->others[other], key, removes);
+}
+
+int lmdb_look_before_piece(struct kv_write *write, MDB_val entry, bool removes)
+{
+    return look_before_other(write, OTHER_PIECES, bytes_of_val(entry), removes);
 }
 
 /* A database as the transaction found it. Its record is written anew when it is changed. */
@@ -257,12 +262,12 @@ static enum err write_range(struct kv_write *write, uint16_t range, struct range
     if (err != OK && err != ERR_CORRUPT) return write_give_up(write, err);
     MDB_val last = {0}, ignored;
     /* the cursor will write from where it stands */
-    memset(state->last, UINT8_MAX, KEY_MAX);
-    code = look_before(write, range, &state->tree, bytes_of(state->last, KEY_MAX), false);
+    memset(state->last, UINT8_MAX, KEY_NAME_MAX);
+    code = look_before(write, range, &state->tree, bytes_of(state->last, KEY_NAME_MAX), false);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &last, &ignored, MDB_LAST);
     state->last_size = 0;
     if (code == MDB_SUCCESS) {
-        state->last_size = last.mv_size < KEY_MAX ? last.mv_size : KEY_MAX;
+        state->last_size = last.mv_size < KEY_NAME_MAX ? last.mv_size : KEY_NAME_MAX;
         memcpy(state->last, last.mv_data, state->last_size);
     } else if (code != MDB_NOTFOUND) {
         return write_fail(write, code, false);
@@ -343,39 +348,42 @@ static int count_change(struct kv_write *write, uint16_t range, struct bytes key
     return code;
 }
 
+/* `rest`: what a long key has behind its head, if it is added. */
 static int expiry_change(
-    struct kv_write *write, uint16_t range, struct bytes key, int64_t expires_ms, bool add)
+    struct kv_write *write, struct kv_expiry expiry, struct bytes rest, bool add)
 {
-    uint8_t name[EXPIRY_FRONT + KEY_MAX];
-    struct kv_expiry expiry = {.ms = expires_ms, .range = range, .key = key};
-    MDB_val entry = lmdb_expiry_name(name, expiry), nothing = {0};
+    uint8_t name[EXPIRY_FRONT + KEY_NAME_MAX];
+    MDB_val entry = lmdb_expiry_name(name, expiry), stored = val_of(rest);
+    if (rest.size > INLINE_MAX) write->others[OTHER_EXPIRY].has_overflow = true;
     if (write->expiry == NULL) {
         int code = mdb_cursor_open(write->txn, write->kv->expiry, &write->expiry);
         if (code != MDB_SUCCESS) return code;
     }
     int code = look_before_other(write, OTHER_EXPIRY, bytes_of_val(entry), !add);
     if (code == MDB_SUCCESS)
-        code = add ? mdb_cursor_put(write->expiry, &entry, &nothing, MDB_NOOVERWRITE)
-                   : lmdb_cursor_move(write->expiry, &entry, &nothing, MDB_SET);
-    if (code == MDB_SUCCESS) write->ranges[range]->expiring += add ? 1 : -1;
+        code = add ? mdb_cursor_put(write->expiry, &entry, &stored, MDB_NOOVERWRITE)
+                   : lmdb_cursor_move(write->expiry, &entry, &stored, MDB_SET);
+    if (code == MDB_SUCCESS) write->ranges[expiry.range]->expiring += add ? 1 : -1;
     if (code == MDB_SUCCESS && !add) code = mdb_cursor_del(write->expiry, 0);
     return code == MDB_NOTFOUND || code == MDB_KEYEXIST ? MDB_SUCCESS : code;
 }
 
 /* Brings the index from the old expiry of a key (0: none) to the new one. */
-static int expiry_move(
-    struct kv_write *write, uint16_t range, struct bytes key, int64_t old_ms, int64_t new_ms)
+static int expiry_move(struct kv_write *write, uint16_t range, struct bytes key, struct bytes rest,
+    int64_t old_ms, int64_t new_ms)
 {
     if (old_ms == new_ms) return MDB_SUCCESS;
     if (old_ms > 0) {
-        int code = expiry_change(write, range, key, old_ms, false);
+        int code = expiry_change(write, (struct kv_expiry){old_ms, range, key}, rest, false);
         if (code != MDB_SUCCESS) return code;
     }
-    return new_ms > 0 ? expiry_change(write, range, key, new_ms, true) : MDB_SUCCESS;
+    if (new_ms <= 0) return MDB_SUCCESS;
+    return expiry_change(write, (struct kv_expiry){new_ms, range, key}, rest, true);
 }
 
-static enum err put_entry(
-    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
+/* `key` is a name; `rest` as in expiry_change(). */
+static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes key,
+    struct bytes rest, const struct value *value)
 {
     struct range_write *state;
     TRY(write_range(write, range, &state));
@@ -411,7 +419,19 @@ static enum err put_entry(
         state->last_size = key.size;
         memcpy(state->last, key.at, key.size);
     }
-    code = expiry_move(write, range, key, old_ms, value->expires_ms);
+    code = expiry_move(write, range, key, rest, old_ms, value->expires_ms);
+    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
+}
+
+static enum err put_long(
+    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
+{
+    struct lmdb_path path;
+    uint8_t name[KEY_NAME_MAX];
+    struct bytes rest = bytes_of(key.at + KEY_PIECE, key.size - KEY_PIECE);
+    lmdb_path_init(&path, range, key);
+    TRY(put_entry(write, range, lmdb_path_name(&path, name), rest, value));
+    int code = write->replaced ? MDB_SUCCESS : lmdb_pieces_add(write, &path);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -420,10 +440,11 @@ enum err lmdb_put(
 {
     if (write->txn == NULL) return write->failed;
     ASSERT(key.size > 0);
-    if (key.size > KEY_MAX) return write_give_up(write, ERR_TOO_LARGE);
+    if (key.size > KEY_SIZE_MAX_STORED) return write_give_up(write, ERR_TOO_LARGE);
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    enum err err = put_entry(write, range, key, value);
+    enum err err = lmdb_is_long(key) ? put_long(write, range, key, value)
+                                     : put_entry(write, range, key, bytes_of(NULL, 0), value);
     fault_guard_end(&guard);
     return err;
 }
@@ -436,21 +457,57 @@ static int remove_current(
     if (code != MDB_SUCCESS) return code;
     sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
     int64_t old_ms = kv_value_expires(bytes_of_val(stored));
-    if (!write->swept) code = expiry_move(write, range, key, old_ms, 0);
+    if (!write->swept) code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
     if (code == MDB_SUCCESS) code = count_change(write, range, key, -1);
     return code == MDB_SUCCESS ? mdb_cursor_del(cursor, 0) : code;
+}
+
+static int remove_named(struct kv_write *write, uint16_t range, struct bytes key)
+{
+    struct range_write *state = write->ranges[range];
+    MDB_val name = val_of(key), stored;
+    int code = look_before(write, range, &state->tree, key, true);
+    if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_SET);
+    if (code == MDB_NOTFOUND) return MDB_SUCCESS;
+    write->replaced = true;
+    return code == MDB_SUCCESS ? remove_current(write, range, state->cursor, key, stored) : code;
+}
+
+static int remove_long(struct kv_write *write, uint16_t range, struct bytes key)
+{
+    struct lmdb_path path;
+    uint8_t name[KEY_NAME_MAX];
+    lmdb_path_init(&path, range, key);
+    int code = lmdb_pieces_remove(write, &path);
+    return code == MDB_SUCCESS ? remove_named(write, range, lmdb_path_name(&path, name)) : code;
+}
+
+/* For clearing: removes the key that the range's cursor stands on, or one with the same head, for a name does not say
+ * what pieces its key has. Then *name and *stored are the first entry that is left from there on. */
+static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, MDB_val *stored)
+{
+    MDB_cursor *cursor = write->ranges[range]->cursor;
+    if (!lmdb_is_long(bytes_of_val(*name))) {
+        int code = remove_current(write, range, cursor, bytes_of_val(*name), *stored);
+        /* after a removal the cursor stands before the entry that followed */
+        return code == MDB_SUCCESS ? cursor_next(cursor, name, stored) : code;
+    }
+    struct lmdb_long_walk walk;
+    int code = lmdb_long_first(write, range, bytes_of_val(*name), &walk);
+    if (code == MDB_SUCCESS)
+        code = remove_long(write, range, walk.path.key);
+    else if (code ==
+        MDB_CORRUPTED) /* it goes all the same, and lmdb_pieces_sweep() takes what is left */
+        code = remove_current(write, range, cursor, bytes_of_val(*name), *stored);
+    *name = val_of(bytes_of(walk.key, KEY_PIECE));
+    return code == MDB_SUCCESS ? lmdb_cursor_move(cursor, name, stored, MDB_SET_RANGE) : code;
 }
 
 static enum err del_entry(struct kv_write *write, uint16_t range, struct bytes key)
 {
     struct range_write *state;
     TRY(write_range(write, range, &state));
-    MDB_val name = val_of(key), stored;
-    int code = look_before(write, range, &state->tree, key, true);
-    if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_SET);
-    if (code == MDB_NOTFOUND) return OK;
-    write->replaced = true;
-    if (code == MDB_SUCCESS) code = remove_current(write, range, state->cursor, key, stored);
+    int code = lmdb_is_long(key) ? remove_long(write, range, key) : remove_named(write, range, key);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -458,7 +515,7 @@ enum err lmdb_del(struct kv_write *write, uint16_t range, struct bytes key)
 {
     if (write->txn == NULL) return write->failed;
     write->replaced = false;
-    if (key.size == 0 || key.size > KEY_MAX) return OK; /* nothing of that size was ever stored */
+    if (key.size == 0 || key.size > KEY_SIZE_MAX_STORED) return OK; /* none was ever stored */
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
     enum err err = del_entry(write, range, key);
@@ -499,14 +556,14 @@ static int drop_entries(struct kv_write *write, uint16_t range)
     return drop_tree(write, range, &state->tree, write->kv->ranges[range]);
 }
 
-/* Empties a range at once if all of it is in the bucket and nothing of it is in the expiry index. */
+/* Empties a range at once if all of it is in the bucket and nothing of it is in another database. */
 static int clear_whole(struct kv_write *write, uint16_t range, struct range_write *state,
     struct bytes bucket, bool *done_out)
 {
     MDB_stat entries;
     MDB_val first, last, ignored;
     *done_out = false;
-    if (expiring_now(write, range) > 0) return MDB_SUCCESS;
+    if (expiring_now(write, range) > 0 || lmdb_has_long_keys(write, range)) return MDB_SUCCESS;
     int code = lmdb_cursor_move(state->cursor, &first, &ignored, MDB_FIRST);
     if (code == MDB_NOTFOUND) return MDB_SUCCESS;
     if (code != MDB_SUCCESS) return code;
@@ -542,12 +599,12 @@ static enum err clear_bucket(
         struct bytes key = bytes_of_val(name);
         done = !bytes_have_prefix(key, front);
         if (done || removed == limit) break;
-        code = remove_current(write, range, state->cursor, key, stored);
-        /* after a removal the cursor stands before the entry that followed */
-        if (code == MDB_SUCCESS) code = cursor_next(state->cursor, &name, &stored);
+        code = remove_first(write, range, &name, &stored);
     }
-    if (code != MDB_SUCCESS && code != MDB_NOTFOUND) return write_fail(write, code, false);
-    *done_out = done || code == MDB_NOTFOUND;
+    done = code == MDB_NOTFOUND || (done && code == MDB_SUCCESS);
+    if (done) code = lmdb_pieces_sweep(write, range, front);
+    if (code != MDB_SUCCESS) return write_fail(write, code, false);
+    *done_out = done;
     return OK;
 }
 
@@ -696,16 +753,16 @@ static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t lim
     int code = look_before(write, range, &state->tree, bytes_of_val(name), true);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_FIRST);
     uint64_t expiring = expiring_now(write, range) - (uint64_t)state->expiring;
+    bool long_keys = lmdb_has_long_keys(write, range);
     for (uint32_t removed = 0; code == MDB_SUCCESS; removed++) {
-        if (expiring + (uint64_t)state->expiring == 0) break;
+        if (expiring + (uint64_t)state->expiring == 0 && !long_keys) break;
         if (removed == limit) {
             *done_out = false;
             return OK;
         }
-        code = remove_current(write, range, state->cursor, bytes_of_val(name), stored);
-        if (code == MDB_SUCCESS) code = cursor_next(state->cursor, &name, &stored);
+        code = remove_first(write, range, &name, &stored);
     }
-    if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
+    if (code == MDB_NOTFOUND) code = lmdb_pieces_sweep(write, range, bytes_of(NULL, 0));
     if (code == MDB_SUCCESS) code = drop_entries(write, range);
     if (code == MDB_SUCCESS) code = counts_drop(write, range);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);

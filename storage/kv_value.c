@@ -66,7 +66,7 @@ uint64_t kv_value_version(struct bytes stored)
 
 uint64_t kv_entry_sum(struct bytes key, uint64_t version)
 {
-    return hash64(version, key);
+    return hash64(version, bytes_of(key.at, key.size < KV_KEY_HEAD ? key.size : KV_KEY_HEAD));
 }
 
 enum err kv_value_decode(

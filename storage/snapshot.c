@@ -107,8 +107,7 @@ static enum err fill_entries(
     const struct kv_ops *ops = snapshot->sources->config.ops;
     void *cursor;
     TRY(ops->cursor_open(snapshot->read, snapshot->range, &cursor));
-    struct bytes key,
-        added = {0}; /* keys stay where they are as long as the snapshot of the store does */
+    struct bytes key;
     struct value value;
     struct bytes from = last_key(snapshot);
     enum err err = ops->cursor_seek(cursor, from, &key, &value);
@@ -121,15 +120,14 @@ static enum err fill_entries(
             *kind_out = RANGE_CHUNK_PART;
             break;
         }
-        added = key;
+        remember(snapshot, key);
         err = ops->cursor_next(cursor, &key, &value);
     }
-    if (added.size > 0) remember(snapshot, added);
-    ops->cursor_close(cursor);
     if (err == ERR_CORRUPT) {
         log_error("a snapshot stopped at a damaged value", "range=%u", snapshot->range);
         damage_note(snapshot->sources->config.damage, snapshot->range, key);
     }
+    ops->cursor_close(cursor);
     return err == ERR_NOT_FOUND && chunk->entries > 0 ? OK : err;
 }
 

@@ -98,8 +98,9 @@ bool command_keys(const struct command *command, uint32_t argc, const struct byt
 uint32_t command_skipped(const struct command *command, uint32_t argc, const struct bytes *argv);
 /* It is about keys and their values, or names, whoever runs it; others are about a connection, or this node. */
 bool command_is_of_keys(const struct command *command);
-/* No key of the command is over KEY_SIZE_MAX. */
-bool command_keys_fit(const struct command *command, uint32_t argc, const struct bytes *argv);
+/* No key of the command is over `most` bytes. */
+bool command_keys_fit(
+    const struct command *command, uint32_t argc, const struct bytes *argv, size_t most);
 /* Its keys are names, or those of the command that it wraps are. */
 bool command_takes_names(const struct command *command, uint32_t argc, const struct bytes *argv);
 /* The one range of all its keys in this bucket; 0: there are none. False: they are in several. */
@@ -119,7 +120,9 @@ static inline bool argument_is(struct bytes argument, const char *word)
 }
 
 #define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
-#define KEY_TOO_LONG_TEXT "key is longer than 400 bytes"
+#define KEY_TOO_LONG_TEXT "key is longer than 4096 bytes"
+#define KEY_NOT_SHORT_TEXT "key is longer than 400 bytes"
+#define KEY_NOT_OWNED_TEXT KEY_NOT_SHORT_TEXT ", the limit in a directory bucket"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
 #define BUCKET_CLOSED_TEXT "the bucket is being put together in one range; nothing was changed"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"

@@ -288,12 +288,13 @@ bool command_is_of_keys(const struct command *command)
     return (command->flags & keys) != 0 && !command_has(command, COMMAND_IN_MULTI);
 }
 
-bool command_keys_fit(const struct command *command, uint32_t argc, const struct bytes *argv)
+bool command_keys_fit(
+    const struct command *command, uint32_t argc, const struct bytes *argv, size_t most)
 {
     uint32_t first, last, step;
     if (!command_keys(command, argc, argv, &first, &last, &step)) return true;
     for (uint32_t i = first; i <= last; i += step) {
-        if (argv[i].size > KEY_SIZE_MAX) return false;
+        if (argv[i].size > most) return false;
     }
     return true;
 }

@@ -85,7 +85,7 @@ struct job_wait {
     bool heard; /* that the job still waits */
     uint64_t until_ns;
     size_t id_size;
-    uint8_t id[KEY_SIZE_MAX];
+    uint8_t id[KEY_SIZE_SHORT];
 };
 
 static void on_end(struct node_request *request, enum node_outcome outcome, struct bytes reply);
@@ -153,7 +153,7 @@ static void run_wait(struct call *call)
             &call->answer, ANSWER_WRONG, "the time to wait is in milliseconds, up to one day");
         return;
     }
-    if (id.size > KEY_SIZE_MAX) {
+    if (id.size > KEY_SIZE_SHORT) {
         answer_error(&call->answer, ANSWER_WRONG, JOB_UNKNOWN);
         return;
     }

@@ -10,7 +10,7 @@ struct own_command {
     struct waiter waiter;
     enum own_ask what;
     struct own_object object;
-    uint8_t tag[KEY_SIZE_MAX];
+    uint8_t tag[KEY_SIZE_SHORT];
     struct own_request *request;
     struct own_view_request *view;
     uint64_t epoch; /* that the others are about */
@@ -38,7 +38,7 @@ static struct own_command *command_new(
         reply_no_memory(call);
         return NULL;
     }
-    ASSERT(object->tag.size <= KEY_SIZE_MAX);
+    ASSERT(object->tag.size <= KEY_SIZE_SHORT);
     if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
     own->object = (struct own_object){call->bucket, bytes_of(own->tag, object->tag.size)};
     own->what = what;
@@ -94,8 +94,8 @@ static bool object_argument(struct call *call, struct own_object *object_out)
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "there is a right to the keys of a bucket only if it was made with MODE "
             "directory");
-    } else if (call->argv[1].size > KEY_SIZE_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
+    } else if (call->argv[1].size > KEY_SIZE_SHORT) {
+        answer_error(&call->answer, ANSWER_WRONG, KEY_NOT_OWNED_TEXT);
     } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
         answer_error(&call->answer, ANSWER_WRONG,
             "in a directory bucket a hash tag stands at the beginning of the key");

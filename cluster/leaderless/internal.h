@@ -66,7 +66,7 @@ struct operation {
     struct buffer record; /* what is written, or the newest that was read */
     struct stamp known; /* of that; all zero: none */
     uint16_t key_size;
-    uint8_t key[LOCAL_KEY_MAX];
+    uint8_t key[];
 };
 
 /* This node's records come from one generation of numbers of buckets to another: generation.c. */
@@ -188,8 +188,8 @@ static inline struct bytes position_key(const struct node_position *position)
 
 /* ---- records.c: this node's replica ---- */
 
-/* Writes the key's name in the local range to `at`, and returns it. */
-struct bytes local_key(uint8_t at[LOCAL_KEY_MAX], uint16_t bucket, struct bytes key);
+/* Writes the key's name in the local range to `at`, which has room for 2 bytes more, and returns it. */
+struct bytes local_key(uint8_t *at, uint16_t bucket, struct bytes key);
 /* Returns the position behind all keys of the bucket. */
 struct node_position local_behind(const struct leaderless *leaderless, uint16_t bucket);
 /* The record as it is durable here; empty: there is none. Borrows until the turn ends. ERR_CORRUPT, ...: it cannot be

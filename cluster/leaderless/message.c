@@ -12,9 +12,12 @@ enum { HEAD = 52 };
 
 void tell(struct leaderless *leaderless, uint16_t to, const struct telling *telling)
 {
-    uint8_t head[HEAD + LOCAL_KEY_MAX] = {(uint8_t)telling->kind, telling->way};
+    uint8_t head[HEAD + LOCAL_KEY_MAX];
     ASSERT(telling->key.size <= LOCAL_KEY_MAX);
     ASSERT(telling->kind >= TELL_ASK && telling->kind <= TELL_CLOCK);
+    memset(head, 0, HEAD);
+    head[0] = (uint8_t)telling->kind;
+    head[1] = telling->way;
     store_u16(head + 2, telling->range);
     store_u32(head + 4, (uint32_t)telling->key.size);
     store_u64(head + 8, telling->id);

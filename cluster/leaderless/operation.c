@@ -303,7 +303,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     enum leaderless_kind kind, uint16_t bucket, struct bytes key)
 {
     ASSERT(request->done != NULL && request->operation == NULL);
-    struct operation *operation = calloc(1, sizeof *operation);
+    struct operation *operation = calloc(1, sizeof *operation + 2 + key.size);
     if (operation == NULL) return ERR_NOMEM;
     operation->generation = node_bucket_generation(leaderless->node);
     operation->id = ++leaderless->next_id;

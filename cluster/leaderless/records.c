@@ -22,7 +22,7 @@ struct put_head {
 
 enum { PUTS_MAX = 32 << 20, PUT_HEAD = sizeof(struct put_head), TRANSACTION_BYTES = 8 << 20 };
 
-struct bytes local_key(uint8_t at[LOCAL_KEY_MAX], uint16_t bucket, struct bytes key)
+struct bytes local_key(uint8_t *at, uint16_t bucket, struct bytes key)
 {
     ASSERT(key.size + 2 <= LOCAL_KEY_MAX);
     store_u16_be(at, bucket);

@@ -288,6 +288,8 @@ bool node_member_addresses(
 /* The protocol that the cluster speaks. What is sent or stored in another way than by programs of an earlier protocol
  * waits for it. It never falls, and may rise a moment later here than elsewhere. */
 uint16_t node_level(const struct node *node);
+/* Bytes of the longest key that clients may use at this level. */
+size_t node_key_max(const struct node *node);
 /* A request was of a kind that only newer programs know. */
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind);
 /* Levels from which on there is something. */

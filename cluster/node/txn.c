@@ -487,11 +487,12 @@ enum { EXPIRED_PER_RECORD = 256, EXPIRED_ROUNDS = 20, EXPIRED_NS = 2000000 };
 
 struct expiring {
     struct node *node;
-    size_t count;
+    size_t count, keys_size;
     struct {
         uint16_t range, bucket, size;
-        uint8_t key[KEY_SIZE_MAX];
+        const uint8_t *key; /* in `keys` */
     } at[EXPIRED_PER_RECORD];
+    uint8_t keys[EXPIRED_PER_RECORD * ENGINE_EXPIRED_KEY + KEY_SIZE_MAX];
 };
 
 static void note_expired(void *ctx, uint16_t range, struct bytes stored)
@@ -505,7 +506,9 @@ static void note_expired(void *ctx, uint16_t range, struct bytes stored)
     expiring->at[i].range = range;
     expiring->at[i].bucket = load_u16_be(stored.at);
     expiring->at[i].size = (uint16_t)key.size;
-    memcpy(expiring->at[i].key, key.at, key.size);
+    ASSERT(key.size <= sizeof expiring->keys - expiring->keys_size);
+    expiring->at[i].key = memcpy(expiring->keys + expiring->keys_size, key.at, key.size);
+    expiring->keys_size += key.size;
 }
 
 static int by_range(const void *a, const void *b)
@@ -550,16 +553,16 @@ static void remove_noted(struct expiring *expiring)
 void txn_remove_expired(struct node *node)
 {
     static _Thread_local struct expiring expiring;
-    size_t each = effect_size(KEY_SIZE_MAX, 0);
+    size_t each = effect_size(ENGINE_EXPIRED_KEY, 0);
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;
     if (most == 0) return;
     uint64_t started_ns = host_clock_ns(&node->host);
     node->expiry.more = true;
     for (uint32_t round = 0; round < EXPIRED_ROUNDS && node->expiry.more; round++) {
-        if (node_admit_removal(node, most * each) != OK) return;
+        if (node_admit_removal(node, most * each + KEY_SIZE_MAX) != OK) return;
         expiring.node = node;
-        expiring.count = 0;
+        expiring.count = expiring.keys_size = 0;
         node->expiry.more = engine_expired(
             node->host.engine, node->now_ms, (uint32_t)most, note_expired, &expiring);
         remove_noted(&expiring);

@@ -25,6 +25,11 @@ uint16_t node_level(const struct node *node)
     return node->membership.table.level;
 }
 
+size_t node_key_max(const struct node *node)
+{
+    return node_level(node) >= LEVEL_COLLECTIONS ? KEY_SIZE_MAX : KEY_SIZE_SHORT;
+}
+
 const char *node_member_name(const struct node *node, uint16_t number)
 {
     if (number == node->config.number) return node->name;

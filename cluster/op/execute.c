@@ -124,7 +124,7 @@ static const struct command *resolve(struct context *context, struct call *call)
     } else if (!is_for_others(call)) {
         answer_error(
             &call->answer, ANSWER_WRONG, "'%s' is not for other nodes to run", command->name);
-    } else if (!command_keys_fit(command, call->argc, call->argv)) {
+    } else if (!command_keys_fit(command, call->argc, call->argv, KEY_SIZE_MAX)) {
         answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     } else if (!is_in_place(context, call)) {
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
@@ -164,7 +164,7 @@ static bool look_at_use(
     const char *text;
     if (!own_concerns(call.node, bucket)) return false;
     call.command = command_resolve(argc, argv, NULL);
-    return call.command != NULL && command_keys_fit(call.command, argc, argv) &&
+    return call.command != NULL && command_keys_fit(call.command, argc, argv, KEY_SIZE_MAX) &&
         own_use_of_command(&call, &context->use, &text) == ANSWER_SOUND;
 }
 

@@ -158,6 +158,8 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     char number[24];
     struct value shown = *value;
     ASSERT(fill->step == 0);
+    if (key.size > (own_concerns(node, bucket) ? KEY_SIZE_SHORT : node_key_max(node)))
+        return ERR_UNSUPPORTED;
     if (bucket == ONCE_BUCKET) return add_client(fill, key, value);
     if (bucket == JOB_WAITING_BUCKET) return add_job(fill, key, value);
     if (bucket >= NODE_BUCKETS_MAX) return add(fill, range, bucket, key, value);

@@ -61,7 +61,8 @@ struct fill_request {
 struct fill *fill_new(const struct fill_request *request);
 /* An entry for FILL_PUT or FILL_CHECK, which is copied: a value, or a record of a key without a leader (TYPE_RECORD),
  * whatever mode the bucket has here. ERR_MISMATCH: it is a set, which this bucket cannot have; ERR_AGAIN: the bucket is
- * not known here yet; ERR_TOO_LARGE, ERR_CORRUPT, ERR_NOMEM. */
+ * not known here yet; ERR_UNSUPPORTED: the key is too long for the bucket, or for the cluster's level;
+ * ERR_TOO_LARGE, ERR_CORRUPT, ERR_NOMEM. */
 enum err fill_add(
     struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value) MUST_CHECK;
 /* Once. answered() comes later, never from within. ERR_NOT_FOUND: there are no entries and there is nothing to do.

@@ -191,9 +191,9 @@ static bool find_older(
     struct op_host *host, uint16_t range, const struct job_range *known, struct job_range *next)
 {
     uint8_t at[KEY_SIZE_MAX];
+    if (known->found) return false;
     struct node_position position = {.only_range = range};
     bool done;
-    if (known->found) return false;
     if (known->size > 0) position = node_position_behind(range, bytes_of(known->id, known->size));
     (void)!node_walk(host->node, NODE_COMMITTED, JOB_WAITING_BUCKET, &position, JOB_WAITING_MAX,
         &done, note_first, next);

@@ -112,6 +112,10 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
     for (uint32_t i = first; i <= last; i += step) {
         struct own_object object;
         if (i == number) continue;
+        if (argv[i].size > KEY_SIZE_SHORT) {
+            *text_out = KEY_NOT_OWNED_TEXT;
+            return ANSWER_BAD_KEY;
+        }
         if (!own_object_of(bucket, argv[i], &object)) {
             *text_out = "in a directory bucket a hash tag stands at the beginning of the key";
             return ANSWER_BAD_KEY;

@@ -20,7 +20,7 @@ struct own_request {
     uint64_t until_ns;
     uint32_t generation; /* of the number of its bucket */
     struct own_object object;
-    uint8_t tag[KEY_SIZE_MAX];
+    uint8_t tag[KEY_SIZE_SHORT];
 };
 
 static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
@@ -120,7 +120,7 @@ struct own_request *own_request_new(
     struct own_request *own =
         op_own(host) == NULL ? NULL : waiter_new(&waits, sizeof *own, host, NULL);
     if (own == NULL) return NULL;
-    ASSERT(object->tag.size <= KEY_SIZE_MAX);
+    ASSERT(object->tag.size <= KEY_SIZE_SHORT);
     own->done = done;
     own->ctx = ctx;
     own->generation = node_bucket_generation(host->node);

@@ -20,7 +20,7 @@ struct own_view_request {
     struct question *questions;
     uint32_t running;
     struct own_view view;
-    uint8_t tag[KEY_SIZE_MAX];
+    uint8_t tag[KEY_SIZE_SHORT];
 };
 
 const char *own_tree_name(uint32_t tree)
@@ -243,7 +243,7 @@ struct own_view_request *own_view_start(
     request->done = done;
     request->ctx = ctx;
     request->home.view = request;
-    ASSERT(object->tag.size <= KEY_SIZE_MAX);
+    ASSERT(object->tag.size <= KEY_SIZE_SHORT);
     if (object->tag.size > 0) memcpy(request->tag, object->tag.at, object->tag.size);
     request->view.object =
         (struct own_object){object->bucket, bytes_of(request->tag, object->tag.size)};

@@ -464,8 +464,9 @@ static bool may_join(const struct call *call)
     const struct command *command = call->command;
     return command != NULL && command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_has(command, COMMAND_IN_MULTI) &&
-        command_keys_fit(command, call->argc, call->argv) && !lacks_bucket(call) &&
-        !is_closed(call->node, call->bucket) && !is_owned(call) && !is_hidden(call);
+        command_keys_fit(command, call->argc, call->argv, node_key_max(call->node)) &&
+        !lacks_bucket(call) && !is_closed(call->node, call->bucket) && !is_owned(call) &&
+        !is_hidden(call);
 }
 
 /* As join_flight(), in a bucket without leaders. */
@@ -574,9 +575,11 @@ static bool submit(struct call *call)
     }
     if (!client->known && !command_has(command, COMMAND_NO_AUTH))
         return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
+    size_t most = node_key_max(call->node);
     if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
-        !command_keys_fit(command, call->argc, call->argv))
-        return refuse(call, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
+        !command_keys_fit(command, call->argc, call->argv, most))
+        return refuse(
+            call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
     client->last_command = command;
     return dispatch(call);
 }

@@ -262,7 +262,7 @@ static void suspect(struct lane *lane)
     struct step *step;
     enum { SUSPECTS = 64 };
     lane->silent_ns = own->now_ns;
-    if (step_begin(own, lane->from, SUSPECTS * KEY_SIZE_MAX, &step) != OK) return;
+    if (step_begin(own, lane->from, SUSPECTS * KEY_SIZE_SHORT, &step) != OK) return;
     for (uint64_t i = 1; i <= SUSPECTS && lane->taken + i <= lane->last; i++) {
         struct value value;
         struct own_message message;

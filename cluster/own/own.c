@@ -304,7 +304,7 @@ bool own_execute(struct own *own, struct forward_reader *reader, struct node_exe
     if (asked.what == OWN_ACQUIRE || asked.what == OWN_RENEW)
         asked.ttl_ms = forward_get_u32(reader);
     enum err err = OK;
-    if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_MAX)
+    if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_SHORT)
         forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is no directory");
     else if (asked.what >= OWN_SHOW)
         err = own_show(own, asked.what, &asked.object, execution);

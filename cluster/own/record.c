@@ -302,8 +302,9 @@ enum err own_get_message(struct bytes record, struct own_message *message_out)
     }
     if (!forward_at_end(&reader)) message_out->generation = forward_get_u32(&reader);
     bool known = message_out->kind >= OWN_MESSAGE_CORE && message_out->kind <= OWN_MESSAGE_RETIRE;
-    bool fits = message_out->tag.size <= KEY_SIZE_MAX && message_out->name.size <= KEY_SIZE_MAX &&
-        message_out->value.size <= VALUE_SIZE_MAX && message_out->bucket < NODE_BUCKETS_MAX;
+    bool fits = message_out->tag.size <= KEY_SIZE_SHORT &&
+        message_out->name.size <= KEY_SIZE_SHORT && message_out->value.size <= VALUE_SIZE_MAX &&
+        message_out->bucket < NODE_BUCKETS_MAX;
     return known && fits && !reader.failed ? OK : ERR_CORRUPT;
 }
 

@@ -506,12 +506,12 @@ static bool find_name(void *ctx, struct bytes key, const struct value *value)
 static bool find_restored(struct step *step)
 {
     struct value value;
-    uint8_t at[KEY_SIZE_MAX + 2];
+    uint8_t at[KEY_SIZE_SHORT + 2];
     struct bytes tag = step->object.tag;
     struct found_names found = {.step = step};
     enum err err = get(step, step->object.bucket, tag, &value);
     found.any = err != ERR_NOT_FOUND;
-    if (tag.size + 2 > KEY_SIZE_MAX) return found.any;
+    if (tag.size + 2 > KEY_SIZE_SHORT) return found.any;
     at[0] = '{';
     if (tag.size > 0) memcpy(at + 1, tag.at, tag.size);
     at[tag.size + 1] = '}';

@@ -35,11 +35,11 @@ int operator_directory_path(
     struct operator_input *input, const char *between, const char *key, char *path, size_t size)
 {
     if (input->bucket == NULL && !find_directory(input)) return CLI_FAILED;
-    bool fits =
-        strlen(input->bucket) <= 64 && client_path_add(path, size, bytes_of_text(input->bucket));
+    bool fits = strlen(key) <= KEY_SIZE_SHORT && strlen(input->bucket) <= 64 &&
+        client_path_add(path, size, bytes_of_text(input->bucket));
     snprintf(path + strlen(path), size - strlen(path), "%s", between);
     if (fits && client_path_add(path, size, bytes_of_text(key))) return CLI_DONE;
-    cli_complain("a key has up to 400 bytes, and the name of its bucket up to 64");
+    cli_complain("a key of a directory has up to 400 bytes, and the name of its bucket up to 64");
     return CLI_USAGE;
 }
 

@@ -97,8 +97,8 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     char message[400];
     error_message(transfer, message, sizeof message);
     bool refused = status == 401 || status == 403;
-    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %s: %s%s", request->node,
-        status, request->what != NULL ? request->what : request->path, message,
+    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %.48s: %s%s",
+        request->node, status, request->what != NULL ? request->what : request->path, message,
         refused ? "; give the password with --password-file" : "");
     return refused ? ERR_PERMISSION : ERR_IO;
 }
@@ -113,7 +113,7 @@ static enum err ask(struct client_request *request, const char *host)
         return ERR_NOMEM;
     }
     struct transfer transfer = {.request = request, .curl = curl};
-    char url[2048], agent[64], curl_error[CURL_ERROR_SIZE] = "";
+    char url[16384], agent[64], curl_error[CURL_ERROR_SIZE] = "";
     snprintf(url, sizeof url, "http://%s%s", request->node, request->path);
     snprintf(agent, sizeof agent, "duramen/%s", release_own.version);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);

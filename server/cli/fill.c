@@ -27,7 +27,7 @@ enum {
     WAITING_BYTES = 20 << 20, /* more at once would miss the deadlines of a slow disk together */
     PATIENCE_S = 30, /* without any progress */
     TELL_S = 1,
-    PATH_SIZE = 1600,
+    PATH_SIZE = 400 + KEY_ROOM,
 };
 
 struct batch {

@@ -5,11 +5,12 @@
 
 #include "server/cli/cli.h"
 #include "server/cli/client_http.h"
+#include "storage/effect.h"
 
 /* What the commands that talk to nodes share: their flags, and requests to the first node that can be reached. */
 
 enum { OPERATOR_NODES_MAX = 64 };
-enum { BUCKET_ROOM = 3 * 64, KEY_ROOM = 3 * 400 }; /* of a name and a key in a path */
+enum { BUCKET_ROOM = 3 * 64, KEY_ROOM = 3 * KEY_SIZE_MAX }; /* of a name and a key in a path */
 
 struct operator_input {
     char nodes[OPERATOR_NODES_MAX][OPTION_ADDRESS_SIZE];

@@ -43,8 +43,9 @@ static void print_route(const json_t *route, const char *node)
 static int run_route(const struct command_line *line)
 {
     char path[7 + KEY_ROOM + 1] = "/route/";
-    if (!client_path_add(path, sizeof path, bytes_of_text(line->words[0])))
-        subcommand_refuse(line, "the key is over the limit of 400 bytes");
+    struct bytes key = bytes_of_text(line->words[0]);
+    if (key.size > KEY_SIZE_MAX || !client_path_add(path, sizeof path, key))
+        subcommand_refuse(line, "the key is over the limit of %d bytes", KEY_SIZE_MAX);
     return operator_show(line->values, path, print_route);
 }
 

@@ -452,21 +452,22 @@ static void on_page(void *ctx, const struct answer_failure *failure)
 
 void request_list_keys(struct request *request)
 {
-    struct parameter parameters[] = {
-        {.name = "prefix"}, {.name = "limit"}, {.name = "cursor"}, {.name = "consistency"}};
+    uint8_t prefix_at[PARAMETER_KEY_MAX], cursor_at[PARAMETER_KEY_MAX];
+    struct parameter parameters[] = {{.name = "prefix", .key_at = prefix_at}, {.name = "limit"},
+        {.name = "cursor", .key_at = cursor_at}, {.name = "consistency"}};
     uint64_t limit = PAGE_LIMIT_DEFAULT;
     uint8_t after[KEY_SIZE_MAX];
-    size_t after_size = 0;
+    size_t after_size = 0, most = node_key_max(request->http->server->node);
     bool valid = request_query(request, parameters, 4) == OK && consistency_valid(&parameters[3]);
     bool behind_empty = parameter_is(&parameters[2], cursor_of_empty_key);
     if (!valid)
         request_fail(request, 400, "bad_query", "a list takes ?prefix=, ?limit= and ?cursor=");
-    else if (parameters[0].size > KEY_SIZE_MAX)
-        request_fail(request, 400, "key_too_large", "the prefix is over the limit of 400 bytes");
+    else if (parameters[0].size > most)
+        request->outcome = outcome_too_long(request, "prefix", most);
     else if (!parameter_number(&parameters[1], 1, UINT32_MAX, &limit))
         request_fail(request, 400, "bad_query", "limit is a number from 1 to 1000");
     else if (parameters[2].found && !behind_empty &&
-        http_base64_decode(parameter_value(&parameters[2]), after, sizeof after, &after_size) != OK)
+        http_base64_decode(parameter_value(&parameters[2]), after, most, &after_size) != OK)
         request_fail(request, 400, "bad_cursor", "this cursor was not given out here");
     if (request->outcome.status != 0 || !request_has_bucket(request, NULL)) return;
     if (limit > PAGE_LIMIT_MAX) limit = PAGE_LIMIT_MAX;

@@ -45,12 +45,12 @@ static void request_refuse(struct request *request, struct outcome outcome)
 
 static void take_key(struct request *request, struct bytes text)
 {
-    switch (http_percent_decode(text, false, request->key, KEY_SIZE_MAX, &request->key_size)) {
+    size_t most = node_key_max(request->http->server->node);
+    switch (http_percent_decode(text, false, request->key, most, &request->key_size)) {
     case OK:
         return;
     case ERR_TOO_LARGE:
-        request_refuse(
-            request, outcome_of(400, "key_too_large", "the key is over the limit of 400 bytes"));
+        request_refuse(request, outcome_too_long(request, "key", most));
         return;
     default:
         request_refuse(request, outcome_of(400, "bad_key", "the key holds a bad percent escape"));

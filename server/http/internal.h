@@ -87,7 +87,6 @@ struct request {
     bool bucket_known;
     uint16_t bucket;
     char bucket_name[NODE_BUCKET_NAME_MAX + 1];
-    uint8_t key[KEY_SIZE_MAX];
     size_t key_size;
     struct buffer body;
     size_t counted; /* of server.client_bytes */
@@ -113,6 +112,7 @@ struct request {
     struct node_backup *backup;
     struct news_reader *reader; /* of the status as it changes */
     stream_read_fn *read; /* of a streamed response; else NULL */
+    uint8_t key[KEY_SIZE_MAX]; /* last: it is not zeroed for each request */
 };
 
 enum phase {
@@ -163,17 +163,20 @@ struct http {
     struct histogram latency_ns;
 };
 
+enum { PARAMETER_MAX = 640, PARAMETER_KEY_MAX = KEY_SIZE_MAX / 2 * 3 };
+
 /* The value of a query parameter, decoded. */
 struct parameter {
     const char *name;
     bool found;
-    uint8_t at[KEY_SIZE_MAX + 256];
+    uint8_t *key_at; /* of one that holds a key: PARAMETER_KEY_MAX bytes, instead of: */
+    uint8_t at[PARAMETER_MAX];
     size_t size;
 };
 
 static inline struct bytes parameter_value(const struct parameter *parameter)
 {
-    return bytes_of(parameter->at, parameter->size);
+    return bytes_of(parameter->key_at != NULL ? parameter->key_at : parameter->at, parameter->size);
 }
 
 static inline bool parameter_is(const struct parameter *parameter, const char *text)
@@ -299,6 +302,8 @@ struct outcome outcome_err(enum err err);
 struct outcome outcome_error(enum node_outcome outcome, bool writes);
 struct outcome outcome_no_bucket(void);
 struct outcome outcome_bad_bucket(void);
+/* `what` is over the limit of keys; the message is kept in the request. */
+struct outcome outcome_too_long(struct request *request, const char *what, size_t most);
 /* The error of a command, taken apart or as the text of its reply. The message is copied. */
 struct outcome outcome_of_answer(
     struct request *request, enum answer_error error, struct bytes message);

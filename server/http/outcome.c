@@ -34,6 +34,13 @@ struct outcome outcome_bad_bucket(void)
         "a bucket is a number up to 15, or a letter and up to 63 letters, digits, '_', '.' or '-'");
 }
 
+struct outcome outcome_too_long(struct request *request, const char *what, size_t most)
+{
+    snprintf(request->message, sizeof request->message, "the %s is over the limit of %zu bytes",
+        what, most);
+    return outcome_of(400, "key_too_large", request->message);
+}
+
 void copy_text(char *target, size_t size, struct bytes text)
 {
     snprintf(target, size, "%.*s", (int)(text.size < size ? text.size : size - 1),

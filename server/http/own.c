@@ -240,6 +240,8 @@ static bool find_object(struct request *request, struct own_object *object_out)
     if (!own_concerns(request->http->server->node, request->bucket))
         request->outcome = outcome_of(400, "not_in_mode",
             "there is a right to the keys of a bucket only if it was made with the mode directory");
+    else if (request->key_size > KEY_SIZE_SHORT)
+        request->outcome = outcome_of(400, "key_too_large", KEY_NOT_OWNED_TEXT);
     else if (!own_object_of(request->bucket, bytes_of(request->key, request->key_size), object_out))
         request->outcome = outcome_of(
             400, "bad_key", "in a directory bucket a hash tag stands at the beginning of the key");

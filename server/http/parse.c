@@ -331,7 +331,7 @@ static enum http_event step(struct http_parser *parser, struct bytes *input, str
         if (!is_token(input->at[0]) && input->at[0] != '\r' && input->at[0] != '\n')
             return refuse(parser, 400, "the request line does not begin with a method");
         if (!next_line(parser, input, HTTP_REQUEST_LINE_MAX, 414,
-                "the request line is longer than 8192 bytes", &line))
+                "the request line is longer than 20480 bytes", &line))
             return HTTP_MORE;
         return check_request_line(parser, line);
     case HTTP_FIELDS:

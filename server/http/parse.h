@@ -12,7 +12,7 @@
  * Base only, no I/O; everything here takes hostile bytes. */
 
 enum {
-    HTTP_REQUEST_LINE_MAX = 8192,
+    HTTP_REQUEST_LINE_MAX = 20480, /* the longest key with each byte escaped, and a cursor */
     HTTP_HEADERS_MAX = 16384, /* all field lines of a head, and all of a trailer */
     HTTP_FIELDS_MAX = 100,
     HTTP_CHUNK_EXTENSION_MAX = 256,

@@ -9,8 +9,11 @@
 
 void request_begin(struct request *request, struct http *http, const struct http_head *head)
 {
-    *request = (struct request){
-        .http = http, .head = head, .method = head->method, .began_ns = http->server->now_ns};
+    memset(request, 0, offsetof(struct request, key));
+    request->http = http;
+    request->head = head;
+    request->method = head->method;
+    request->began_ns = http->server->now_ns;
     http->server->counters.http_requests++;
 }
 
@@ -25,8 +28,9 @@ enum err request_query(struct request *request, struct parameter *parameters, si
             i++;
         if (i == count || parameters[i].found) return ERR_INVALID;
         parameters[i].found = true;
-        TRY(http_percent_decode(
-            value, true, parameters[i].at, sizeof parameters[i].at, &parameters[i].size));
+        bool key = parameters[i].key_at != NULL;
+        TRY(http_percent_decode(value, true, key ? parameters[i].key_at : parameters[i].at,
+            key ? PARAMETER_KEY_MAX : PARAMETER_MAX, &parameters[i].size));
     }
     return OK;
 }

@@ -213,6 +213,10 @@ static void start(struct request *request, enum fill_step step, const struct par
     else if (err == ERR_MISMATCH)
         request_fail(request, 409, "refused",
             "a set is for a bucket of mode gossip, and the one of this name has another mode");
+    else if (err == ERR_UNSUPPORTED)
+        request_fail(request, 409, "refused",
+            "a key of more than 400 bytes is not for a directory bucket, nor for a cluster with "
+            "nodes of an older version");
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");
@@ -226,10 +230,11 @@ static void start(struct request *request, enum fill_step step, const struct par
 
 void request_run_restore(struct request *request)
 {
+    uint8_t key_at[PARAMETER_KEY_MAX];
     struct parameter parameters[PARAMETERS] = {{.name = "step"}, {.name = "bucket"},
-        {.name = "done"}, {.name = "key"}, {.name = "expires_ms"}, {.name = "kind"},
-        {.name = "type"}, {.name = "make"}, {.name = "time_ms"}, {.name = "epoch"},
-        {.name = "ranges"}, {.name = "check"}};
+        {.name = "done"}, {.name = "key", .key_at = key_at}, {.name = "expires_ms"},
+        {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
+        {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];

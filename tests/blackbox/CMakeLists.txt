@@ -1,5 +1,7 @@
 script_test(cli.py LABELS quick)
 script_test(get_set.py LABELS quick)
+script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits LABELS quick)
+script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
 script_test(typed.py LABELS quick)
 script_test(http_table.py LABELS quick)
 script_test(http_api.py LABELS "quick;epoll")

@@ -36,7 +36,7 @@ def test_a_node_alone_is_everything():
         check(route(node, "{user:1}x")["slot"] == told["slot"], "hash tags count")
         check(route(node, "user:1", 3)["identifier"] != told["identifier"], "the bucket counts")
         check(route(node, "a/b c%\u00e9")["key"] == "a/b c%\u00e9")
-        check(node.http("GET", "/route/" + "k" * 401)[0] == 400)
+        check(node.http("GET", "/route/" + "k" * 4097)[0] == 400)
         check(node.http("GET", "/buckets/nobody/route/k")[0] == 404)
         check(node.http("PUT", "/route/k", b"v")[0] == 405)
 
@@ -67,7 +67,7 @@ def test_both_ways_are_told():
         check(told.code == 0 and json.loads(told.out)["key"] == "user:1", told)
         told = cluster[0].run("route", "user:1")
         check(told.code == 0 and "by chord" in told.out and "leader      n" in told.out, told)
-        check(cluster[0].run("route").code == 2 and cluster[0].run("route", "k" * 401).code == 2)
+        check(cluster[0].run("route").code == 2 and cluster[0].run("route", "k" * 4097).code == 2)
 
 
 def write_and_read(cluster, word, count=60):

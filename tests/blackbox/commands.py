@@ -227,11 +227,11 @@ def test_values_up_to_the_limit_and_no_further():
 def test_keys_up_to_the_limit_and_no_further():
     with Node(args=NODE) as node:
         client = node.client()
-        client.must("SET", b"k" * 400, "v")
-        check(client.cmd("GET", b"k" * 400) == b"v")
+        client.must("SET", b"k" * 4096, "v")
+        check(client.cmd("GET", b"k" * 4096) == b"v")
         for command in (("GET",), ("DEL",), ("SET", "v"), ("RENAME", "x"), ("EXPIRE", "1")):
-            reply = client.cmd(command[0], b"k" * 401, *command[1:])
-            check(isinstance(reply, RespError) and "400" in str(reply), command[0], reply)
+            reply = client.cmd(command[0], b"k" * 4097, *command[1:])
+            check(isinstance(reply, RespError) and "4096" in str(reply), command[0], reply)
 
 
 def test_scan_meets_every_key_that_stays_exactly_once():

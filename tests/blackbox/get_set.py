@@ -43,7 +43,7 @@ def test_keys_and_values_through_both_doors():
         client.must("SET", "binary", bytes(range(256)) * 300)
         for door in doors(node):
             for key, value in (("a/b", "x\r\ny"), ("%41 ?#+", ""), ("..", "-5"), ("a/../b", "-.5"), ("\udcff", "\udcfe"),
-                               ("k" * 400, "v" * 100000)):
+                               ("k" * 4096, "v" * 100000)):
                 check(run("set", key, value, "--node", door).out == "OK\n", door, key)
                 check(client.must("GET", os.fsencode(key)) == os.fsencode(value), door, key)
                 got = run("get", "--node", door, key, text=False)
@@ -63,7 +63,7 @@ def test_wrong_usage():
     fails(2, "get KEY", "get")
     fails(2, "set KEY VALUE", "set", "k")
     fails(2, "one word too many", "get", "k", "v")
-    fails(2, "400 bytes", "get", "k" * 401)
+    fails(2, "4096 bytes", "get", "k" * 4097)
     fails(2, "the least is 1ms", "set", "k", "v", "--ttl", "0")
     fails(2, "DURAMEN_NODE", "get", "k", env={"DURAMEN_NODE": "nonsense"})
 

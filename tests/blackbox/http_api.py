@@ -49,7 +49,7 @@ def test_created_replaced_deleted_absent():
 
 
 def test_keys_are_any_bytes():
-    keys = [b"a/b/c", b"a b", b"%", b"a%2Fb", "grün".encode(), b"\x00\x01\xff", b"../../x", b"a?b=c&d", b"+", b"k" * 400, b""]
+    keys = [b"a/b/c", b"a b", b"%", b"a%2Fb", "grün".encode(), b"\x00\x01\xff", b"../../x", b"a?b=c&d", b"+", b"k" * 4096, b""]
     with Node() as node:
         client = node.client()
         for number, key in enumerate(keys):
@@ -62,8 +62,8 @@ def test_keys_are_any_bytes():
         check(node.http("GET", "/kv/../../x")[2] == b"6")
         check(node.http("GET", "/kv/a%252Fb")[2] == b"3")
         check(node.http("GET", "/kv/+")[2] == b"8")
-        status, _, body = node.http("PUT", "/kv/" + "k" * 401, b"x")
-        check(status == 400 and b"400 bytes" in body, status, body)
+        status, _, body = node.http("PUT", "/kv/" + "k" * 4097, b"x")
+        check(status == 400 and b"4096 bytes" in body, status, body)
         check(error_code(node.http("PUT", "/kv/%", b"x")[2]) == "bad_key")
 
 
@@ -314,7 +314,7 @@ def test_a_transaction_that_cannot_be_understood_changes_nothing():
                                    ([before, ["PING"]], 400, "bad_txn"), ([before, ["SELECT", 1]], 400, "bad_txn"),
                                    ([before, ["EXEC"]], 400, "bad_txn"), ([before, ["SET", "a", {"base64": "*"}]], 400, "bad_txn"),
                                    ([before, ["SET", "a", None]], 400, "bad_txn"), ([before, []], 400, "bad_txn"),
-                                   ([before, ["SET", "k" * 401, 1]], 400, "bad_command"), ("SET", 400, "bad_txn"),
+                                   ([before, ["SET", "k" * 4097, 1]], 400, "bad_command"), ("SET", 400, "bad_txn"),
                                    ([["DEL"] + [1] * 70000], 413, "too_large"), ([["SET", "a", "x" * (1 << 20)]], 413, "too_large")):
             check(txn(node, then)[:2] == (status, code), then[-1][:3], txn(node, then))
         for body in (b"", b"[1", b"1", b"{}", b'{"then":[],"more":1}', b'{"then":[],"then":[]}', b'{"then":[],"compare":[{"key":"a"}]}',

@@ -95,8 +95,8 @@ TABLE = [
     ("control byte in the target", get(b"/kv/a\x01b"), [400], CLOSED),
     ("method with a control byte", b"G\x01T / HTTP/1.1\r\n" + HOST + b"\r\n", [400], CLOSED),
     ("method of 40 letters", b"G" * 40 + b" / HTTP/1.1\r\n" + HOST + b"\r\n", [400], CLOSED),
-    ("request line over 8 KiB", get(b"/" + b"x" * 9000), [414], CLOSED),
-    ("endless request line", b"GET /" + b"x" * 20000, [414], CLOSED),
+    ("request line over 20 KiB", get(b"/" + b"x" * 21000), [414], CLOSED),
+    ("endless request line", b"GET /" + b"x" * 30000, [414], CLOSED),
     ("bare LF after the request line", b"GET / HTTP/1.1\n" + HOST + b"\r\n", [400], CLOSED),
     ("bare CR in the request line", b"GET /\r HTTP/1.1\r\n" + HOST + b"\r\n", [400], CLOSED),
     # fields
@@ -187,8 +187,8 @@ TABLE = [
     ("escaped NUL in a key", get(b"/kv/a%00b"), [404], OPEN),
     ("dots in a key", get(b"/kv/../../etc/passwd"), [404], OPEN),
     ("dots outside of a key", get(b"/../etc/passwd"), [404], OPEN),
-    ("key of 401 bytes", get(b"/kv/" + b"k" * 401), [400], OPEN),
-    ("key of 400 bytes, escaped", get(b"/kv/" + b"%6b" * 400), [404], OPEN),
+    ("key of 4097 bytes", get(b"/kv/" + b"k" * 4097), [400], OPEN),
+    ("key of 4096 bytes, escaped", get(b"/kv/" + b"%6b" * 4096), [404], OPEN),
 ]
 
 

@@ -348,8 +348,9 @@ static enum err send_and_read(struct own_message message)
 
 Test(own_record, a_message_has_limits)
 {
-    char *key = calloc(1, KEY_SIZE_MAX + 1);
-    struct bytes longest = bytes_of(key, KEY_SIZE_MAX), longer = bytes_of(key, KEY_SIZE_MAX + 1);
+    char *key = calloc(1, KEY_SIZE_SHORT + 1);
+    struct bytes longest = bytes_of(key, KEY_SIZE_SHORT),
+                 longer = bytes_of(key, KEY_SIZE_SHORT + 1);
     struct own_message message = {.kind = OWN_MESSAGE_VALUE, .tag = longest, .name = longest};
     cr_assert_eq(send_and_read(message), OK);
     message.name = longer;

@@ -221,19 +221,19 @@ CONTRACT(values_of_every_size_survive_overwriting_by_every_other)
 
 CONTRACT(keys_up_to_the_limit_are_stored_and_longer_ones_refused)
 {
-    uint8_t at[600];
+    uint8_t at[KEY_SIZE_MAX_STORED + 1];
     memset(at, 'k', sizeof at);
-    const size_t sizes[] = {1, 2, 402, 500};
+    const size_t sizes[] = {1, 2, 402, 500, KEY_SIZE_MAX_STORED};
     struct value value = {.bytes = bytes_of_text("v"), .expires_ms = 9, .version = 1};
     struct kv_write *write = begin(store);
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++)
         cr_assert_eq(store->ops->put(write, 1, bytes_of(at, sizes[i]), &value), OK);
-    cr_assert_eq(store->ops->del(write, 1, bytes_of(at, 501)), OK);
+    cr_assert_eq(store->ops->del(write, 1, bytes_of(at, sizeof at)), OK);
     cr_assert_eq(store->ops->commit(write), OK);
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++)
         expect_now(store, 1, bytes_of(at, sizes[i]), "v");
     write = begin(store);
-    cr_assert_eq(store->ops->put(write, 1, bytes_of(at, 501), &value), ERR_TOO_LARGE);
+    cr_assert_eq(store->ops->put(write, 1, bytes_of(at, sizeof at), &value), ERR_TOO_LARGE);
     store->ops->abort(write);
 }
 

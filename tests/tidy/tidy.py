@@ -66,7 +66,7 @@ THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/\w*lmdb\w*\.c|tests/.*",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
     "jansson.h": r"server/(http/(txn|own)|ops/report|cli/(operator|move|route|bucket|own|directory|client_http))\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"server/ops/auth\.c|cluster/net/\w+\.[ch]",
+    "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "xxhash.h": r"base/hash\.c",
     "zstd.h": r"storage/archive/backup_format\.c",

@@ -107,7 +107,7 @@ static bool execute(void *ctx, struct node_execution *execution)
     return op_execute(&server->op, execution);
 }
 
-static void start(void)
+static void start_as(const struct release *release)
 {
     fixture = calloc(1, sizeof *fixture);
     cr_assert(temp_folder(fixture->folder, sizeof fixture->folder, "session"));
@@ -140,6 +140,7 @@ static void start(void)
     struct node_config config = {.io = &server->io,
         .kv = &kv_lmdb,
         .kv_folder = db,
+        .release = release,
         .ranges = 4,
         .memory = 64 << 20,
         .slot_size = 8 << 20,
@@ -158,7 +159,7 @@ static void start(void)
     operations_open(server);
     server->now_ns = fake_monotonic_ns(NULL);
     /* a node alone leads as soon as its vote for itself is written down */
-    for (int range = 0; range <= 4;) {
+    for (int range = 0; range <= 4 || node_level(server->node) < release->highest;) {
         node_turn_begin(server->node);
         cr_assert_eq(node_poll(server->node), OK);
         node_tick(server->node);
@@ -167,6 +168,11 @@ static void start(void)
             range++;
         usleep(200);
     }
+}
+
+static void start(void)
+{
+    start_as(&release_own);
 }
 
 static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *walk)
@@ -601,14 +607,28 @@ Test(session, an_ipv4_client_is_itself_also_at_a_listener_for_both)
 Test(session, a_key_over_the_limit_is_refused_by_name)
 {
     int fd = dial();
-    char text[600], key[402] = {0};
-    memset(key, 'k', 401);
+    char text[4200], key[4098] = {0};
+    memset(key, 'k', 4097);
     snprintf(text, sizeof text, "GET %s\r\nSET k v\r\n", key);
     say(fd, text);
-    expect(fd, "-ERR key is longer than 400 bytes\r\n+OK\r\n");
+    expect(fd, "-ERR key is longer than 4096 bytes\r\n+OK\r\n");
     snprintf(text, sizeof text, "MSET a 1 %s 2\r\nEXISTS a\r\n", key);
     say(fd, text);
-    expect(fd, "-ERR key is longer than 400 bytes\r\n:0\r\n");
+    expect(fd, "-ERR key is longer than 4096 bytes\r\n:0\r\n");
+    close(fd);
+}
+
+Test(session, long_keys_wait_for_the_level)
+{
+    static const struct release older = {.lowest = 1, .highest = LEVEL_COLLECTIONS - 1};
+    finish();
+    start_as(&older);
+    int fd = dial();
+    char text[1000], key[402] = {0};
+    memset(key, 'k', 401);
+    snprintf(text, sizeof text, "SET %s v\r\nSET %s v\r\n", key, key + 1);
+    say(fd, text);
+    expect(fd, "-ERR key is longer than 400 bytes\r\n+OK\r\n");
     close(fd);
 }
 
