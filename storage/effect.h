@@ -19,6 +19,9 @@ enum effect_kind {
     EFFECT_CLEAR_BUCKET = 3, /* removes every key of `bucket` in `range` */
 };
 
+/* A hint: many such keys come and go between two checkpoints, so it pays to find out that they need no tombstone. */
+enum { DELETE_BRIEF = 1 };
+
 enum { EFFECT_HEADER = 24, KEY_SIZE_MAX = 4096, VALUE_SIZE_MAX = 16 << 20 };
 /* The longest key of versions before 0.5.0, and of directory buckets. */
 enum { KEY_SIZE_SHORT = 400 };
@@ -33,7 +36,7 @@ struct bytes effect_stored_key(uint8_t *at, uint16_t bucket, struct bytes key);
 
 struct effect {
     uint8_t kind;
-    uint8_t flags; /* of the value */
+    uint8_t flags; /* of the value; of a deletion: DELETE_BRIEF, or 0 */
     uint16_t range;
     uint16_t bucket;
     int64_t expires_ms; /* 0: never */

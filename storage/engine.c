@@ -436,6 +436,20 @@ enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
     return expiry_heap_add(expiry, effect->expires_ms, effect->range, key);
 }
 
+/* Whether older layers have a key is this node's own affair: replicas checkpoint at different moments. */
+static enum err apply(struct engine *engine, const struct effect *effect, uint64_t version)
+{
+    uint8_t stored[KEY_SIZE_MAX_STORED];
+    if (effect->kind == EFFECT_DELETE && effect->flags == DELETE_BRIEF && engine->wal != NULL) {
+        struct bytes key = effect_stored_key(stored, effect->bucket, effect->key);
+        if (engine_is_recent(engine, effect->range, key)) {
+            memtable_forget(engine->active.memtable, effect->range, key);
+            return OK;
+        }
+    }
+    return layer_apply(engine->active.memtable, &engine->active.expiry, effect, version);
+}
+
 static void note_use(struct engine *engine)
 {
     if (engine->active.used) return;
@@ -460,7 +474,7 @@ enum err engine_apply_entry(
     enum err err;
     while ((err = effect_next(&effects, &effect)) == OK) {
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
-        err = layer_apply(engine->active.memtable, &engine->active.expiry, &effect, index);
+        err = apply(engine, &effect, index);
         if (err != OK) break;
         if (effect.key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect.key.size;
         if (engine->image != NULL) image_on_effect(engine->image, &effect, index);

@@ -115,6 +115,8 @@ bool engine_is_compacting(const struct engine *engine);
 
 /* Makes engine->read usable: a snapshot that lasts until engine_read_done(). */
 enum err engine_reading(struct engine *engine) MUST_CHECK;
+/* Only the active layer has the key, with a value. False also if that cannot be known. */
+bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key);
 /* Takes the numbers of keys in a range from the store, after which its seals count. */
 void engine_load_counts(struct engine *engine, uint16_t range);
 /* The store's index by expiry got new entries, maybe at times whose keys were handed out already. */

@@ -313,6 +313,13 @@ static bool settle(struct engine *engine, struct memtable *memtable, const struc
     return true;
 }
 
+bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key)
+{
+    struct memtable_entry entry = {.range = range, .key = key};
+    return memtable_get(engine->active.memtable, range, key, &entry.value) == MEMTABLE_VALUE &&
+        engine_reading(engine) == OK && !exists_in(engine, engine->sealed.memtable, &entry);
+}
+
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key)
 {
     struct value value;

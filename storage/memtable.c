@@ -27,8 +27,8 @@
  * their own. A replaced or dropped record stays in the arena: a separator in an inner node may still refer to
  * its key.
  *
- * Clearing a bucket removes its entries from the leaves and marks the records dead; the index still has
- * them: a get treats them as "not here", and a put of the same key reuses them. So leaves may
+ * Clearing a bucket, or forgetting a key, removes entries from the leaves and marks the records dead; the index still
+ * has them: a get treats them as "not here", and a put of the same key reuses them. So leaves may
  * be empty, and nodes are never merged: a memtable exists only for minutes. */
 
 enum {
@@ -765,6 +765,21 @@ enum err memtable_delete(
 {
     struct value value = {.version = version};
     return put(memtable, range, key, &value, true);
+}
+
+void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key)
+{
+    struct tree *tree = &memtable->trees[range];
+    unsigned index;
+    struct node *leaf = tree_find(memtable, tree, key, &index);
+    ASSERT(index < leaf->count);
+    struct record *record = record_at(memtable, leaf->refs[index]);
+    ASSERT(bytes_equal(record_key(record), key) && (record->state & RECORD_TOMBSTONE) == 0);
+    if (record->below != BELOW_YES) memtable->keys.keys[bucket_of(key)][range]--;
+    record_drop(memtable, record);
+    node_cut(leaf, index, index + 1);
+    tree->count--;
+    memtable->count--;
 }
 
 static size_t cleared_find(const struct memtable *memtable, uint16_t bucket)

@@ -49,6 +49,8 @@ enum err memtable_put(struct memtable *memtable, uint16_t range, struct bytes ke
 /* Records that the key is deleted, whatever older layers have. ERR_NOMEM leaves the memtable unchanged. */
 enum err memtable_delete(
     struct memtable *memtable, uint16_t range, struct bytes key, uint64_t version) MUST_CHECK;
+/* Drops the value of a key that older layers do not have, and leaves no tombstone. It must be here. */
+void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key);
 /* Drops every entry of the bucket in the range and hides what older layers have of it. ERR_NOMEM. */
 enum err memtable_clear_bucket(
     struct memtable *memtable, uint16_t range, uint16_t bucket) MUST_CHECK;

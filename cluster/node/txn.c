@@ -246,6 +246,7 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 {
     ASSERT(key.size <= EFFECT_KEY_MAX);
     struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
+    if (node_is_of_collections(bucket)) effect.flags = DELETE_BRIEF;
     return replace(node, &effect, bytes_of(NULL, 0)) != NULL;
 }
 
