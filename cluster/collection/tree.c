@@ -517,7 +517,7 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
              page = page->parent)
             branch = page;
         uint32_t here = tree->leaf->count - tree->leaf->index;
-        if (branch->height > 0) {
+        if (page_total(branch) > tree->leaf->count) {
             cut_off(tree, branch);
         } else {
             remove_items(tree, most < here ? (uint32_t)most : here);

@@ -1,4 +1,5 @@
 add_subdirectory(codec)
+add_subdirectory(collection)
 add_subdirectory(jobs)
 add_subdirectory(net)
 add_subdirectory(op)
