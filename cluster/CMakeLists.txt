@@ -36,5 +36,6 @@ layer(cluster_op
   USES cluster_jobs cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
+    command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/score.c
   USES cluster_op)

@@ -73,6 +73,11 @@ bool value_fits(struct call *call, uint64_t size);
 /* ---- arguments and replies (cluster/call/reply.c); false: an error is answered ---- */
 
 bool integer_argument(struct call *call, struct bytes argument, int64_t *value_out);
+/* An integer from `min` to `max`. `complaint` is the error for all else; NULL: Redis' usual ones. */
+bool bounded_argument(struct call *call, struct bytes argument, int64_t min, int64_t max,
+    const char *complaint, int64_t *value_out);
+/* How many to pop: not negative. */
+bool count_argument(struct call *call, struct bytes argument, int64_t *count_out);
 /* Turns the `amount` of SET, GETEX or SETEX into a time in ms. */
 enum expiry_unit { EXPIRY_SECONDS = 1, EXPIRY_ABSOLUTE = 2 };
 bool expiry_argument(

@@ -13,6 +13,29 @@ bool integer_argument(struct call *call, struct bytes argument, int64_t *value_o
     return false;
 }
 
+bool bounded_argument(struct call *call, struct bytes argument, int64_t min, int64_t max,
+    const char *complaint, int64_t *value_out)
+{
+    bool integer = bytes_integer(argument, value_out);
+    if (integer && *value_out >= min && *value_out <= max) return true;
+    if (complaint != NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "%s", complaint);
+    } else if (integer) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "value is out of range, value must between %lld and %lld", (long long)min,
+            (long long)max);
+    } else {
+        reply_not_integer(call);
+    }
+    return false;
+}
+
+bool count_argument(struct call *call, struct bytes argument, int64_t *count_out)
+{
+    return bounded_argument(
+        call, argument, 0, INT64_MAX, "value is out of range, must be positive", count_out);
+}
+
 bool expiry_argument(struct call *call, struct bytes amount, uint32_t unit, int64_t *expires_ms_out)
 {
     int64_t when;

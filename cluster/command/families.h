@@ -7,11 +7,13 @@
 
 extern const struct command commands_bucket[];
 extern const struct command commands_expire[];
-extern const struct command commands_gossip[];
+extern const struct command commands_hash[];
 extern const struct command commands_job[];
 extern const struct command commands_key[];
 extern const struct command commands_keyspace[];
+extern const struct command commands_list[];
 extern const struct command commands_own[];
+extern const struct command commands_set[];
 extern const struct command commands_string[];
 extern const struct command commands_versioned[];
 
@@ -20,5 +22,11 @@ void commands_register(void);
 
 /* Adds to the key's counter in a bucket of mode gossip. False: the bucket is of another mode. */
 bool gossip_adds(struct call *call, struct bytes key, int64_t amount);
+/* Likewise these commands, on the key's set. */
+bool gossip_sadd(struct call *call);
+bool gossip_srem(struct call *call);
+bool gossip_scard(struct call *call);
+bool gossip_sismember(struct call *call);
+bool gossip_smembers(struct call *call);
 
 #endif

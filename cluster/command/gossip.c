@@ -4,9 +4,6 @@
 /* What only buckets of mode gossip have: counters and sets that all replicas change at the same time, and that merge.
  * */
 
-static const char not_here[] =
-    "sets are for buckets of mode gossip, where those of all replicas merge";
-
 /* ---- counters ---- */
 
 static enum err add(struct staged_change *change, struct bytes stored, const struct stamp *stamp,
@@ -56,51 +53,58 @@ static size_t size_max(const struct node *node)
     return share < RECORD_MAX ? share : RECORD_MAX;
 }
 
-static void run_change(struct call *call, int64_t amount)
+static bool change_set(struct call *call, int64_t amount)
 {
     struct staged_change change = {.make = change_members,
         .size_max = size_max(call->node),
         .amount = amount,
         .members = call->argv + 2,
         .count = call->argc - 2};
-    if (!staged_change(call, call->argv[1], &change))
-        answer_error(&call->answer, ANSWER_NOT_IN_MODE, "%s", not_here);
+    return staged_change(call, call->argv[1], &change);
 }
 
-static void run_sadd(struct call *call)
+bool gossip_sadd(struct call *call)
 {
-    run_change(call, 1);
+    return call->staged != NULL && change_set(call, 1);
 }
 
-static void run_srem(struct call *call)
+bool gossip_srem(struct call *call)
 {
-    run_change(call, -1);
+    return call->staged != NULL && change_set(call, -1);
 }
 
-/* The set's record; empty: there is none. False: an error is answered. */
-static bool read_set(struct call *call, struct bytes *record_out)
+/* Has `reply` answer from the set's record, which is empty if there is none. */
+static bool read_set(struct call *call, void (*reply)(struct call *call, struct bytes record))
 {
-    if (!staged_record(call, call->argv[1], record_out)) {
-        answer_error(&call->answer, ANSWER_NOT_IN_MODE, "%s", not_here);
-        return false;
+    struct bytes record;
+    if (!staged_record(call, call->argv[1], &record)) return false;
+    enum record_type type = record_type(record, node_now_ms(call->node));
+    if (type == RECORD_NOTHING || type == RECORD_SET) {
+        reply(call, type == RECORD_SET ? record : (struct bytes){0});
+    } else {
+        reply_wrong_type(call);
     }
-    enum record_type type = record_type(*record_out, node_now_ms(call->node));
-    if (type == RECORD_NOTHING) *record_out = (struct bytes){0};
-    if (type == RECORD_NOTHING || type == RECORD_SET) return true;
-    answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
-    return false;
+    return true;
 }
 
-static void run_sismember(struct call *call)
+static void reply_has(struct call *call, struct bytes record)
 {
-    struct bytes record;
-    if (read_set(call, &record)) answer_integer(&call->answer, set_has(record, call->argv[2]));
+    answer_integer(&call->answer, set_has(record, call->argv[2]));
 }
 
-static void run_scard(struct call *call)
+bool gossip_sismember(struct call *call)
 {
-    struct bytes record;
-    if (read_set(call, &record)) answer_integer(&call->answer, (int64_t)set_count(record));
+    return read_set(call, reply_has);
+}
+
+static void reply_size(struct call *call, struct bytes record)
+{
+    answer_integer(&call->answer, (int64_t)set_count(record));
+}
+
+bool gossip_scard(struct call *call)
+{
+    return read_set(call, reply_size);
 }
 
 static bool answer_member(void *ctx, struct bytes member)
@@ -110,27 +114,13 @@ static bool answer_member(void *ctx, struct bytes member)
     return true;
 }
 
-static void run_smembers(struct call *call)
+static void reply_members(struct call *call, struct bytes record)
 {
-    struct bytes record;
-    if (!read_set(call, &record)) return;
     answer_array(&call->answer, set_count(record));
     set_each(record, answer_member, call);
 }
 
-#define READ COMMAND_READ | COMMAND_KEYS
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-
-const struct command commands_gossip[] = {
-    {"sadd", -3, WRITE | COMMAND_FAST | COMMAND_MANY, 1, 1, 1, run_sadd, "set", "1.0.0",
-        "O(N) with the set", "Add members to a set of a gossip bucket", "@write @set @fast"},
-    {"scard", 2, READ | COMMAND_FAST, 1, 1, 1, run_scard, "set", "1.0.0", "O(N) with the set",
-        "How many members a set has", "@read @set @fast"},
-    {"sismember", 3, READ | COMMAND_FAST, 1, 1, 1, run_sismember, "set", "1.0.0",
-        "O(N) with the set", "Whether a set has a member", "@read @set @fast"},
-    {"smembers", 2, READ, 1, 1, 1, run_smembers, "set", "1.0.0", "O(N) with the set",
-        "All members of a set", "@read @set @slow"},
-    {"srem", -3, WRITE | COMMAND_FAST | COMMAND_MANY, 1, 1, 1, run_srem, "set", "1.0.0",
-        "O(N) with the set", "Remove members from a set of a gossip bucket", "@write @set @fast"},
-    {.name = NULL},
-};
+bool gossip_smembers(struct call *call)
+{
+    return read_set(call, reply_members);
+}

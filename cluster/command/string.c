@@ -1,11 +1,5 @@
-#include <ctype.h>
-#include <errno.h>
-#include <math.h>
-#include <stdio.h>
-#include <stdlib.h>
-
-#include "base/check.h"
 #include "cluster/command/families.h"
+#include "cluster/command/increment.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
  * value and stores that: what is logged is the result, never the operation. Values found by call_get()
@@ -339,19 +333,15 @@ static void run_setrange(struct call *call)
 static void add_integer(struct call *call, int64_t amount)
 {
     struct value old;
-    char text[24];
+    char text[INTEGER_TEXT_MAX];
     int64_t number = 0;
     if (gossip_adds(call, call->argv[1], amount)) return;
     enum err found = call_get(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND) old = (struct value){0};
     if (found == OK && !integer_argument(call, old.bytes, &number)) return;
-    if (__builtin_add_overflow(number, amount, &number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "increment or decrement would overflow");
-        return;
-    }
-    int size = snprintf(text, sizeof text, "%lld", (long long)number);
-    if (!call_put(call, call->argv[1], bytes_of(text, (size_t)size), old.expires_ms)) return;
+    struct bytes sum = increment_integer(call, &number, amount, text);
+    if (sum.size == 0 || !call_put(call, call->argv[1], sum, old.expires_ms)) return;
     answer_integer(&call->answer, number);
 }
 
@@ -383,44 +373,6 @@ static void run_decrby(struct call *call)
     add_integer(call, -amount);
 }
 
-enum { FLOAT_TEXT_MAX = 5 * 1024 };
-
-static bool float_argument(struct call *call, struct bytes argument, long double *value_out)
-{
-    char text[FLOAT_TEXT_MAX];
-    char *end = NULL;
-    bool valid = argument.size > 0 && argument.size < sizeof text;
-    if (valid) {
-        memcpy(text, argument.at, argument.size);
-        text[argument.size] = 0;
-        errno = 0;
-        long double value = strtold(text, &end);
-        valid = !isspace((unsigned char)text[0]) && end == text + argument.size && !isnan(value);
-        if (errno == ERANGE && (isinf(value) || value == 0)) valid = false;
-        *value_out = value;
-    }
-    if (!valid) answer_error(&call->answer, ANSWER_WRONG, "value is not a valid float");
-    return valid;
-}
-
-/* 17 digits behind the point, without the zeros at their end, and never an exponent. */
-static size_t float_text(long double value, char *text)
-{
-    int size = snprintf(text, FLOAT_TEXT_MAX, "%.17Lf", value);
-    ASSERT(size > 0 && size < FLOAT_TEXT_MAX);
-    size_t used = (size_t)size;
-    if (memchr(text, '.', used) != NULL) {
-        while (text[used - 1] == '0')
-            used--;
-        if (text[used - 1] == '.') used--;
-    }
-    if (used == 2 && text[0] == '-' && text[1] == '0') {
-        text[0] = '0';
-        used = 1;
-    }
-    return used;
-}
-
 static void run_incrbyfloat(struct call *call)
 {
     struct value old;
@@ -431,14 +383,9 @@ static void run_incrbyfloat(struct call *call)
     if (found == ERR_NOT_FOUND) old = (struct value){0};
     if (found == OK && !float_argument(call, old.bytes, &number)) return;
     if (!float_argument(call, call->argv[2], &amount)) return;
-    number += amount;
-    if (isnan(number) || isinf(number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "increment would produce NaN or Infinity");
-        return;
-    }
-    size_t size = float_text(number, text);
-    if (!call_put(call, call->argv[1], bytes_of(text, size), old.expires_ms)) return;
-    answer_bytes(&call->answer, bytes_of(text, size));
+    struct bytes sum = increment_float(call, number, amount, text);
+    if (sum.size == 0 || !call_put(call, call->argv[1], sum, old.expires_ms)) return;
+    answer_bytes(&call->answer, sum);
 }
 
 #define WRITE COMMAND_WRITE | COMMAND_KEYS

@@ -1,0 +1,145 @@
+#include "cluster/command/elements.h"
+
+#include "base/check.h"
+#include "base/hash.h"
+
+/* ---- distinct members ---- */
+
+bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most)
+{
+    struct work *work = call_work(call);
+    if (most > WORK_STEPS_MAX) most = WORK_STEPS_MAX;
+    if (work == NULL || !work_spend(work, most * STEPS_TO_FIND)) return false;
+    size_t slots = 2;
+    while (slots < 2 * most)
+        slots *= 2;
+    *distinct = (struct distinct){.mask = (uint32_t)slots - 1, .seed = op_hash_seed(call->host)};
+    distinct->members = work_take(work, most * sizeof *distinct->members);
+    distinct->slots = work_take(work, slots * sizeof *distinct->slots);
+    if (distinct->slots == NULL) return false;
+    memset(distinct->slots, 0, slots * sizeof *distinct->slots);
+    return true;
+}
+
+bool distinct_add(struct distinct *distinct, struct bytes member)
+{
+    uint32_t slot = (uint32_t)hash64(distinct->seed, member) & distinct->mask;
+    for (; distinct->slots[slot] != 0; slot = (slot + 1) & distinct->mask) {
+        if (bytes_equal(distinct->members[distinct->slots[slot] - 1], member)) return false;
+    }
+    ASSERT(distinct->count <= distinct->mask / 2);
+    distinct->members[distinct->count++] = member;
+    distinct->slots[slot] = distinct->count;
+    return true;
+}
+
+/* ---- answering elements ---- */
+
+/* False: the answer, which begins at `mark`, is too long. The dispatcher says so. */
+static bool show(struct call *call, size_t mark, const struct element *element, uint32_t shown)
+{
+    enum { SURELY_SHORT = 16 << 10 };
+    if ((shown & SHOW_PAIR) != 0) answer_pair(&call->answer);
+    if ((shown & SHOW_MEMBER) != 0) answer_bytes(&call->answer, element->member);
+    if ((shown & SHOW_VALUE) != 0) answer_bytes(&call->answer, element->value);
+    return answer_size(&call->answer) - mark < SURELY_SHORT || !call_too_long(call, mark);
+}
+
+void reply_walk(struct call *call, struct collection *collection, uint64_t most, uint32_t shown)
+{
+    struct element element;
+    size_t mark = answer_size(&call->answer);
+    while (most > 0 && collection_next(collection, &element) && show(call, mark, &element, shown))
+        most--;
+}
+
+/* ---- at random ---- */
+
+bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out)
+{
+    return bounded_argument(call, argument, -INT64_MAX, INT64_MAX, NULL, count_out);
+}
+
+static void show_repeating(
+    struct call *call, struct collection *collection, uint64_t count, uint32_t shown)
+{
+    struct element element;
+    size_t mark = answer_size(&call->answer);
+    if (!work_spend(call_work(call), count)) return;
+    while (
+        count > 0 && collection_random(collection, &element) && show(call, mark, &element, shown))
+        count--;
+}
+
+/* Many of few: one walk, which takes each element with the chance that those still wanted have among those left. */
+static void show_selection(
+    struct call *call, struct collection *collection, uint64_t count, uint32_t shown)
+{
+    struct element element;
+    size_t mark = answer_size(&call->answer);
+    uint64_t left = collection_count(collection);
+    collection_walk(collection, 0, (shown & SHOW_VALUE) != 0 ? 0 : WALK_NO_VALUES);
+    while (count > 0 && collection_next(collection, &element)) {
+        if (op_random(call->host, left--) >= count) continue;
+        if (!show(call, mark, &element, shown)) return;
+        count--;
+    }
+}
+
+/* Few of many: one that was drawn before is rare, and is drawn anew. */
+static void show_drawn(
+    struct call *call, struct collection *collection, uint64_t count, uint32_t shown)
+{
+    struct element element;
+    struct distinct drawn;
+    size_t mark = answer_size(&call->answer);
+    if (!distinct_init(&drawn, call, count)) return;
+    while (drawn.count < count && collection_random(collection, &element)) {
+        if (distinct_add(&drawn, element.member) && !show(call, mark, &element, shown)) return;
+    }
+}
+
+void reply_random(struct call *call, struct collection *collection, int64_t count, uint32_t shown)
+{
+    uint64_t size = collection_count(collection);
+    uint64_t wanted = count < 0 ? -(uint64_t)count : (uint64_t)count;
+    if (size == 0 || (count > 0 && wanted > size)) wanted = size;
+    ((shown & SHOW_PAIR) != 0 ? answer_pairs : answer_array)(&call->answer, wanted);
+    if (count < 0) {
+        show_repeating(call, collection, wanted, shown);
+    } else if (wanted >= size / STEPS_TO_READ) {
+        show_selection(call, collection, wanted, shown);
+    } else {
+        show_drawn(call, collection, wanted, shown);
+    }
+}
+
+/* ---- whole commands ---- */
+
+void reply_count(struct call *call, uint8_t type)
+{
+    struct collection *collection = call_open(call, call->argv[1], type);
+    if (collection != NULL) answer_integer(&call->answer, (int64_t)collection_count(collection));
+}
+
+void reply_random_member(struct call *call, uint8_t type)
+{
+    struct element element;
+    struct collection *collection = call_open(call, call->argv[1], type);
+    if (collection == NULL) return;
+    if (collection_random(collection, &element)) {
+        answer_bytes(&call->answer, element.member);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+void remove_members(struct call *call, uint8_t type)
+{
+    struct collection *collection = call_open(call, call->argv[1], type);
+    int64_t removed = 0;
+    if (collection == NULL) return;
+    for (uint32_t i = 2; i < call->argc; i++)
+        removed += collection_remove(collection, call->argv[i]);
+    answer_integer(&call->answer, removed);
+}

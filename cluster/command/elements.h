@@ -1,0 +1,41 @@
+#ifndef CLUSTER_COMMAND_ELEMENTS_H
+#define CLUSTER_COMMAND_ELEMENTS_H
+
+#include "cluster/call/collections.h"
+
+/* What the commands of several types of collections do alike. False: an error is answered, or will be. */
+
+/* What is answered of an element. */
+enum shown {
+    SHOW_MEMBER = 1,
+    SHOW_VALUE = 2,
+    SHOW_PAIR = 4, /* the two are an answer_pair() */
+};
+
+/* Answers up to `most` elements of the walk that was begun. It stops when the answer is too long. */
+void reply_walk(struct call *call, struct collection *collection, uint64_t most, uint32_t shown);
+/* The count of a command that picks at random. */
+bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out);
+/* Answers an array of `count` different elements, or of all; if it is negative, of as many that may repeat. */
+void reply_random(struct call *call, struct collection *collection, int64_t count, uint32_t shown);
+
+/* Whole commands, on the key in argument 1: its count; one member at random; removes the members that follow it. */
+void reply_count(struct call *call, uint8_t type);
+void reply_random_member(struct call *call, uint8_t type);
+void remove_members(struct call *call, uint8_t type);
+
+/* Members, each once, in the memory of the call's work. Their bytes are borrowed. */
+struct distinct {
+    struct bytes *members; /* in the order of their arrival */
+    uint32_t count;
+    uint32_t *slots; /* an index of `members` + 1 */
+    uint32_t mask;
+    uint64_t seed;
+};
+
+/* Spends the steps for adding `most` of them. */
+bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most);
+/* True: it is new. */
+bool distinct_add(struct distinct *distinct, struct bytes member);
+
+#endif

@@ -1,0 +1,236 @@
+#include <math.h>
+
+#include "cluster/command/elements.h"
+#include "cluster/command/families.h"
+#include "cluster/command/increment.h"
+
+/* Hashes. A field that is set loses its expiry; one that is added to keeps it. */
+
+static struct collection *open_hash(struct call *call)
+{
+    return call_open(call, call->argv[1], TYPE_HASH);
+}
+
+/* ---- reading ---- */
+
+static void reply_field(struct call *call, struct collection *hash, struct bytes name)
+{
+    struct element field;
+    if (collection_find(hash, name, &field)) {
+        answer_bytes(&call->answer, field.value);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+static void run_hget(struct call *call)
+{
+    struct collection *hash = open_hash(call);
+    if (hash != NULL) reply_field(call, hash, call->argv[2]);
+}
+
+static void run_hmget(struct call *call)
+{
+    size_t mark = answer_size(&call->answer);
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    answer_array(&call->answer, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && !call_too_long(call, mark); i++)
+        reply_field(call, hash, call->argv[i]);
+}
+
+static void run_hexists(struct call *call)
+{
+    struct collection *hash = open_hash(call);
+    if (hash != NULL) answer_integer(&call->answer, collection_find(hash, call->argv[2], NULL));
+}
+
+static void run_hstrlen(struct call *call)
+{
+    struct element field;
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    bool found = collection_find(hash, call->argv[2], &field);
+    answer_integer(&call->answer, found ? (int64_t)field.value.size : 0);
+}
+
+static void run_hlen(struct call *call)
+{
+    reply_count(call, TYPE_HASH);
+}
+
+static void reply_all(struct call *call, uint32_t shown)
+{
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    uint64_t count = collection_count(hash);
+    (shown == (SHOW_MEMBER | SHOW_VALUE) ? answer_map : answer_array)(&call->answer, count);
+    collection_walk(hash, 0, shown == SHOW_MEMBER ? WALK_NO_VALUES : 0);
+    reply_walk(call, hash, count, shown);
+}
+
+static void run_hgetall(struct call *call)
+{
+    reply_all(call, SHOW_MEMBER | SHOW_VALUE);
+}
+
+static void run_hkeys(struct call *call)
+{
+    reply_all(call, SHOW_MEMBER);
+}
+
+static void run_hvals(struct call *call)
+{
+    reply_all(call, SHOW_VALUE);
+}
+
+static void run_hrandfield(struct call *call)
+{
+    int64_t count;
+    bool values = call->argc == 4;
+    if (call->argc == 2) {
+        reply_random_member(call, TYPE_HASH);
+        return;
+    }
+    if (!random_count_argument(call, call->argv[2], &count)) return;
+    if (call->argc > 4 || (values && !argument_is(call->argv[3], "withvalues"))) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (values && (count < -INT64_MAX / 2 || count > INT64_MAX / 2)) {
+        answer_error(&call->answer, ANSWER_WRONG, "value is out of range");
+        return;
+    }
+    struct collection *hash = open_hash(call);
+    if (hash != NULL)
+        reply_random(call, hash, count, SHOW_MEMBER | (values ? SHOW_VALUE | SHOW_PAIR : 0));
+}
+
+/* ---- writing ---- */
+
+/* Returns how many fields are new; -1: an error is answered. */
+static int64_t put_fields(struct call *call)
+{
+    int64_t added = 0;
+    if (call->argc % 2 != 0) {
+        reply_wrong_arity(call);
+        return -1;
+    }
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return -1;
+    for (uint32_t i = 2; i < call->argc; i += 2) {
+        struct element field = {.member = call->argv[i], .value = call->argv[i + 1]};
+        added += collection_put(hash, &field);
+    }
+    return added;
+}
+
+static void run_hset(struct call *call)
+{
+    int64_t added = put_fields(call);
+    if (added >= 0) answer_integer(&call->answer, added);
+}
+
+static void run_hmset(struct call *call)
+{
+    if (put_fields(call) >= 0) reply_ok(call);
+}
+
+static void run_hsetnx(struct call *call)
+{
+    struct element field = {.member = call->argv[2], .value = call->argv[3]};
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    answer_integer(
+        &call->answer, !collection_find(hash, field.member, NULL) && collection_put(hash, &field));
+}
+
+static void run_hdel(struct call *call)
+{
+    remove_members(call, TYPE_HASH);
+}
+
+static void run_hincrby(struct call *call)
+{
+    char text[INTEGER_TEXT_MAX];
+    int64_t number = 0, amount;
+    struct element field = {.member = call->argv[2]};
+    if (!integer_argument(call, call->argv[3], &amount)) return;
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    if (collection_find(hash, field.member, &field) && !bytes_integer(field.value, &number)) {
+        answer_error(&call->answer, ANSWER_WRONG, "hash value is not an integer");
+        return;
+    }
+    field.value = increment_integer(call, &number, amount, text);
+    if (field.value.size == 0) return;
+    (void)collection_put(hash, &field);
+    answer_integer(&call->answer, number);
+}
+
+static void run_hincrbyfloat(struct call *call)
+{
+    char text[FLOAT_TEXT_MAX];
+    long double number = 0, amount;
+    struct element field = {.member = call->argv[2]};
+    if (!float_argument(call, call->argv[3], &amount)) return;
+    if (isinf(amount)) {
+        answer_error(&call->answer, ANSWER_WRONG, "value is NaN or Infinity");
+        return;
+    }
+    struct collection *hash = open_hash(call);
+    if (hash == NULL) return;
+    if (collection_find(hash, field.member, &field) && !float_of(field.value, &number)) {
+        answer_error(&call->answer, ANSWER_WRONG, "hash value is not a float");
+        return;
+    }
+    field.value = increment_float(call, number, amount, text);
+    if (field.value.size == 0) return;
+    (void)collection_put(hash, &field);
+    answer_bytes(&call->answer, field.value);
+}
+
+#define WRITE COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST
+#define READ COMMAND_READ | COMMAND_KEYS
+#define FAST COMMAND_FAST
+#define MANY COMMAND_MANY
+#define HASH_WRITE "@write @hash @fast"
+#define HASH_READ "@read @hash @slow"
+#define HASH_READ_FAST "@read @hash @fast"
+#define ONE "O(log N) with N fields"
+#define EACH "O(log N) for each field"
+#define ALL "O(N) with N fields"
+
+const struct command commands_hash[] = {
+    {"hdel", -3, WRITE | MANY | COMMAND_REMOVES, 1, 1, 1, run_hdel, "hash", "2.0.0", EACH,
+        "Delete fields of a hash", HASH_WRITE},
+    {"hexists", 3, READ | FAST, 1, 1, 1, run_hexists, "hash", "2.0.0", ONE,
+        "Determine whether a hash has a field", HASH_READ_FAST},
+    {"hget", 3, READ | FAST, 1, 1, 1, run_hget, "hash", "2.0.0", ONE, "Get the value of a field",
+        HASH_READ_FAST},
+    {"hgetall", 2, READ, 1, 1, 1, run_hgetall, "hash", "2.0.0", ALL,
+        "Get all fields and values of a hash", HASH_READ},
+    {"hincrby", 4, WRITE, 1, 1, 1, run_hincrby, "hash", "2.0.0", ONE,
+        "Increment the integer value of a field by the given amount", HASH_WRITE},
+    {"hincrbyfloat", 4, WRITE, 1, 1, 1, run_hincrbyfloat, "hash", "2.6.0", ONE,
+        "Increment the float value of a field by the given amount", HASH_WRITE},
+    {"hkeys", 2, READ, 1, 1, 1, run_hkeys, "hash", "2.0.0", ALL, "Get all fields of a hash",
+        HASH_READ},
+    {"hlen", 2, READ | FAST, 1, 1, 1, run_hlen, "hash", "2.0.0", "O(1)",
+        "Get the number of fields of a hash", HASH_READ_FAST},
+    {"hmget", -3, READ | FAST | MANY, 1, 1, 1, run_hmget, "hash", "2.0.0", EACH,
+        "Get the values of the given fields", HASH_READ_FAST},
+    {"hmset", -4, WRITE | MANY, 1, 1, 1, run_hmset, "hash", "2.0.0", EACH,
+        "Set the values of fields", HASH_WRITE},
+    {"hrandfield", -2, READ, 1, 1, 1, run_hrandfield, "hash", "6.2.0", EACH,
+        "Get fields of a hash at random", HASH_READ},
+    {"hset", -4, WRITE | MANY, 1, 1, 1, run_hset, "hash", "2.0.0", EACH, "Set the values of fields",
+        HASH_WRITE},
+    {"hsetnx", 4, WRITE, 1, 1, 1, run_hsetnx, "hash", "2.0.0", ONE,
+        "Set the value of a field, only if the field does not exist", HASH_WRITE},
+    {"hstrlen", 3, READ | FAST, 1, 1, 1, run_hstrlen, "hash", "3.2.0", ONE,
+        "Get the length of the value of a field", HASH_READ_FAST},
+    {"hvals", 2, READ, 1, 1, 1, run_hvals, "hash", "2.0.0", ALL, "Get all values of a hash",
+        HASH_READ},
+    {.name = NULL},
+};
