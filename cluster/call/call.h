@@ -27,6 +27,7 @@ struct call {
     uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */
     struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
     struct call_collections *collections; /* that it has opened; NULL: none */
+    size_t effects_before; /* that its transaction had when it began to run */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;

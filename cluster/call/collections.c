@@ -203,7 +203,6 @@ static void store_all(struct call *call, size_t before)
     struct answer answer = call->answer;
     struct buffer error = {0};
     uint16_t bucket = call->bucket;
-    size_t effects = node_txn_effects(call->node);
     bool stored = true;
     call->answer.out = &error;
     for (struct opened *opened = call->collections->first; opened != NULL && stored;
@@ -215,8 +214,6 @@ static void store_all(struct call *call, size_t before)
         stored = store(call, opened);
     }
     call->bucket = bucket;
-    /* half a command must not stay in a transaction that goes on */
-    if (!stored && node_txn_effects(call->node) != effects) call->abort = true;
     enum answer_error failure = call->answer.error;
     call->answer = answer;
     if (failure != ANSWER_SOUND) {
@@ -240,6 +237,10 @@ void call_close_collections(struct call *call, size_t before)
         answer_back(&call->answer, before);
         refuse(call, work_error(all->work));
     }
+    /* half a command must not stay in a transaction that goes on */
+    if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&
+        node_txn_effects(call->node) != call->effects_before)
+        call->abort = true;
     for (const struct opened *opened = all->first; opened != NULL && work_saw_expired(all->work);
          opened = opened->next)
         node_note_expired(call->node, opened->parts.range, node_now_ms(call->node));

@@ -48,6 +48,7 @@ void call_run(struct call *call)
     size_t before = answer_size(&call->answer);
     uint64_t start_ns = op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
+    call->effects_before = node_txn_effects(call->node);
     call->command->run(call);
     if (call->collections != NULL) call_close_collections(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;

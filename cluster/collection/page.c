@@ -168,9 +168,10 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     if (page != NULL) {
         page->count = (uint32_t)count;
         struct item *item = page->items, *end = item + count;
-        for (bool leaf = *height == 0; item < end && sound; item++)
+        for (bool leaf = *height == 0; item < end && sound; item++) {
             sound = take_key(&bytes, item) &&
                 (leaf ? take_value(&bytes, item) : take_child(&bytes, item));
+        }
     }
     if (page != NULL && sound && bytes.size == 0) return page;
     work_fail(work, ERR_CORRUPT);
