@@ -37,5 +37,5 @@ layer(cluster_op
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
-    command/score.c
+    command/score.c command/zset.c command/zset_range.c command/zset_combine.c
   USES cluster_op)

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/command/score.h"
 
 /* ---- distinct members ---- */
 
@@ -21,27 +22,39 @@ bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most)
     return true;
 }
 
-bool distinct_add(struct distinct *distinct, struct bytes member)
+uint32_t distinct_index(struct distinct *distinct, struct bytes member)
 {
     uint32_t slot = (uint32_t)hash64(distinct->seed, member) & distinct->mask;
     for (; distinct->slots[slot] != 0; slot = (slot + 1) & distinct->mask) {
-        if (bytes_equal(distinct->members[distinct->slots[slot] - 1], member)) return false;
+        uint32_t index = distinct->slots[slot] - 1;
+        if (bytes_equal(distinct->members[index], member)) return index;
     }
     ASSERT(distinct->count <= distinct->mask / 2);
     distinct->members[distinct->count++] = member;
     distinct->slots[slot] = distinct->count;
-    return true;
+    return distinct->count - 1;
+}
+
+bool distinct_add(struct distinct *distinct, struct bytes member)
+{
+    uint32_t count = distinct->count;
+    return distinct_index(distinct, member) == count;
 }
 
 /* ---- answering elements ---- */
 
-/* False: the answer, which begins at `mark`, is too long. The dispatcher says so. */
-static bool show(struct call *call, size_t mark, const struct element *element, uint32_t shown)
+void reply_elements(struct call *call, uint64_t count, uint32_t shown)
+{
+    ((shown & SHOW_PAIR) != 0 ? answer_pairs : answer_array)(&call->answer, count);
+}
+
+bool reply_element(struct call *call, size_t mark, const struct element *element, uint32_t shown)
 {
     enum { SURELY_SHORT = 16 << 10 };
     if ((shown & SHOW_PAIR) != 0) answer_pair(&call->answer);
     if ((shown & SHOW_MEMBER) != 0) answer_bytes(&call->answer, element->member);
     if ((shown & SHOW_VALUE) != 0) answer_bytes(&call->answer, element->value);
+    if ((shown & SHOW_SCORE) != 0) answer_score(call, element->score);
     return answer_size(&call->answer) - mark < SURELY_SHORT || !call_too_long(call, mark);
 }
 
@@ -49,7 +62,8 @@ void reply_walk(struct call *call, struct collection *collection, uint64_t most,
 {
     struct element element;
     size_t mark = answer_size(&call->answer);
-    while (most > 0 && collection_next(collection, &element) && show(call, mark, &element, shown))
+    while (most > 0 && collection_next(collection, &element) &&
+        reply_element(call, mark, &element, shown))
         most--;
 }
 
@@ -66,8 +80,8 @@ static void show_repeating(
     struct element element;
     size_t mark = answer_size(&call->answer);
     if (!work_spend(call_work(call), count)) return;
-    while (
-        count > 0 && collection_random(collection, &element) && show(call, mark, &element, shown))
+    while (count > 0 && collection_random(collection, &element) &&
+        reply_element(call, mark, &element, shown))
         count--;
 }
 
@@ -81,7 +95,7 @@ static void show_selection(
     collection_walk(collection, 0, (shown & SHOW_VALUE) != 0 ? 0 : WALK_NO_VALUES);
     while (count > 0 && collection_next(collection, &element)) {
         if (op_random(call->host, left--) >= count) continue;
-        if (!show(call, mark, &element, shown)) return;
+        if (!reply_element(call, mark, &element, shown)) return;
         count--;
     }
 }
@@ -95,7 +109,8 @@ static void show_drawn(
     size_t mark = answer_size(&call->answer);
     if (!distinct_init(&drawn, call, count)) return;
     while (drawn.count < count && collection_random(collection, &element)) {
-        if (distinct_add(&drawn, element.member) && !show(call, mark, &element, shown)) return;
+        if (distinct_add(&drawn, element.member) && !reply_element(call, mark, &element, shown))
+            return;
     }
 }
 
@@ -104,7 +119,7 @@ void reply_random(struct call *call, struct collection *collection, int64_t coun
     uint64_t size = collection_count(collection);
     uint64_t wanted = count < 0 ? -(uint64_t)count : (uint64_t)count;
     if (size == 0 || (count > 0 && wanted > size)) wanted = size;
-    ((shown & SHOW_PAIR) != 0 ? answer_pairs : answer_array)(&call->answer, wanted);
+    reply_elements(call, wanted, shown);
     if (count < 0) {
         show_repeating(call, collection, wanted, shown);
     } else if (wanted >= size / STEPS_TO_READ) {

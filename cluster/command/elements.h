@@ -10,8 +10,13 @@ enum shown {
     SHOW_MEMBER = 1,
     SHOW_VALUE = 2,
     SHOW_PAIR = 4, /* the two are an answer_pair() */
+    SHOW_SCORE = 8,
 };
 
+/* Begins an array of `count` elements. */
+void reply_elements(struct call *call, uint64_t count, uint32_t shown);
+/* False: the answer, which begins at `mark`, is too long. The dispatcher says so. */
+bool reply_element(struct call *call, size_t mark, const struct element *element, uint32_t shown);
 /* Answers up to `most` elements of the walk that was begun. It stops when the answer is too long. */
 void reply_walk(struct call *call, struct collection *collection, uint64_t most, uint32_t shown);
 /* The count of a command that picks at random. */
@@ -35,6 +40,8 @@ struct distinct {
 
 /* Spends the steps for adding `most` of them. */
 bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most);
+/* Adds it if it is new, and returns its index among `members`. */
+uint32_t distinct_index(struct distinct *distinct, struct bytes member);
 /* True: it is new. */
 bool distinct_add(struct distinct *distinct, struct bytes member);
 

@@ -16,6 +16,9 @@ extern const struct command commands_own[];
 extern const struct command commands_set[];
 extern const struct command commands_string[];
 extern const struct command commands_versioned[];
+extern const struct command commands_zset[];
+extern const struct command commands_zset_combine[];
+extern const struct command commands_zset_range[];
 
 /* Adds these to the command table, and transactions and exactly once. A second call does nothing. */
 void commands_register(void);

@@ -1,0 +1,371 @@
+#include "cluster/command/zset.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+#include "cluster/command/families.h"
+
+/* Sorted sets, member by member. Ranges are in zset_range.c; unions, intersections and differences in zset_combine.c.
+ *
+ * Arguments are checked in the order in which Valkey does, since that decides which of two errors is answered. */
+
+/* ---- sorting and storing ---- */
+
+bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
+    int (*compare)(const void *, const void *))
+{
+    enum { COMPARISONS_PER_STEP = 2, BYTES_PER_STEP = 512 };
+    if (count < 2) return work_error(work) == OK;
+    uint64_t rounds = (uint64_t)(64 - __builtin_clzll(count));
+    if (!work_spend(work, rounds * (count / COMPARISONS_PER_STEP + bytes / BYTES_PER_STEP)))
+        return false;
+    qsort(items, count, size, compare);
+    return true;
+}
+
+static int compare_scored(const void *left, const void *right)
+{
+    const struct scored *a = left, *b = right;
+    if (a->score != b->score) return a->score < b->score ? -1 : 1;
+    return bytes_compare(a->member, b->member);
+}
+
+bool sort_scored(struct work *work, struct scored *members, size_t count)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += members[i].member.size;
+    return sort_within(work, members, count, sizeof *members, bytes, compare_scored);
+}
+
+bool zset_put(struct collection *zset, struct bytes member, double score)
+{
+    /* there is one zero, as in a small sorted set of Redis */
+    return collection_put(
+        zset, &(struct element){.member = member, .score = score == 0 ? 0 : score});
+}
+
+void store_scored(struct call *call, struct bytes key, const struct scored *members, size_t count)
+{
+    struct collection *zset = call_create(call, key, TYPE_ZSET, 0);
+    if (zset == NULL) return;
+    for (size_t i = 0; i < count; i++)
+        zset_put(zset, members[i].member, members[i].score);
+    answer_integer(&call->answer, (int64_t)count);
+}
+
+/* ---- adding ---- */
+
+uint32_t zadd_options(const struct call *call, uint32_t allowed, uint32_t *next)
+{
+    static const char *const words[] = {"nx", "xx", "gt", "lt", "ch", "incr"}; /* as the bits */
+    uint32_t options = 0;
+    for (; *next < call->argc; ++*next) {
+        uint32_t option = 0;
+        for (uint32_t i = 0; i < sizeof words / sizeof *words; i++)
+            option |= (uint32_t)argument_is(call->argv[*next], words[i]) << i;
+        if ((option & allowed) == 0) break;
+        options |= option;
+    }
+    return options;
+}
+
+enum zadd_outcome { ZADD_SKIPPED, ZADD_SAME, ZADD_CHANGED, ZADD_ADDED, ZADD_NAN };
+
+/* *score is what was given, and becomes what the member has. */
+static enum zadd_outcome add_one(
+    struct collection *zset, uint32_t options, struct bytes member, double *score)
+{
+    struct element old;
+    /* without options one search does, and nobody asks whether a score has changed */
+    if (options == 0) return zset_put(zset, member, *score) ? ZADD_ADDED : ZADD_CHANGED;
+    if (!collection_find(zset, member, &old)) {
+        if ((options & ZADD_XX) != 0) return ZADD_SKIPPED;
+        zset_put(zset, member, *score);
+        return ZADD_ADDED;
+    }
+    if ((options & ZADD_NX) != 0) return ZADD_SKIPPED;
+    if ((options & ZADD_INCR) != 0) *score += old.score;
+    if (isnan(*score)) return ZADD_NAN;
+    if (((options & ZADD_GT) != 0 && *score <= old.score) ||
+        ((options & ZADD_LT) != 0 && *score >= old.score))
+        return ZADD_SKIPPED;
+    if (*score == old.score) return ZADD_SAME;
+    zset_put(zset, member, *score);
+    return ZADD_CHANGED;
+}
+
+void zadd(struct call *call, uint32_t options, const struct scored *members, size_t count)
+{
+    struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+    if (zset == NULL) return;
+    enum zadd_outcome outcome = ZADD_SKIPPED;
+    int64_t counted = 0;
+    double score = 0;
+    for (size_t i = 0; i < count; i++) {
+        score = members[i].score;
+        outcome = add_one(zset, options, members[i].member, &score);
+        counted += outcome == ZADD_ADDED || (outcome == ZADD_CHANGED && (options & ZADD_CH) != 0);
+    }
+    if ((options & ZADD_INCR) == 0) {
+        answer_integer(&call->answer, counted);
+    } else if (outcome == ZADD_NAN) {
+        answer_error(&call->answer, ANSWER_WRONG, "resulting score is not a number (NaN)");
+    } else if (outcome == ZADD_SKIPPED) {
+        answer_null(&call->answer);
+    } else {
+        answer_score(call, score);
+    }
+}
+
+/* Why ZADD does not take these options with so many arguments behind them; NULL: it does. */
+static const char *zadd_objection(uint32_t options, uint32_t arguments)
+{
+    if (arguments == 0 || arguments % 2 != 0) return "syntax error";
+    if ((options & ZADD_NX) != 0 && (options & ZADD_XX) != 0)
+        return "XX and NX options at the same time are not compatible";
+    if (__builtin_popcount(options & (ZADD_NX | ZADD_GT | ZADD_LT)) > 1)
+        return "GT, LT, and/or NX options at the same time are not compatible";
+    if ((options & ZADD_INCR) != 0 && arguments > 2)
+        return "INCR option supports a single increment-element pair";
+    return NULL;
+}
+
+static void add_arguments(struct call *call, uint32_t options)
+{
+    uint32_t next = 2;
+    options |= zadd_options(call, UINT32_MAX, &next);
+    const char *objection = zadd_objection(options, call->argc - next);
+    if (objection != NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "%s", objection);
+        return;
+    }
+    size_t count = (call->argc - next) / 2;
+    struct work *work = call_work(call);
+    struct scored *members = work == NULL ? NULL : work_take(work, count * sizeof *members);
+    if (members == NULL) return;
+    for (size_t i = 0; i < count; i++, next += 2) {
+        if (!score_argument(call, call->argv[next], &members[i].score)) return;
+        members[i].member = call->argv[next + 1];
+    }
+    zadd(call, options, members, count);
+}
+
+static void run_zadd(struct call *call)
+{
+    add_arguments(call, 0);
+}
+
+static void run_zincrby(struct call *call)
+{
+    add_arguments(call, ZADD_INCR);
+}
+
+/* ---- by member ---- */
+
+static void run_zrem(struct call *call)
+{
+    remove_members(call, TYPE_ZSET);
+}
+
+static void run_zcard(struct call *call)
+{
+    reply_count(call, TYPE_ZSET);
+}
+
+static void answer_score_of(struct call *call, struct collection *zset, struct bytes member)
+{
+    struct element element;
+    if (collection_find(zset, member, &element)) {
+        answer_score(call, element.score);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+static void run_zscore(struct call *call)
+{
+    struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+    if (zset != NULL) answer_score_of(call, zset, call->argv[2]);
+}
+
+static void run_zmscore(struct call *call)
+{
+    struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+    if (zset == NULL) return;
+    answer_array(&call->answer, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc; i++)
+        answer_score_of(call, zset, call->argv[i]);
+}
+
+static void answer_rank(struct call *call, bool reverse)
+{
+    struct element element;
+    bool with_score = call->argc == 4;
+    if (call->argc > 4) {
+        reply_wrong_arity(call);
+        return;
+    }
+    if (with_score && !argument_is(call->argv[3], "withscore")) {
+        reply_syntax_error(call);
+        return;
+    }
+    struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+    if (zset == NULL) return;
+    if (!collection_find(zset, call->argv[2], &element)) {
+        (with_score ? answer_null_array : answer_null)(&call->answer);
+        return;
+    }
+    uint64_t rank = collection_rank(zset, element.score, element.member, false);
+    if (with_score) answer_array(&call->answer, 2);
+    answer_integer(&call->answer, (int64_t)(reverse ? collection_count(zset) - 1 - rank : rank));
+    if (with_score) answer_score(call, element.score);
+}
+
+static void run_zrank(struct call *call)
+{
+    answer_rank(call, false);
+}
+
+static void run_zrevrank(struct call *call)
+{
+    answer_rank(call, true);
+}
+
+/* ---- popping ---- */
+
+enum pop_form {
+    POP_FLAT, /* a member and its score */
+    POP_PAIRS,
+    POP_NESTED, /* each pair is an array, in any dialect */
+};
+
+static void pop(
+    struct call *call, struct collection *zset, bool highest, uint64_t count, enum pop_form form)
+{
+    struct element element;
+    uint64_t all = collection_count(zset);
+    if (count > all) count = all;
+    collection_walk(zset, highest ? all - 1 : 0, highest ? WALK_BACK : 0);
+    size_t mark = answer_size(&call->answer);
+    uint32_t shown = form == POP_PAIRS ? SHOW_SCORED : SHOW_MEMBER | SHOW_SCORE;
+    reply_elements(call, form == POP_FLAT ? 2 * count : count, shown);
+    for (uint64_t i = 0; i < count && collection_next(zset, &element); i++) {
+        if (form == POP_NESTED) answer_array(&call->answer, 2);
+        if (!reply_element(call, mark, &element, shown)) return;
+    }
+    collection_cut(zset, highest ? all - count : 0, count);
+}
+
+static void pop_of_key(struct call *call, bool highest)
+{
+    int64_t count = 1;
+    if (call->argc > 3) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (call->argc == 3 && !count_argument(call, call->argv[2], &count)) return;
+    struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+    if (zset != NULL)
+        pop(call, zset, highest, (uint64_t)count, call->argc == 3 ? POP_PAIRS : POP_FLAT);
+}
+
+static void run_zpopmin(struct call *call)
+{
+    pop_of_key(call, false);
+}
+
+static void run_zpopmax(struct call *call)
+{
+    pop_of_key(call, true);
+}
+
+static void run_zmpop(struct call *call)
+{
+    int64_t keys, count = 1;
+    if (!bounded_argument(
+            call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
+        return;
+    uint32_t end = keys < call->argc - 2 ? 2 + (uint32_t)keys : 0, next = end + 1;
+    bool highest = end != 0 && argument_is(call->argv[end], "max");
+    bool sound = highest || (end != 0 && argument_is(call->argv[end], "min"));
+    if (sound && next + 1 < call->argc && argument_is(call->argv[next], "count")) {
+        if (!bounded_argument(
+                call, call->argv[next + 1], 1, INT64_MAX, "count should be greater than 0", &count))
+            return;
+        next += 2;
+    }
+    if (!sound || next != call->argc) {
+        reply_syntax_error(call);
+        return;
+    }
+    for (uint32_t i = 2; i < end; i++) {
+        struct collection *zset = call_open(call, call->argv[i], TYPE_ZSET);
+        if (zset == NULL) return;
+        if (collection_count(zset) == 0) continue;
+        answer_array(&call->answer, 2);
+        answer_bytes(&call->answer, call->argv[i]);
+        pop(call, zset, highest, (uint64_t)count, POP_NESTED);
+        return;
+    }
+    answer_null_array(&call->answer);
+}
+
+/* ---- at random ---- */
+
+static void run_zrandmember(struct call *call)
+{
+    int64_t count;
+    bool with_scores = call->argc == 4;
+    if (call->argc == 2) {
+        reply_random_member(call, TYPE_ZSET);
+        return;
+    }
+    if (!random_count_argument(call, call->argv[2], &count)) return;
+    if (call->argc > 4 || (with_scores && !argument_is(call->argv[3], "withscores"))) {
+        reply_syntax_error(call);
+    } else if (with_scores && llabs(count) > INT64_MAX / 2) {
+        answer_error(&call->answer, ANSWER_WRONG, "value is out of range");
+    } else {
+        struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
+        if (zset != NULL) reply_random(call, zset, count, with_scores ? SHOW_SCORED : SHOW_MEMBER);
+    }
+}
+
+#define WRITE COMMAND_WRITE | COMMAND_KEYS
+#define REMOVE WRITE | COMMAND_REMOVES
+#define READ COMMAND_READ | COMMAND_KEYS
+#define FAST COMMAND_FAST
+
+const struct command commands_zset[] = {
+    {"zadd", -4, WRITE | FAST | COMMAND_MANY, 1, 1, 1, run_zadd, "sorted-set", "1.2.0",
+        "O(log(N)) for each member", "Add members to a sorted set, or update their scores",
+        ZSET_WRITE_FAST},
+    {"zcard", 2, READ | FAST, 1, 1, 1, run_zcard, "sorted-set", "1.2.0", "O(1)",
+        "Get the number of members of a sorted set", ZSET_READ_FAST},
+    {"zincrby", 4, WRITE | FAST, 1, 1, 1, run_zincrby, "sorted-set", "1.2.0", "O(log(N))",
+        "Increment the score of a member of a sorted set", ZSET_WRITE_FAST},
+    {"zmpop", -4, REMOVE | COMMAND_COUNTED | COMMAND_MANY, 2, 2, 1, run_zmpop, "sorted-set",
+        "7.0.0", "O(number of keys), and O(log(N)) for each member",
+        "Remove and return the lowest or highest members of the first sorted set that has any",
+        ZSET_WRITE},
+    {"zmscore", -3, READ | FAST | COMMAND_MANY, 1, 1, 1, run_zmscore, "sorted-set", "6.2.0",
+        "O(log(N)) for each member", "Get the scores of members of a sorted set", ZSET_READ_FAST},
+    {"zpopmax", -2, REMOVE | FAST, 1, 1, 1, run_zpopmax, "sorted-set", "5.0.0",
+        "O(log(N)) for each member", "Remove and return the highest members of a sorted set",
+        ZSET_WRITE_FAST},
+    {"zpopmin", -2, REMOVE | FAST, 1, 1, 1, run_zpopmin, "sorted-set", "5.0.0",
+        "O(log(N)) for each member", "Remove and return the lowest members of a sorted set",
+        ZSET_WRITE_FAST},
+    {"zrandmember", -2, READ, 1, 1, 1, run_zrandmember, "sorted-set", "6.2.0",
+        "O(log(N)) for each member", "Get random members of a sorted set", ZSET_READ},
+    {"zrank", -3, READ | FAST, 1, 1, 1, run_zrank, "sorted-set", "2.0.0", "O(log(N))",
+        "Get the position of a member in a sorted set, from the lowest", ZSET_READ_FAST},
+    {"zrem", -3, REMOVE | FAST | COMMAND_MANY, 1, 1, 1, run_zrem, "sorted-set", "1.2.0",
+        "O(log(N)) for each member", "Remove members from a sorted set", ZSET_WRITE_FAST},
+    {"zrevrank", -3, READ | FAST, 1, 1, 1, run_zrevrank, "sorted-set", "2.0.0", "O(log(N))",
+        "Get the position of a member in a sorted set, from the highest", ZSET_READ_FAST},
+    {"zscore", 3, READ | FAST, 1, 1, 1, run_zscore, "sorted-set", "1.2.0", "O(log(N))",
+        "Get the score of a member of a sorted set", ZSET_READ_FAST},
+    {.name = NULL},
+};
