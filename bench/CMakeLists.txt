@@ -1,6 +1,6 @@
 set(bench_sources
-  bench_main.c options.c workload.c reply.c recorder.c crew.c machine.c load_resp.c ask.c target.c load_engine.c
-  engine_duramen.c engine_lmdb.c engine_log.c engine_disk.c report.c report_json.c plot.c)
+  bench_main.c options.c workload.c reply.c recorder.c crew.c machine.c load_resp.c ask.c collections.c target.c
+  load_engine.c engine_duramen.c engine_lmdb.c engine_log.c engine_disk.c report.c report_json.c plot.c)
 # RocksDB is opened with dlopen() when it is asked for, so that the program that serves neither links
 # nor loads it; only its header is needed here.
 find_path(ROCKSDB_INCLUDE rocksdb/c.h)

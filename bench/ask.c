@@ -30,11 +30,22 @@ static const uint8_t steps[OPERATION_COUNT][STEPS_MAX + 1] = {
     [OPERATION_JOB] = {ASK_JOB},
     [OPERATION_TRIPS] = {ASK_WATCH_ALL, ASK_MEMBER, ASK_MEMBER, ASK_MEMBER, ASK_MEMBER, ASK_MEMBER,
         ASK_MEMBER, ASK_MEMBER, ASK_MEMBER, ASK_MEMBER, ASK_MEMBER, ASK_COMMIT_TWO},
+    [OPERATION_ADD] = {ASK_ELEMENT},
+    [OPERATION_READ] = {ASK_ELEMENT},
+    [OPERATION_POP] = {ASK_ELEMENT},
+    [OPERATION_QUEUE] = {ASK_ELEMENT, ASK_ELEMENT},
 };
 
 enum ask ask_of(const struct slot *slot)
 {
     return (enum ask)steps[slot->operation][slot->step];
+}
+
+const struct collection_command *ask_command(
+    const struct bench_options *options, const struct slot *slot)
+{
+    if (slot->operation != OPERATION_QUEUE) return options->commands[slot->operation];
+    return slot->step == 0 ? &queue_adder : options->commands[OPERATION_POP];
 }
 
 static uint8_t *build_scan(uint8_t *at, const struct slot *slot)
@@ -138,6 +149,16 @@ static uint8_t *build_commit_two(struct asker *asker, uint8_t *at, const struct 
     return (uint8_t *)stpcpy((char *)at, "*1\r\n$4\r\nEXEC\r\n");
 }
 
+static uint8_t *build_element(struct asker *asker, uint8_t *at, const struct slot *slot)
+{
+    const struct collection_command *command = ask_command(asker->options, slot);
+    struct collection_shape shape = options_shape(asker->options);
+    if (command == asker->options->loader)
+        return collection_load_request(at, command, shape, slot->key, &asker->values);
+    return collection_request(
+        at, command, shape, slot->key, slot->start_ns / 1000000, &asker->values);
+}
+
 uint8_t *asker_build(struct asker *asker, uint8_t *at, const struct slot *slot)
 {
     enum ask ask = ask_of(slot);
@@ -173,6 +194,8 @@ uint8_t *asker_build(struct asker *asker, uint8_t *at, const struct slot *slot)
         return build_member(at, slot, slot->step - 1u);
     case ASK_COMMIT_TWO:
         return build_commit_two(asker, at, slot);
+    case ASK_ELEMENT:
+        return build_element(asker, at, slot);
     case ASK_NOTHING:
         break;
     }
@@ -208,7 +231,9 @@ bool asker_init(struct asker *asker, const struct worker *worker)
     asker->get_digits = strlen("*2\r\n$3\r\nGET\r\n$16\r\nkey:");
     asker->expected_head =
         (size_t)snprintf((char *)asker->expected, EXPECTED_SIZE, "$%zu\r\n", value_size);
-    prng_init(&asker->values, worker->crew->mix->seed + 77 + worker->index);
+    /* new members must be new to a server that has seen this seed before */
+    uint64_t salt = options->elements > 0 ? worker->crew->begin_ns : 0;
+    prng_init(&asker->values, worker->crew->mix->seed + 77 + worker->index + salt);
 
     /* what stands before or behind a SET in other requests is shorter than FENCE */
     size_t request_max = asker->set_size + asker->get_size + FENCE_SIZE;
@@ -217,6 +242,10 @@ bool asker_init(struct asker *asker, const struct worker *worker)
     if (parts[OPERATION_SCAN] > 0) {
         size_t scan = SCAN_HEAD_SIZE + (size_t)worker->workload.scan_max * SCAN_KEY_SIZE;
         request_max = scan > request_max ? scan : request_max;
+    }
+    if (options->elements > 0) {
+        request_max = collection_request_max(
+            options_shape(options), options->commands[OPERATION_ADD] == options->loader);
     }
     asker->scratch = malloc(request_max * options->pipeline);
     if (asker->scratch == NULL) return false;

@@ -22,6 +22,7 @@ enum ask {
     ASK_WATCH_ALL,
     ASK_MEMBER,
     ASK_COMMIT_TWO,
+    ASK_ELEMENT,
 };
 
 /* An operation under way. */
@@ -38,6 +39,10 @@ struct slot {
 
 /* What is sent next for it. */
 enum ask ask_of(const struct slot *slot);
+
+/* The command of a step that is ASK_ELEMENT. */
+const struct collection_command *ask_command(
+    const struct bench_options *options, const struct slot *slot);
 
 struct asker {
     const struct bench_options *options;

@@ -6,6 +6,7 @@
 #include "base/io.h"
 #include "base/subcommand.h"
 #include "base/thread.h"
+#include "bench/collections.h"
 #include "bench/recorder.h"
 #include "bench/workload.h"
 #include "wal/wal.h"
@@ -27,6 +28,11 @@ enum workload_kind {
     WORKLOAD_OWN_INCR, /* INCR, which moves the right by itself */
     WORKLOAD_JOBS, /* programs that the server runs over ten keys */
     WORKLOAD_TRIPS, /* the same by round trips */
+    WORKLOAD_HASH, /* these four: as many writes as reads of one type */
+    WORKLOAD_LIST,
+    WORKLOAD_SETS,
+    WORKLOAD_ZSET,
+    WORKLOAD_QUEUE, /* one sorted set, whose elements come and go */
     WORKLOAD_SCAN, /* engines: ordered scan of everything */
     WORKLOAD_APPLY, /* engines: a sorted batch into the bottom store */
     WORKLOAD_LOAD, /* every key once, in order */
@@ -48,6 +54,10 @@ struct bench_options {
     enum workload_kind workload;
     const char *workload_name;
     struct workload_config mix;
+    const struct collection_command *command; /* the only one, if one is named */
+    const struct collection_command *commands[OPERATION_COUNT]; /* by their operations */
+    const struct collection_command *loader; /* NULL: keys are loaded as strings */
+    uint64_t elements; /* of each collection; 0: the workload has none */
     uint32_t clients;
     uint32_t pipeline;
     uint64_t rate; /* 0: closed loop */
@@ -73,6 +83,11 @@ struct bench_options {
     bool resp3;
     bool quiet; /* no progress line */
 };
+
+static inline struct collection_shape options_shape(const struct bench_options *options)
+{
+    return (struct collection_shape){options->elements, options->value_size};
+}
 
 extern const struct option_spec bench_flags[];
 /* Completes the options with what follows from several flags, and refuses those that do not go together. */

@@ -95,6 +95,7 @@ const struct subcommand bench_command = {"bench", "measure a server or an engine
            "90\n"
            "  duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload a --mode "
            "quorum\n"
+           "  duramen bench --load --command zrange --keys 1 --elements 1M\n"
            "  duramen bench --engine duramen,lmdb,rocksdb --in-flight 64 --rounds 3\n"
            "  duramen bench --engine disk,log --in-flight 64\n"
            "What is measured, and how: docs/BENCH.md."};

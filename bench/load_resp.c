@@ -235,6 +235,17 @@ static bool check_wait(struct generator *generator, const struct reply *reply)
     return false;
 }
 
+static bool is_element(
+    struct generator *generator, const struct slot *slot, const struct reply *reply)
+{
+    const struct bench_options *options = generator->options;
+    bool missed;
+    if (!collection_reply_fits(ask_command(options, slot), options_shape(options), reply, &missed))
+        return false;
+    generator->worker->recorder->misses += missed;
+    return true;
+}
+
 static bool is_expected(
     struct generator *generator, const struct slot *slot, const struct reply *reply)
 {
@@ -260,6 +271,8 @@ static bool is_expected(
         if (slot->replies + 1 == replies_to(generator, ask))
             return reply->type == '_' || reply->type == '*';
         return reply->type == '+';
+    case ASK_ELEMENT:
+        return is_element(generator, slot, reply);
     default:
         return reply->type == '+' && bytes_equal(reply->text, bytes_of_text("OK"));
     }
@@ -626,6 +639,11 @@ static bool load_share(const struct bench_options *loading, uint64_t first, uint
     const struct servers *servers, double *seconds_out)
 {
     struct keyspace before = {.loaded = first};
+    if (loading->loader != NULL) { /* a sweep over the batches of these keys */
+        first *= collection_batches(options_shape(loading));
+        end *= collection_batches(options_shape(loading));
+        before = (struct keyspace){.loaded = end, .swept = first};
+    }
     struct run_result loaded = {0};
     struct crew crew = {.options = loading,
         .count = 1,
@@ -662,7 +680,12 @@ static bool load_keys(
     loading.pipeline = 64;
     loading.wait = 0;
     loading.mix = (struct workload_config){.seed = options->mix.seed};
-    loading.mix.parts[OPERATION_INSERT] = 1;
+    loading.mix.parts[options->loader == NULL ? OPERATION_INSERT : OPERATION_ADD] = 1;
+    if (options->loader != NULL) {
+        loading.commands[OPERATION_ADD] = options->loader;
+        loading.mix.distribution = DISTRIBUTION_SWEEP;
+        loading.pipeline = 8;
+    }
     for (uint32_t i = 0; i < shares; i++) {
         double took;
         if (shares > 1) {
@@ -687,6 +710,8 @@ bool load_resp(const struct bench_options *options, struct run_result *result)
     if (options->load_only) return true;
     if (options->workload == WORKLOAD_JOBS && !target_define_job(options)) return false;
     for (uint32_t i = 0; i < options->rounds; i++) {
+        bool emptied = i > 0 && options->mix.parts[OPERATION_POP] > 0;
+        if (emptied && !load_keys(options, result, &servers)) return false;
         struct keyspace keyspace = {.loaded = options->keys};
         struct crew crew = {.options = options,
             .count = options->threads < options->clients ? options->threads : options->clients,

@@ -8,11 +8,15 @@
 
 #define FIELD(member) OPTION_FIELD(struct bench_options, member)
 #define MODES "leader|directory|quorum|gossip"
+#define COMMANDS                                                                                   \
+    "hset, hincrby, hget, hgetall, lpush, rpush, lpop, lrange, sadd, sismember, zadd, zpopmin, "   \
+    "zremrangebyrank, zscore or zrange"
 
 static const struct {
     const char *name;
     enum distribution distribution;
     uint32_t parts[OPERATION_COUNT];
+    const char *commands[2]; /* about collections */
 } workloads[] = {
     [WORKLOAD_SET] = {"set", DISTRIBUTION_UNIFORM, {[OPERATION_SET] = 1}},
     [WORKLOAD_GET] = {"get", DISTRIBUTION_UNIFORM, {[OPERATION_GET] = 1}},
@@ -28,6 +32,11 @@ static const struct {
     [WORKLOAD_OWN_INCR] = {"own-incr", DISTRIBUTION_UNIFORM, {[OPERATION_INCR] = 1}},
     [WORKLOAD_JOBS] = {"jobs", DISTRIBUTION_UNIFORM, {[OPERATION_JOB] = 1}},
     [WORKLOAD_TRIPS] = {"trips", DISTRIBUTION_UNIFORM, {[OPERATION_TRIPS] = 1}},
+    [WORKLOAD_HASH] = {"hash", .commands = {"hset", "hget"}},
+    [WORKLOAD_LIST] = {"list", .commands = {"rpush", "lrange"}},
+    [WORKLOAD_SETS] = {"sets", .commands = {"sadd", "sismember"}},
+    [WORKLOAD_ZSET] = {"zset", .commands = {"zadd", "zscore"}},
+    [WORKLOAD_QUEUE] = {"queue", .commands = {"zpopmin"}},
     [WORKLOAD_SCAN] = {"scan", DISTRIBUTION_UNIFORM, {[OPERATION_SCAN] = 1}},
     [WORKLOAD_APPLY] = {"apply", DISTRIBUTION_UNIFORM, {[OPERATION_SET] = 1}},
 };
@@ -39,7 +48,15 @@ static const char *take_workload(void *values, const char *text)
         options->workload = (enum workload_kind)i;
         if (strcasecmp(text, workloads[i].name) == 0) return NULL;
     }
-    return "write set, get, mixed, a to f, own, own-incr, watch, jobs, trips, scan or apply";
+    return "write set, get, mixed, a to f, own, own-incr, watch, jobs, trips, hash, list, sets, "
+           "zset, queue, scan or apply";
+}
+
+static const char *take_command(void *values, const char *text)
+{
+    struct bench_options *options = values;
+    options->command = collection_command_named(text);
+    return options->command != NULL ? NULL : "write " COMMANDS;
 }
 
 /* Sets the parts of the mixed workload; those of any other replace them. */
@@ -85,8 +102,12 @@ const struct option_spec bench_flags[] = {
     {"workload", "NAME", .fallback = "",
         "set (default), get, mixed, the YCSB mixes a to f; own (read, then write, under the right "
         "to the key), own-incr, watch (the same as a transaction); jobs (a program reads ten keys "
-        "and writes two), trips (a client does); for engines also scan and apply",
+        "and writes two), trips (a client does); hash, list, sets, zset (writes and reads of one "
+        "type), queue (ZADD and ZPOPMIN in turn on one key); for engines also scan and apply",
         .take = take_workload},
+    {"command", "NAME", .fallback = "",
+        "Only this command about collections, or the one that takes from the queue: " COMMANDS,
+        .take = take_command},
     {"locality", "PERCENT", OPTION_AMOUNT, FIELD(mix.locality), "100",
         "Each node has its share of the keys, and that many of its clients' requests are about it, "
         "the others about another node's (default: all use all keys; own and own-incr: 100)",
@@ -116,9 +137,13 @@ const struct option_spec bench_flags[] = {
         "N threads that do nothing but occupy the processors", .most = 1024},
     {.help = "Data"},
     {"keys", "N", OPTION_AMOUNT, FIELD(keys), "1M",
-        "Keys \"key:000000000000\" up to N (default 1,000,000)", .least = 1, .most = 100000000000},
-    {"value-size", "BYTES", OPTION_AMOUNT, FIELD(value_size), "100", "Size of values",
-        .most = VALUE_SIZE_MAX},
+        "Keys \"key:000000000000\" up to N (default 1,000,000; collections: 100,000)", .least = 1,
+        .most = 100000000000},
+    {"elements", "N", OPTION_AMOUNT, FIELD(elements), "",
+        "Of each collection (default 10; lrange and zrange: 100; queue: 10,000)", .least = 1,
+        .most = 100000000},
+    {"value-size", "BYTES", OPTION_AMOUNT, FIELD(value_size), "100",
+        "Size of values (default 100; in collections: 16)", .most = VALUE_SIZE_MAX},
     {"random-values", NULL, OPTION_SWITCH, FIELD(random_values), "",
         "Other bytes in every value; else one block that no compressor can shrink"},
     {"distribution", "NAME", OPTION_CHOICE, FIELD(mix.distribution), "",
@@ -166,6 +191,63 @@ const struct option_spec bench_flags[] = {
     {"no-progress", NULL, OPTION_SWITCH, FIELD(quiet), "", "No progress line"},
     {0},
 };
+
+static void use_command(struct bench_options *options, const struct collection_command *command)
+{
+    bool queue = options->workload == WORKLOAD_QUEUE;
+    options->commands[command->operation] = command;
+    options->mix.parts[queue ? OPERATION_QUEUE : command->operation] = 1;
+    options->loader = command->loader;
+}
+
+/* Which commands are sent to collections, if any are. */
+static void finish_commands(const struct command_line *line, struct bench_options *options)
+{
+    const struct collection_command *command = options->command;
+    const char *const *names = workloads[options->workload].commands;
+    bool queue = options->workload == WORKLOAD_QUEUE;
+    if (command == NULL) {
+        for (size_t i = 0; i < 2 && names[i] != NULL; i++)
+            use_command(options, collection_command_named(names[i]));
+        return;
+    }
+    if (names[0] == NULL && options->workload != WORKLOAD_SET)
+        subcommand_refuse(line, "workload %s takes no --command", options->workload_name);
+    if (queue && (command->operation != OPERATION_POP || command->loader != queue_adder.loader))
+        subcommand_refuse(line, "the --command of a queue is zpopmin or zremrangebyrank");
+    if (!queue) options->workload_name = command->name;
+    memset(options->mix.parts, 0, sizeof options->mix.parts);
+    use_command(options, command);
+}
+
+/* Collections have defaults of their own, and what takes elements away finds some. */
+static void finish_collections(const struct command_line *line, struct bench_options *options)
+{
+    const struct collection_command *command = options->command;
+    bool queue = options->workload == WORKLOAD_QUEUE;
+    if (command == NULL && workloads[options->workload].commands[0] == NULL) {
+        if (options->elements > 0) subcommand_refuse(line, "--elements is for collections");
+        return;
+    }
+    finish_commands(line, options);
+    if (options->engines != NULL || options->emit != NULL || options->wait > 0)
+        subcommand_refuse(line, "--engine, --emit and --wait are for strings, not for collections");
+    if (options->load && options->loader == NULL)
+        subcommand_refuse(line, "%s counts from nothing: leave --load out", options->workload_name);
+    if (!subcommand_given(line, "keys")) options->keys = queue ? 1 : 100000;
+    if (!subcommand_given(line, "value-size")) options->value_size = 16;
+    if (options->elements == 0) {
+        bool span = command != NULL && command->expected == EXPECT_SPAN;
+        options->elements = queue ? 10000 : span ? ELEMENTS_AT_ONCE : 10;
+    }
+    if (options->value_size > 64 << 10)
+        subcommand_refuse(line, "--value-size is at most 64 KiB for collections");
+    if (options->commands[OPERATION_POP] != NULL) options->load = true;
+    if (options->mix.parts[OPERATION_POP] == 0) return;
+    if (!subcommand_given(line, "distribution")) options->mix.distribution = DISTRIBUTION_SWEEP;
+    if (options->requests == 0 && !subcommand_given(line, "seconds"))
+        options->requests = options->keys * options->elements;
+}
 
 /* The workload is one that buckets of the mode can run. */
 static void finish_mode(const struct command_line *line, struct bench_options *options)
@@ -245,6 +327,7 @@ void options_finish(const struct command_line *line)
     if (!subcommand_given(line, "distribution"))
         mix->distribution = workloads[options->workload].distribution;
     if (options->load_only) options->load = true;
+    finish_collections(line, options);
     if (options->mode != NULL) finish_mode(line, options);
     finish_shares(line, options);
     if (options->engines == NULL) {
@@ -298,6 +381,11 @@ void options_describe(const struct bench_options *options, char *at, size_t size
         keys, distributions[options->mix.distribution], value,
         options->random_values ? " random" : "", (unsigned long long)options->mix.seed,
         options->busy > 0 ? ", busy cores" : "");
+    if (options->elements > 0) {
+        size_t used = strlen(at);
+        report_count(options->elements, keys, sizeof keys);
+        snprintf(at + used, size - used, ", %s elements each", keys);
+    }
     if (options->bucket != NULL) {
         size_t used = strlen(at);
         snprintf(at + used, size - used, ", bucket %s", options->bucket);

@@ -133,6 +133,26 @@ static void print_rounds(FILE *out, const struct run_result *result)
     fprintf(out, "\n");
 }
 
+/* The rate in each tenth of the run: a queue must not get slower. */
+static void print_course(FILE *out, const struct recorder *recorder)
+{
+    enum { PARTS = 10 };
+    if (recorder->interval_count <= PARTS) return;
+    uint32_t whole = recorder->interval_count - 1; /* the last may have been cut short */
+    fprintf(out, "  by tenths: ");
+    for (uint32_t i = 0; i < PARTS; i++) {
+        uint32_t first = whole * i / PARTS, end = whole * (i + 1) / PARTS;
+        uint64_t operations = 0;
+        char rate[32];
+        for (uint32_t j = first; j < end; j++)
+            operations += recorder->intervals[j].operations;
+        double seconds = (double)(end - first) * (double)recorder->interval_ns / 1e9;
+        report_count((uint64_t)((double)operations / seconds), rate, sizeof rate);
+        fprintf(out, "%s%s", i == 0 ? "" : ", ", rate);
+    }
+    fprintf(out, "\n");
+}
+
 /* What a cluster's own errors say about the request; empty for others. */
 static const char *meaning_of(const char *error)
 {
@@ -181,6 +201,7 @@ static void print_result(FILE *out, const struct bench_options *options,
     print_row(out, result->name, round->rate, all, ratio);
     print_operations(out, round);
     print_rounds(out, result);
+    if (options->workload == WORKLOAD_QUEUE) print_course(out, round->recorder);
     print_troubles(out, options, round);
     fprintf(out, "  processors: %s %.0f %%", options->engines == NULL ? "generator" : "bench",
         round->cpu_self);

@@ -16,6 +16,10 @@ static const char *const operation_names[OPERATION_COUNT] = {
     [OPERATION_INCR] = "incr",
     [OPERATION_JOB] = "job",
     [OPERATION_TRIPS] = "trips",
+    [OPERATION_ADD] = "add",
+    [OPERATION_READ] = "read",
+    [OPERATION_POP] = "pop",
+    [OPERATION_QUEUE] = "queue",
 };
 
 const char *operation_name(enum operation operation)

@@ -24,6 +24,10 @@ enum operation {
     OPERATION_INCR,
     OPERATION_JOB, /* JOB_KEYS keys of one hash tag are read and two of them written, by a program at the server */
     OPERATION_TRIPS, /* the same by a client that reads one after the other, in a transaction */
+    OPERATION_ADD, /* these three: a command about an element of a collection */
+    OPERATION_READ,
+    OPERATION_POP,
+    OPERATION_QUEUE, /* an element is added, and when that is answered the first one is taken */
     OPERATION_COUNT,
 };
 

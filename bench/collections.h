@@ -1,0 +1,56 @@
+#ifndef BENCH_COLLECTIONS_H
+#define BENCH_COLLECTIONS_H
+
+#include "bench/reply.h"
+#include "bench/workload.h"
+
+/* The commands with which the bench uses hashes, lists, sets and sorted sets: what is sent, and what must come back.
+ * Each type has keys of its own, so that one server can take all workloads in any order. */
+
+/* Elements that one command loads, or reads by position. */
+enum { ELEMENTS_AT_ONCE = 100 };
+
+enum expected {
+    EXPECT_NUMBER,
+    EXPECT_FOUND, /* a number; 0 is a miss */
+    EXPECT_ONE, /* a string or a score; null is a miss */
+    EXPECT_SOME, /* an empty array is a miss */
+    EXPECT_SPAN, /* fewer elements than were asked for are a miss */
+    EXPECT_ALL, /* so are fewer pairs than were loaded */
+};
+
+struct collection_command {
+    const char *name;
+    const char *prefix; /* of its keys: KEY_PREFIX_SIZE bytes */
+    /* The arguments behind the key, a letter each. m: a member that is loaded; n: a new one; v: a value; s: a score;
+     * t: the time; a, z: the ends of a span of positions. A digit is itself. */
+    const char *arguments;
+    enum operation operation;
+    enum expected expected;
+    const struct collection_command *loader; /* NULL: it needs no elements */
+};
+
+/* NULL: there is none of that name. */
+const struct collection_command *collection_command_named(const char *name);
+/* What adds to the workload `queue`. */
+extern const struct collection_command queue_adder;
+
+struct collection_shape {
+    uint64_t elements; /* that each key is loaded with */
+    uint32_t value_size;
+};
+
+/* Bytes of the longest request: of one that loads, or of another. */
+size_t collection_request_max(struct collection_shape shape, bool loading);
+/* These two write a request and return its end. */
+uint8_t *collection_request(uint8_t *at, const struct collection_command *command,
+    struct collection_shape shape, uint64_t key, uint64_t now_ms, struct prng *prng);
+/* Loading takes collection_batches() requests for each key; `batch` counts through those of all keys. */
+uint8_t *collection_load_request(uint8_t *at, const struct collection_command *loader,
+    struct collection_shape shape, uint64_t batch, struct prng *prng);
+uint64_t collection_batches(struct collection_shape shape);
+/* False: no server should answer so. */
+bool collection_reply_fits(const struct collection_command *command, struct collection_shape shape,
+    const struct reply *reply, bool *missed_out);
+
+#endif
