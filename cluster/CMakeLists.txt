@@ -26,7 +26,7 @@ layer(cluster_leaderless
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/staged.c call/watch.c call/cursor.c
-    call/collections.c call/part_store.c
+    call/collections.c call/part_store.c call/score.c
   USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
@@ -37,5 +37,5 @@ layer(cluster_op
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
-    command/score.c command/zset.c command/zset_range.c command/zset_combine.c
+    command/zset.c command/zset_range.c command/zset_combine.c
   USES cluster_op)

@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "cluster/command/score.h"
+#include "cluster/call/score.h"
 
 /* ---- distinct members ---- */
 

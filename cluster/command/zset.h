@@ -1,8 +1,8 @@
 #ifndef CLUSTER_COMMAND_ZSET_H
 #define CLUSTER_COMMAND_ZSET_H
 
+#include "cluster/call/score.h"
 #include "cluster/command/elements.h"
-#include "cluster/command/score.h"
 
 /* What the commands of sorted sets share with each other, and with those of places and SORT. */
 

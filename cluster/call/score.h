@@ -1,5 +1,5 @@
-#ifndef CLUSTER_COMMAND_SCORE_H
-#define CLUSTER_COMMAND_SCORE_H
+#ifndef CLUSTER_CALL_SCORE_H
+#define CLUSTER_CALL_SCORE_H
 
 #include "cluster/call/call.h"
 

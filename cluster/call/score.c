@@ -1,4 +1,4 @@
-#include "cluster/command/score.h"
+#include "cluster/call/score.h"
 
 #include <math.h>
 #include <stdlib.h>
