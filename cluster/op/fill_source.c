@@ -127,7 +127,7 @@ static enum err take_on_its_way(
     }
     set_key(entry, number_there(source, message.bucket), message.name, room);
     entry->value = (struct value){
-        .bytes = message.value, .expires_ms = message.expires_ms, .flags = TYPE_STRING};
+        .bytes = message.value, .expires_ms = message.expires_ms, .flags = message.type};
     return OK;
 }
 

@@ -285,7 +285,10 @@ void own_put_message(struct buffer *out, const struct own_message *message)
         forward_put_u64(out, (uint64_t)message->expires_ms);
         forward_put_text(out, message->value);
     }
-    if (message->generation != 0) forward_put_u32(out, message->generation);
+    /* there are collections only when all nodes look for the type */
+    bool typed = message->type != TYPE_STRING;
+    if (message->generation != 0 || typed) forward_put_u32(out, message->generation);
+    if (typed) forward_put_u8(out, message->type);
 }
 
 enum err own_get_message(struct bytes record, struct own_message *message_out)
@@ -301,6 +304,9 @@ enum err own_get_message(struct bytes record, struct own_message *message_out)
         message_out->value = forward_get_text(&reader);
     }
     if (!forward_at_end(&reader)) message_out->generation = forward_get_u32(&reader);
+    if (!forward_at_end(&reader)) message_out->type = forward_get_u8(&reader);
+    if (message_out->type != TYPE_STRING && !type_is_collection(message_out->type))
+        return ERR_CORRUPT;
     bool known = message_out->kind >= OWN_MESSAGE_CORE && message_out->kind <= OWN_MESSAGE_RETIRE;
     bool fits = message_out->tag.size <= KEY_SIZE_SHORT &&
         message_out->name.size <= KEY_SIZE_SHORT && message_out->value.size <= VALUE_SIZE_MAX &&

@@ -75,6 +75,7 @@ struct own_message {
     /* a value that goes ahead of the token */
     struct bytes name, value;
     int64_t expires_ms;
+    uint8_t type; /* a string, or a small collection */
 };
 
 /* Keys of OWN_LANE_BUCKET, which is hidden: what a range has sent to others and not heard of yet, and how far it has

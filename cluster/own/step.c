@@ -224,7 +224,8 @@ static void send_value(struct step *step, uint16_t to, struct bytes name)
             .tag = step->object.tag,
             .name = name,
             .value = value.bytes,
-            .expires_ms = value.expires_ms});
+            .expires_ms = value.expires_ms,
+            .type = value.flags});
     remove_key(step, bucket, name);
 }
 
@@ -327,10 +328,13 @@ enum err own_note_end(
 
 static void take_value(struct step *step, const struct own_message *message)
 {
-    struct bytes value = message->value;
+    struct value value = {
+        .bytes = message->value, .expires_ms = message->expires_ms, .flags = message->type};
     if (step_vertex(step) == NULL) return;
-    if (value.size > ASKED_FOR) step_fail(step, node_admit(step->node, value.size));
-    step_put(step, message->bucket, message->name, value, message->expires_ms);
+    if (value.bytes.size > ASKED_FOR) step_fail(step, node_admit(step->node, value.bytes.size));
+    if (step->err == OK &&
+        !node_put_value(step->node, step->range, message->bucket, message->name, &value))
+        step_fail(step, ERR_NOMEM);
     note_name(step, message->name);
 }
 

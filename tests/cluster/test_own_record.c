@@ -284,6 +284,7 @@ static void expect_same_message(const struct own_message *a, const struct own_me
     cr_assert(bytes_equal(a->name, b->name));
     cr_assert(bytes_equal(a->value, b->value));
     cr_assert_eq(a->expires_ms, b->expires_ms);
+    cr_assert_eq(a->type, b->type);
     cr_assert_eq(a->core.type, b->core.type);
     cr_assert_eq(a->core.role, b->core.role);
     cr_assert_eq(a->core.retires, b->core.retires);
@@ -344,6 +345,22 @@ static enum err send_and_read(struct own_message message)
     enum err err = read_copy(read_message, &record, record.size);
     buffer_deinit(&record);
     return err;
+}
+
+Test(own_record, a_value_travels_with_its_type_and_is_never_large)
+{
+    for (uint32_t generation = 0; generation < 2; generation++) {
+        struct own_message back;
+        struct own_message message = {
+            .kind = OWN_MESSAGE_VALUE, .generation = generation, .type = TYPE_ZSET};
+        struct buffer record = {0};
+        own_put_message(&record, &message);
+        cr_assert_eq(own_get_message(buffer_view(&record), &back), OK);
+        cr_assert(back.type == TYPE_ZSET && back.generation == generation);
+        buffer_deinit(&record);
+        message.type |= VALUE_LARGE;
+        cr_assert_eq(send_and_read(message), ERR_CORRUPT);
+    }
 }
 
 Test(own_record, a_message_has_limits)
