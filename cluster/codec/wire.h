@@ -17,11 +17,12 @@
  *   KEY      cluster/codec/versioned_v1.h
  *   COUNT    u16 bucket                                         -> u8 result, u64
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
- *            u8 type (TYPE_STRING, TYPE_SET) if not all are wanted n * text
+ *            u8 type (storage/effect.h) if not all are wanted      n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text
  *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made;        -> u8 result; u8 enum forward_clear: ask again
  *            u8 1 once the range has said FORWARD_CLEAR_BEGUN
- *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry
+ *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry;
+ *                                                                  n * u8 type, unless all are strings
  *   BUCKET   u8 make, name                                      -> u8 result, u16 bucket (0xffff: there is none),
  *                                                                  u64 as of which version of the table, u64 made
  *   BATCH    u8 resp, u8 flags, u32 most, u32 n, n * {u16 bucket, arguments}

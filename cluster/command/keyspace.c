@@ -17,7 +17,8 @@ struct keys_walk {
     struct call *call;
     struct bytes pattern;
     bool all;
-    bool strings; /* SCAN TYPE: the only type there is so far is wanted */
+    bool typed; /* only keys of this type are wanted: */
+    uint8_t type;
     uint64_t matched;
     size_t stop_at; /* size of all output at which the walk ends */
     uint64_t work, work_max; /* of matching; likewise */
@@ -39,7 +40,8 @@ static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
 {
     enum { LOOK_BYTES = 16 << 10, VALUE_BYTES = 256 };
     struct keys_walk *walk = ctx;
-    if (walk->strings && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
+    bool fits = !walk->typed || value_type(value->flags) == walk->type;
+    if (fits && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
         answer_bytes(&walk->call->answer, key);
         walk->matched++;
     }
@@ -85,7 +87,6 @@ static void walk_keys(struct call *call)
     struct keys_walk walk = {.call = call,
         .pattern = call->argv[1],
         .all = call->argv[1].size == 1 && call->argv[1].at[0] == '*',
-        .strings = true,
         .stop_at = SIZE_MAX,
         .work_max = UINT64_MAX};
     size_t before = answer_size(&call->answer), mark = answer_array_begin(&call->answer);
@@ -113,10 +114,23 @@ static void run_keys(struct call *call)
     (call->scatters ? keyspace_keys : walk_keys)(call);
 }
 
+/* False: an error is answered. Redis has streams, too: they are TYPE_COUNT, which no key has. */
+static bool type_argument(struct call *call, struct bytes name, uint8_t *type_out)
+{
+    enum { SHOWN_MAX = 128 };
+    uint8_t type = 0;
+    while (type < TYPE_COUNT && (type == TYPE_RECORD || !argument_is(name, type_name(type))))
+        type++;
+    *type_out = type;
+    if (type < TYPE_COUNT || argument_is(name, "stream")) return true;
+    answer_error(&call->answer, ANSWER_WRONG, "unknown type name '%.*s'",
+        name.size < SHOWN_MAX ? (int)name.size : SHOWN_MAX, (const char *)name.at);
+    return false;
+}
+
 static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
 {
-    *scan_out = (struct scan_arguments){
-        .count = 10, .pattern = bytes_of_text("*"), .strings = true, .sets = true};
+    *scan_out = (struct scan_arguments){.count = 10, .pattern = bytes_of_text("*")};
     if (!bytes_decimal(call->argv[1], UINT64_MAX, &scan_out->cursor)) {
         answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
         return false;
@@ -137,8 +151,8 @@ static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
         } else if (argument_is(option, "match")) {
             scan_out->pattern = argument;
         } else if (argument_is(option, "type")) {
-            scan_out->strings = argument_is(argument, "string");
-            scan_out->sets = argument_is(argument, "set");
+            if (!type_argument(call, argument, &scan_out->type)) return false;
+            scan_out->typed = true;
         } else {
             reply_syntax_error(call);
             return false;
@@ -161,7 +175,8 @@ static void run_scan(struct call *call)
     struct keys_walk walk = {.call = call,
         .pattern = scan.pattern,
         .all = scan.pattern.size == 1 && scan.pattern.at[0] == '*',
-        .strings = scan.strings,
+        .typed = scan.typed,
+        .type = scan.type,
         .work_max = GLOB_WORK_MAX};
     if (cursor != 0 && !cursor_find(call->host, call->bucket, cursor, &position)) {
         answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");

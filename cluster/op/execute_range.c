@@ -55,7 +55,7 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
 {
     struct walk *walk = ctx;
     walk->visited++;
-    bool fits = !walk->typed || value->flags == walk->type;
+    bool fits = !walk->typed || value_type(value->flags) == walk->type;
     bool all = walk->pattern.size == 1 && walk->pattern.at[0] == '*';
     if (fits && (all || glob_match(walk->pattern, key, false, &walk->work))) {
         forward_put_text(walk->reply, key);
@@ -173,24 +173,26 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
 }
 
 struct page {
-    struct buffer entries;
+    struct buffer entries, types;
     uint32_t count, bytes;
     bool cut;
+    bool typed; /* not all are strings */
 };
 
 static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
 {
     struct page *page = ctx;
     ASSERT(!page->cut);
-    if (page->count > 0 && page->entries.size + value->bytes.size > page->bytes) {
+    struct bytes shown = value->flags == TYPE_STRING ? value->bytes : bytes_of("", 0);
+    if (page->count > 0 && page->entries.size + shown.size > page->bytes) {
         page->cut = true;
         return false;
     }
-    struct forward_entry entry = {.key = key,
-        .value = value->bytes,
-        .version = value->version,
-        .expires_ms = value->expires_ms};
+    struct forward_entry entry = {
+        .key = key, .value = shown, .version = value->version, .expires_ms = value->expires_ms};
     forward_put_entry(&page->entries, &entry);
+    forward_put_u8(&page->types, value_type(value->flags));
+    page->typed = page->typed || value->flags != TYPE_STRING;
     page->count++;
     return true;
 }
@@ -252,7 +254,8 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
         ? page_without_leader(host, execution->range, bucket, prefix, after, limit, &more, &page)
         : node_page(host->node, execution->range, bucket, prefix, after, limit, &more, visit_entry,
               &page);
-    if (err == OK && page.entries.failed) err = ERR_NOMEM;
+    if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
+    if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;
     ASSERT(page.count <= limit);
     if (err == OK) {
         struct bytes entries = buffer_view(&page.entries);
@@ -263,6 +266,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
             err = ERR_NOMEM;
     }
     buffer_deinit(&page.entries);
+    buffer_deinit(&page.types);
     return err == OK ? true : fail_with(execution, err);
 }
 

@@ -437,10 +437,9 @@ void keyspace_scan(struct call *call, const struct scan_arguments *scan)
         position = (struct node_position){.range = command->ranges.first};
     command->wanted = scan->count;
     /* an older leader would refuse a request that names a type: there all keys pass for strings */
-    command->typed = scan->strings != scan->sets && leaderless_merges(call->node, call->bucket) &&
-        node_level(call->node) >= LEVEL_GROWTH;
-    command->type = scan->sets ? TYPE_SET : TYPE_STRING;
-    command->shows = scan->strings || command->typed;
+    command->typed = scan->typed && node_level(call->node) >= LEVEL_GROWTH;
+    command->type = scan->type;
+    command->shows = !scan->typed || command->typed || scan->type == TYPE_STRING;
     command->resume = position.key_size > 0;
     waiter_block(call, command,
         buffer_append(&command->after, position.key, position.key_size) == OK &&

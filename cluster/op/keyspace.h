@@ -10,7 +10,8 @@ struct scan_arguments {
     uint64_t cursor;
     int64_t count;
     struct bytes pattern;
-    bool strings, sets; /* keys of this type are wanted; only buckets of mode gossip have sets */
+    bool typed; /* only keys of this type are wanted: */
+    uint8_t type;
 };
 
 /* A choice among the keys of one range. */

@@ -11,7 +11,9 @@
 struct source {
     struct buffer entries;
     struct forward_reader reader;
+    struct forward_reader types; /* of the same; none: they are strings */
     struct forward_entry next;
+    uint8_t next_type;
     uint32_t left; /* entries behind `next` */
     bool has_next;
     bool more; /* the range has further ones */
@@ -63,6 +65,8 @@ static void advance(struct source *source)
     if (!source->has_next) return;
     source->left--;
     forward_get_entry(&source->reader, &source->next);
+    source->next_type =
+        forward_at_end(&source->types) ? TYPE_STRING : forward_get_u8(&source->types);
     if (source->reader.failed) source->has_next = false;
 }
 
@@ -75,6 +79,9 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forw
     if (buffer_append(&source->entries, reader->rest.at, reader->rest.size) != OK)
         reader->failed = true;
     source->reader.rest = buffer_view(&source->entries);
+    source->types = source->reader;
+    for (uint32_t i = 0; i < source->left && !source->types.failed; i++)
+        forward_get_entry(&source->types, &source->next);
     advance(source);
     if (source->reader.failed) reader->failed = true;
     return true;
@@ -130,7 +137,10 @@ struct reading {
 static bool visit_here(void *ctx, struct bytes key, const struct value *value)
 {
     struct reading *reading = ctx;
-    reading->cut = !reading->visit(reading->ctx, key, value);
+    struct value shown = *value;
+    shown.flags = value_type(value->flags);
+    if (shown.flags != TYPE_STRING) shown.bytes.size = 0;
+    reading->cut = !reading->visit(reading->ctx, key, &shown);
     return !reading->cut;
 }
 
@@ -158,8 +168,10 @@ static enum err merge(struct page *page, struct reading *reading, bool *more_out
     struct source *least;
     for (uint32_t left = page->request.limit; (least = least_of(page, more_out)) != NULL; left--) {
         const struct forward_entry *entry = &least->next;
-        struct value value = {
-            .bytes = entry->value, .version = entry->version, .expires_ms = entry->expires_ms};
+        struct value value = {.bytes = entry->value,
+            .version = entry->version,
+            .expires_ms = entry->expires_ms,
+            .flags = least->next_type};
         if (left == 0) return OK;
         if (entry->key.size > KEY_SIZE_MAX) return ERR_INVALID;
         if (!reading->visit(reading->ctx, entry->key, &value)) return OK;

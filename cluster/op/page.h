@@ -3,7 +3,8 @@
 
 #include "cluster/op/scatter.h"
 
-/* The next keys and values of a bucket, in the order of the keys, whatever ranges they are in. */
+/* The next keys and values of a bucket, in the order of the keys, whatever ranges they are in. Of a
+ * collection there is its type, and no bytes. */
 
 struct page;
 
