@@ -106,6 +106,25 @@ void answer_back(struct answer *answer, size_t size)
     *out = kept;
 }
 
+void answer_in_dialect(struct answer *answer, struct bytes written)
+{
+    struct answer_piece piece;
+    for (struct bytes rest = written; answer->format->take(&rest, &piece); written = rest) {
+        if (piece.type == ANSWER_MAP) {
+            answer_map(answer, (uint64_t)piece.number);
+        } else if (piece.type == ANSWER_SET) {
+            answer_set(answer, (uint64_t)piece.number);
+        } else if (piece.type == ANSWER_REAL) {
+            answer_real(answer, piece.text);
+        } else if (piece.type == ANSWER_NOTHING && piece.number == 0) {
+            answer_null(answer); /* the other kinds of nothing are of all dialects */
+        } else {
+            answer_again(answer, bytes_of(written.at, written.size - rest.size));
+        }
+    }
+    answer_again(answer, written);
+}
+
 bool answer_insert(struct answer *answer, size_t place, struct bytes front)
 {
     struct buffer *out = answer->out;

@@ -3,7 +3,7 @@
 
 #include "base/buffer.h"
 
-/* What an operation answers: a value (nothing, a status, an integer, bytes, an array of values) or an error.
+/* What an operation answers: a value (nothing, a status, a number, bytes; an array, set or map of values) or an error.
  *
  * It is written piece by piece, in the form of whoever asked; the operation does not know which. Nothing is kept in
  * between, so a long value is copied once, to where it leaves from. */
@@ -63,12 +63,15 @@ enum answer_type {
     ANSWER_STATUS,
     ANSWER_INTEGER,
     ANSWER_BYTES,
+    ANSWER_REAL,
     ANSWER_ARRAY,
+    ANSWER_SET,
+    ANSWER_MAP,
     ANSWER_ERROR
 };
 struct answer_piece {
     enum answer_type type;
-    int64_t number; /* the integer; of an array: so many values follow */
+    int64_t number; /* the integer; of an array or a set: so many values follow; of a map: pairs */
     struct bytes text; /* of the others; that of an error begins with its word */
 };
 
@@ -191,6 +194,10 @@ static inline void answer_again(struct answer *answer, struct bytes written)
 {
     if (buffer_append(answer->out, written.at, written.size) != OK) answer->out->failed = true;
 }
+
+/* Repeats a whole answer that may have been written in another dialect of the same format: what this one does not have
+ * becomes the nearest that it has. */
+void answer_in_dialect(struct answer *answer, struct bytes written);
 
 /* Puts what was written for a like answer at `place`, before all that follows. False: no memory, and everything from
  * `place` on is taken back. */

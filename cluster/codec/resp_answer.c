@@ -147,6 +147,15 @@ static bool take(struct bytes *rest, struct answer_piece *piece_out)
         sound = number_of(piece.text, &piece.number) && piece.number >= -1;
         if (piece.number == -1) piece.type = ANSWER_NOTHING;
         break;
+    case '~':
+    case '%':
+        piece.type = rest->at[0] == '~' ? ANSWER_SET : ANSWER_MAP;
+        sound = number_of(piece.text, &piece.number) && piece.number >= 0;
+        break;
+    case ',':
+        piece.type = ANSWER_REAL;
+        sound = piece.text.size > 0;
+        break;
     case '$':
         piece.type = ANSWER_BYTES;
         sound = number_of(piece.text, &piece.number) && take_bytes(rest, line, &piece);

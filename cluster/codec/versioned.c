@@ -109,10 +109,13 @@ void versioned_put_answer(struct answer *answer, const struct versioned_answer *
             answer, value->error, "%.*s", (int)value->text.size, (const char *)value->text.at);
         return;
     }
-    answer_array(answer, 3);
+    answer_array(answer, value->type != 0 ? 4 : 3);
     answer_integer(answer, value->result);
     answer_integer(answer, (int64_t)value->version);
-    if (value->result == VERSIONED_FOUND) {
+    if (value->type != 0) {
+        answer_integer(answer, value->type);
+        if (value->result != VERSIONED_FOUND) answer_null(answer);
+    } else if (value->result == VERSIONED_FOUND) {
         answer_bytes(answer, value->text);
     } else {
         answer_integer(answer, (int64_t)value->size);
@@ -139,8 +142,14 @@ struct versioned_answer versioned_get_answer(struct bytes written)
         answer.result = (enum versioned_result)pieces[1].number;
         answer.version = (uint64_t)pieces[2].number;
         bool found = answer.result == VERSIONED_FOUND;
-        answer.text = found ? pieces[3].text : bytes_of_text(texts[answer.result]);
-        answer.size = (uint64_t)pieces[3].number;
+        if (pieces[0].number == 4) {
+            answer.type = (uint8_t)pieces[3].number;
+            answer.text = written;
+        } else {
+            answer.size = (uint64_t)pieces[3].number;
+            answer.text = pieces[3].text;
+        }
+        if (!found) answer.text = bytes_of_text(texts[answer.result]);
     }
     return answer;
 }

@@ -7,7 +7,8 @@
  * (cluster/command/versioned.c) and reads their answers. Pure.
  *
  *   [FENCE epoch] [DURAMEN.ONCE client sequence] kv|get|put|delete key if-match if-none-match value ttl-ms new-bucket
- *   -> [result, version, value or its size] */
+ *   -> [result, version, value or its size]
+ *   -> [result, version, type, elements]   a get has found a collection; no elements if it is unchanged */
 
 enum versioned_method { VERSIONED_GET, VERSIONED_PUT, VERSIONED_DELETE };
 
@@ -63,10 +64,13 @@ struct versioned_answer {
     enum answer_error error;
     enum versioned_result result; /* if there is no error */
     uint64_t version; /* 0: none */
-    struct bytes text; /* the value that was found; else for people, if nothing was done */
-    uint64_t size; /* of the value that is unchanged */
+    uint8_t type; /* of the collection that was found, or is unchanged; 0: there is none */
+    /* The string that was found, or the elements as they were answered; else for people, if nothing was done. */
+    struct bytes text;
+    uint64_t size; /* of the string that is unchanged */
 };
 
+/* The elements of a collection that was found are for the caller to answer next, as one value. */
 void versioned_put_answer(struct answer *answer, const struct versioned_answer *value);
 /* Reads an answer in the dialect RESP_VERSIONED, and borrows it. What is none becomes ANSWER_UNKNOWN. */
 struct versioned_answer versioned_get_answer(struct bytes written);

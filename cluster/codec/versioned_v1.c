@@ -104,8 +104,11 @@ struct versioned_answer versioned_v1_get_answer(struct bytes written)
     for (const struct code *code = codes; code < codes + CODES && !reader.failed; code++) {
         if (code->number != number) continue;
         if (word.size > 0 && !bytes_equal(word, bytes_of_text(code->word))) continue;
-        return (struct versioned_answer){
-            code->error, code->result, version, code == codes ? value : text, size};
+        return (struct versioned_answer){.error = code->error,
+            .result = code->result,
+            .version = version,
+            .text = code == codes ? value : text,
+            .size = size};
     }
     return (struct versioned_answer){
         .error = ANSWER_DAMAGED, .text = bytes_of_text("the answer cannot be read")};

@@ -1,6 +1,8 @@
 #include "cluster/codec/versioned.h"
 
 #include "base/check.h"
+#include "cluster/call/collections.h"
+#include "cluster/call/score.h"
 #include "cluster/command/families.h"
 
 /* Get, put and delete of one key on conditions about its version: the commands of doors that speak of versions, as HTTP
@@ -41,6 +43,7 @@ static void reply(struct call *call, enum versioned_result result, const struct 
         answer.version = has_versions(call) ? value->version : 0;
         answer.text = value->bytes;
         answer.size = value->bytes.size;
+        if (result <= VERSIONED_UNCHANGED) answer.type = value_type(value->flags);
     }
     versioned_put_answer(&call->answer, &answer);
 }
@@ -69,14 +72,59 @@ static bool conditions_hold(
     return false;
 }
 
+/* As HGETALL, SMEMBERS, LRANGE or ZRANGE WITHSCORES, up to a little more than `most` bytes. */
+static void answer_elements(struct call *call, struct collection *collection, size_t most)
+{
+    struct answer *answer = &call->answer;
+    uint8_t type = collection_type(collection);
+    size_t mark = answer_size(answer);
+    struct element element;
+    (type == TYPE_HASH ? answer_map : answer_array)(answer, collection_count(collection));
+    collection_walk(collection, 0, 0);
+    while (answer_size(answer) - mark <= most && collection_next(collection, &element)) {
+        if (type == TYPE_ZSET) answer_array(answer, 2);
+        if (type != TYPE_LIST) answer_bytes(answer, element.member);
+        if (type == TYPE_LIST || type == TYPE_HASH) answer_bytes(answer, element.value);
+        if (type == TYPE_ZSET) answer_score(call, element.score);
+    }
+}
+
+static void reply_collection(
+    struct call *call, const struct value *value, struct collection *collection)
+{
+    size_t mark = answer_size(&call->answer), most = call->host->answer_max(call->host->ctx);
+    reply(call, VERSIONED_FOUND, value);
+    answer_elements(call, collection, most);
+    if (answer_size(&call->answer) - mark <= most) return;
+    answer_back(&call->answer, mark);
+    answer_error(&call->answer, ANSWER_TOO_LARGE,
+        "the %s is longer than the limit of %zu bytes for a reply: read it in pieces, by commands",
+        type_name(value->flags), most);
+}
+
 static void run_get(struct call *call)
 {
     struct versioned_request request;
     struct value value = {0};
     if (!request_of(call, &request)) return;
-    enum err found = call_get(call, request.key, &value);
-    if (found == ERR_CORRUPT || !conditions_hold(call, &request, &value)) return;
+    enum err found = call_get_any(call, request.key, &value);
+    if (found == ERR_CORRUPT) return;
+    struct collection *collection = NULL;
+    if (value.flags != TYPE_STRING && call->staged == NULL) {
+        collection = call_open_value(call, request.key, &value);
+        if (collection == NULL) return;
+        if (collection_count(collection) == 0) { /* its fields have expired */
+            found = ERR_NOT_FOUND;
+            value = (struct value){0};
+        }
+    }
+    if (!conditions_hold(call, &request, &value)) return;
+    if (found == OK && collection != NULL) {
+        reply_collection(call, &value, collection);
+        return;
+    }
     reply(call, found == OK ? VERSIONED_FOUND : VERSIONED_ABSENT, &value);
+    if (value.flags == TYPE_SET) (void)gossip_smembers(call);
 }
 
 /* Looks whether a write may go on, and (*exists_out) over a key. False: the command is answered. A damaged value has no

@@ -233,6 +233,9 @@ static bool execute_v1(struct context *context)
     context->arguments.argv = NULL;
     struct versioned_answer answer = versioned_get_answer(buffer_view(&written));
     if (node_level(context->host->node) < LEVEL_GROWTH) answer.size = 0;
+    if (answer.type != 0) /* this form has only strings */
+        answer = (struct versioned_answer){
+            .error = ANSWER_WRONG_TYPE, .text = bytes_of_text(WRONG_TYPE_TEXT)};
     if (done) versioned_v1_put_answer(reply, &answer);
     reply->failed = reply->failed || written.failed;
     buffer_deinit(&written);

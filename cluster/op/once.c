@@ -84,7 +84,7 @@ static void remember(
         answer_back(&call->answer, mark);
         versioned_put_answer(&call->answer, &answer);
         versioned_v1_put_answer(
-            &packed, &(struct versioned_answer){answer.error, answer.result, 0, {0}, 0});
+            &packed, &(struct versioned_answer){.error = answer.error, .result = answer.result});
         reply = buffer_view(&packed);
     }
     once_remember(&next, record, (uint64_t)sequence, reply);
@@ -107,7 +107,7 @@ static void repeat(struct call *call, struct bytes reply)
         struct versioned_answer answer = versioned_v1_get_answer(reply);
         versioned_put_answer(&call->answer, &answer);
     } else {
-        answer_again(&call->answer, reply);
+        answer_in_dialect(&call->answer, reply);
     }
 }
 

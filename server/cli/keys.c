@@ -8,7 +8,9 @@
 
 #include "base/dial.h"
 #include "base/text.h"
+#include "cluster/codec/resp_answer.h"
 #include "server/cli/operator.h"
+#include "server/http/json_answer.h"
 #include "storage/effect.h"
 
 /* The commands on keys: `duramen get` and `duramen set`.
@@ -69,11 +71,8 @@ static enum outcome resp_error(struct operator_input *input, struct call *call, 
     return fail(call, begins(line, "-UNKNOWN ") ? OUTCOME_UNKNOWN : outcome, "answered ", line + 1);
 }
 
-/* Sends one command, and reads a reply that is a status, an error or a string. */
-static enum outcome resp_exchange(
-    struct operator_input *input, struct call *call, FILE *stream, const char *const *words)
+static bool resp_send(FILE *stream, const char *const *words)
 {
-    char line[1024];
     size_t count = 0;
     while (words[count] != NULL)
         count++;
@@ -84,10 +83,71 @@ static enum outcome resp_exchange(
     bool sent =
         !request.failed && write(fileno(stream), request.at, request.size) == (ssize_t)request.size;
     buffer_deinit(&request);
-    if (!sent) return fail(call, OUTCOME_UNAVAILABLE, "did not take all of the request", "");
+    return sent;
+}
+
+/* The replies to HELLO, to the command that reads a collection, and to QUIT: the second becomes the answer, as JSON. */
+static enum outcome take_collection(
+    struct operator_input *input, struct call *call, struct bytes rest)
+{
+    struct buffer *answer = &call->http.answer;
+    struct answer_piece piece = {0};
+    bool greeted = json_answer(answer, &rest) == OK;
+    struct bytes first = rest;
+    buffer_reset(answer, 0);
+    if (greeted && resp_format(3)->take(&first, &piece) && piece.type == ANSWER_ERROR) {
+        char line[1024];
+        snprintf(line, sizeof line, "-%.*s", (int)piece.text.size, (const char *)piece.text.at);
+        return resp_error(input, call, line);
+    }
+    if (!greeted || json_answer(answer, &rest) != OK)
+        return fail(call, OUTCOME_UNKNOWN, "broke its answer off", "");
+    return piece.number == 0 ? OUTCOME_ABSENT : OUTCOME_DONE;
+}
+
+/* GET has found a key of another type: reads it into what HTTP would answer. This ends the connection. */
+static enum outcome resp_collection(struct operator_input *input, struct call *call, FILE *stream)
+{
+    enum { PIECE = 64 << 10 };
+    const char *key = call->words[1];
+    const char *const type[] = {"TYPE", key, NULL}, *const hello[] = {"HELLO", "3", NULL},
+                      *const quit[] = {"QUIT", NULL};
+    const char *const reads[][WORDS_MAX + 2] = {{"+hash\r", "HGETALL", key},
+        {"+set\r", "SMEMBERS", key}, {"+list\r", "LRANGE", key, "0", "-1"},
+        {"+zset\r", "ZRANGE", key, "0", "-1", "WITHSCORES"}};
+    char line[1024];
+    if (!resp_send(stream, type) || fgets(line, sizeof line, stream) == NULL)
+        return fail(call, OUTCOME_UNKNOWN, "did not answer: ", silence(stream));
+    if (line[0] == '-') return resp_error(input, call, line);
+    size_t i = 0;
+    while (!begins(line, reads[i][0])) {
+        if (++i == sizeof reads / sizeof *reads)
+            return fail(call, OUTCOME_REFUSED, "has changed the key meanwhile; ask again", "");
+    }
+    struct buffer replies = {0};
+    bool more =
+        resp_send(stream, hello) && resp_send(stream, reads[i] + 1) && resp_send(stream, quit);
+    for (void *room; more && (room = buffer_reserve(&replies, PIECE)) != NULL;) {
+        size_t size = fread(room, 1, PIECE, stream);
+        buffer_wrote(&replies, size);
+        more = size == PIECE;
+    }
+    enum outcome outcome = take_collection(input, call, buffer_view(&replies));
+    buffer_deinit(&replies);
+    return outcome;
+}
+
+/* Sends one command, and reads a reply that is a status, an error or a string. */
+static enum outcome resp_exchange(
+    struct operator_input *input, struct call *call, FILE *stream, const char *const *words)
+{
+    char line[1024];
+    if (!resp_send(stream, words))
+        return fail(call, OUTCOME_UNAVAILABLE, "did not take all of the request", "");
     if (fgets(line, sizeof line, stream) == NULL)
         return fail(call, OUTCOME_UNKNOWN, "did not answer: ", silence(stream));
     if (begins(line, "+OK\r")) return OUTCOME_DONE;
+    if (begins(line, "-WRONGTYPE ") && !call->writes) return resp_collection(input, call, stream);
     if (line[0] == '-') return resp_error(input, call, line);
     if (begins(line, "$-1\r")) return OUTCOME_ABSENT;
     uint64_t size;
@@ -237,7 +297,8 @@ static const struct option_spec set_options[] = {DOOR_OPTIONS,
 
 const struct subcommand cli_get = {"get", "print the value of a key", run_get,
     OPERATOR(get_options), "KEY", 1, 1, .missing = "which key? write: get KEY",
-    .doc = "Prints the value of a key, and a line end.\vExit code 5: there is no such key. A key "
+    .doc = "Prints the value of a key, and a line end; a hash, list, set or sorted set as "
+           "JSON.\vExit code 5: there is no such key. A key "
            "that begins with - stands behind --."};
 
 const struct subcommand cli_set = {"set", "store a value under a key", run_set,

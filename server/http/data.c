@@ -2,8 +2,10 @@
 
 #include "base/text.h"
 #include "cluster/codec/versioned.h"
+#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/once.h"
 #include "server/http/internal.h"
+#include "server/http/json_answer.h"
 
 /* Requests to keys, pages of keys, and the operator's changes: what may concern other nodes. */
 
@@ -187,7 +189,22 @@ static struct outcome outcome_of_key(struct request *request, const struct versi
     outcome.message = outcome.value ? "" : (const char *)answer->text.at; /* a constant */
     outcome.version = answer->version;
     outcome.size = answer->size;
+    outcome.value_type = answer->type;
     return outcome;
+}
+
+/* The elements as JSON, in request->value, or another outcome. */
+static void write_collection(struct request *request, struct bytes elements)
+{
+    struct buffer json = {0};
+    enum err err = json_answer(&json, &elements);
+    if (err != OK) request->outcome = outcome_err(err);
+    if (err == OK && request_has_room(request, json.size, json.size)) {
+        request->value = json;
+        request_count_bytes(request);
+    } else {
+        buffer_deinit(&json);
+    }
 }
 
 void request_run_key(struct request *request)
@@ -199,7 +216,10 @@ void request_run_key(struct request *request)
     request->outcome = outcome_of_key(request, &answer);
     commands->reply = (struct buffer){0};
     request_count_bytes(request);
-    if (request->outcome.value && request_has_room(request, answer.text.size, answer.text.size)) {
+    bool sends =
+        request->outcome.value && request_has_room(request, answer.text.size, answer.text.size);
+    if (sends && answer.type != TYPE_STRING) write_collection(request, answer.text);
+    if (sends && answer.type == TYPE_STRING) {
         /* the value is sent from where it is */
         reply.head = (size_t)(answer.text.at - reply.at);
         reply.size = reply.head + answer.text.size;
@@ -368,6 +388,7 @@ struct listing {
     struct buffer out;
     uint64_t count;
     int64_t now_ms;
+    bool merges; /* the sets of such a bucket have always had an empty value here */
     enum err err;
     uint8_t last[KEY_SIZE_MAX];
     size_t last_size;
@@ -388,9 +409,14 @@ static enum err append_entry(struct listing *listing, struct bytes key, const st
         TRY(http_base64_append(out, key, false));
         TRY(buffer_append(out, "\"", 1));
     }
-    TRY(buffer_append(out, ",\"value_base64\":\"", 17));
-    TRY(http_base64_append(out, value->bytes, false));
-    TRY(buffer_printf(out, "\",\"version\":%llu,\"ttl_ms\":", (unsigned long long)value->version));
+    if (value->flags != TYPE_STRING)
+        TRY(buffer_printf(out, ",\"type\":\"%s\"", type_name(value->flags)));
+    if (value->flags == TYPE_STRING || listing->merges) {
+        TRY(buffer_append(out, ",\"value_base64\":\"", 17));
+        TRY(http_base64_append(out, value->bytes, false));
+        TRY(buffer_append(out, "\"", 1));
+    }
+    TRY(buffer_printf(out, ",\"version\":%llu,\"ttl_ms\":", (unsigned long long)value->version));
     if (value->expires_ms == 0) return buffer_append(out, "null}", 5);
     int64_t left = value->expires_ms - listing->now_ms;
     return buffer_printf(out, "%lld}", (long long)(left > 0 ? left : 0));
@@ -424,7 +450,9 @@ static enum err end_page(struct listing *listing, bool more)
 static void write_listing(struct request *request)
 {
     bool more = false;
-    struct listing listing = {.now_ms = node_now_ms(request->http->server->node)};
+    struct node *node = request->http->server->node;
+    struct listing listing = {
+        .now_ms = node_now_ms(node), .merges = leaderless_merges(node, request->bucket)};
     enum err err = buffer_append(&listing.out, "{\"entries\":[", 12);
     if (err == OK) err = page_read(request->page, each_entry, &listing, &more);
     if (err == OK) err = listing.err;

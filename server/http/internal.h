@@ -48,7 +48,8 @@ struct outcome {
     const char *challenge; /* WWW-Authenticate */
     const char *encodings; /* Accept-Encoding: those that a body may have */
     uint64_t version; /* ETag, if not 0 */
-    uint64_t size; /* 304: of the value that is not sent */
+    uint64_t size; /* 304: of the string that is not sent */
+    uint8_t value_type; /* of the value, sent or not */
     unsigned retry_s;
     bool value; /* request.value is the body */
     bool page; /* likewise, and it is a document: JSON, unless there is a */

@@ -138,14 +138,15 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     return out;
 }
 
-/* The length of a 304 is that of the 200 in whose place it stands (RFC 9110, 8.6). */
+/* The length of a 304 is that of the 200 in whose place it stands, or left out (RFC 9110, 8.6). */
 static void end_head(struct request *request, unsigned status, const char *type, struct bytes body)
 {
     struct connection *connection = connection_of(request);
     struct buffer *out = &connection->out;
     put_field(out, "Content-Type: ", status == 304 ? NULL : type);
     put(out, "X-Content-Type-Options: nosniff\r\n");
-    if (request->read == NULL && status != 204)
+    bool unknown = status == 304 && request->outcome.value_type != TYPE_STRING;
+    if (request->read == NULL && status != 204 && !unknown)
         put_number(out, "Content-Length: ", body.size, "\r\n");
     if (request->read != NULL && request->head->minor > 0)
         put(out, "Transfer-Encoding: chunked\r\n");
@@ -192,6 +193,16 @@ static void answer_plain(struct request *request)
     end_head(request, outcome->status, body->size > 0 ? type : NULL, buffer_view(body));
 }
 
+static void answer_value(struct request *request, struct bytes value)
+{
+    uint8_t type = request->outcome.value_type;
+    char fields[32] = "Duramen-Type: string\r\n";
+    if (type != TYPE_STRING)
+        (void)snprintf(fields, sizeof fields, "Duramen-Type: %s\r\n", type_name(type));
+    request_answer_cached(
+        request, fields, type == TYPE_STRING ? "application/octet-stream" : JSON, value);
+}
+
 void request_answer(struct request *request)
 {
     const struct outcome *outcome = &request->outcome;
@@ -201,7 +212,7 @@ void request_answer(struct request *request)
         (void)request_has_room(request, request->value.capacity, 0); /* the outcome says so */
     if (outcome->status == 304) value.size = outcome->size;
     if (outcome->value || outcome->status == 304) {
-        request_answer_cached(request, "", "application/octet-stream", value);
+        answer_value(request, value);
     } else {
         answer_plain(request);
     }

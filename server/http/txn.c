@@ -7,6 +7,7 @@
 #include "cluster/codec/resp_answer.h"
 #include "cluster/op/transaction.h"
 #include "server/http/internal.h"
+#include "server/http/json_answer.h"
 
 /* POST /txn: commands of the command table, as JSON, alone or as a transaction with comparisons.
  *
@@ -272,53 +273,6 @@ static bool submit_next(struct txn *txn)
 
 /* ---- answers ---- */
 
-/* Text that is mostly control characters is not meant to be read, and would be six times as long. */
-static bool is_readable(struct bytes bytes)
-{
-    enum { SOME = 64 };
-    size_t controls = 0;
-    for (size_t i = 0; i < bytes.size; i++)
-        controls += bytes.at[i] < ' ' || bytes.at[i] == 0x7f;
-    return controls <= SOME + bytes.size / 4 && text_is_utf8(bytes);
-}
-
-static enum err write_bytes(struct buffer *out, struct bytes bytes)
-{
-    if (is_readable(bytes)) return json_quote(out, bytes);
-    TRY(buffer_append(out, "{\"base64\":\"", 11));
-    TRY(http_base64_append(out, bytes, false));
-    return buffer_append(out, "\"}", 2);
-}
-
-/* The next value of `rest` as JSON. Arrays are not deep: commands make them. */
-static enum err write_value(struct buffer *out, struct bytes *rest, int depth)
-{
-    enum { DEPTH_MAX = 8 };
-    struct answer_piece piece;
-    if (depth > DEPTH_MAX || !resp_format(RESP_EXACT)->take(rest, &piece)) return ERR_INVALID;
-    switch (piece.type) {
-    case ANSWER_NOTHING:
-        return buffer_append(out, "null", 4);
-    case ANSWER_INTEGER:
-        return buffer_printf(out, "%lld", (long long)piece.number);
-    case ANSWER_STATUS:
-    case ANSWER_BYTES:
-        return write_bytes(out, piece.text);
-    case ANSWER_ERROR:
-        TRY(buffer_append(out, "{\"error\":", 9));
-        TRY(json_quote(out, piece.text));
-        return buffer_append(out, "}", 1);
-    case ANSWER_ARRAY:
-        break;
-    }
-    TRY(buffer_append(out, "[", 1));
-    for (int64_t i = 0; i < piece.number; i++) {
-        if (i > 0) TRY(buffer_append(out, ",", 1));
-        TRY(write_value(out, rest, depth + 1));
-    }
-    return buffer_append(out, "]", 1);
-}
-
 /* There is an answer, or was one, and it cannot be told. */
 static struct outcome outcome_untold(const struct txn *txn, enum err err)
 {
@@ -335,7 +289,7 @@ static void finish(struct txn *txn)
     bool whole = txn->step == TXN_EXEC;
     enum err err = buffer_printf(out, "{\"succeeded\":%s,\"answers\":%s",
         txn->failed_comparison ? "false" : "true", whole ? "" : "[");
-    if (err == OK) err = write_value(out, &rest, 0);
+    if (err == OK) err = json_answer(out, &rest);
     if (err == OK) err = buffer_printf(out, "%s}\n", whole ? "" : "]");
     request->outcome =
         (struct outcome){.status = 200, .page = true, .whatever_it_takes = txn->writes};

@@ -30,6 +30,15 @@ static void write_again(struct answer *answer, const struct answer_piece *piece)
     case ANSWER_ARRAY:
         answer_array(answer, (uint64_t)piece->number);
         break;
+    case ANSWER_SET:
+        answer_set(answer, (uint64_t)piece->number);
+        break;
+    case ANSWER_MAP:
+        answer_map(answer, (uint64_t)piece->number);
+        break;
+    case ANSWER_REAL:
+        answer_real(answer, piece->text);
+        break;
     case ANSWER_STATUS:
     case ANSWER_ERROR:
         break; /* their texts are written without control characters */

@@ -58,7 +58,7 @@ FOLDERS = {
     "server/redis": SERVER + "server/ops",
     "server/http": SERVER + "server/ops web",
     "server": SERVER + "server/ops server/jobs server/redis server/http",
-    "server/cli": SERVER + "server/ops server bench/bench.h sim/sim.h",
+    "server/cli": SERVER + "server/ops server server/http/json_answer.h bench/bench.h sim/sim.h",
 }
 
 # A library that is not the system's is known to the files named here and to no others.

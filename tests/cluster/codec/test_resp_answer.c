@@ -44,6 +44,9 @@ Test(resp_answer, each_piece_is_known)
     cr_assert(gives("$0\r\n\r\n", ANSWER_BYTES, 0, 0));
     cr_assert(gives("$4\r\n\r\n\r\n\r\n", ANSWER_BYTES, 4, 4));
     cr_assert(gives("*2\r\n:1\r\n:2\r\n", ANSWER_ARRAY, 2, 0));
+    cr_assert(gives("~1\r\n", ANSWER_SET, 1, 1));
+    cr_assert(gives("%12\r\n", ANSWER_MAP, 12, 2));
+    cr_assert(gives(",-1.5\r\n", ANSWER_REAL, 0, 4));
     cr_assert(gives(":9223372036854775807\r\n", ANSWER_INTEGER, INT64_MAX, 0));
     cr_assert(gives(":-9223372036854775808\r\n", ANSWER_INTEGER, INT64_MIN, 0));
 }
@@ -63,10 +66,11 @@ Test(resp_answer, every_cut_is_noticed)
 
 Test(resp_answer, nonsense_is_refused)
 {
-    static const char *const answers[] = {"\r\n", "\r\r\n", "\n", "OK\r\n", "%1\r\n", "$\r\n\r\n",
-        "$-2\r\n", "$9223372036854775807\r\nabc\r\n", "$18446744073709551615\r\nabc\r\n",
-        "$3\r\nabcde", "$3\rXabc\r\n", "+OK\rX", ":\r\n", ":-\r\n", ":1x\r\n",
-        ":9223372036854775808\r\n", ":-9223372036854775809\r\n", "*-2\r\n", "*x\r\n"};
+    static const char *const answers[] = {"\r\n", "\r\r\n", "\n", "OK\r\n", "%-1\r\n", "~-1\r\n",
+        ",\r\n", "$\r\n\r\n", "$-2\r\n", "$9223372036854775807\r\nabc\r\n",
+        "$18446744073709551615\r\nabc\r\n", "$3\r\nabcde", "$3\rXabc\r\n", "+OK\rX", ":\r\n",
+        ":-\r\n", ":1x\r\n", ":9223372036854775808\r\n", ":-9223372036854775809\r\n", "*-2\r\n",
+        "*x\r\n"};
     struct answer_piece piece;
     size_t left;
     for (size_t i = 0; i < sizeof answers / sizeof *answers; i++)
