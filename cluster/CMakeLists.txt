@@ -32,7 +32,7 @@ layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
     op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
-    op/job_text.c op/job_run.c op/job_later.c op/job_queue.c op/job_ask.c
+    op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
   USES cluster_jobs cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c

@@ -172,8 +172,7 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
     return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
 }
 
-/* False: an error is answered. */
-static bool may_store_collections(struct call *call)
+bool call_allows_collections(struct call *call)
 {
     if (call->staged != NULL) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
@@ -190,7 +189,7 @@ static bool may_store_collections(struct call *call)
 
 bool call_put_value(struct call *call, struct bytes key, const struct value *value)
 {
-    if (value->flags != TYPE_STRING && !may_store_collections(call)) return false;
+    if (value->flags != TYPE_STRING && !call_allows_collections(call)) return false;
     if (call->staged != NULL && staged_put_argument(call, key, value->bytes, value->expires_ms))
         return true;
     uint8_t *at = put_begin(call, key, value);

@@ -52,7 +52,9 @@ uint16_t call_range_of(struct call *call, struct bytes key);
 bool call_reaches(struct call *call, struct bytes key);
 /* Stores a string; on lack of room answers an error and returns false. */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
-/* The same for a value of any type; a large one is the key's own. */
+/* Collections may be stored: all members know them. False: an error is answered. */
+bool call_allows_collections(struct call *call);
+/* As call_put(), for a value of any type; a large one is the key's own. */
 bool call_put_value(struct call *call, struct bytes key, const struct value *value);
 /* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);

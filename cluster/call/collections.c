@@ -103,6 +103,30 @@ struct collection *call_create(
     return opened->collection;
 }
 
+static struct opened **link_to(struct call *call, const struct collection *collection)
+{
+    struct opened **link = &call->collections->first;
+    while ((*link)->collection != collection)
+        link = &(*link)->next;
+    return link;
+}
+
+void call_discard(struct call *call, const struct collection *collection)
+{
+    struct opened **link = link_to(call, collection);
+    if (work_saw_expired(call->collections->work))
+        node_note_expired(call->node, (*link)->parts.range, node_now_ms(call->node));
+    *link = (*link)->next;
+    if (*link == NULL) call->collections->end = link;
+}
+
+void call_expire(struct call *call, const struct collection *collection, int64_t expires_ms)
+{
+    struct opened *opened = *link_to(call, collection);
+    opened->expires_ms = expires_ms;
+    opened->replaces = true;
+}
+
 /* ---- whole keys ---- */
 
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,

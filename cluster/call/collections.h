@@ -20,6 +20,10 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
 /* Opens an empty collection that takes the place of whatever the key has. */
 struct collection *call_create(
     struct call *call, struct bytes key, uint8_t type, int64_t expires_ms);
+/* What was done with an open collection is not to be stored. */
+void call_discard(struct call *call, const struct collection *collection);
+/* An open collection is to be stored, with this expiry of its key. */
+void call_expire(struct call *call, const struct collection *collection, int64_t expires_ms);
 /* The call's work, for memory and steps of the command's own. */
 struct work *call_work(struct call *call);
 /* Fields may expire in the call's bucket. */

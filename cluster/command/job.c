@@ -42,8 +42,11 @@ static void run_define(struct call *call)
     enum err err = job_plain(call->argv[JOB_NAME + 1], &text, &fault);
     if (err == OK) err = job_compile(buffer_view(&text), &program, &fault);
     if (err == OK) {
+        /* any node may come to run it */
+        bool known = !job_uses_collections(program) || call_allows_collections(call);
         job_program_free(program);
-        if (call_put_hidden(call, JOB_TEXT_BUCKET, name, buffer_view(&text), 0)) reply_ok(call);
+        if (known && call_put_hidden(call, JOB_TEXT_BUCKET, name, buffer_view(&text), 0))
+            reply_ok(call);
     } else {
         (void)job_refuse_fault(&call->answer, err, &fault);
     }

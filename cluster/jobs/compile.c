@@ -23,8 +23,9 @@ struct compiler {
 static const struct function {
     const char *name;
     enum job_code code;
-    bool of_key; /* takes a key, and else so many values: */
+    bool of_key; /* takes a key first, and so many values: */
     unsigned values;
+    enum job_use use; /* with JOB_USE and its like */
 } functions[] = {
     {.name = "get", .code = JOB_GET, .of_key = true},
     {.name = "exists", .code = JOB_EXISTS, .of_key = true},
@@ -36,6 +37,24 @@ static const struct function {
     {.name = "substring", .code = JOB_SUBSTRING, .values = 3},
     {.name = "compare", .code = JOB_COMPARE, .values = 2},
     {.name = "now", .code = JOB_NOW},
+    {"type", JOB_USE, true, 0, JOB_USE_TYPE},
+    {"count", JOB_USE, true, 0, JOB_USE_COUNT},
+    {"element", JOB_USE_ONE, true, 1, JOB_USE_ELEMENT},
+    {"expire", JOB_USE_ONE, true, 1, JOB_USE_EXPIRE},
+    {"hget", JOB_USE_ONE, true, 1, JOB_USE_HGET},
+    {"hset", JOB_USE_TWO, true, 2, JOB_USE_HSET},
+    {"hdel", JOB_USE_ONE, true, 1, JOB_USE_HDEL},
+    {"sismember", JOB_USE_ONE, true, 1, JOB_USE_SISMEMBER},
+    {"sadd", JOB_USE_ONE, true, 1, JOB_USE_SADD},
+    {"srem", JOB_USE_ONE, true, 1, JOB_USE_SREM},
+    {"zscore", JOB_USE_ONE, true, 1, JOB_USE_ZSCORE},
+    {"zrank", JOB_USE_ONE, true, 1, JOB_USE_ZRANK},
+    {"zadd", JOB_USE_TWO, true, 2, JOB_USE_ZADD},
+    {"zrem", JOB_USE_ONE, true, 1, JOB_USE_ZREM},
+    {"lpush", JOB_USE_ONE, true, 1, JOB_USE_LPUSH},
+    {"rpush", JOB_USE_ONE, true, 1, JOB_USE_RPUSH},
+    {"lpop", JOB_USE, true, 0, JOB_USE_LPOP},
+    {"rpop", JOB_USE, true, 0, JOB_USE_RPOP},
 };
 
 /* Who binds more strongly has the higher rank. */
@@ -189,7 +208,8 @@ static void key(struct compiler *compiler)
     expect(compiler, "]", "a ]");
 }
 
-static void call(struct compiler *compiler, struct bytes name)
+/* The next word is its bracket. True: it writes. */
+static bool call(struct compiler *compiler, struct bytes name)
 {
     const struct function *function = NULL;
     for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
@@ -198,16 +218,20 @@ static void call(struct compiler *compiler, struct bytes name)
     if (function == NULL) {
         compiler->token.bytes = name;
         complain(compiler, "there is no such function");
-        return;
+        return false;
     }
     advance(compiler);
     if (function->of_key) key(compiler);
     for (unsigned i = 0; i < function->values; i++) {
-        if (i > 0) expect(compiler, ",", "a comma and another value");
+        if (i > 0 || function->of_key) expect(compiler, ",", "a comma and another value");
         whole_expression(compiler);
     }
     expect(compiler, ")", "a )");
-    emit(compiler, function->code, 0);
+    emit(compiler, function->code, function->use);
+    bool writes = function->use >= JOB_USE_EXPIRE;
+    if (writes) compiler->program->writes = true;
+    if (function->code >= JOB_USE) compiler->program->uses_collections = true;
+    return writes;
 }
 
 static uint32_t find_variable(const struct compiler *compiler, struct bytes name)
@@ -250,7 +274,7 @@ static void named(struct compiler *compiler)
     } else if (bytes_equal(name.bytes, bytes_of_text("null"))) {
         push(compiler, (struct job_value){.type = JOB_NULL});
     } else if (is(compiler, "(")) {
-        call(compiler, name.bytes);
+        (void)call(compiler, name.bytes);
     } else {
         load(compiler, &name);
     }
@@ -406,14 +430,30 @@ static bool is_reserved(struct bytes name)
     return false;
 }
 
+/* A function that writes may stand by itself. Its name is no word of the language: the bracket tells. */
+static void call_alone(struct compiler *compiler, const struct token *name)
+{
+    if (call(compiler, name->bytes)) {
+        emit(compiler, JOB_DROP, 0);
+    } else {
+        compiler->token = *name;
+        complain(compiler, "this function changes nothing, and what it gives is not used");
+    }
+}
+
 static void assignment(struct compiler *compiler)
 {
-    struct bytes name = compiler->token.bytes;
-    if (compiler->token.kind != TOKEN_NAME || is_reserved(name)) {
+    struct token first = compiler->token;
+    struct bytes name = first.bytes;
+    if (first.kind != TOKEN_NAME || is_reserved(name)) {
         complain(compiler, "no statement begins like this");
         return;
     }
     advance(compiler);
+    if (is(compiler, "(")) {
+        call_alone(compiler, &first);
+        return;
+    }
     expect(compiler, "=", "a =");
     whole_expression(compiler);
     uint32_t variable = find_variable(compiler, name);
@@ -497,4 +537,9 @@ void job_program_free(struct job_program *program)
 bool job_writes(const struct job_program *program)
 {
     return program->writes;
+}
+
+bool job_uses_collections(const struct job_program *program)
+{
+    return program->uses_collections;
 }

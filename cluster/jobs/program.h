@@ -37,8 +37,10 @@ enum err job_plain(
 enum err job_compile(
     struct bytes text, struct job_program **program_out, struct job_fault *fault_out) MUST_CHECK;
 void job_program_free(struct job_program *program); /* NULL is allowed */
-/* It may write: has a statement that puts or deletes. */
+/* It may write: has a statement or function that changes a key. */
 bool job_writes(const struct job_program *program);
+/* It has a function of enum job_use, which older versions do not know. */
+bool job_uses_collections(const struct job_program *program);
 
 /* A value of the language: `integer` and `bytes` each count only in a value of their type. */
 enum job_type { JOB_NULL, JOB_INTEGER, JOB_BYTES };
@@ -48,15 +50,50 @@ struct job_value {
     struct bytes bytes;
 };
 
+/* The functions that came with collections, in the store's hands. docs/JOBS.md says what each takes and gives. */
+enum job_use {
+    JOB_USE_TYPE,
+    JOB_USE_COUNT,
+    JOB_USE_ELEMENT,
+    JOB_USE_HGET,
+    JOB_USE_SISMEMBER,
+    JOB_USE_ZSCORE,
+    JOB_USE_ZRANK,
+    JOB_USE_EXPIRE, /* the first that writes */
+    JOB_USE_HSET,
+    JOB_USE_HDEL,
+    JOB_USE_SADD,
+    JOB_USE_SREM,
+    JOB_USE_ZADD,
+    JOB_USE_ZREM,
+    JOB_USE_LPUSH,
+    JOB_USE_RPUSH,
+    JOB_USE_LPOP,
+    JOB_USE_RPOP,
+};
+struct job_request {
+    enum job_use use;
+    uint32_t key;
+    struct bytes texts[2]; /* what stands behind the key, but for: */
+    int64_t number; /* an element's position; when a key expires */
+};
+struct job_reply {
+    struct job_value value; /* borrows as that of get() */
+    uint64_t walked; /* elements: each is a step */
+};
+
 /* How a program reaches its keys, which it knows by their number, from 0. Each returns OK, ERR_NOT_FOUND (get), or
  * another error, which ends the run: JOB_STOPPED. */
 struct job_store {
     void *ctx;
     int64_t now_ms; /* since 1970 */
-    /* Own writes are seen. The value borrows until the next call of any of these. expires_ms: 0: never. */
+    /* Own writes are seen. The value borrows until the next call of any of these. expires_ms: 0: never.
+     * ERR_MISMATCH: the key has a collection, and only its expiry is told. */
     enum err (*get)(void *ctx, uint32_t key, struct bytes *value_out, int64_t *expires_ms_out);
     enum err (*put)(void *ctx, uint32_t key, struct bytes value, int64_t expires_ms);
     enum err (*remove)(void *ctx, uint32_t key);
+    /* *reply_out is zeroed before. ERR_INVALID: the score is no number, and the run breaks. */
+    enum err (*use)(void *ctx, const struct job_request *request, struct job_reply *reply_out);
 };
 
 struct job_input {

@@ -17,6 +17,7 @@ enum job_code {
     JOB_PUSH, /* -> the constant `operand` */
     JOB_LOAD, /* -> the variable `operand` */
     JOB_STORE, /* value -> */
+    JOB_DROP, /* value -> */
     JOB_KEY, /* number of a key -> its name */
     JOB_ARG, /* number of an argument -> it */
     JOB_KEY_COUNT, /* -> number */
@@ -53,6 +54,9 @@ enum job_code {
     JOB_SET, /* number of a key, value -> */
     JOB_SET_TTL, /* number of a key, value, milliseconds -> */
     JOB_DELETE, /* number of a key -> */
+    JOB_USE, /* number of a key -> what the function `operand`, an enum job_use, gives */
+    JOB_USE_ONE, /* number of a key, value -> the same */
+    JOB_USE_TWO, /* number of a key, value, value -> the same */
     JOB_FAIL, /* text -> ; the end */
     JOB_GIVE, /* value -> ; into the result */
     JOB_RETURN, /* the end */
@@ -66,7 +70,7 @@ struct job_op {
 struct job_program {
     ARRAY(struct job_op) ops; /* the last one is JOB_RETURN */
     ARRAY(struct job_value) constants;
-    bool writes;
+    bool writes, uses_collections;
     uint8_t texts[]; /* the bytes of constants */
 };
 

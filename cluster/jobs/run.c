@@ -353,6 +353,7 @@ static void look(struct run *run, enum job_code code)
     if (!key_at(run, 0, &key)) return;
     run->steps += STORE_STEPS;
     enum err err = run->store->get(run->store->ctx, key, &value, &expires_ms);
+    if (err == ERR_MISMATCH && code != JOB_GET) err = OK;
     if (err != OK && err != ERR_NOT_FOUND) {
         stop(run, err);
     } else if (code == JOB_EXISTS) {
@@ -408,6 +409,43 @@ static void change(struct run *run, enum job_code code)
     }
 }
 
+/* Reads what stands behind the key: the `count` values on top of the stack. False: the run is over. */
+static bool request_at(
+    struct run *run, size_t count, char rooms[2][JOB_INTEGER_ROOM], struct job_request *request)
+{
+    if (!key_at(run, count, &request->key)) return false;
+    if (request->use == JOB_USE_EXPIRE) return expiry(run, &request->number);
+    if (request->use == JOB_USE_ELEMENT) return number_at(run, 0, &request->number);
+    for (size_t i = 0; i < count; i++) {
+        if (!text_at(run, count - 1 - i, rooms[i], &request->texts[i])) return false;
+        count_bytes(run, request->texts[i].size);
+    }
+    return true;
+}
+
+static void use(struct run *run, const struct job_op *op)
+{
+    size_t count = op->code == JOB_USE_TWO ? 2 : op->code == JOB_USE_ONE ? 1 : 0;
+    char rooms[2][JOB_INTEGER_ROOM];
+    struct job_request request = {.use = (enum job_use)op->operand};
+    struct job_reply reply = {0};
+    if (!request_at(run, count, rooms, &request)) return;
+    enum err err = run->store->use(run->store->ctx, &request, &reply);
+    run->steps += STORE_STEPS + reply.walked;
+    if (err == ERR_INVALID) {
+        struct bytes score = request.texts[0];
+        BREAK(run, "this text is not a score: \"%.*s\"",
+            (int)(score.size < SHOWN_MAX ? score.size : SHOWN_MAX), (const char *)score.at);
+    } else if (err != OK) {
+        stop(run, err);
+    } else if (reply.value.type == JOB_BYTES) {
+        replace(run, count + 1, reply.value.bytes, bytes_of(NULL, 0));
+    } else {
+        pop(run, count + 1);
+        push_value(run, reply.value);
+    }
+}
+
 /* ---- the end ---- */
 
 static void fail(struct run *run)
@@ -455,6 +493,9 @@ static void execute(struct run *run, const struct job_op *op)
         return;
     case JOB_STORE:
         store_variable(run, op->operand);
+        return;
+    case JOB_DROP:
+        pop(run, 1);
         return;
     case JOB_KEY:
     case JOB_ARG:
@@ -527,6 +568,11 @@ static void execute(struct run *run, const struct job_op *op)
     case JOB_SET_TTL:
     case JOB_DELETE:
         change(run, op->code);
+        return;
+    case JOB_USE:
+    case JOB_USE_ONE:
+    case JOB_USE_TWO:
+        use(run, op);
         return;
     case JOB_FAIL:
         fail(run);

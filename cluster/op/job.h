@@ -1,7 +1,8 @@
 #ifndef CLUSTER_OP_JOB_H
 #define CLUSTER_OP_JOB_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/collections.h"
+#include "cluster/call/score.h"
 #include "cluster/codec/wire.h"
 #include "cluster/jobs/program.h"
 
@@ -68,6 +69,14 @@ bool job_prefers_copy(const struct call *call);
 bool job_refuse_fault(struct answer *answer, enum err err, const struct job_fault *fault);
 /* Answers what a job has returned: a value, several as a list, none as OK. */
 void job_answer(struct answer *answer, struct bytes result);
+
+/* ---- the functions of collections (cluster/op/job_use.c) ---- */
+
+/* The type that a function is for; TYPE_STRING: several. */
+uint8_t job_use_type(enum job_use use);
+/* As job_store.use, but for type() and expire(). What it gives may be in `room`. The caller looks at work_error(). */
+enum err job_use_collection(struct collection *collection, const struct job_request *request,
+    char room[SCORE_TEXT_MAX], struct job_reply *reply_out) MUST_CHECK;
 
 /* ---- later (cluster/op/job_later.c) ---- */
 

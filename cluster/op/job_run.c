@@ -7,15 +7,16 @@
 /* A program over the keys of a command.
  *
  * What it writes is kept beside the transaction until it has returned: so a program that fails leaves nothing behind,
- * not even within MULTI, whose other commands stay. */
+ * not even within MULTI, whose other commands stay. Strings are kept here, and collections by the call. */
 
 /* What has become of a key. */
-enum slot_state { SLOT_AS_IT_WAS, SLOT_PUT, SLOT_REMOVED };
+enum slot_state { SLOT_AS_IT_WAS, SLOT_PUT, SLOT_REMOVED, SLOT_OPEN };
 struct slot {
     enum slot_state state;
     uint32_t first; /* the first key of the same name, whose slot holds for all */
     uint8_t *at;
     size_t size;
+    struct collection *collection; /* SLOT_OPEN; it has elements */
     int64_t expires_ms;
 };
 
@@ -23,6 +24,7 @@ struct run {
     struct call *call;
     const struct job_input *input;
     size_t bytes; /* of all values that are put */
+    char score[SCORE_TEXT_MAX];
     struct slot slots[JOB_KEYS_MAX];
 };
 
@@ -101,24 +103,40 @@ static void slot_clear(struct run *run, struct slot *slot, enum slot_state state
     free(slot->at);
     slot->at = NULL;
     slot->size = 0;
+    if (slot->state == SLOT_OPEN) call_discard(run->call, slot->collection);
     slot->state = state;
+}
+
+/* What the key has now; a collection is open then, and has no bytes. ERR_NOT_FOUND; others are answered, or will be. */
+static enum err look(struct run *run, uint32_t key, struct value *value_out)
+{
+    struct slot *slot = slot_of(run, key);
+    if (slot->state == SLOT_REMOVED) return ERR_NOT_FOUND;
+    if (slot->state == SLOT_AS_IT_WAS) {
+        TRY(call_get_any(run->call, run->input->keys[key], value_out));
+        if (value_out->flags == TYPE_STRING) return OK;
+        slot->collection = call_open_value(run->call, run->input->keys[key], value_out);
+        if (slot->collection == NULL) return ERR_CORRUPT;
+        if (collection_count(slot->collection) == 0) { /* its fields have expired */
+            call_discard(run->call, slot->collection);
+            return ERR_NOT_FOUND;
+        }
+        slot->state = SLOT_OPEN;
+        slot->expires_ms = value_out->expires_ms;
+    }
+    *value_out = (struct value){.bytes = bytes_of(slot->at, slot->size),
+        .expires_ms = slot->expires_ms,
+        .flags = slot->state == SLOT_OPEN ? collection_type(slot->collection) : TYPE_STRING};
+    return OK;
 }
 
 static enum err get(void *ctx, uint32_t key, struct bytes *value_out, int64_t *expires_ms_out)
 {
-    struct run *run = ctx;
-    const struct slot *slot = slot_of(run, key);
     struct value value;
-    if (slot->state == SLOT_REMOVED) return ERR_NOT_FOUND;
-    if (slot->state == SLOT_PUT) {
-        *value_out = bytes_of(slot->at, slot->size);
-        *expires_ms_out = slot->expires_ms;
-        return OK;
-    }
-    TRY(call_get(run->call, run->input->keys[key], &value));
+    TRY(look(ctx, key, &value));
     *value_out = value.bytes;
     *expires_ms_out = value.expires_ms;
-    return OK;
+    return value.flags == TYPE_STRING ? OK : ERR_MISMATCH;
 }
 
 static enum err put(void *ctx, uint32_t key, struct bytes value, int64_t expires_ms)
@@ -153,7 +171,61 @@ static enum err drop(void *ctx, uint32_t key)
     return OK;
 }
 
-/* Gives the transaction what the program has written. False: no room, which is answered. */
+static enum err expire(struct run *run, uint32_t key, const struct value *value, int64_t expires_ms)
+{
+    struct slot *slot = slot_of(run, key);
+    if (value->flags == TYPE_STRING) return put(run, key, value->bytes, expires_ms);
+    call_expire(run->call, slot->collection, expires_ms);
+    slot->expires_ms = expires_ms;
+    return OK;
+}
+
+/* A key that is absent is an empty collection of any type; one that has become empty is absent. */
+static enum err use_collection(
+    struct run *run, const struct job_request *request, bool absent, struct job_reply *reply_out)
+{
+    struct slot *slot = slot_of(run, request->key);
+    uint8_t type = job_use_type(request->use);
+    if (absent) {
+        slot->collection = call_create(
+            run->call, run->input->keys[request->key], type == TYPE_STRING ? TYPE_SET : type, 0);
+        if (slot->collection == NULL) return ERR_CORRUPT;
+    } else if (slot->state != SLOT_OPEN ||
+        (type != TYPE_STRING && type != collection_type(slot->collection))) {
+        return ERR_MISMATCH;
+    }
+    TRY(job_use_collection(slot->collection, request, run->score, reply_out));
+    bool empty = collection_count(slot->collection) == 0;
+    if (work_error(call_work(run->call)) != OK) return ERR_CORRUPT;
+    if (absent && empty) {
+        call_discard(run->call, slot->collection);
+    } else if (empty) {
+        slot_clear(run, slot, SLOT_REMOVED);
+    } else if (absent) {
+        slot->state = SLOT_OPEN;
+        slot->expires_ms = 0;
+    }
+    return OK;
+}
+
+static enum err use(void *ctx, const struct job_request *request, struct job_reply *reply_out)
+{
+    struct run *run = ctx;
+    struct value value;
+    enum err found = look(run, request->key, &value);
+    if (found != OK && found != ERR_NOT_FOUND) return found;
+    if (request->use == JOB_USE_EXPIRE) {
+        reply_out->value = (struct job_value){.type = JOB_INTEGER, .integer = found == OK};
+        return found == OK ? expire(run, request->key, &value, request->number) : OK;
+    }
+    if (request->use != JOB_USE_TYPE) return use_collection(run, request, found != OK, reply_out);
+    if (found == OK)
+        reply_out->value =
+            (struct job_value){.type = JOB_BYTES, .bytes = bytes_of_text(type_name(value.flags))};
+    return OK;
+}
+
+/* Gives the transaction the strings and deletions of the program. False: no room, which is answered. */
 static bool keep_writes(struct run *run)
 {
     bool done = true;
@@ -165,7 +237,7 @@ static bool keep_writes(struct run *run)
         if (slot->state == SLOT_PUT) {
             done = call_put(run->call, key, bytes_of(slot->at, slot->size), slot->expires_ms);
         } else if (slot->state == SLOT_REMOVED) {
-            enum err found = call_get(run->call, key, &value);
+            enum err found = call_get_any(run->call, key, &value);
             done = found == ERR_NOT_FOUND || (found == OK && call_delete(run->call, key));
         }
     }
@@ -199,21 +271,26 @@ bool job_refuse_fault(struct answer *answer, enum err err, const struct job_faul
 static bool run_program(struct run *run, const struct job_program *program, struct buffer *result)
 {
     struct call *call = run->call;
-    struct job_store store = {
-        .ctx = run, .now_ms = node_now_ms(call->node), .get = get, .put = put, .remove = drop};
+    struct job_store store = {.ctx = run,
+        .now_ms = node_now_ms(call->node),
+        .get = get,
+        .put = put,
+        .remove = drop,
+        .use = use};
     struct job_fault fault = {0};
     enum err err = OK;
     switch (job_run(program, run->input, &store, result, &fault, &err)) {
     case JOB_RETURNED:
-        return keep_writes(run);
+        return true;
     case JOB_REFUSED:
         answer_error(&call->answer, ANSWER_JOB_FAILED, "%s", fault.text);
         break;
     case JOB_BROKE:
         return job_refuse_fault(&call->answer, ERR_INVALID, &fault);
     case JOB_STOPPED:
-        if (call->answer.error == ANSWER_SOUND) /* it was not about a key */
-            reply_no_memory(call);
+        if (err == ERR_MISMATCH) reply_wrong_type(call);
+        /* it was not about a key; or the work has ended, and closing says why in the place of this */
+        if (call->answer.error == ANSWER_SOUND) reply_no_memory(call);
         break;
     }
     return false;
@@ -268,7 +345,13 @@ bool job_perform(struct call *call, const struct job_work *work, struct buffer *
     count(call, work);
     struct run run = {.call = call, .input = &work->input};
     find_same_keys(&run);
+    size_t before = answer_size(&call->answer);
     bool done = run_program(&run, program, result);
+    size_t effects = node_txn_effects(call->node);
+    call_close_collections(call, before);
+    done = done && call->answer.error == ANSWER_SOUND && keep_writes(&run);
+    /* half a job must not stay in a transaction that goes on */
+    if (!done && node_txn_effects(call->node) != effects) call->abort = true;
     for (uint32_t i = 0; i < work->input.key_count; i++)
         free(run.slots[i].at);
     job_program_free(program);

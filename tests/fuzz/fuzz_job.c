@@ -51,6 +51,19 @@ static enum err put(void *ctx, uint32_t key, struct bytes value, int64_t expires
     return OK;
 }
 
+/* Gives back what it was given, which is on the program's stack. */
+static enum err use(void *ctx, const struct job_request *request, struct job_reply *reply_out)
+{
+    struct world *world = ctx;
+    ASSERT(request->key < KEYS);
+    world->calls += request->use >= JOB_USE_EXPIRE;
+    ASSERT(world->calls < CALLS_MAX);
+    if (request->use == JOB_USE_ZADD && request->texts[0].size == 0) return ERR_INVALID;
+    if (request->texts[0].size > 0)
+        reply_out->value = (struct job_value){.type = JOB_BYTES, .bytes = request->texts[0]};
+    return OK;
+}
+
 static enum job_end run(const struct job_program *program, struct buffer *result)
 {
     static const struct bytes keys[KEYS] = {
@@ -59,7 +72,7 @@ static enum job_end run(const struct job_program *program, struct buffer *result
     const struct job_input input = {.keys = keys, .key_count = KEYS, .args = args, .arg_count = 2};
     struct world world = {0};
     const struct job_store store = {
-        .ctx = &world, .now_ms = 1000, .get = get, .put = put, .remove = drop};
+        .ctx = &world, .now_ms = 1000, .get = get, .put = put, .remove = drop, .use = use};
     struct job_fault fault = {0};
     enum err err = OK;
     enum job_end end = job_run(program, &input, &store, result, &fault, &err);

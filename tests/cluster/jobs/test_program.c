@@ -264,6 +264,21 @@ Test(job_language, keys_are_read_written_and_expire)
         outcome(&world, "return exists(KEY[1]) + exists(KEY[2]) + exists(KEY[3])"), "0");
 }
 
+Test(job_language, the_names_of_functions_are_free_for_variables)
+{
+    struct world world = {0};
+    struct job_program *program;
+    struct job_fault fault;
+    const char *text = "type = 1; count = 2; hset = type + count\nreturn hset";
+    cr_assert_str_eq(outcome(&world, text), "3");
+    cr_assert_eq(job_compile(bytes_of_text(text), &program, &fault), OK);
+    cr_assert(!job_uses_collections(program) && !job_writes(program));
+    job_program_free(program);
+    cr_assert_eq(job_compile(bytes_of_text("type = type(KEY[1])"), &program, &fault), OK);
+    cr_assert(job_uses_collections(program) && !job_writes(program));
+    job_program_free(program);
+}
+
 Test(job_language, what_is_wrong_with_a_text_is_said_with_its_line)
 {
     static const struct expected cases[] = {
@@ -279,6 +294,9 @@ Test(job_language, what_is_wrong_with_a_text_is_said_with_its_line)
         {"set 'name', 2", "wrong 1: a key, such as KEY[1], is missing before name"},
         {"return get(ARG[1])", "wrong 1: a key, such as KEY[1], is missing before ARG"},
         {"return find('a')", "wrong 1: a comma and another value is missing before )"},
+        {"count(KEY[1])",
+            "wrong 1: this function changes nothing, and what it gives is not used: count"},
+        {"hset(KEY[1], 1)", "wrong 1: a comma and another value is missing before )"},
         {"return size('a')", "wrong 1: there is no such function: size"},
         {"return 1 & 2",
             "wrong 1: this character means nothing outside of texts (and, or, not are words): &"},
