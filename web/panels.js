@@ -147,6 +147,7 @@ export function ownFacts(status) {
       ['Up for', age(status.uptime_seconds)],
       ['Members’ table', status.meta.leader === null ? 'no leader' : ['kept by ', nodeLink(status.meta.leader)]],
       ['Keys', count(status.keys)],
+      ['Collections', `${count(status.collections.parts)} parts, ${count(status.collections.chores)} chores`],
       ['Connections', `${status.connections.resp} RESP, ${status.connections.http} HTTP`],
       ['Loop, log', `${status.io}, ${status.log_io}`],
       ['Damaged values', count(health.damaged)]]),

@@ -518,6 +518,25 @@ void collection_copy(struct collection *from, struct collection *to)
     }
 }
 
+uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
+{
+    enum {
+        ITEM_BYTES = 8,
+        READ_MAX = 1 << 20
+    }; /* an item's sizes, and its share of a part's key */
+    uint64_t seen = 0, bytes = 0;
+    struct element element;
+    if (!collection->parts.large) return 0;
+    collection_walk(collection, 0, 0);
+    while (seen < samples && bytes < READ_MAX && collection_next(collection, &element)) {
+        uint64_t member = ITEM_BYTES + element.member.size;
+        bool in_both_trees = collection->type == TYPE_ZSET || element.expires_ms != 0;
+        bytes += element.value.size + (in_both_trees ? 2 * (member + sizeof(double)) : member);
+        seen++;
+    }
+    return seen == 0 ? 0 : (bytes + seen - 1) / seen * collection_count(collection);
+}
+
 /* ---- fields that expire ---- */
 
 /* The field that expires first; NULL: none does. */

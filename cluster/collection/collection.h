@@ -84,6 +84,9 @@ struct collection *collection_open(
 uint8_t collection_type(const struct collection *collection);
 /* Without expired fields. */
 uint64_t collection_count(struct collection *collection);
+/* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
+ * megabytes. */
+uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
 /* It is one value. Then the fields of a hash, and the members of a set, are in the order of their arrival, unless all
  * members are integers, which are sorted; otherwise they are in the order of their bytes. */
 bool collection_is_small(const struct collection *collection);

@@ -233,7 +233,9 @@ static void info_cluster(struct buffer *out, struct server *server, const struct
 static void info_keyspace(struct buffer *out, struct server *server, const struct sample *sample)
 {
     report_count_keys(server);
-    uint64_t expires = sample->engine.expires;
+    /* the time of a chore is no expiry of a key */
+    uint64_t chores = server->report.chores;
+    uint64_t expires = sample->engine.expires > chores ? sample->engine.expires - chores : 0;
     for (uint32_t i = 0; i < server->report.buckets && i < NODE_BUCKETS_NUMBERED; i++) {
         uint64_t keys = server->report.keys[i];
         if (keys == 0) continue;

@@ -7,7 +7,7 @@
 
 /* /metrics: Prometheus text. */
 
-enum { FAMILIES_MAX = 16 };
+enum { FAMILIES_MAX = 32 };
 
 /* Commands of one group ("string", "generic", ...) together. */
 struct family {
@@ -234,6 +234,11 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "store_readers", "LMDB reader slots in use.", engine->kv.readers);
     gauge(out, "keys", "Keys of all buckets, expired ones not yet removed included.",
         report_all_keys(server));
+    gauge(out, "collection_parts", "Pages and long strings of large collections; they are no keys.",
+        server->report.parts);
+    gauge(out, "collection_chores",
+        "Deleted collections whose parts are still to go, and hashes with fields that expire.",
+        server->report.chores);
     counter(out, "expired_keys_total", "Keys removed because they had expired.",
         node_expired_count(server->node));
     counter(out, "scrubbed_values_total", "Values checked in the background.", engine->scrubbed);

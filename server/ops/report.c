@@ -120,8 +120,14 @@ void report_count_keys(struct server *server)
     cache->counted_ns = now;
     cache->buckets = node_bucket_count(server->node);
     if (cache->buckets > NODE_BUCKETS_MAX) cache->buckets = NODE_BUCKETS_MAX;
-    for (uint32_t i = 0; i < cache->buckets; i++)
+    cache->parts = cache->chores = 0;
+    for (uint32_t i = 0; i < cache->buckets; i++) {
         cache->keys[i] = op_count_keys(&server->op, (uint16_t)i);
+        cache->parts +=
+            node_count(server->node, NODE_COMMITTED, 0, (uint16_t)(NODE_PART_BUCKETS + i));
+        cache->chores +=
+            node_count(server->node, NODE_COMMITTED, 0, (uint16_t)(NODE_CHORE_BUCKETS + i));
+    }
     cache->replicas = node_copies(server->node);
 }
 

@@ -27,7 +27,7 @@ struct sample {
 void sample_take(struct server *server, struct sample *sample);
 
 uint64_t report_now_ns(const struct server *server);
-/* Counts the keys of each bucket, into server->report, unless that was done within the last second. */
+/* Counts keys by bucket, parts and chores into server->report, unless that was done within the last second. */
 void report_count_keys(struct server *server);
 /* Of all buckets. */
 uint64_t report_all_keys(struct server *server);

@@ -104,6 +104,7 @@ struct report_cache {
     uint32_t buckets;
     uint32_t replicas; /* of the range that has fewest */
     uint64_t keys[NODE_BUCKETS_MAX];
+    uint64_t parts, chores; /* of all buckets' collections */
     uint64_t memory_peak; /* the most that a report has seen */
     uint64_t rated_ns; /* when these were taken: */
     struct server_counters rated;

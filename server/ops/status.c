@@ -204,7 +204,9 @@ static void status_storage(struct buffer *out, struct server *server, const stru
 
 static void status_buckets(struct buffer *out, struct server *server)
 {
-    buffer_printf(out, ",\"keys\":%llu,\"buckets\":[", U(report_all_keys(server)));
+    buffer_printf(out, ",\"keys\":%llu", U(report_all_keys(server)));
+    buffer_printf(out, ",\"collections\":{\"parts\":%llu,\"chores\":%llu},\"buckets\":[",
+        U(server->report.parts), U(server->report.chores));
     for (uint32_t i = 0; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
         bool shown = server->report.keys[i] > 0 || bucket_is_listed(server->node, (uint16_t)i);

@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include "cluster/call/collections.h"
 #include "server/redis/command.h"
 
 #include <errno.h>
@@ -305,7 +306,7 @@ static void run_memory_usage(struct call *call)
 {
     enum { OVERHEAD = 48 }; /* of an entry beside its bytes */
     struct value value;
-    int64_t samples;
+    int64_t samples = 64;
     for (uint32_t i = 3; i < call->argc; i++) {
         if (!argument_is(call->argv[i], "samples") || i + 1 >= call->argc) {
             reply_syntax_error(call);
@@ -317,14 +318,19 @@ static void run_memory_usage(struct call *call)
             return;
         }
     }
-    enum err found = call_get(call, call->argv[2], &value);
+    enum err found = call_get_any(call, call->argv[2], &value);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);
         return;
     }
-    answer_integer(&call->answer,
-        (int64_t)(OVERHEAD + round_up(call->argv[2].size, 8) + round_up(value.bytes.size, 8)));
+    uint64_t size = OVERHEAD + round_up(call->argv[2].size, 8) + round_up(value.bytes.size, 8);
+    if ((value.flags & VALUE_LARGE) != 0) {
+        struct collection *collection = call_open_value(call, call->argv[2], &value);
+        if (collection == NULL) return;
+        size += collection_parts_size(collection, samples == 0 ? UINT64_MAX : (uint64_t)samples);
+    }
+    answer_integer(&call->answer, (int64_t)size);
 }
 
 static void run_memory_help(struct call *call)

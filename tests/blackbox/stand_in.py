@@ -37,6 +37,7 @@ def made_up(nodes=3, ranges=64, names="n%d", copies=3, loads=True):
             "connections": {"resp": 50, "http": 1}, "wal": {"last": 900, "durable": 900, "checkpoint": 100, "bytes": SIZE, "full": False},
             "memory": {"rss": SIZE, "memtable": SIZE // 8, "sealed": 0, "limit": SIZE // 2, "clients": 0},
             "checkpoint": {"running": False, "completed": 7, "lag": 800, "last_seconds": 0.7}, "keys": 1000000,
+            "collections": {"parts": 120000, "chores": 2},
             "buckets": [dict({"name": name, "mode": mode, "keys": 250000, "replicas": min(copies, nodes), "reads_per_second": 12345,
                               "writes_per_second": 678, "errors_per_second": 0}, **more)
                         for name, mode, more in (("0", "leader", {}), ("jobs", "directory", {}), ("configuration", "quorum", {}),
