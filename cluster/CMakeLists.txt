@@ -8,6 +8,7 @@ layer(cluster_directory SOURCES directory/vertex.c directory/home.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
 layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c USES base m)
+layer(cluster_rdb SOURCES rdb/crc64.c rdb/reader.c rdb/packed.c rdb/read.c rdb/write.c USES cluster_collection)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
@@ -18,7 +19,7 @@ layer(cluster_node
   SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/together.c node/request.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
-layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c USES base)
+layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c USES base m)
 layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c own/check.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
@@ -36,6 +37,7 @@ layer(cluster_op
   USES cluster_jobs cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
+    command/bitmap.c command/hyperloglog.c command/lcs.c command/dump.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/zset.c command/zset_range.c command/zset_combine.c
-  USES cluster_op)
+  USES cluster_rdb cluster_op)

@@ -31,6 +31,8 @@ static const struct {
     [ANSWER_OWNED] = {.word = "OWNED"},
     [ANSWER_FENCED] = {.word = "FENCED"},
     [ANSWER_WRONG_TYPE] = {.word = "WRONGTYPE"},
+    [ANSWER_BAD_OBJECT] = {.word = "INVALIDOBJ"},
+    [ANSWER_KEY_EXISTS] = {.word = "BUSYKEY"},
     [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
     [ANSWER_NOT_KNOWN] = {.word = "NOAUTH"},
     [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},

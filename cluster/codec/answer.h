@@ -26,6 +26,8 @@ enum answer_error {
     ANSWER_OWNED, /* somebody else has the right to the keys; nothing was changed */
     ANSWER_FENCED, /* the right to the keys is not, or no longer, with this epoch; nothing was changed */
     ANSWER_WRONG_TYPE, /* the key is of another nature */
+    ANSWER_BAD_OBJECT, /* its string only begins as one of that nature */
+    ANSWER_KEY_EXISTS, /* and is not to be replaced */
     ANSWER_JOB_FAILED, /* a job has ended itself with these words; nothing was changed */
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */

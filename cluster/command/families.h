@@ -5,12 +5,16 @@
 
 /* The families of commands, a file each: docs/ADDING-A-COMMAND.md. */
 
+extern const struct command commands_bitmap[];
 extern const struct command commands_bucket[];
+extern const struct command commands_dump[];
 extern const struct command commands_expire[];
 extern const struct command commands_hash[];
+extern const struct command commands_hyperloglog[];
 extern const struct command commands_job[];
 extern const struct command commands_key[];
 extern const struct command commands_keyspace[];
+extern const struct command commands_lcs[];
 extern const struct command commands_list[];
 extern const struct command commands_own[];
 extern const struct command commands_set[];

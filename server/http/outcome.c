@@ -79,6 +79,8 @@ struct outcome outcome_of_answer(
         [ANSWER_OWNED] = {409, "owned"},
         [ANSWER_FENCED] = {409, "fenced"},
         [ANSWER_WRONG_TYPE] = {409, "wrong_type"},
+        [ANSWER_BAD_OBJECT] = {409, "wrong_type"},
+        [ANSWER_KEY_EXISTS] = {409, "key_exists"},
         [ANSWER_JOB_FAILED] = {409, "job_failed"},
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
         [ANSWER_NOT_IN_MODE] = {400, "not_in_mode"},

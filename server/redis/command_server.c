@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "cluster/codec/glob.h"
+#include "cluster/codec/hll.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG, MEMORY and what little else Redis's tools ask for. */
 
@@ -43,7 +44,7 @@ struct parameter {
     int64_t least, most;
 };
 
-enum { PARAMETERS = 16, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 17, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -72,6 +73,7 @@ static void parameters_take(const struct server *server, struct parameter out[PA
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"databases", .number = 16},
         {"dir", .text = config->data == NULL ? "" : config->data},
+        {"hll-sparse-max-bytes", .number = HLL_SPARSE_MAX},
         {"maxclients", .number = config->connections_max},
         {"maxmemory", .number = 0},
         {"maxmemory-policy", .text = "noeviction"},

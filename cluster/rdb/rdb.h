@@ -1,0 +1,43 @@
+#ifndef CLUSTER_RDB_RDB_H
+#define CLUSTER_RDB_RDB_H
+
+#include "base/buffer.h"
+#include "cluster/collection/collection.h"
+
+/* One value as DUMP and RESTORE of Redis and Valkey have it, a *payload*:
+ *   u8 form | the value, as in their RDB files | u16 version | u64 CRC-64 of all before it
+ * Pure. A payload may be any bytes: no length in it is believed before the bytes are there.
+ *
+ * Memory and steps come from a piece of work. If that ends, so do these functions, with one of their errors or none:
+ * ask work_error() first. */
+
+struct rdb_form;
+
+struct rdb_payload {
+    uint8_t type; /* TYPE_STRING, or that of a collection */
+    const struct rdb_form *form;
+    struct bytes body;
+};
+
+/* ERR_INVALID: version or checksum are wrong. ERR_UNSUPPORTED: it has a type that Redis has, and we have not.
+ * ERR_CORRUPT: it has none. */
+enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHECK;
+/* Both: ERR_CORRUPT, also for a member that is there twice, a score that is no number and a collection without
+ * elements; ERR_TOO_LARGE: a compressed string has more than VALUE_SIZE_MAX bytes.
+ *
+ * The string lasts as long as payload and work. The collection is an empty one of the payload's type. */
+enum err rdb_read_string(
+    struct work *work, const struct rdb_payload *payload, struct bytes *string_out) MUST_CHECK;
+enum err rdb_read_collection(
+    struct work *work, const struct rdb_payload *payload, struct collection *collection) MUST_CHECK;
+
+/* Both write a payload to an empty buffer, which remembers if there was no memory. Every Redis since 5.0 and every
+ * Valkey reads it, but for a hash with fields that expire: the two have no such form in common, and it is Valkey 9's.
+ * False: it would have more than `size_max` bytes. */
+void rdb_write_string(struct buffer *out, struct bytes string);
+bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max);
+
+/* Jones' polynomial, reflected, beginning with 0: "123456789" gives 0xe9c6d914c4b8d9ca. */
+uint64_t rdb_crc64(struct bytes bytes);
+
+#endif
