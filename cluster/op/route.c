@@ -530,6 +530,14 @@ static bool overtakes(const struct call *call)
         (asks || (flags & COMMAND_FOLLOWS) != 0 || job_is_executable(call));
 }
 
+/* The number of its keys makes no sense: it will say so, in a bucket of any mode. */
+static bool miscounts_keys(const struct call *call)
+{
+    uint32_t first, last, step;
+    return command_has(call->command, COMMAND_COUNTED) && !command_has(call->command, COMMAND_JOB) &&
+        !command_keys(call->command, call->argc, call->argv, &first, &last, &step);
+}
+
 /* A command that may be run for the client. */
 static bool dispatch(struct call *call)
 {
@@ -550,7 +558,7 @@ static bool dispatch(struct call *call)
     if (lacks_bucket(call)) return refuse_bucket(call);
     if (uses(call, is_closed)) return uses(call, is_overdue) && refuse_closed(call);
     if (job_is_executable(call)) return run_executable(call);
-    if (job_is_keyless(call)) return run_here(call);
+    if (job_is_keyless(call) || miscounts_keys(call)) return run_here(call);
     if (is_owned(call)) return run_in_directory(call);
     bool done;
     if (run_leaderless(call, &done)) return done;

@@ -203,6 +203,7 @@ def check_directory(cluster):
     check(json.loads(cluster[0].http("GET", "/directory/moving/list")[2])["history"]["moves"], "it has not travelled")
     same(job(clients[1], "return count(KEY[1]), sadd(KEY[2], 'x'), zrank(KEY[3], 5)", "{t}h", "{t}s", "{t}z"), [6, 1, 6])
     refused(clients[2].cmd("RPUSH", "list", *range(1024)), "a collection in a directory bucket has up to 1024 elements")
+    refused(clients[2].cmd("LMPOP", 0, "list", "LEFT"), "ERR numkeys should be greater than 0")
     same(clients[0].must("LLEN", "list"), 6)
 
 
@@ -213,6 +214,7 @@ def check_without_leaders(cluster):
             for command in (("HSET", "k", 1, 1), ("HGET", "k", 1), ("LPUSH", "k", 1), ("LPOP", "k"), ("ZADD", "k", 1, 1),
                             ("SPOP", "k"), ("SUNIONSTORE", "k", "l"), ("ZUNION", 2, "k", "l")):
                 refused(client.cmd(*command), "NOTINMODE")
+            refused(client.cmd("LMPOP", 0, "k", "LEFT"), "ERR numkeys should be greater than 0")
     cluster[1].enter("gossip").must("SADD", "k", "x")
     status, fields, body = cluster[1].http("GET", "/buckets/gossip/kv/k?consistency=all")
     same((status, fields["duramen-type"], json.loads(body)), (200, "set", ["x"]))
