@@ -41,6 +41,18 @@ for workload in jobs trips; do
     grep -q '"operations":500,' "$folder/jobs.json"
 done
 
+# collections, small and large: whatever is read or taken is there
+for load in "--workload hash" "--workload list" "--workload sets" "--workload zset" "--workload queue" \
+    "--command hgetall" "--command lpop" "--command zpopmin --rounds 2" "--command lrange --resp3" \
+    "--command zrange --keys 1 --elements 1050" "--workload queue --command zremrangebyrank"; do
+    # shellcheck disable=SC2086 # several flags
+    "$DURAMEN" bench --node "$node" --no-progress --keys 20 --elements 10 --load --requests 200 $load \
+        --json "$folder/collections.json" >"$folder/table"
+    grep -q '"operations":200,.*"misses":0,' "$folder/collections.json"
+done
+"$DURAMEN" bench --node "$node" --no-progress --command hget --elements 1M --requests 200 >"$folder/table"
+grep -q 'reads found no key' "$folder/table"
+
 # buckets of other modes; one that has another mode already is not taken for it
 for run in leader:f quorum:e gossip:f; do
     mode=${run%:*}
