@@ -273,11 +273,17 @@ static char *answer_kept(struct caller *caller, const struct operation *operatio
     return caller->once[0][range_of(caller, operation)].answers[operation->sequence % 2];
 }
 
+/* It is repeated in the dialect of the connection that asks again; of these answers only null has two forms. */
+static struct bytes in_one_dialect(struct bytes answer)
+{
+    return bytes_equal(answer, bytes_of_text("_\r\n")) ? bytes_of_text("$-1\r\n") : answer;
+}
+
 static void take_once(struct caller *caller, struct bytes *answer)
 {
     struct operation *operation = &caller->operations[0];
     struct operation_result result;
-    struct bytes whole = *answer;
+    struct bytes whole = in_one_dialect(*answer);
     enum history_outcome outcome = read_one(caller, operation, answer, &result);
     caller_note_once(caller, outcome, &result);
     if (outcome != HISTORY_OK) return;
@@ -298,7 +304,7 @@ static void take_echo(struct caller *caller, struct bytes *answer)
     }
     *answer = bytes_of(NULL, 0);
     caller->workload->cluster->result->seen[SIM_SEEN_ECHOES]++;
-    if (!bytes_equal(whole, bytes_of_text(answer_kept(caller, operation))))
+    if (!bytes_equal(in_one_dialect(whole), bytes_of_text(answer_kept(caller, operation))))
         sim_cluster_violation(caller->workload->cluster,
             "m%u answers number %llu of %s for the second time, and otherwise than the first",
             caller->machine, (unsigned long long)operation->sequence, operation->client);
