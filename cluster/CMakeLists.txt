@@ -39,5 +39,6 @@ layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
     command/bitmap.c command/hyperloglog.c command/lcs.c command/dump.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
+    command/expiry.c command/field_expiry.c command/collection_scan.c
     command/zset.c command/zset_range.c command/zset_combine.c
   USES cluster_rdb cluster_op)

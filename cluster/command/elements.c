@@ -67,6 +67,18 @@ void reply_walk(struct call *call, struct collection *collection, uint64_t most,
         most--;
 }
 
+bool reply_field(
+    struct call *call, struct collection *hash, struct bytes name, struct element *field_out)
+{
+    bool found = collection_find(hash, name, field_out);
+    if (found) {
+        answer_bytes(&call->answer, field_out->value);
+    } else {
+        answer_null(&call->answer);
+    }
+    return found;
+}
+
 /* ---- at random ---- */
 
 bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out)

@@ -19,6 +19,9 @@ void reply_elements(struct call *call, uint64_t count, uint32_t shown);
 bool reply_element(struct call *call, size_t mark, const struct element *element, uint32_t shown);
 /* Answers up to `most` elements of the walk that was begun. It stops when the answer is too long. */
 void reply_walk(struct call *call, struct collection *collection, uint64_t most, uint32_t shown);
+/* Answers the value of a hash's field, or null. True: it is there. */
+bool reply_field(
+    struct call *call, struct collection *hash, struct bytes name, struct element *field_out);
 /* The count of a command that picks at random. */
 bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out);
 /* Answers an array of `count` different elements, or of all; if it is negative, of as many that may repeat. */

@@ -1,62 +1,18 @@
 #include <stdio.h>
 
+#include "cluster/command/expiry.h"
 #include "cluster/command/families.h"
 
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
  * is evaluated; setting it stores the value again, since what the log holds are whole values. */
 
-enum expire_options { EXPIRE_NX = 1, EXPIRE_XX = 2, EXPIRE_GT = 4, EXPIRE_LT = 8 };
-
-static bool parse_expire_options(struct call *call, uint32_t *options_out)
-{
-    uint32_t options = 0;
-    for (uint32_t i = 3; i < call->argc; i++) {
-        struct bytes option = call->argv[i];
-        if (argument_is(option, "nx")) {
-            options |= EXPIRE_NX;
-        } else if (argument_is(option, "xx")) {
-            options |= EXPIRE_XX;
-        } else if (argument_is(option, "gt")) {
-            options |= EXPIRE_GT;
-        } else if (argument_is(option, "lt")) {
-            options |= EXPIRE_LT;
-        } else {
-            answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s",
-                (int)(option.size < 128 ? option.size : 128), (const char *)option.at);
-            return false;
-        }
-    }
-    if ((options & EXPIRE_NX) != 0 && (options & (EXPIRE_XX | EXPIRE_GT | EXPIRE_LT)) != 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "NX and XX, GT or LT options at the same time are not compatible");
-        return false;
-    }
-    if ((options & EXPIRE_GT) != 0 && (options & EXPIRE_LT) != 0) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "GT and LT options at the same time are not compatible");
-        return false;
-    }
-    *options_out = options;
-    return true;
-}
-
-/* Whether the options let `when` replace the key's expiry. No expiry counts as later than any. */
-static bool expire_allowed(uint32_t options, int64_t current, int64_t when)
-{
-    if ((options & EXPIRE_NX) != 0 && current != 0) return false;
-    if ((options & EXPIRE_XX) != 0 && current == 0) return false;
-    if ((options & EXPIRE_GT) != 0 && (current == 0 || when <= current)) return false;
-    if ((options & EXPIRE_LT) != 0 && current != 0 && when >= current) return false;
-    return true;
-}
-
 static void expire(struct call *call, uint32_t unit)
 {
     struct value value;
-    uint32_t options;
+    uint32_t options = 0;
     int64_t when;
     int64_t base = (unit & EXPIRY_ABSOLUTE) != 0 ? 0 : node_now_ms(call->node);
-    if (!parse_expire_options(call, &options)) return;
+    if (!parse_expire_options(call, 3, call->argc, &options)) return;
     if (!integer_argument(call, call->argv[2], &when)) return;
     /* a time in the past is legal, and deletes; one that does not fit is not */
     bool fits = true;

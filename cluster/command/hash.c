@@ -13,30 +13,22 @@ static struct collection *open_hash(struct call *call)
 
 /* ---- reading ---- */
 
-static void reply_field(struct call *call, struct collection *hash, struct bytes name)
-{
-    struct element field;
-    if (collection_find(hash, name, &field)) {
-        answer_bytes(&call->answer, field.value);
-    } else {
-        answer_null(&call->answer);
-    }
-}
-
 static void run_hget(struct call *call)
 {
+    struct element field;
     struct collection *hash = open_hash(call);
-    if (hash != NULL) reply_field(call, hash, call->argv[2]);
+    if (hash != NULL) (void)reply_field(call, hash, call->argv[2], &field);
 }
 
 static void run_hmget(struct call *call)
 {
+    struct element field;
     size_t mark = answer_size(&call->answer);
     struct collection *hash = open_hash(call);
     if (hash == NULL) return;
     answer_array(&call->answer, call->argc - 2);
     for (uint32_t i = 2; i < call->argc && !call_too_long(call, mark); i++)
-        reply_field(call, hash, call->argv[i]);
+        (void)reply_field(call, hash, call->argv[i], &field);
 }
 
 static void run_hexists(struct call *call)

@@ -1,77 +1,10 @@
+#include "cluster/command/expiry.h"
 #include "cluster/command/families.h"
 #include "cluster/command/increment.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
  * value and stores that: what is logged is the result, never the operation. Values found by call_get()
  * stay where they are until the turn ends, so an old value may be copied into a new one. */
-
-enum set_options {
-    SET_NX = 1,
-    SET_XX = 2,
-    SET_GET = 4,
-    SET_KEEPTTL = 8,
-    SET_PERSIST = 16,
-    SET_EX = 32,
-    SET_PX = 64,
-    SET_EXAT = 128,
-    SET_PXAT = 256,
-    SET_EXPIRES = SET_EX | SET_PX | SET_EXAT | SET_PXAT,
-};
-
-struct set_request {
-    uint32_t options;
-    struct bytes expiry; /* if any of SET_EXPIRES is set */
-};
-
-/* Parses what follows in SET (from 3) or GETEX (from 2). An expiry option may be repeated, as Redis lets it
- * be; two different ones may not stand together. */
-static bool parse_set_options(struct call *call, uint32_t from, bool getex, struct set_request *out)
-{
-    static const struct {
-        const char *word;
-        uint32_t option;
-        uint32_t against; /* not after any of these */
-        bool set, getex, amount;
-    } known[] = {
-        {"nx", SET_NX, SET_XX, true, false, false},
-        {"xx", SET_XX, SET_NX, true, false, false},
-        {"get", SET_GET, 0, true, false, false},
-        {"keepttl", SET_KEEPTTL, SET_PERSIST | SET_EXPIRES, true, false, false},
-        {"persist", SET_PERSIST, SET_KEEPTTL | SET_EXPIRES, false, true, false},
-        {"ex", SET_EX, SET_KEEPTTL | SET_PERSIST | (SET_EXPIRES & ~SET_EX), true, true, true},
-        {"px", SET_PX, SET_KEEPTTL | SET_PERSIST | (SET_EXPIRES & ~SET_PX), true, true, true},
-        {"exat", SET_EXAT, SET_KEEPTTL | SET_PERSIST | (SET_EXPIRES & ~SET_EXAT), true, true, true},
-        {"pxat", SET_PXAT, SET_KEEPTTL | SET_PERSIST | (SET_EXPIRES & ~SET_PXAT), true, true, true},
-    };
-    *out = (struct set_request){0};
-    for (uint32_t i = from; i < call->argc; i++) {
-        bool taken = false;
-        for (size_t k = 0; k < sizeof known / sizeof *known && !taken; k++) {
-            if (!(getex ? known[k].getex : known[k].set)) continue;
-            if (!argument_is(call->argv[i], known[k].word)) continue;
-            if ((out->options & known[k].against) != 0) break;
-            if (known[k].amount) {
-                if (i + 1 >= call->argc) break;
-                out->expiry = call->argv[++i];
-            }
-            out->options |= known[k].option;
-            taken = true;
-        }
-        if (!taken) {
-            reply_syntax_error(call);
-            return false;
-        }
-    }
-    return true;
-}
-
-static uint32_t expiry_unit(uint32_t options)
-{
-    uint32_t unit = 0;
-    if ((options & (SET_EX | SET_EXAT)) != 0) unit |= EXPIRY_SECONDS;
-    if ((options & (SET_EXAT | SET_PXAT)) != 0) unit |= EXPIRY_ABSOLUTE;
-    return unit;
-}
 
 static void reply_value(struct call *call, enum err found, const struct value *value)
 {
@@ -92,15 +25,12 @@ static void run_get(struct call *call)
 
 static void run_set(struct call *call)
 {
-    struct set_request request;
+    enum { ALLOWED = SET_NX | SET_XX | SET_GET | SET_KEEPTTL | SET_EXPIRES };
+    struct set_request request = {0};
     struct value old;
     int64_t expires_ms = 0;
     enum err found = ERR_NOT_FOUND;
-    if (call->argc > 3) {
-        if (!parse_set_options(call, 3, false, &request)) return;
-    } else {
-        request = (struct set_request){0};
-    }
+    if (call->argc > 3 && !parse_set_options(call, 3, call->argc, ALLOWED, &request)) return;
     if ((request.options & SET_EXPIRES) != 0 &&
         !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
         return;
@@ -179,10 +109,10 @@ static void run_getdel(struct call *call)
 
 static void run_getex(struct call *call)
 {
-    struct set_request request;
+    struct set_request request = {0};
     struct value value;
     int64_t expires_ms = 0;
-    if (!parse_set_options(call, 2, true, &request)) return;
+    if (!parse_set_options(call, 2, call->argc, SET_PERSIST | SET_EXPIRES, &request)) return;
     enum err found = call_get(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     count_lookup(call, found);
