@@ -239,7 +239,8 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     if (at == NULL) return ERR_NOT_FOUND;
     *value_out = (struct value){.bytes = bytes_of(at->value, at->value_size),
         .version = at->version,
-        .expires_ms = at->expires_ms};
+        .expires_ms = at->expires_ms,
+        .flags = at->flags};
     return OK;
 }
 
@@ -267,7 +268,7 @@ void node_txn_begin(struct node *node)
     node->before = malloc(sizeof node->keys);
     ASSERT(node->before != NULL);
     memcpy(node->before, node->keys, sizeof node->keys);
-    node->wrote = false;
+    node->effects = 0;
 }
 
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
@@ -288,8 +289,45 @@ uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct 
         .expires_ms = expires_ms,
         .version = ++node->version};
     if (key.size > 0) memcpy(at->key, key.at, key.size);
-    node->wrote = true;
+    node->effects++;
     return at->value;
+}
+
+uint8_t *node_put_as(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    uint8_t *at = node_put_in(node, range, bucket, key, value->bytes.size, value->expires_ms);
+    find(node, range, bucket, key)->flags = value->flags;
+    return at;
+}
+
+bool node_put_value(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    uint8_t *at = node_put_as(node, range, bucket, key, value);
+    if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
+    return true;
+}
+
+void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE])
+{
+    (void)range;
+    memset(id_out, 0, VALUE_ID_SIZE);
+    store_u16_be(id_out, slot);
+    store_u64(id_out + 2, ++node->version);
+}
+
+/* nothing expires here */
+void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms)
+{
+    (void)node;
+    (void)range;
+    (void)expires_ms;
+}
+
+size_t node_txn_effects(const struct node *node)
+{
+    return node->effects;
 }
 
 uint8_t *node_put(
@@ -302,8 +340,14 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 {
     struct fake_key *at = find(node, range, bucket, key);
     if (at != NULL) *at = (struct fake_key){0};
-    node->wrote = true;
+    node->effects++;
     return true;
+}
+
+/* no deletion leaves a chore here */
+bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    return node_delete_in(node, range, bucket, key);
 }
 
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
@@ -318,7 +362,7 @@ bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
         if (at->used && at->bucket == bucket && (range == 0xffff || at->range == range))
             *at = (struct fake_key){0};
     }
-    node->wrote = true;
+    node->effects++;
     return true;
 }
 
@@ -327,7 +371,7 @@ ticket_t node_txn_commit(struct node *node)
     ASSERT(node->before != NULL);
     free(node->before);
     node->before = NULL;
-    if (!node->wrote) return 0;
+    if (node->effects == 0) return 0;
     node->writes++;
     return new_ticket(node);
 }
@@ -415,7 +459,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     memcpy(node->bucket, name.at, name.size);
     node->bucket_settings = *settings;
     node->bucket_settings.slot %= MAP_SLOTS;
-    node->wrote = true;
+    node->effects++;
     *bucket_out = NODE_BUCKETS_NUMBERED;
     return OK;
 }
@@ -431,7 +475,7 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
     if (node_bucket_name(node, bucket) == NULL || bucket < NODE_BUCKETS_NUMBERED)
         return ERR_NOT_FOUND;
     memset(node->bucket, 0, sizeof node->bucket);
-    node->wrote = true;
+    node->effects++;
     return OK;
 }
 
@@ -606,6 +650,12 @@ uint16_t node_level(const struct node *node)
 {
     (void)node;
     return release_own.highest;
+}
+
+size_t node_key_max(const struct node *node)
+{
+    (void)node;
+    return KEY_SIZE_MAX;
 }
 
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind)

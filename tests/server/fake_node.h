@@ -18,6 +18,7 @@ struct fake_key {
     size_t value_size;
     int64_t expires_ms;
     uint64_t version;
+    uint8_t flags;
 };
 
 struct fake_bytes {
@@ -42,7 +43,7 @@ struct node {
     uint64_t version;
     struct fake_key keys[FAKE_KEYS];
     struct fake_key *before; /* of the open transaction */
-    bool wrote;
+    size_t effects; /* of the last transaction */
     struct fake_bytes *bytes; /* of all values there ever were */
     struct node_request *requests[FAKE_REQUESTS]; /* oldest first */
     uint32_t request_count, started;
