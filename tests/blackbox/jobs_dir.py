@@ -101,6 +101,8 @@ def test_an_executable_runs_where_its_keys_are():
             check(run(client, "write", keys, "x", i) == b"done\n")
             check(client.must("MGET", *keys) == [b"x", b"%d" % i] and client.must("PTTL", keys[1]) > 50000)
             check(run(client, "remove", keys) == b"" and client.must("GET", keys[0]) is None)
+            client.must("SADD", keys[0], "x")
+            check(run(client, "remove", keys) == b"" and client.must("EXISTS", keys[0]) == 0, "a set")
             check(run(client, "add", keys[1:], 5) == b"%d" % i and client.must("GET", keys[1]) == b"%d" % (i + 5))
         check(run(cluster.client(), "tell", [], "x").startswith(b"1|x||0|||0|"), "without keys")
         check(refused(run(cluster.client(), "tell", ["a"], "x" * (2 << 20)), "1 MiB"))

@@ -632,6 +632,19 @@ Test(session, long_keys_wait_for_the_level)
     close(fd);
 }
 
+Test(session, programs_for_collections_wait_for_the_level)
+{
+    static const struct release older = {.lowest = 1, .highest = LEVEL_COLLECTIONS - 1};
+    finish();
+    start_as(&older);
+    int fd = dial();
+    say(fd, "JOB DEFINE a \"return type(KEY[1])\"\r\nJOB DEFINE a \"type = 1\"\r\n");
+    expect(fd,
+        "-ERR hashes, lists, sets and sorted sets wait until all members run 0.5.0 or newer\r\n"
+        "+OK\r\n");
+    close(fd);
+}
+
 /* sends without blocking while the loop takes it */
 static void pour(int fd, const char *pattern, size_t size)
 {
