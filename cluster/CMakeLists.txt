@@ -40,5 +40,5 @@ layer(cluster_command
     command/bitmap.c command/hyperloglog.c command/lcs.c command/dump.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/expiry.c command/field_expiry.c command/collection_scan.c
-    command/zset.c command/zset_range.c command/zset_combine.c
+    command/zset.c command/zset_range.c command/zset_combine.c command/geo.c command/geohash.c command/sort.c
   USES cluster_rdb cluster_op)

@@ -81,16 +81,22 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
     return opened->collection;
 }
 
-struct collection *call_open(struct call *call, struct bytes key, uint8_t type)
+struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types)
 {
     struct value value;
     if (!has_collections(call)) return NULL;
     enum err found = call_get_any(call, key, &value);
     if (found == ERR_CORRUPT) return NULL;
-    if (found == ERR_NOT_FOUND) value = (struct value){.flags = type};
-    if (value_type(value.flags) == type) return call_open_value(call, key, &value);
+    if (found == ERR_NOT_FOUND)
+        value = (struct value){.flags = (uint8_t)(31 - __builtin_clz(types))};
+    if ((types >> value_type(value.flags) & 1) != 0) return call_open_value(call, key, &value);
     reply_wrong_type(call);
     return NULL;
+}
+
+struct collection *call_open(struct call *call, struct bytes key, uint8_t type)
+{
+    return call_open_among(call, key, 1u << type);
 }
 
 struct collection *call_create(

@@ -15,6 +15,8 @@
 
 /* Opens the key, which has this type; if it is absent, an empty collection. */
 struct collection *call_open(struct call *call, struct bytes key, uint8_t type);
+/* The same for any of the `types`, a bit for each; an absent key is of the last of them. */
+struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types);
 /* Opens a collection of any type that call_get_any() has found. */
 struct collection *call_open_value(struct call *call, struct bytes key, const struct value *value);
 /* Opens an empty collection that takes the place of whatever the key has. */

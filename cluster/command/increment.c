@@ -41,6 +41,17 @@ struct bytes increment_integer(
 }
 
 /* 17 digits behind the point, without the zeros at their end, and never an exponent. */
+struct bytes float_text(long double number, char text[FLOAT_TEXT_MAX])
+{
+    int size = snprintf(text, FLOAT_TEXT_MAX, "%.17Lf", number);
+    ASSERT(size > 0 && size < FLOAT_TEXT_MAX);
+    while (text[size - 1] == '0')
+        size--;
+    if (text[size - 1] == '.') size--;
+    struct bytes written = bytes_of(text, (size_t)size);
+    return bytes_equal(written, bytes_of_text("-0")) ? bytes_skip(written, 1) : written;
+}
+
 struct bytes increment_float(
     struct call *call, long double number, long double amount, char text[FLOAT_TEXT_MAX])
 {
@@ -49,11 +60,5 @@ struct bytes increment_float(
         answer_error(&call->answer, ANSWER_WRONG, "increment would produce NaN or Infinity");
         return (struct bytes){0};
     }
-    int size = snprintf(text, FLOAT_TEXT_MAX, "%.17Lf", number);
-    ASSERT(size > 0 && size < FLOAT_TEXT_MAX);
-    while (text[size - 1] == '0')
-        size--;
-    if (text[size - 1] == '.') size--;
-    struct bytes sum = bytes_of(text, (size_t)size);
-    return bytes_equal(sum, bytes_of_text("-0")) ? bytes_skip(sum, 1) : sum;
+    return float_text(number, text);
 }

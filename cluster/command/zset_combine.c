@@ -34,18 +34,6 @@ struct combination {
 
 /* ---- arguments; false: an error is answered, or the work has ended ---- */
 
-static struct collection *open_input(struct call *call, struct bytes key)
-{
-    struct value value;
-    enum err found = call_get_any(call, key, &value);
-    if (found == ERR_CORRUPT) return NULL;
-    if (found == ERR_NOT_FOUND) value = (struct value){.flags = TYPE_ZSET};
-    if (value_type(value.flags) == TYPE_ZSET || value_type(value.flags) == TYPE_SET)
-        return call_open_value(call, key, &value);
-    reply_wrong_type(call);
-    return NULL;
-}
-
 /* The number of keys is argument *next, which is moved behind them. */
 static bool open_inputs(struct call *call, struct combination *all, uint32_t *next)
 {
@@ -65,7 +53,8 @@ static bool open_inputs(struct call *call, struct combination *all, uint32_t *ne
     if (all->work != NULL) all->inputs = work_take(all->work, (size_t)count * sizeof *all->inputs);
     if (all->inputs == NULL) return false;
     for (uint32_t i = 0; i < all->input_count; i++) {
-        struct collection *collection = open_input(call, call->argv[(*next)++]);
+        struct collection *collection =
+            call_open_among(call, call->argv[(*next)++], 1 << TYPE_SET | 1 << TYPE_ZSET);
         if (collection == NULL) return false;
         all->inputs[i] = (struct input){collection, collection_count(collection), 1, i};
     }
