@@ -27,7 +27,7 @@ static void reply_flags(struct call *call, const struct command *command)
         {COMMAND_FAST, "fast"},
         {COMMAND_NO_AUTH, "no_auth"},
         {COMMAND_NO_MULTI, "no_multi"},
-        {COMMAND_COUNTED, "movablekeys"},
+        {COMMAND_COUNTED | COMMAND_STORES, "movablekeys"},
     };
     const char *words[sizeof known / sizeof *known];
     uint64_t count = 0;
@@ -61,37 +61,94 @@ static void reply_categories(struct call *call, const struct command *command)
         resp_simple(call->answer.out, word);
 }
 
-static void reply_key_specs(struct call *call, const struct command *command)
+/* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
+
+enum key_use { KEYS_READ, KEYS_CHANGED, KEYS_OVERWRITTEN };
+
+static void begin_key_spec(struct call *call, enum key_use use)
 {
-    static const char *const reads[] = {"RO", "access"};
-    static const char *const writes[] = {"RW", "update"};
-    bool counted = (command->flags & COMMAND_COUNTED) != 0;
-    if (command->first_key == 0) {
-        resp_set(call->answer.out, call_version(call), 0);
-        return;
-    }
-    resp_set(call->answer.out, call_version(call), 1);
+    static const char *const flags[][2] = {{"RO", "access"}, {"RW", "update"}, {"OW", "update"}};
     resp_map(call->answer.out, call_version(call), 3);
     answer_text(&call->answer, "flags");
-    reply_words(call, (command->flags & COMMAND_WRITE) != 0 ? writes : reads, 2);
-    reply_map_field(call, "begin_search", 2);
-    reply_text_field(call, "type", "index");
-    reply_map_field(call, "spec", 1);
-    reply_integer_field(call, "index", command->first_key - counted);
-    reply_map_field(call, "find_keys", 2);
-    reply_text_field(call, "type", counted ? "keynum" : "range");
-    reply_map_field(call, "spec", 3);
-    if (counted) { /* the number of the keys stands before the first one */
-        reply_integer_field(call, "keynumidx", 0);
-        reply_integer_field(call, "firstkey", 1);
-        reply_integer_field(call, "keystep", 1);
-        return;
-    }
-    /* counted from the first key, unless from the end */
-    reply_integer_field(call, "lastkey",
-        command->last_key < 0 ? command->last_key : command->last_key - command->first_key);
-    reply_integer_field(call, "keystep", command->step);
+    reply_words(call, flags[use], 2);
+}
+
+/* So many fields follow. */
+static void begin_search(struct call *call, const char *name, const char *type, uint64_t fields)
+{
+    reply_map_field(call, name, 2);
+    reply_text_field(call, "type", type);
+    reply_map_field(call, "spec", fields);
+}
+
+static void begin_key_spec_at(struct call *call, enum key_use use, int index)
+{
+    begin_key_spec(call, use);
+    begin_search(call, "begin_search", "index", 1);
+    reply_integer_field(call, "index", index);
+}
+
+/* `last` is counted from the first key, unless from the end. */
+static void reply_key_range(struct call *call, int last, int step)
+{
+    begin_search(call, "find_keys", "range", 3);
+    reply_integer_field(call, "lastkey", last);
+    reply_integer_field(call, "keystep", step);
     reply_integer_field(call, "limit", 0);
+}
+
+static void reply_counted_specs(struct call *call, const struct command *command, enum key_use use)
+{
+    bool stores = command_has(command, COMMAND_STORES);
+    resp_set(call->answer.out, call_version(call), stores ? 2 : 1);
+    if (stores) {
+        begin_key_spec_at(call, KEYS_OVERWRITTEN, 1);
+        reply_key_range(call, 0, 1);
+    }
+    begin_key_spec_at(call, stores ? KEYS_READ : use, command->first_key - 1);
+    begin_search(call, "find_keys", "keynum", 3);
+    reply_integer_field(call, "keynumidx", 0);
+    reply_integer_field(call, "firstkey", 1);
+    reply_integer_field(call, "keystep", 1);
+}
+
+/* For a destination that an option names. A pattern of SORT may look like that option, so there clients are told to ask
+ * COMMAND GETKEYS. */
+static void reply_storing_specs(struct call *call, const struct command *command)
+{
+    static const char *const keywords[] = {"STORE", "STOREDIST"};
+    bool by_keyword = strcmp(command->group, "geo") == 0;
+    resp_set(call->answer.out, call_version(call), by_keyword ? 3 : 2);
+    begin_key_spec_at(call, KEYS_READ, command->first_key);
+    reply_key_range(call, 0, 1);
+    for (size_t i = 0; by_keyword && i < sizeof keywords / sizeof *keywords; i++) {
+        begin_key_spec(call, KEYS_OVERWRITTEN);
+        begin_search(call, "begin_search", "keyword", 2);
+        reply_text_field(call, "keyword", keywords[i]);
+        reply_integer_field(call, "startfrom", command->step);
+        reply_key_range(call, 0, 1);
+    }
+    if (by_keyword) return;
+    begin_key_spec(call, KEYS_OVERWRITTEN);
+    begin_search(call, "begin_search", "unknown", 0);
+    begin_search(call, "find_keys", "unknown", 0);
+}
+
+static void reply_key_specs(struct call *call, const struct command *command)
+{
+    enum key_use use = command_has(command, COMMAND_WRITE) ? KEYS_CHANGED : KEYS_READ;
+    int first = command->first_key, last = command->last_key;
+    if (command_has(command, COMMAND_COUNTED)) {
+        reply_counted_specs(call, command, use);
+    } else if (command_has(command, COMMAND_STORES)) {
+        reply_storing_specs(call, command);
+    } else if (first == 0) {
+        resp_set(call->answer.out, call_version(call), 0);
+    } else {
+        resp_set(call->answer.out, call_version(call), 1);
+        begin_key_spec_at(call, use, first);
+        reply_key_range(call, last < 0 ? last : last - first, command->step);
+    }
 }
 
 /* Returns a command that connections have. */
@@ -131,10 +188,11 @@ static void reply_info(struct call *call, const struct command *command)
     resp_integer(call->answer.out, command->arity);
     reply_flags(call, command);
     /* keys that are not always in the same place are found by the specifications alone */
-    bool counted = (command->flags & COMMAND_COUNTED) != 0;
-    resp_integer(call->answer.out, counted ? 0 : command->first_key);
-    resp_integer(call->answer.out, counted ? 0 : command->last_key);
-    resp_integer(call->answer.out, counted ? 0 : command->step);
+    bool stores = command_has(command, COMMAND_STORES);
+    bool moves = stores || command_has(command, COMMAND_COUNTED);
+    resp_integer(call->answer.out, moves ? stores : command->first_key);
+    resp_integer(call->answer.out, moves ? stores : command->last_key);
+    resp_integer(call->answer.out, moves ? stores : command->step);
     reply_categories(call, command);
     resp_set(call->answer.out, call_version(call), 0);
     reply_key_specs(call, command);
@@ -268,7 +326,9 @@ static void run_command_getkeys(struct call *call)
     }
     uint32_t first, last, step;
     if (!command_keys(command, argc, argv, &first, &last, &step)) {
-        resp_error(call->answer.out, "ERR The command has no key arguments");
+        resp_error(call->answer.out,
+            command_has(command, COMMAND_COUNTED) ? "ERR Invalid arguments specified for command"
+                                                  : "ERR The command has no key arguments");
         return;
     }
     uint32_t skipped = command_skipped(command, argc, argv);
