@@ -27,7 +27,7 @@ layer(cluster_leaderless
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/staged.c call/watch.c call/cursor.c
-    call/collections.c call/part_store.c call/score.c
+    call/collections.c call/part_store.c call/encoding.c call/score.c
   USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c

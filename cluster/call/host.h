@@ -4,6 +4,7 @@
 #include "base/prng.h"
 #include "base/table.h"
 #include "cluster/call/client.h"
+#include "cluster/call/encoding.h"
 
 /* What operations ask of the process they run in, and what they keep between calls. One for each node, in its
  * thread. */
@@ -46,6 +47,7 @@ struct op_host {
     struct prng random; /* op_random()'s */
     struct table cursors; /* of SCAN, by their ids, */
     struct list cursors_by_use; /* and the one that was used longest ago first */
+    struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */

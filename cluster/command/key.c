@@ -115,7 +115,7 @@ static void run_copy(struct call *call)
     if (found != ERR_CORRUPT) answer_integer(&call->answer, copied);
 }
 
-/* OBJECT. Encodings are Redis's names for what the value looks like; here all are the same bytes. */
+/* OBJECT. Encodings are Redis's names for what the value looks like, not for how it is stored. */
 
 static void object_value(struct call *call, void (*show)(struct call *, const struct value *))
 {
@@ -133,7 +133,13 @@ static void show_encoding(struct call *call, const struct value *value)
 {
     enum { EMBEDDED_MAX = 44 };
     int64_t number;
-    if (bytes_integer(value->bytes, &number)) {
+    if (value->flags != TYPE_STRING && call->staged != NULL) {
+        answer_text(&call->answer, "hashtable"); /* a set of a gossip bucket */
+    } else if (value->flags != TYPE_STRING) {
+        struct collection *collection = call_open_value(call, call->argv[2], value);
+        if (collection != NULL)
+            answer_text(&call->answer, encoding_of(collection, &call->host->encodings));
+    } else if (bytes_integer(value->bytes, &number)) {
         answer_text(&call->answer, "int");
     } else {
         answer_text(&call->answer, value->bytes.size <= EMBEDDED_MAX ? "embstr" : "raw");

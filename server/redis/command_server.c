@@ -42,9 +42,10 @@ struct parameter {
     int64_t number;
     void (*set)(struct server *server, int64_t value); /* NULL: not while running */
     int64_t least, most;
+    int64_t *place; /* instead of `set`: it is nothing but this number */
 };
 
-enum { PARAMETERS = 17, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 31, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -62,9 +63,15 @@ static void set_timeout(struct server *server, int64_t value)
     server->config.idle_timeout_s = (uint32_t)value;
 }
 
-/* Fills in all parameters with their present values. */
-static void parameters_take(const struct server *server, struct parameter out[PARAMETERS])
+static struct parameter parameter_at(const char *name, int64_t *place, int64_t least, int64_t most)
 {
+    return (struct parameter){name, .number = *place, .least = least, .most = most, .place = place};
+}
+
+/* Fills in all parameters with their present values. */
+static void parameters_take(struct server *server, struct parameter out[PARAMETERS])
+{
+    struct encoding_limits *limits = &server->op.encodings;
     const struct server_config *config = &server->config;
     const char *colon = strrchr(server->resp_text, ':');
     const struct parameter all[] = {
@@ -73,7 +80,14 @@ static void parameters_take(const struct server *server, struct parameter out[PA
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"databases", .number = 16},
         {"dir", .text = config->data == NULL ? "" : config->data},
+        parameter_at("hash-max-listpack-entries", &limits->hash_entries, 0, INT64_MAX),
+        parameter_at("hash-max-listpack-value", &limits->hash_value, 0, INT64_MAX),
+        parameter_at("hash-max-ziplist-entries", &limits->hash_entries, 0, INT64_MAX),
+        parameter_at("hash-max-ziplist-value", &limits->hash_value, 0, INT64_MAX),
         {"hll-sparse-max-bytes", .number = HLL_SPARSE_MAX},
+        parameter_at("list-compress-depth", &limits->list_compress_depth, 0, INT32_MAX),
+        parameter_at("list-max-listpack-size", &limits->list_size, INT32_MIN, INT32_MAX),
+        parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
         {"maxclients", .number = config->connections_max},
         {"maxmemory", .number = 0},
         {"maxmemory-policy", .text = "noeviction"},
@@ -82,12 +96,19 @@ static void parameters_take(const struct server *server, struct parameter out[PA
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
         {"replica-read-only", .text = "yes"},
         {"save", .text = ""},
+        parameter_at("set-max-intset-entries", &limits->set_integers, 0, INT64_MAX),
+        parameter_at("set-max-listpack-entries", &limits->set_entries, 0, INT64_MAX),
+        parameter_at("set-max-listpack-value", &limits->set_value, 0, INT64_MAX),
         {"slowlog-log-slower-than",
             .number = config->slowlog_us > INT64_MAX ? -1 : (int64_t)config->slowlog_us,
             .set = set_slowlog_us, .least = -1, .most = INT64_MAX},
         {"slowlog-max-len", .number = config->slowlog_max, .set = set_slowlog_max,
             .most = UINT32_MAX},
         {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
+        parameter_at("zset-max-listpack-entries", &limits->zset_entries, 0, INT64_MAX),
+        parameter_at("zset-max-listpack-value", &limits->zset_value, 0, INT64_MAX),
+        parameter_at("zset-max-ziplist-entries", &limits->zset_entries, 0, INT64_MAX),
+        parameter_at("zset-max-ziplist-value", &limits->zset_value, 0, INT64_MAX),
     };
     _Static_assert(sizeof all == PARAMETERS * sizeof *all, "PARAMETERS counts them");
     memcpy(out, all, sizeof all);
@@ -138,7 +159,7 @@ static void run_config_get(struct call *call)
 static const char *parameter_refusal(
     struct parameter *parameter, struct bytes value, char *room, size_t room_size)
 {
-    if (parameter->set == NULL)
+    if (parameter->set == NULL && parameter->place == NULL)
         return bytes_equal(parameter_text(parameter, room), value) ? NULL
                                                                    : "can't set immutable config";
     if (!bytes_integer(value, &parameter->number))
@@ -184,6 +205,7 @@ static void run_config_set(struct call *call)
         chosen[at] = true;
     }
     for (size_t i = 0; i < PARAMETERS; i++) {
+        if (chosen[i] && parameters[i].place != NULL) *parameters[i].place = parameters[i].number;
         if (chosen[i] && parameters[i].set != NULL)
             parameters[i].set(call_server(call), parameters[i].number);
     }

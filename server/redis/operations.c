@@ -115,6 +115,7 @@ void operations_open(struct server *server)
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,
+        .encodings = encoding_defaults,
         .ctx = server,
         .clock = &server->io.clock,
         .turn_ns = on_turn,
