@@ -16,6 +16,7 @@ enum {
     QUIET_MS = 30000,
     BACKUP_MS = 60000,
     BUCKETS_MS = 60000,
+    COLLECTIONS_MS = 30000,
     AGREE_MS = 60000,
     RESTORE_MS = 120000,
     FORGOTTEN_MS = 15000,
@@ -110,6 +111,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
     backups_tend(cluster);
     restore_tend(cluster);
     tenants_tend(cluster);
+    collectors_tend(cluster);
     demand_progress(cluster);
 }
 
@@ -309,6 +311,47 @@ static void demand_emptiness(struct sim_cluster *cluster)
     demand(cluster, tenants_looked, "buckets that were emptied");
 }
 
+static void demand_stage(struct sim_cluster *cluster, enum collectors_stage stage, const char *what)
+{
+    uint64_t ticks = 0;
+    collectors_enter(cluster->collectors, stage);
+    while (going(cluster) && !collectors_done(cluster->collectors)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > COLLECTIONS_MS) stuck(cluster, what, "it takes too long");
+    }
+}
+
+/* Soon no replica has keys in these hidden buckets. */
+static void demand_none(struct sim_cluster *cluster, uint16_t first, const char *what)
+{
+    uint64_t ticks = 0;
+    char why[200];
+    while (going(cluster) && monitor_finds_hidden(cluster, first, why, sizeof why)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > COLLECTIONS_MS) stuck(cluster, what, why);
+    }
+}
+
+/* They are read when all that was to be swept is: nothing of theirs may have gone with it. */
+static void demand_collections(struct sim_cluster *cluster)
+{
+    if (cluster->collectors == NULL) return;
+    workload_pause(cluster->workload, true);
+    demand_stage(cluster, COLLECTORS_REST, "the last commands about collections");
+    demand_none(cluster, NODE_CHORE_BUCKETS, "chores are not done");
+    demand_stage(cluster, COLLECTORS_READ, "reading all collections");
+}
+
+/* What only a damaged part knew of may stay. */
+static void demand_no_parts(struct sim_cluster *cluster)
+{
+    if (cluster->collectors == NULL) return;
+    demand_stage(cluster, COLLECTORS_DELETE, "deleting all collections");
+    if (cluster->result->faults[SIM_FAULT_ROT_STORE] == 0)
+        demand_none(cluster, NODE_PART_BUCKETS, "parts are left although all keys were deleted");
+    demand_none(cluster, NODE_CHORE_BUCKETS, "chores are left although all keys were deleted");
+}
+
 static void world_open(struct sim_cluster *cluster, const struct sim_cluster_options *options,
     struct sim_cluster_result *result)
 {
@@ -354,6 +397,7 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     cluster->workload = workload_new(cluster);
     if (cluster->nemesis.scenario.backups) cluster->backups = backups_new(cluster);
     if (cluster->nemesis.scenario.tenants) cluster->tenants = tenants_new(cluster);
+    if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
     set_now(cluster, cluster->now_ns);
 }
 
@@ -382,6 +426,7 @@ static void world_close(struct sim_cluster *cluster)
     expiry_free(cluster->expiry);
     merges_free(cluster->merges);
     tenants_free(cluster->tenants);
+    collectors_free(cluster->collectors);
     monitor_deinit(&cluster->monitor);
     sim_kv_world_free(cluster->stores);
     sim_net_destroy(cluster->net);
@@ -450,14 +495,17 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     sim_cluster_note(cluster, "all faults end");
     nemesis_heal(cluster);
     demand_restore(cluster);
+    if (cluster->collectors != NULL) collectors_enter(cluster->collectors, COLLECTORS_REST);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
     demand_backup(cluster);
     demand_buckets(cluster);
     demand_merges(cluster);
+    demand_collections(cluster);
     demand_equality(cluster);
     demand_history(cluster);
     demand_emptiness(cluster);
+    demand_no_parts(cluster);
     world_close(cluster);
     free(cluster);
     restored_deinit(&restored);

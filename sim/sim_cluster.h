@@ -120,6 +120,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(MERGES, "reads and writes of keys that merge")                                               \
     X(FORGOTTEN, "deletions that all replicas have forgotten")                                     \
     X(BUCKETS, "buckets made, used and dropped")                                                   \
+    X(COLLECTED, "commands about collections whose answers were known")                            \
+    X(LARGE, "collections that became large")                                                      \
     X(RISES, "members that went on to a new level after upgrades")
 
 #define SIM_SEEN_ENUM(name, text) SIM_SEEN_##name,

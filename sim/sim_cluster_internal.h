@@ -123,6 +123,7 @@ struct scenario {
     bool gossip; /* clients also use a bucket of mode gossip */
     bool jobs; /* clients also have programs do what they want */
     bool tenants; /* others make and drop buckets */
+    bool collectors; /* others use hashes, lists, sets and sorted sets */
     bool planned; /* nothing fails: no command may */
 };
 
@@ -164,6 +165,7 @@ struct backups; /* sim_backup.c */
 struct merges; /* sim_merge.c */
 struct restore; /* sim_restore.c */
 struct tenants; /* sim_tenant.c */
+struct collectors; /* sim_collector.c */
 
 struct sim_cluster {
     const struct sim_cluster_options *options;
@@ -191,6 +193,7 @@ struct sim_cluster {
     struct merges *merges; /* NULL: there is no bucket of mode gossip */
     struct restore *restore; /* NULL: there is none */
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
+    struct collectors *collectors; /* NULL: nobody uses collections */
 };
 
 /* Called from within a turn that is frozen: runs all other machines until then, or until the faults end. */
@@ -378,6 +381,8 @@ bool monitor_start_is_known(const struct sim_cluster *cluster, const struct mach
 bool monitor_quiet(struct sim_cluster *cluster, char *why, size_t why_size);
 /* All replicas have the same content. */
 void monitor_compare(struct sim_cluster *cluster);
+/* Some replica has keys in the hidden buckets that begin with this one; `why` says which. */
+bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why, size_t why_size);
 /* Every tick: notes who has trouble. */
 void monitor_look(struct sim_cluster *cluster);
 /* Since this time, nothing has kept a majority of the replicas of any range from work. */
@@ -417,6 +422,23 @@ void tenants_empty(struct tenants *tenants, unsigned machine);
 bool tenants_emptied(const struct tenants *tenants);
 void tenants_look(struct tenants *tenants);
 bool tenants_looked(const struct tenants *tenants);
+
+/* ---- sim_collector.c: collections are what their models say ---- */
+
+/* They work; they end what they have begun; they read all keys, until nothing is left to expire; they delete them. */
+enum collectors_stage { COLLECTORS_WORK, COLLECTORS_REST, COLLECTORS_READ, COLLECTORS_DELETE };
+
+/* Never NULL. */
+struct collectors *collectors_new(struct sim_cluster *cluster);
+void collectors_free(struct collectors *all);
+/* As of tenants. */
+void collectors_turn(struct machine *machine);
+void collectors_turn_end(struct machine *machine);
+void collectors_tend(struct sim_cluster *cluster);
+void collectors_process_ends(struct machine *machine);
+/* The stages follow each other; each but the first is done some time. */
+void collectors_enter(struct collectors *all, enum collectors_stage stage);
+bool collectors_done(const struct collectors *all);
 
 /* ---- sim_scenario.c ---- */
 

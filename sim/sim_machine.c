@@ -13,6 +13,7 @@
 enum {
     MEMORY = 192 * 1024,
     LOG_BYTES = 8 * 1024 * 1024,
+    COLLECTING_SLOT_SIZE = 9 * SLOT_SIZE, /* a chore asks for room for a record of 256 KiB */
     CHUNK_PUTS = 16,
     REFUSED_RETRY_MS = 1000,
     POWER_OFF_WALL_MS = 1700000000,
@@ -173,6 +174,7 @@ static void process_ends(struct machine *machine, bool silent)
     backups_process_ends(machine);
     restore_process_ends(machine);
     tenants_process_ends(machine);
+    collectors_process_ends(machine);
     workload_process_ends(cluster->workload, machine->index);
     nemesis_process_ends(cluster, machine->index);
     monitor_collect(machine);
@@ -188,7 +190,8 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
-    bool early = scenario->tenants || scenario->restores || scenario->planned || seed % NEVER == 0;
+    bool early = scenario->tenants || scenario->collectors || scenario->restores ||
+        scenario->planned || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 
@@ -218,7 +221,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .release = machine->release,
         .memory = MEMORY,
         .log_bytes_max = LOG_BYTES,
-        .slot_size = SLOT_SIZE,
+        .slot_size = cluster->collectors != NULL ? COLLECTING_SLOT_SIZE : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
         .create = !machine->made,
         .joined = !machine->founder,
@@ -648,6 +651,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     backups_turn(machine);
     restore_turn(machine);
     tenants_turn(machine);
+    collectors_turn(machine);
     if (caller != NULL) workload_begin(machine, caller);
     for (uint64_t steps = prng_below(prng, 3); steps > 0; steps--)
         engine_checkpoint_step(node_engine(node));
@@ -660,6 +664,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
         backups_turn_end(machine);
         restore_turn_end(machine);
         tenants_turn_end(machine);
+        collectors_turn_end(machine);
     }
 }
 

@@ -461,3 +461,39 @@ void monitor_compare(struct sim_cluster *cluster)
     for (uint16_t group = 0; group <= cluster->ranges; group++)
         compare_group(cluster, group);
 }
+
+/* ---- parts and chores ---- */
+
+static bool note_bucket(void *ctx, struct bytes key, const struct value *value)
+{
+    (void)value;
+    *(uint16_t *)ctx = load_u16_be(key.at);
+    return false;
+}
+
+bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why, size_t why_size)
+{
+    uint8_t from[2];
+    store_u16_be(from, first);
+    for (uint16_t group = 1; group <= cluster->ranges; group++) {
+        struct node_range range;
+        snprintf(why, why_size, "range %u has no leader", group);
+        if (monitor_leader(cluster, group, &range) == NULL) return true;
+        for (uint32_t i = 0; i < range.replica_count; i++) {
+            const struct machine *machine = monitor_machine_of(cluster, range.replicas[i].number);
+            uint16_t bucket = 0;
+            if (machine == NULL || machine->node == NULL || !node_has(machine->node, group))
+                continue;
+            struct engine *engine = node_engine(machine->node);
+            /* damage is monitor_compare()'s to judge */
+            (void)!engine_scan(
+                engine, group, bytes_of(from, sizeof from), false, note_bucket, &bucket);
+            engine_read_done(engine);
+            if (bucket < first || bucket >= first + NODE_BUCKETS_MAX) continue;
+            snprintf(why, why_size, "m%u has some of bucket %u in range %u", machine->index,
+                bucket - first, group);
+            return true;
+        }
+    }
+    return false;
+}

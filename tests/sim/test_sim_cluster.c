@@ -67,7 +67,7 @@ static int check_coverage(uint64_t seeds)
         SIM_SEEN_EXPIRED, SIM_SEEN_NO_ROOM, SIM_SEEN_MANY_RANGES, SIM_SEEN_SPREAD,
         SIM_SEEN_TRANSACTIONS, SIM_SEEN_CHANGED, SIM_SEEN_AGAIN, SIM_SEEN_ECHOES, SIM_SEEN_COMPARED,
         SIM_SEEN_NOT_COMPARED, SIM_SEEN_PAGES, SIM_SEEN_WALKS, SIM_SEEN_QUORUM, SIM_SEEN_FAST,
-        SIM_SEEN_MERGES, SIM_SEEN_FORGOTTEN, SIM_SEEN_RISES};
+        SIM_SEEN_MERGES, SIM_SEEN_FORGOTTEN, SIM_SEEN_RISES, SIM_SEEN_COLLECTED, SIM_SEEN_LARGE};
     int failures = 0;
     /* a campaign of a few seeds cannot promise that everything happens */
     if (seeds < 8) return 0;
@@ -101,7 +101,7 @@ static int same_twice(uint64_t seed, const char *scenario)
 /* Some take longer: the cluster must be whole before it is harmed again, or there is more of everything. */
 static uint64_t seeds_of(const char *scenario, uint64_t seeds)
 {
-    static const char *const fewer[] = {"full", "slow", "expiry", "ranges"};
+    static const char *const fewer[] = {"full", "slow", "expiry", "ranges", "mending"};
     if (strcmp(scenario, "folder") == 0) return (seeds + 1) / 2;
     for (size_t i = 0; i < sizeof fewer / sizeof fewer[0]; i++) {
         if (strcmp(scenario, fewer[i]) == 0) return (seeds + 2) / 3;
