@@ -28,9 +28,9 @@
  *   BATCH    u8 resp, u8 flags, u32 most, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, u32 answered, answered * text (RESP)
  *   FILL     u8 step, id, u64 done; of a begin u64 time, u64 epoch; with entries u32 n, n * {u16 bucket, struct
- *            forward_entry}                                     -> u8 result; of a look u8 keys, u8 own, u8 ended, u64;
+ *            forward_entry, with the flags as its version}      -> u8 result; of a look u8 keys, u8 own, u8 ended, u64;
  *                                                                  with entries u32 n, n * {u32 which, u8 fate}
- *   TOGETHER u8 step (cluster/op/together.h), u16 bucket, u32 generation, u32 closing, u16 slot
+ *   TOGETHER u8 step (cluster/op/together.h), u16 bucket, u32 generation, u32 closing
  *                                                               -> u8 result, u32 closing
  *
  * `made` is buckets_made() of who sends it: a leader clears all buckets only when it has heard of as many.

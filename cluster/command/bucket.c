@@ -219,7 +219,7 @@ static void run_create(struct call *call)
     bool fits = true;
     for (uint32_t i = 3; fits && i < call->argc; i++) {
         if (argument_is(call->argv[i], "together")) {
-            bucket_wish_together(&wish);
+            wish.settings.together = true;
         } else if (++i < call->argc) {
             fits = bucket_wish_take(&wish, call->argv[i - 1], call->argv[i], text);
         } else {
@@ -241,8 +241,7 @@ static void run_set(struct call *call)
     }
     struct bucket_command *command = command_of_named(call);
     if (command == NULL) return;
-    command->change =
-        bucket_put_together(call->host, call->argv[2], BUCKET_ANY_SLOT, on_done, command);
+    command->change = bucket_put_together(call->host, call->argv[2], on_done, command);
     waiter_block(call, command, command->change != NULL);
 }
 

@@ -295,10 +295,10 @@ static bool clear(struct call *call, uint16_t bucket)
 {
     uint16_t only = node_bucket_range(call->node, bucket);
     struct range_run ranges = scatter_ranges(call->node, bucket);
-    if (node_count(call->node, call->view, only, bucket) == 0) return true;
+    if (!op_has_data(call->node, only, bucket)) return true;
     bool room = true;
     for (uint32_t range = ranges.first; range <= ranges.last && room; range++) {
-        if (node_count(call->node, call->view, (uint16_t)range, bucket) > 0)
+        if (op_has_data(call->node, (uint16_t)range, bucket))
             room = fill_forget(call->host, (uint16_t)range);
     }
     if (room && node_clear(call->node, bucket, only != 0 ? only : RANGES_ALL)) return true;

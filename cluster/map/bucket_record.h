@@ -7,13 +7,13 @@
 
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
 
-enum { BUCKET_ANY_SLOT = 0xffff, BUCKET_RECORD_MAX = 12 };
+enum { BUCKET_RECORD_MAX = 12 };
 
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
     uint8_t policy, tree; /* of a directory; cluster/own/own.h has the values */
     bool together; /* all its keys have one hash slot, for good: */
-    uint16_t slot; /* in a wish it may be BUCKET_ANY_SLOT */
+    uint16_t slot; /* as range 0 has chosen it */
 };
 
 /* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,

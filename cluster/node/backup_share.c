@@ -27,6 +27,7 @@ struct share_range {
     uint64_t term; /* in which it was led when the writes had ended */
     ticket_t ticket; /* that it still was at the moment */
     struct backup_range at;
+    bool collections; /* as backup_header has it */
 };
 
 struct backup_share {
@@ -252,6 +253,7 @@ static bool has_held(const struct node *node)
 static void note_place(struct node *node, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
+    range->collections = level_is_used(node, range->id);
     range->at = (struct backup_range){
         .index = group->applied,
         .term = group->applied_term,
@@ -268,7 +270,8 @@ static void tell_fixed(struct node *node)
     enum err err = OK;
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
         uint8_t id[8];
-        store_u64(id, share->ranges.at[i].id);
+        store_u32(id, share->ranges.at[i].id);
+        store_u32(id + 4, share->ranges.at[i].collections);
         err = buffer_append(&content, id, sizeof id);
         if (err == OK) err = backup_range_append(&content, &share->ranges.at[i].at);
     }

@@ -1,6 +1,5 @@
 #include <stdio.h>
 
-#include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
 
 /* Buckets: numbered ones exist always, names are keys of range 0.
@@ -268,8 +267,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     if (generation != node->buckets.generation && !put_generation(node, present, generation))
         return ERR_NOMEM;
     struct bucket_record record = {.id = id, .settings = *settings};
-    if (settings->together && settings->slot >= MAP_SLOTS)
-        record.settings.slot = together_choose(node, id);
+    if (settings->together) record.settings.slot = together_choose(node, id);
     TRY(put_name(node, name, &record));
     if (!put_generation(node, number_key(at, bucket_prefix, id), generation)) return ERR_NOMEM;
     if (node->membership.alone)

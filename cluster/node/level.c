@@ -17,6 +17,38 @@ void node_unknown(struct node *node, const struct node_execution *execution, uin
     wire_unknown(&node->host, execution->origin, "request", kind);
 }
 
+/* ---- whether anything of LEVEL_COLLECTIONS was ever stored: until then backups keep their older format ---- */
+
+static const char used_key[] = "level";
+
+static bool says_used(struct node *node, enum node_view view, uint16_t range)
+{
+    uint32_t level;
+    return numbers_read(node, view, range, bytes_of_text(used_key), &level) != OK || level != 0;
+}
+
+bool level_note_use(struct node *node, uint16_t range)
+{
+    if (range == META_RANGE || range > node->config.ranges) return true;
+    struct lead *lead = lead_of(group_of(&node->host, range));
+    if (!lead->level_used) lead->level_used = says_used(node, NODE_COMMITTED, range);
+    if (lead->level_used || says_used(node, NODE_PENDING, range)) return true;
+    uint8_t *at =
+        node_put_in(node, range, NUMBERS_BUCKET, bytes_of_text(used_key), sizeof(uint32_t), 0);
+    if (at != NULL) store_u32(at, LEVEL_COLLECTIONS);
+    return at != NULL;
+}
+
+bool level_is_used(struct node *node, uint16_t range)
+{
+    uint16_t wholes[NODE_BUCKETS_MAX];
+    if (node->membership.prepared < LEVEL_COLLECTIONS) return false;
+    return range == META_RANGE ? node->buckets.closings > 0 || together_ranges(node, wholes) > 0
+                               : says_used(node, NODE_COMMITTED, range);
+}
+
+/* ---- raising it ---- */
+
 static bool prepare(struct node *node, uint16_t level)
 {
     const struct node_config *config = &node->config;

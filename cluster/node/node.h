@@ -177,7 +177,8 @@ uint64_t node_term(const struct node *node, uint16_t range);
 bool node_has(const struct node *node, uint16_t range);
 /* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of. */
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket);
-/* The hash slot of a key: its own, or that of its bucket if that is together. And the range which has that. */
+/* The hash slot of a key: its own, that of its bucket if that is together, or what a part or chore begins with. And the
+ * range which has that. */
 enum { NODE_SPREAD = 0xfffe }; /* in the place of a bucket that cannot be together */
 uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key);
 uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key);
@@ -462,10 +463,10 @@ enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing
  * ERR_EXISTS: it has some. ERR_AGAIN: this node cannot say yet. */
 enum err node_bucket_vouch(
     struct node *node, uint16_t range, uint16_t bucket, uint32_t closing) MUST_CHECK;
-/* Within a txn, of range 0: ends the closing; `wanted` is together only if all ranges have vouched. OK also if it is
- * together already. ERR_NOT_FOUND; ERR_MISMATCH: the closing was given up. */
-enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing,
-    const struct bucket_settings *wanted) MUST_CHECK;
+/* Within a txn, of range 0: ends the closing; `together` only if all ranges have vouched. OK also if it is together
+ * already. ERR_NOT_FOUND; ERR_MISMATCH: the closing was given up. */
+enum err node_bucket_open(
+    struct node *node, uint16_t bucket, uint32_t closing, bool together) MUST_CHECK;
 
 /* ERR_NOT_FOUND if absent or expired at node_now_ms(); ERR_CORRUPT if its stored bytes are damaged;
  * ERR_TOO_LARGE for a key over KEY_SIZE_MAX (no such key can exist: callers check first). The value
@@ -501,6 +502,14 @@ bool node_put_value(struct node *node, uint16_t range, uint16_t bucket, struct b
     const struct value *value);
 /* Writes an id for a large value that never comes again, in this cluster or one that is restored from it. */
 void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE]);
+/* Gives an id another slot, so that it still differs from all others. */
+static inline void node_move_id(uint8_t id[VALUE_ID_SIZE], uint16_t slot)
+{
+    enum { HIGH_INDEX_AT = 8 }; /* bits that the index of an entry hardly ever uses */
+    uint16_t moved = load_u16_be(id) ^ slot;
+    store_u16_be(id + HIGH_INDEX_AT, load_u16_be(id + HIGH_INDEX_AT) ^ moved);
+    store_u16_be(id, slot);
+}
 /* Reads such a record. */
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;

@@ -30,7 +30,9 @@ static const struct bucket_settings *together_of(const struct node *node, uint16
 uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
 {
     const struct bucket_settings *settings = together_of(node, bucket);
-    return settings != NULL ? settings->slot : map_slot(key);
+    if (settings != NULL) return settings->slot;
+    bool says_it = node_is_of_collections(bucket) && key.size >= 2;
+    return says_it ? load_u16_be(key.at) % MAP_SLOTS : map_slot(key);
 }
 
 uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
@@ -119,18 +121,15 @@ enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing
     return OK;
 }
 
-enum err node_bucket_open(
-    struct node *node, uint16_t bucket, uint32_t closing, const struct bucket_settings *wanted)
+enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, bool together)
 {
     struct bucket_record record;
     TRY(bucket_read(node, bucket, &record));
     if (record.settings.together) return OK;
     if (record.closing == 0 || record.closing != closing) return ERR_MISMATCH;
     record.closing = 0;
-    record.settings.together = wanted->together;
-    if (wanted->together)
-        record.settings.slot =
-            wanted->slot < MAP_SLOTS ? wanted->slot : together_choose(node, bucket);
+    record.settings.together = together;
+    if (together) record.settings.slot = together_choose(node, bucket);
     return bucket_write(node, &record);
 }
 
@@ -144,9 +143,7 @@ void together_tend(struct node *node)
         if (!is_closed_since(node, known, patience_ms)) continue;
         if (node_admit_removal(node, RECORD_SIZE) != OK) return;
         node_txn_begin(node);
-        enum err err =
-            node_bucket_open(node, (uint16_t)id, known->closing, &(struct bucket_settings){0});
-        (void)txn_end(node, err == OK);
+        (void)txn_end(node, node_bucket_open(node, (uint16_t)id, known->closing, false) == OK);
     }
 }
 
@@ -163,6 +160,10 @@ enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, u
     uint32_t noted;
     if (node->buckets.closings < closing || !node_counted(node)) return ERR_AGAIN;
     if (node_count(node, NODE_PENDING, range, bucket) > 0) return ERR_EXISTS;
+    /* parts that nobody sweeps are of a restore, which brings their keys last */
+    if (node_count(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) > 0 &&
+        node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) == 0)
+        return ERR_EXISTS;
     TRY(closings_of(node, NODE_PENDING, range, &noted));
     if (noted >= closing) return OK;
     uint8_t *at = node_put_in(node, range, NUMBERS_BUCKET, key_of_range(), sizeof closing, 0);

@@ -110,12 +110,6 @@ bool bucket_wish_take(
     return false;
 }
 
-void bucket_wish_together(struct bucket_wish *wish)
-{
-    wish->settings.together = true;
-    wish->settings.slot = BUCKET_ANY_SLOT;
-}
-
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160])
 {
     uint32_t most = node_replicas(node);
@@ -349,11 +343,10 @@ struct bucket_change *bucket_find_all(struct op_host *host, bucket_changed *done
 }
 
 struct bucket_change *bucket_put_together(
-    struct op_host *host, struct bytes name, uint16_t slot, bucket_changed *done, void *ctx)
+    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
 {
     struct bucket_change *change = find(host, name, done, ctx, false);
-    if (change != NULL)
-        change->together = (struct together){.host = host, .slot = slot, .done = on_together};
+    if (change != NULL) change->together = (struct together){.host = host, .done = on_together};
     return change;
 }
 

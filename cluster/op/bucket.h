@@ -15,8 +15,6 @@ struct bucket_wish {
 /* False: there is no such, or it was given already; the text says it. */
 bool bucket_wish_take(
     struct bucket_wish *wish, struct bytes property, struct bytes value, char text_out[160]);
-/* TOGETHER, which has no value. */
-void bucket_wish_together(struct bucket_wish *wish);
 /* All was given; false: it does not fit together, or this cluster cannot do it. */
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160]);
 /* A list of buckets shows it: it has a name, or is together. */
@@ -37,9 +35,9 @@ struct bucket_change *bucket_find(
     struct op_host *host, struct bytes name, bucket_changed *done, void *ctx);
 /* This node knows then of all buckets that there were when this was called; with a failure, of what it knew before. */
 struct bucket_change *bucket_find_all(struct op_host *host, bucket_changed *done, void *ctx);
-/* Puts the keys of an empty bucket together, at `slot` or BUCKET_ANY_SLOT; done if they are together, wherever. */
+/* Puts the keys of an empty bucket together; done, too, if they are together already. */
 struct bucket_change *bucket_put_together(
-    struct op_host *host, struct bytes name, uint16_t slot, bucket_changed *done, void *ctx);
+    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx);
 /* Refused while a client has the right to a key of it, and for numbered ones. */
 struct bucket_change *bucket_drop(
     struct op_host *host, struct bytes name, bucket_changed *done, void *ctx);

@@ -94,7 +94,7 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
         forward_put_u8(&body, bucket->settings.mode);
         forward_put_u8(&body, bucket->settings.policy);
         forward_put_u8(&body, bucket->settings.tree);
-        if (bucket->settings.together) forward_put_u16(&body, bucket->settings.slot);
+        if (bucket->settings.together) forward_put_u8(&body, true);
     }
     bucket->request = (struct node_request){
         .done = done, .ctx = bucket, .read_only = bucket->what == BUCKET_FIND};

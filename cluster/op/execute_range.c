@@ -159,7 +159,7 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     bool room = bucket != ALL_BUCKETS || fill_forget(host, range);
     for (uint32_t id = first; id < end && room; id++) {
         if (bucket == ALL_BUCKETS && own_concerns(node, (uint16_t)id)) continue;
-        if (node_count(node, NODE_PENDING, range, (uint16_t)id) > 0)
+        if (op_has_data(node, range, (uint16_t)id))
             room = fill_forget(host, range) && node_clear(node, (uint16_t)id, range);
     }
     if (!room) {
@@ -282,8 +282,7 @@ static bool answer_bucket(
         settings.mode = forward_get_u8(reader);
         settings.policy = forward_get_u8(reader);
         settings.tree = forward_get_u8(reader);
-        settings.together = !forward_at_end(reader) && settings.mode == BUCKET_LEADER;
-        if (settings.together) settings.slot = forward_get_u16(reader);
+        settings.together = !forward_at_end(reader) && forward_get_u8(reader) != 0;
     }
     uint16_t bucket = 0;
     if (reader->failed || execution->range != META_RANGE || what > BUCKET_DROP)

@@ -83,6 +83,7 @@ size_t fill_bytes(const struct fill *fill)
 
 const char *fill_bucket_name(const struct node *node, uint16_t bucket)
 {
+    if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
     const char *name = bucket < NODE_BUCKETS_MAX ? node_bucket_name(node, bucket) : NULL;
     return name != NULL ? name : bucket < NODE_BUCKETS_MAX ? "(dropped)" : "(hidden)";
 }
@@ -91,6 +92,7 @@ void fill_note(struct fill_found *found, uint16_t bucket, struct bytes key, enum
 {
     if (bucket < NODE_BUCKETS_MAX && found->keys > 0) found->keys--;
     if (fate == FILL_EXPIRED || found->wrong++ > 0) return;
+    if (node_is_of_collections(bucket)) key = bytes_of_text("(a part of a collection)");
     snprintf(found->first, sizeof found->first, "'%.*s' of bucket %s %s",
         key.size < 64 ? (int)key.size : 64, (const char *)key.at,
         fill_bucket_name(found->node, bucket),
@@ -104,8 +106,10 @@ static enum err add(
 {
     struct part *part = &fill->parts[range];
     ASSERT(range >= 1 && range <= fill->ranges);
-    struct forward_entry entry = {
-        .key = key, .value = value->bytes, .expires_ms = value->expires_ms};
+    struct forward_entry entry = {.key = key,
+        .value = value->bytes,
+        .version = value->flags,
+        .expires_ms = value->expires_ms};
     size_t before = part->entries.capacity;
     forward_put_u16(&part->entries, bucket);
     forward_put_entry(&part->entries, &entry);
@@ -151,6 +155,42 @@ static enum err add_job(struct fill *fill, struct bytes id, const struct value *
     return err;
 }
 
+/* A large value, a part or a chore: each begins with its slot, which has to be that of its key here. */
+static enum err add_slotted(
+    struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    const struct node *node = fill->request.host->node;
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket % NODE_BUCKETS_MAX);
+    bool hidden = bucket >= NODE_BUCKETS_MAX, large = (value->flags & VALUE_LARGE) != 0;
+    if ((hidden && key.size < VALUE_ID_SIZE) || (large && value->bytes.size < VALUE_ID_SIZE))
+        return ERR_CORRUPT;
+    if (settings->mode != BUCKET_LEADER) return ERR_MISMATCH;
+    uint16_t range = node_bucket_range(node, bucket % NODE_BUCKETS_MAX);
+    if (range == 0) {
+        if (large && load_u16_be(value->bytes.at) != node_slot_of(node, bucket, key))
+            return ERR_CORRUPT;
+        return add(fill, node_range_of(node, bucket, key), bucket, key, value);
+    }
+    struct buffer header = {0};
+    struct value moved = *value;
+    uint8_t at[KEY_SIZE_MAX];
+    if (hidden) {
+        memcpy(at, key.at, key.size);
+        key.at = at;
+        /* the chore for fields that expire has a slot, but no id */
+        if (key.size > VALUE_ID_SIZE) node_move_id(at, settings->slot);
+        store_u16_be(at, settings->slot);
+    }
+    if (large) {
+        TRY(buffer_append(&header, value->bytes.at, value->bytes.size));
+        node_move_id(header.at, settings->slot);
+        moved.bytes = buffer_view(&header);
+    }
+    enum err err = add(fill, range, bucket, key, &moved);
+    buffer_deinit(&header);
+    return err;
+}
+
 enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
 {
     const struct node *node = fill->request.host->node;
@@ -162,9 +202,16 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
         return ERR_UNSUPPORTED;
     if (bucket == ONCE_BUCKET) return add_client(fill, key, value);
     if (bucket == JOB_WAITING_BUCKET) return add_job(fill, key, value);
-    if (bucket >= NODE_BUCKETS_MAX) return add(fill, range, bucket, key, value);
-    if (node_bucket_name(node, bucket) == NULL) return ERR_AGAIN;
-    fill->found.keys++;
+    bool slotted = node_is_of_collections(bucket),
+         typed = fill_is_of_collections(bucket, value->flags);
+    if (bucket >= NODE_BUCKETS_MAX && !slotted) return add(fill, range, bucket, key, value);
+    if (node_bucket_name(node, bucket % NODE_BUCKETS_MAX) == NULL) return ERR_AGAIN;
+    if (typed && node_level(node) < LEVEL_COLLECTIONS) return ERR_UNSUPPORTED;
+    fill->found.keys += !slotted;
+    if (slotted || (value->flags & VALUE_LARGE) != 0) return add_slotted(fill, bucket, key, value);
+    if (typed)
+        return leaderless_concerns(node, bucket) ? ERR_MISMATCH
+                                                 : add(fill, range, bucket, key, value);
     if (leaderless_concerns(node, bucket)) {
         fill->parts[range].records = true;
         fill->bytes += key.size + value->bytes.size;
@@ -243,6 +290,8 @@ static void take_fates(struct fill *fill, struct part *part, struct forward_read
         if (reader->failed) return;
         if (fate != FILL_ELSEWHERE)
             fill_note(&fill->found, bucket, entry.key, fate);
+        else if (entry.version != TYPE_STRING) /* no command would put it as it is */
+            fill_note(&fill->found, bucket, entry.key, FILL_DIFFERENT);
         else if (fill_owned_add(&fill->owned, bucket, &entry) != OK)
             reader->failed = true;
     }
@@ -283,6 +332,9 @@ static const char *judge(struct fill *fill)
     /* whatever was there was cleared, or a part of it */
     if (!fill->keys) fill->done = 0;
     if (fill->forgotten) fill->done = 0;
+    if (fill->request.collections && node_level(fill->request.host->node) < LEVEL_COLLECTIONS)
+        return "the backup has what older versions cannot store, and some nodes run one: upgrade "
+               "them first";
     if (fill->foreign) return FILL_HOLDS_KEYS;
     if (fill->keys && !fill->unfinished)
         return "the cluster holds keys: this very backup was restored into it before";

@@ -22,12 +22,19 @@ enum fill_step {
 
 enum { FILL_ID_MAX = 64 };
 
-/* What a filling takes: the keys of clients; programs of jobs, those that wait and what became of others; and what is
- * remembered of numbered writes. */
+/* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what became
+ * of others; and what is remembered of numbered writes. */
 static inline bool fill_takes(uint16_t bucket)
 {
     return bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET || bucket == JOB_TEXT_BUCKET ||
-        bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET;
+        bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET ||
+        node_is_of_collections(bucket);
+}
+
+/* The entry is a collection, or belongs to one. */
+static inline bool fill_is_of_collections(uint16_t bucket, uint8_t flags)
+{
+    return node_is_of_collections(bucket) || type_is_collection(value_type(flags));
 }
 
 /* Why none begins. */
@@ -51,6 +58,7 @@ struct fill_request {
     /* Of FILL_BEGIN, each may be 0: time and highest epoch of that cluster, which this one goes on from. */
     int64_t time_ms;
     uint64_t epoch;
+    bool collections; /* what is to come needs LEVEL_COLLECTIONS */
     /* failure NULL: the step is done, and committed. */
     void (*answered)(
         void *ctx, const struct answer_failure *failure, const struct fill_answer *answer);
@@ -60,7 +68,8 @@ struct fill_request {
 /* NULL: no memory. */
 struct fill *fill_new(const struct fill_request *request);
 /* An entry for FILL_PUT or FILL_CHECK, which is copied: a value, or a record of a key without a leader (TYPE_RECORD),
- * whatever mode the bucket has here. ERR_MISMATCH: it is a set, which this bucket cannot have; ERR_AGAIN: the bucket is
+ * whatever mode the bucket has here. Collections get the slot of a bucket that is
+ * together here. ERR_MISMATCH: it is a collection that this bucket cannot have; ERR_AGAIN: the bucket is
  * not known here yet; ERR_UNSUPPORTED: the key is too long for the bucket, or for the cluster's level;
  * ERR_TOO_LARGE, ERR_CORRUPT, ERR_NOMEM. */
 enum err fill_add(

@@ -94,11 +94,21 @@ static bool has_keys(const struct filling *filling)
     return false;
 }
 
+/* It has put parts here, and perhaps none of their keys yet. */
+static bool has_parts(const struct filling *filling)
+{
+    for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && filling->own && !filling->ended;
+         bucket++) {
+        if (op_has_data(filling->host->node, filling->execution->range, bucket)) return true;
+    }
+    return false;
+}
+
 static void answer_look(const struct filling *filling)
 {
     struct buffer *reply = filling->execution->reply;
     forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u8(reply, has_keys(filling));
+    forward_put_u8(reply, has_keys(filling) || has_parts(filling));
     forward_put_u8(reply, filling->own);
     forward_put_u8(reply, filling->ended);
     forward_put_u64(reply, filling->known);
@@ -140,15 +150,22 @@ static bool is_used(struct op_host *host, uint16_t bucket, struct bytes key)
 }
 
 /* What the range has learnt since the filling began is newer: of a client that went on with its numbers, and of a job,
- * which is not to run twice. */
+ * which is not to run twice; a chore that has been begun, and a large value whose parts may have changed. */
 static bool is_known(
     struct op_host *host, uint16_t bucket, const struct forward_entry *entry, struct value *value)
 {
+    bool large = (entry->version & VALUE_LARGE) != 0;
+    if (bucket < NODE_CHORE_BUCKETS && bucket != ONCE_BUCKET && bucket != JOB_WAITING_BUCKET &&
+        !large)
+        return false;
     bool found = node_get(host->node, NODE_PENDING, bucket, entry->key, value) == OK;
+    if (bucket >= NODE_CHORE_BUCKETS) return found;
+    if (large)
+        return found && value->flags == entry->version &&
+            bytes_have_prefix(value->bytes, bytes_of(entry->value.at, VALUE_ID_SIZE));
     if (bucket == ONCE_BUCKET)
         return found && once_newest(value->bytes) >= once_newest(entry->value);
-    return bucket == JOB_WAITING_BUCKET &&
-        (found || node_get(host->node, NODE_PENDING, JOB_ENDED_BUCKET, entry->key, value) == OK);
+    return found || node_get(host->node, NODE_PENDING, JOB_ENDED_BUCKET, entry->key, value) == OK;
 }
 
 /* In the open transaction; false: no room. */
@@ -157,11 +174,11 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     struct op_host *host = filling->host;
     struct value value;
     ASSERT(filling->own && !filling->ended);
-    if (bucket >= NODE_BUCKETS_MAX && is_known(host, bucket, entry, &value)) return true;
+    if (is_known(host, bucket, entry, &value)) return true;
     watch_touch(host, bucket, entry->key);
-    uint8_t *at = node_put(host->node, bucket, entry->key, entry->value.size, entry->expires_ms);
-    if (at != NULL && entry->value.size > 0) memcpy(at, entry->value.at, entry->value.size);
-    return at != NULL;
+    value = (struct value){
+        .bytes = entry->value, .expires_ms = entry->expires_ms, .flags = (uint8_t)entry->version};
+    return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
 }
 
 /* False: the value cannot be read. */
@@ -173,10 +190,11 @@ static bool check_entry(struct filling *filling, uint16_t bucket, const struct f
     ASSERT(filling->own && !filling->ended);
     enum err err = node_get(host->node, NODE_PENDING, bucket, entry->key, &value);
     if (err != OK && err != ERR_NOT_FOUND) return false;
-    if (bucket >= NODE_BUCKETS_MAX && is_known(host, bucket, entry, &value)) return true;
+    if (is_known(host, bucket, entry, &value)) return true;
     if (err == ERR_NOT_FOUND)
         say(fates, index, FILL_MISSING);
-    else if (!bytes_equal(value.bytes, entry->value) || value.expires_ms != entry->expires_ms)
+    else if (!bytes_equal(value.bytes, entry->value) || value.expires_ms != entry->expires_ms ||
+        value.flags != entry->version)
         say(fates, index, FILL_DIFFERENT);
     return true;
 }
@@ -184,6 +202,8 @@ static bool check_entry(struct filling *filling, uint16_t bucket, const struct f
 static bool is_sound(
     const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
 {
+    bool large = (entry->version & VALUE_LARGE) != 0;
+    if (entry->version > UINT8_MAX || (large && entry->value.size < VALUE_ID_SIZE)) return false;
     return fill_takes(bucket) && entry->key.size <= KEY_SIZE_MAX &&
         entry->value.size <= VALUE_SIZE_MAX && entry->expires_ms >= 0 &&
         node_range_of(filling->host->node, bucket, entry->key) == filling->execution->range;
@@ -202,8 +222,10 @@ static enum taken take_entries(
         uint16_t bucket = forward_get_u16(reader);
         forward_get_entry(reader, &entry);
         if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
-        /* the time of a job that waits is when the node looks at it */
-        bool expires = entry.expires_ms != 0 && bucket != JOB_WAITING_BUCKET;
+        /* The time of a job or a chore is when the node looks at it. A large value is put whatever its time: its
+         * parts go when the node removes it. */
+        bool stays = (entry.version & VALUE_LARGE) != 0 && filling->step == FILL_PUT;
+        bool expires = entry.expires_ms != 0 && bucket < NODE_BUCKETS_DUE && !stays;
         if (expires && entry.expires_ms <= node_now_ms(host->node)) {
             say(fates, i, FILL_EXPIRED);
         } else if (own_concerns(host->node, bucket) && is_used(host, bucket, entry.key)) {
@@ -224,6 +246,7 @@ static bool knows_buckets(const struct filling *filling, struct forward_reader r
     for (uint32_t left = forward_get_u32(&reader); left > 0 && !reader.failed; left--) {
         uint16_t bucket = forward_get_u16(&reader);
         forward_get_entry(&reader, &entry);
+        if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
         if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
         if (bucket < NODE_BUCKETS_MAX &&
             node_bucket_state(filling->host->node, bucket, filling->execution->generation) !=
@@ -281,7 +304,8 @@ static bool begins_anew(const struct filling *filling)
 }
 
 /* In the open transaction: the range has no keys, so what numbered writes and jobs did here is gone, and they must not
- * pass for done. False: no room. */
+ * pass for done. Nor may the sweeping of a deleted collection meet the parts that come with the same id. False: no
+ * room. */
 static bool forget_done(const struct filling *filling)
 {
     ASSERT(filling->step == FILL_BEGIN);
@@ -292,6 +316,11 @@ static bool forget_done(const struct filling *filling)
     for (size_t i = 0; i < sizeof buckets / sizeof *buckets && room; i++) {
         if (node_count(node, NODE_PENDING, range, buckets[i]) > 0)
             room = node_clear(node, buckets[i], range);
+    }
+    for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && room; bucket++) {
+        if (op_has_data(node, range, bucket) ||
+            node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) > 0)
+            room = node_clear(node, bucket, range);
     }
     return room;
 }

@@ -22,6 +22,13 @@ static struct bytes user_key(const struct backup_entry *entry)
     return bytes_of(entry->key.at + 2, entry->key.size - 2);
 }
 
+static enum source_part part_of(const struct backup_entry *entry)
+{
+    uint16_t bucket = load_u16_be(entry->key.at);
+    if (bucket == JOB_WAITING_BUCKET || bucket >= NODE_CHORE_BUCKETS) return SOURCE_JOBS;
+    return (entry->value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
+}
+
 /* ---- learning what there is ---- */
 
 static void learn_bucket(struct source *source, const struct backup_entry *entry)
@@ -40,6 +47,7 @@ static void learn_bucket(struct source *source, const struct backup_entry *entry
     struct source_bucket *bucket = &source->buckets[kind.id];
     memcpy(bucket->name, key.at + head, key.size - head);
     bucket->settings = kind.settings;
+    source->collections = source->collections || kind.settings.together;
 }
 
 static enum err learn_lane(struct source *source, const struct backup_entry *entry)
@@ -73,7 +81,9 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     }
     if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t))
         source->generations[entry->range] = load_u32(entry->value.bytes.at);
-    source->parts[bucket == JOB_WAITING_BUCKET ? SOURCE_JOBS : SOURCE_DATA]++;
+    source->parts[part_of(entry)]++;
+    if (fill_is_of_collections(bucket, entry->value.flags) || user_key(entry).size > KEY_SIZE_SHORT)
+        source->collections = true;
     if (bucket >= NODE_VERTEX_BUCKETS && bucket < NODE_HOME_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }
@@ -152,17 +162,18 @@ enum err source_take(const struct source *source, enum source_part part, struct 
 {
     struct bytes client, key = user_key(entry);
     uint16_t bucket = load_u16_be(entry->key.at);
-    if (entry->range == 0 || (bucket == JOB_WAITING_BUCKET) != (part == SOURCE_JOBS))
-        return ERR_NOT_FOUND;
+    if (entry->range == 0 || part_of(entry) != part) return ERR_NOT_FOUND;
     if (bucket == JOB_WAITING_BUCKET) return take_job(source, entry, room);
     if (bucket == OWN_LANE_BUCKET) return take_on_its_way(source, entry, room);
     /* beside what is known of clients, ranges note there which restore filled them */
     if (bucket == ONCE_BUCKET) return once_front(key, &client) != '\0' ? OK : ERR_NOT_FOUND;
-    if (bucket >= NODE_BUCKETS_MAX) return fill_takes(bucket) ? OK : ERR_NOT_FOUND;
+    if (bucket >= NODE_BUCKETS_MAX && !node_is_of_collections(bucket))
+        return fill_takes(bucket) ? OK : ERR_NOT_FOUND;
+    uint16_t owner = bucket % NODE_BUCKETS_MAX;
     /* records of keys without a leader are of the present generation */
     uint32_t generation =
         entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];
-    if (!exists(source, bucket, generation)) return ERR_NOT_FOUND;
-    set_key(entry, number_there(source, bucket), key, room);
+    if (!exists(source, owner, generation)) return ERR_NOT_FOUND;
+    set_key(entry, (uint16_t)(bucket - owner + number_there(source, owner)), key, room);
     return OK;
 }

@@ -12,8 +12,9 @@
  * enum source_part. */
 
 enum source_part {
-    SOURCE_DATA, /* keys with their values, programs, and what is remembered of numbered writes */
-    SOURCE_JOBS, /* that wait: they run as soon as they are there, over the data */
+    SOURCE_DATA, /* keys with their values, parts, programs, and what is remembered of numbered writes */
+    SOURCE_LARGE, /* large values, when all their parts are there: from then on they may be read, and expire */
+    SOURCE_JOBS, /* that wait, and chores: they are done as soon as they are there, over the data */
     SOURCE_PARTS
 };
 
@@ -36,6 +37,7 @@ struct source {
     int64_t time_ms; /* of it at the moment of the backup */
     struct source_bucket buckets[NODE_BUCKETS_MAX];
     uint64_t fence, lead; /* the highest of any key, and of any range */
+    bool collections; /* it has something that needs LEVEL_COLLECTIONS */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
     ARRAY(struct source_lane) lanes;
     uint32_t generations[UINT16_MAX + 1]; /* by range: that its keys are of */

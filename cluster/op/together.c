@@ -26,7 +26,6 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     forward_put_u16(body, together->bucket);
     forward_put_u32(body, together->generation);
     forward_put_u32(body, together->closing);
-    forward_put_u16(body, together->slot);
 }
 
 static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
@@ -89,20 +88,19 @@ enum err together_start(struct together *together)
 
 struct asked {
     enum together_step step;
-    uint16_t bucket, slot;
+    uint16_t bucket;
     uint32_t generation, closing;
 };
 
 /* In the open transaction. */
 static enum err do_step(struct node *node, uint16_t range, struct asked *asked)
 {
-    struct bucket_settings wanted = {.together = asked->step == TOGETHER_END, .slot = asked->slot};
     /* somebody else was first: range 0 says so */
     if (asks_all(asked->step) && node_bucket_range(node, asked->bucket) != 0) return OK;
     if (asks_all(asked->step)) return node_bucket_vouch(node, range, asked->bucket, asked->closing);
     if (asked->step == TOGETHER_CLOSE)
         return node_bucket_close(node, asked->bucket, &asked->closing);
-    return node_bucket_open(node, asked->bucket, asked->closing, &wanted);
+    return node_bucket_open(node, asked->bucket, asked->closing, asked->step == TOGETHER_END);
 }
 
 static bool refuse(struct node_execution *execution, enum together_step step, enum err err)
@@ -129,7 +127,6 @@ bool together_execute(
     asked.bucket = forward_get_u16(reader);
     asked.generation = forward_get_u32(reader);
     asked.closing = forward_get_u32(reader);
-    asked.slot = forward_get_u16(reader);
     if (reader->failed || asked.step < TOGETHER_LOOK || asked.step > TOGETHER_GIVE_UP ||
         asked.bucket >= NODE_BUCKETS_MAX ||
         asks_all(asked.step) == (execution->range == META_RANGE))

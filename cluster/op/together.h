@@ -28,7 +28,6 @@ enum together_step {
 struct together {
     struct op_host *host;
     uint16_t bucket; /* as this node knows it at the start */
-    uint16_t slot; /* or BUCKET_ANY_SLOT. A bucket that is together already keeps its own */
     /* failure NULL: range 0 has committed it. */
     void (*done)(struct together *together, const struct answer_failure *failure);
     /* its own */

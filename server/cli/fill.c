@@ -11,12 +11,12 @@
 #include "storage/archive/backup.h"
 
 /* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and
- * it is learnt what there is; then come its data, a comparison of all that with what is in the cluster, and the jobs
- * that wait. This thread reads batches of entries, and LANES others send them, each until it is acknowledged; batches
- * are absolute puts and may arrive twice.
+ * it is learnt what there is; then come its data, a comparison of all that with what is in the cluster, the large
+ * values, and the jobs and chores that wait. This thread reads batches of entries, and LANES others send them, each
+ * until it is acknowledged; batches are absolute puts and may arrive twice.
  *
  * How far it has come is a number of entries, counted in the file's order up to the first that is not acknowledged, and
- * from there on for the jobs. It goes with each batch, and the cluster remembers it for the next try. */
+ * from there on for each further part. It goes with each batch, and the cluster remembers it for the next try. */
 
 enum {
     LANES = 4,
@@ -40,7 +40,7 @@ struct batch {
         200]; /* parameters that say whose value the body is; empty: it has entries */
 };
 
-enum pass { PASS_DATA, PASS_CHECK, PASS_JOBS };
+enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
 
 struct fill_run {
     const char *node, *password;
@@ -67,6 +67,11 @@ struct fill_run {
     bool told; /* that it waits */
     char detail[512];
 };
+
+static enum source_part part_of(enum pass pass)
+{
+    return pass == PASS_JOBS ? SOURCE_JOBS : pass == PASS_LARGE ? SOURCE_LARGE : SOURCE_DATA;
+}
 
 /* ---- asking ---- */
 
@@ -140,12 +145,10 @@ static void take_progress(struct fill_run *run)
 /* What the cluster is told to be there. */
 static uint64_t done_in_all(const struct fill_run *run)
 {
-    return run->pass == PASS_DATA ? run->done
-        : run->pass == PASS_CHECK ? run->entries
-                                  : run->entries + run->done;
+    return run->pass == PASS_CHECK ? run->entries : part_of(run->pass) * run->entries + run->done;
 }
 
-/* Sends a batch, or has it compared. What is not there as it was put is put once more. */
+/* Sends a batch, or has it compared; large values both. What is not there as it was put is put once more. */
 static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t done, char *detail,
     size_t detail_size, uint64_t *keys_out)
 {
@@ -155,8 +158,10 @@ static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t do
     *keys_out = 0;
     snprintf(put, sizeof put, "done=%llu&ranges=%u%s", (unsigned long long)done, run->source.ranges,
         batch->more);
-    if (run->pass != PASS_CHECK)
-        return ask_patiently(run, put, body, &number, detail, detail_size) == 200;
+    if (run->pass != PASS_CHECK &&
+        ask_patiently(run, put, body, &number, detail, detail_size) != 200)
+        return false;
+    if (run->pass != PASS_CHECK && run->pass != PASS_LARGE) return true;
     snprintf(check, sizeof check, "%s&check=yes", put);
     long status = ask_patiently(run, check, body, keys_out, detail, detail_size);
     if (status == 409 && ask_patiently(run, put, body, &number, detail, detail_size) == 200)
@@ -293,7 +298,7 @@ static enum err send_entry(struct fill_run *run, const struct backup_entry *entr
 static enum err send_entries(void *ctx, struct bytes raw)
 {
     struct fill_run *run = ctx;
-    enum source_part part = run->pass == PASS_JOBS ? SOURCE_JOBS : SOURCE_DATA;
+    enum source_part part = part_of(run->pass);
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
@@ -308,7 +313,7 @@ static enum err send_entries(void *ctx, struct bytes raw)
 /* ---- the whole ---- */
 
 /* Numbered buckets are the same everywhere; the others are found by name, and made if wanted. One that is there with
- * another mode is refused. */
+ * another mode is refused. What was together becomes so; what is together here stays so. */
 static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t detail_size)
 {
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
@@ -323,6 +328,10 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
         if (ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
             return false;
         bucket->there = (uint16_t)there;
+        snprintf(parameters, sizeof parameters, "step=together&bucket=%s", bucket->name);
+        if (make && settings->together &&
+            ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
+            return false;
     }
     return true;
 }
@@ -331,16 +340,17 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
 static bool begin(struct fill_run *run, char *detail, size_t detail_size)
 {
     char parameters[100];
-    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu",
-        (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source));
+    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu%s",
+        (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source),
+        run->source.collections ? "&collections=yes" : "");
     if (find_buckets(run, false, detail, detail_size) &&
         ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
         return find_buckets(run, true, detail, detail_size);
-    /* what 0.2 says of parameters that it does not know */
+    /* what older versions say of parameters that they do not know */
     if (strstr(detail, "a restore takes ?step=") != NULL)
-        snprintf(detail, detail_size,
-            "%s runs an older version, which cannot compare what it is given: upgrade it first",
-            run->node);
+        snprintf(detail, detail_size, "%s runs an older version, which cannot %s: upgrade it first",
+            run->node,
+            run->source.collections ? "store all that the backup has" : "compare what it is given");
     return false;
 }
 
@@ -406,13 +416,16 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
             (unsigned long long)(from < entries ? from : entries), (unsigned long long)entries);
     enum err err = OK;
     if (from < entries) err = send_pass(run, PASS_DATA, from, file, checked, detail, sizeof detail);
-    /* jobs change it: once they are there, it was compared */
+    /* expiry of large values, jobs and chores change it: once they are there, it was compared */
     if (err == OK && from <= entries)
         err = send_pass(run, PASS_CHECK, 0, file, checked, detail, sizeof detail);
-    if (err == OK && run->source.parts[SOURCE_JOBS] > 0)
-        err = send_pass(run, PASS_JOBS, from > entries ? from - entries : 0, file, checked, detail,
-            sizeof detail);
-    snprintf(parameters, sizeof parameters, "step=end&done=%llu", 2 * (unsigned long long)entries);
+    for (enum pass pass = PASS_LARGE; pass <= PASS_JOBS && err == OK; pass++) {
+        uint64_t before = part_of(pass) * entries, begun = from > before ? from - before : 0;
+        if (run->source.parts[part_of(pass)] > 0 && begun < entries)
+            err = send_pass(run, pass, begun, file, checked, detail, sizeof detail);
+    }
+    snprintf(parameters, sizeof parameters, "step=end&done=%llu",
+        SOURCE_PARTS * (unsigned long long)entries);
     if (err != OK ||
         ask_patiently(run, parameters, (struct bytes){0}, &number, detail, sizeof detail) != 200) {
         cli_complain("the restore is not complete: %s; the same command goes on with it",

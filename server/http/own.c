@@ -133,7 +133,7 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
                 bucket_wish_take(
                     wish, bytes_of_text(name), bytes_of_text(json_string_value(value)), text);
         } else if (json_is_true(value)) {
-            bucket_wish_together(wish);
+            wish->settings.together = true;
         } else if (!json_is_false(value)) {
             snprintf(text, sizeof text, "together is true or false");
             fits = false;
@@ -196,7 +196,7 @@ static void make_bucket(struct request *request)
         return;
     }
     request->bucket_change = sets
-        ? bucket_put_together(&server->op, name, BUCKET_ANY_SLOT, on_together, request)
+        ? bucket_put_together(&server->op, name, on_together, request)
         : bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
     if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }

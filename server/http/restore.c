@@ -9,8 +9,9 @@
  *     POST /restore/ID?bucket=NAME[&kind=N][&make=no]      {"bucket":N}: its number here, made if there is none, or
  *                                             65535; `kind` has a byte each for mode, policy and tree, the first one
  *                                             lowest: 409 if the bucket has others
- *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N]    {"done":N}: where to go on; the cluster's time and epochs go
- *                                             on from there
+ *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes]    {"done":N}: where to go on; the cluster's
+ *                                             time and epochs go on from there
+ *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER
  *     PUT  /restore/ID?done=N[&ranges=N]      entries, as blocks of a backup have them, of a cluster with so many
  *                                             ranges
  *     PUT  /restore/ID?done=N&bucket=N&key=KEY&expires_ms=N&type=N      one entry, whose value is the body
@@ -32,6 +33,7 @@ enum {
     AT_EPOCH,
     AT_RANGES,
     AT_CHECK,
+    AT_COLLECTIONS,
     PARAMETERS
 };
 
@@ -140,9 +142,35 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
         request->outcome = outcome_err(ERR_NOMEM);
 }
 
-static bool is_type(uint64_t flags)
+static void on_together(void *ctx, const struct answer_failure *failure)
 {
-    return flags == TYPE_STRING || flags == TYPE_RECORD;
+    struct request *request = ctx;
+    if (failure == NULL) {
+        take_number(request, "together", 1);
+    } else {
+        take_failure(request, failure);
+    }
+    request_cancel_own(request);
+    request_answer(request);
+}
+
+static void put_together(struct request *request, struct bytes name)
+{
+    uint16_t id;
+    if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID) {
+        request_fail(request, 400, "bad_bucket", "this is no name of a bucket");
+        return;
+    }
+    request->bucket_change =
+        bucket_put_together(&request->http->server->op, name, on_together, request);
+    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+}
+
+static bool is_type(uint16_t bucket, uint8_t flags)
+{
+    if (!type_is_collection(value_type(flags)))
+        return flags == TYPE_STRING || (flags == TYPE_RECORD && bucket < NODE_BUCKETS_MAX);
+    return bucket < NODE_BUCKETS_MAX || bucket >= NODE_CHORE_BUCKETS;
 }
 
 /* The body as entries; ERR_CORRUPT: it is not that. */
@@ -155,7 +183,7 @@ static enum err add_entries(struct request *request)
         if (err == ERR_NOT_FOUND) return OK;
         TRY(err);
         uint16_t bucket = load_u16_be(entry.key.at);
-        if (!fill_takes(bucket) || !is_type(entry.value.flags)) return ERR_CORRUPT;
+        if (!fill_takes(bucket) || !is_type(bucket, entry.value.flags)) return ERR_CORRUPT;
         struct bytes key = bytes_of(entry.key.at + 2, entry.key.size - 2);
         TRY(fill_add(request->fill, bucket, key, &entry.value));
     }
@@ -170,7 +198,8 @@ static enum err add_value(struct request *request, const struct parameter *param
         !bytes_decimal(parameter_value(&parameters[AT_BUCKET]), UINT16_MAX, &bucket) ||
         !fill_takes((uint16_t)bucket) ||
         !parameter_number(&parameters[AT_EXPIRES], 0, INT64_MAX, &expires_ms) ||
-        !parameter_number(&parameters[AT_TYPE], 0, UINT8_MAX, &type) || !is_type(type))
+        !parameter_number(&parameters[AT_TYPE], 0, UINT8_MAX, &type) ||
+        !is_type((uint16_t)bucket, (uint8_t)type))
         return ERR_CORRUPT;
     struct value value = {.bytes = buffer_view(&request->body),
         .expires_ms = (int64_t)expires_ms,
@@ -182,6 +211,7 @@ static void start(struct request *request, enum fill_step step, const struct par
 {
     struct fill_request wanted = {.host = &request->http->server->op,
         .id = bytes_of(request->key, request->key_size),
+        .collections = parameters[AT_COLLECTIONS].found,
         .answered = on_filled,
         .ctx = request};
     uint64_t time_ms = 0, ranges = 0;
@@ -212,11 +242,11 @@ static void start(struct request *request, enum fill_step step, const struct par
             "the body has no entries of a backup; nothing was written");
     else if (err == ERR_MISMATCH)
         request_fail(request, 409, "refused",
-            "a set is for a bucket of mode gossip, and the one of this name has another mode");
+            "a collection is for a bucket of another mode than the one of this name has");
     else if (err == ERR_UNSUPPORTED)
         request_fail(request, 409, "refused",
-            "a key of more than 400 bytes is not for a directory bucket, nor for a cluster with "
-            "nodes of an older version");
+            "a key of more than 400 bytes is not for a directory bucket; nor is it, or a "
+            "collection, for a cluster with nodes of an older version");
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");
@@ -234,7 +264,7 @@ void request_run_restore(struct request *request)
     struct parameter parameters[PARAMETERS] = {{.name = "step"}, {.name = "bucket"},
         {.name = "done"}, {.name = "key", .key_at = key_at}, {.name = "expires_ms"},
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
-        {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}};
+        {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];
@@ -248,6 +278,8 @@ void request_run_restore(struct request *request)
         start(request, checks ? FILL_CHECK : FILL_PUT, parameters);
     } else if (posts && parameter_is(step, "begin")) {
         start(request, FILL_BEGIN, parameters);
+    } else if (posts && parameter_is(step, "together") && parameters[AT_BUCKET].found) {
+        put_together(request, parameter_value(&parameters[AT_BUCKET]));
     } else if (posts && parameter_is(step, "end")) {
         start(request, FILL_END, parameters);
     } else if (posts && !step->found && parameters[AT_BUCKET].found &&

@@ -12,7 +12,8 @@
  * is allocated or read. */
 
 enum {
-    BACKUP_FORMAT = 4,
+    BACKUP_FORMAT = 5,
+    BACKUP_FORMAT_STRINGS = 4, /* is written of a cluster that has never had collections */
     BACKUP_FORMAT_LEAST =
         2, /* is still read: one node's backup, ordered by range; 3 has no records */
     BACKUP_HEADER_SIZE = 256,
@@ -39,6 +40,8 @@ struct backup_header {
     uint32_t ranges; /* data ranges; ids 0..ranges occur */
     uint64_t lsn; /* of the log of the node that was asked: a new log begins after it */
     int64_t wall_ms; /* when it was begun */
+    bool
+        collections; /* it may have some, long keys, or buckets that are together: the format says so */
 };
 
 enum backup_kind {

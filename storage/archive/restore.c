@@ -349,18 +349,22 @@ struct target {
     struct kv *kv;
     struct kv_config config;
     uint32_t ranges;
+    bool collections; /* as backup_header has it */
     uint16_t local; /* the range of the node's own records; 0: there are none yet */
     struct buffer batch; /* entries that are not written yet */
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
 };
 
 /* Of the system's range, what belongs to the data: the buckets' names, numbers that are not to be used again yet, and
- * how often buckets were closed, which ranges want their leaders to know. And what the operator has set for moves. */
-static bool taken_over(const struct backup_entry *entry)
+ * how often buckets were closed, which ranges want their leaders to know. The level, by which older programs see that
+ * they would misread the data. And what the operator has set for moves. */
+static bool taken_over(const struct target *target, const struct backup_entry *entry)
 {
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
+        (target->collections &&
+            bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1level", 7))) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
 }
 
@@ -386,7 +390,7 @@ static enum err put_entries(struct target *target, struct kv_write *write)
         enum err err = backup_entry_next(&rest, target->ranges, &entry);
         if (err == ERR_NOT_FOUND) return OK;
         TRY(err);
-        if (!taken_over(&entry)) continue;
+        if (!taken_over(target, &entry)) continue;
         target->batch_given++;
         TRY(entry.value.flags == TYPE_RECORD
                 ? put_record(target, write, &entry)
@@ -503,7 +507,9 @@ static enum err finish_target(
 /* Fills the folder `path`, which exists and is empty. */
 static enum err fill_folder(struct reader *reader, struct sink *sink, const char *path)
 {
-    struct target target = {.ops = &kv_lmdb, .ranges = reader->header.ranges};
+    struct target target = {.ops = &kv_lmdb,
+        .ranges = reader->header.ranges,
+        .collections = reader->header.collections};
     struct folder_identity identity = {.format = FOLDER_FORMAT, .ranges = reader->header.ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));

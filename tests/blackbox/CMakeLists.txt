@@ -66,6 +66,9 @@ script_test(cluster_backup.py LABELS "cluster;long")
 script_test(cluster_records.py LABELS "cluster;once")
 script_test(cluster_moves.py LABELS "cluster;once;long")
 script_test(cluster_fill.py LABELS "cluster;once")
+script_test(restore_collections.py ARGS test_into_a_folder_and_into_other_ranges
+  test_only_a_backup_that_older_programs_would_misread_has_the_new_format LABELS once)
+script_test(restore_collections.py NAME restore_collections_all LABELS "cluster;once;long")
 script_test(cluster_moment.py LABELS "cluster;once")
 script_test(cluster_bulk.py LABELS "cluster;once;long")
 

@@ -4,9 +4,7 @@
 
 /* The steps by which an empty bucket's keys are put together in one range, on a node of its own. */
 
-enum { BUCKET = 1, RANGES = 4, SLOT = 9000, HOME = 3 };
-
-static const struct bucket_settings wanted = {.together = true, .slot = SLOT};
+enum { BUCKET = 1, RANGES = 4, SLOT = 8192, HOME = 3 };
 
 static void begin_with_ranges(void)
 {
@@ -41,7 +39,7 @@ static enum err vouch(uint16_t range, uint32_t closing)
 static enum err open_bucket(uint32_t closing)
 {
     node_txn_begin(world.node);
-    return finish(node_bucket_open(world.node, BUCKET, closing, &wanted));
+    return finish(node_bucket_open(world.node, BUCKET, closing, true));
 }
 
 static bool put_in(uint16_t range)
@@ -83,6 +81,30 @@ Test(together, a_range_does_not_vouch_with_a_key_that_is_only_proposed)
     (void)node_txn_commit(world.node);
     cr_assert_eq(vouch(2, 0), ERR_EXISTS);
     end();
+}
+
+Test(together, a_range_does_not_vouch_with_parts_whose_key_is_to_come)
+{
+    begin_with_ranges();
+    struct bytes key = bytes_of_text("id");
+    node_txn_begin(world.node);
+    cr_assert_not_null(node_put_in(world.node, 2, NODE_PART_BUCKETS + BUCKET, key, 0, 0));
+    (void)finish(OK);
+    cr_assert_eq(vouch(2, 0), ERR_EXISTS);
+    node_txn_begin(world.node);
+    cr_assert_not_null(node_put_in(world.node, 2, NODE_CHORE_BUCKETS + BUCKET, key, 0, 0));
+    (void)finish(OK);
+    cr_assert_eq(vouch(2, 0), OK, "they are being swept");
+    end();
+}
+
+Test(together, ids_that_differ_only_in_their_slots_still_differ_in_one_slot)
+{
+    uint8_t one[VALUE_ID_SIZE] = {0, 1}, other[VALUE_ID_SIZE] = {0, 2};
+    node_move_id(one, SLOT);
+    node_move_id(other, SLOT);
+    cr_assert(load_u16_be(one) == SLOT && load_u16_be(other) == SLOT);
+    cr_assert_arr_neq(one, other, VALUE_ID_SIZE);
 }
 
 Test(together, a_leader_vouches_only_for_a_closing_that_it_has_heard_of)

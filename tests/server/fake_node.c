@@ -458,7 +458,6 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     if (node->bucket[0] != '\0') return ERR_EXISTS;
     memcpy(node->bucket, name.at, name.size);
     node->bucket_settings = *settings;
-    node->bucket_settings.slot %= MAP_SLOTS;
     node->effects++;
     *bucket_out = NODE_BUCKETS_NUMBERED;
     return OK;
@@ -534,12 +533,11 @@ enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, u
     return node_count(node, NODE_PENDING, range, bucket) > 0 ? ERR_EXISTS : OK;
 }
 
-enum err node_bucket_open(
-    struct node *node, uint16_t bucket, uint32_t closing, const struct bucket_settings *wanted)
+enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, bool together)
 {
     if (bucket != NODE_BUCKETS_NUMBERED || closing != 1) return ERR_MISMATCH;
     node->access = NODE_ACCESS_OPEN;
-    node->bucket_settings.together = wanted->together;
+    node->bucket_settings.together = together;
     return OK;
 }
 

@@ -92,6 +92,25 @@ Test(fill_source, keys_go_to_the_bucket_of_their_name)
     source_free(source);
 }
 
+Test(fill_source, parts_follow_their_bucket_before_their_key_and_chores_behind_it)
+{
+    struct source *source = source_new();
+    struct source_room room = {0};
+    struct made made;
+    name(source, "bucket/orders", FIRST + 3);
+    source->buckets[FIRST + 3].there = FIRST;
+    uint16_t parts = NODE_PART_BUCKETS + FIRST, chores = NODE_CHORE_BUCKETS + FIRST;
+    cr_assert_eq(taken(source, SOURCE_DATA, 2, parts + 3, "id"), parts);
+    cr_assert_eq(taken(source, SOURCE_DATA, 2, parts, "id"), -1, "of a bucket that was dropped");
+    cr_assert_eq(taken(source, SOURCE_DATA, 2, chores + 3, "id"), -1);
+    cr_assert_eq(taken(source, SOURCE_JOBS, 2, chores + 3, "id"), chores);
+    struct backup_entry *entry = make(&made, 2, 0, "k", "header", 6);
+    entry->value.flags = TYPE_LIST | VALUE_LARGE;
+    cr_assert_eq(source_take(source, SOURCE_DATA, entry, &room), ERR_NOT_FOUND);
+    cr_assert_eq(source_take(source, SOURCE_LARGE, entry, &room), OK);
+    source_free(source);
+}
+
 Test(fill_source, what_dropped_buckets_have_left_stays_behind)
 {
     struct source *source = source_new();
