@@ -235,9 +235,10 @@ static void combine(enum bitop bitop, uint8_t *result, struct bytes source)
 static void note_repeated(uint8_t *repeated, const uint8_t *seen, struct bytes source)
 {
     size_t i = 0;
-    for (; i + 8 <= source.size; i += 8)
-        store_u64(
-            repeated + i, load_u64(repeated + i) | (load_u64(seen + i) & load_u64(source.at + i)));
+    for (; i + 8 <= source.size; i += 8) {
+        uint64_t again = load_u64(seen + i) & load_u64(source.at + i);
+        store_u64(repeated + i, load_u64(repeated + i) | again);
+    }
     for (; i < source.size; i++)
         repeated[i] |= seen[i] & source.at[i];
 }
@@ -476,8 +477,8 @@ static void run_bitfield(struct call *call)
     }
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define BITMAP_WRITE "@write @bitmap @slow"
 #define BITMAP_READ "@read @bitmap @slow"
 #define BITMAP_READ_FAST "@read @bitmap @fast"

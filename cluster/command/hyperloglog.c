@@ -148,7 +148,7 @@ static void run_pfselftest(struct call *call)
     reply_ok(call);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_hyperloglog[] = {

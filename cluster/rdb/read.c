@@ -139,7 +139,7 @@ static int64_t read_valkey_expiry(struct reader *reader)
 }
 
 /* A list's element is given as the member. */
-static void add(struct reading *reading, const struct element *element)
+static void add_element(struct reading *reading, const struct element *element)
 {
     reader_expect(&reading->reader, !isnan(element->score));
     if (reading->reader.err != OK) return;
@@ -166,7 +166,7 @@ static void read_element(struct reading *reading)
     if (number == EXPIRY_VALKEY) element.expires_ms = read_valkey_expiry(reader);
     element.member = member.bytes;
     element.value = value.bytes;
-    add(reading, &element);
+    add_element(reading, &element);
 }
 
 /* The element whose first entry was taken. */
@@ -185,7 +185,7 @@ static void read_packed_element(struct reading *reading, struct packed *packed, 
     }
     element.value = value.bytes;
     element.expires_ms = (int64_t)when;
-    add(reading, &element);
+    add_element(reading, &element);
 }
 
 static void read_packed(struct reading *reading)

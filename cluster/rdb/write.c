@@ -75,9 +75,8 @@ bool rdb_write_collection(struct buffer *out, struct collection *collection, uin
         if (type != TYPE_LIST) put_string(out, element.member);
         if (type == TYPE_LIST || type == TYPE_HASH) put_string(out, element.value);
         if (type == TYPE_ZSET) put(out, &element.score, sizeof element.score);
-        if (expiring)
-            put_number(
-                out, (uint64_t)(element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER), 8);
+        int64_t when = element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER;
+        if (expiring) put_number(out, (uint64_t)when, 8);
         if (out->size + FOOTER_SIZE > size_max) return false;
     }
     put_footer(out, expiring ? VERSION_VALKEY : VERSION_COMMON);
