@@ -21,6 +21,7 @@ from lib import Client, Node, RespError, check, main, take_seed  # noqa: E402
 
 SEED = take_seed()
 COMMANDS = int(os.environ.get("COMMANDS") or 10000)
+PAYLOAD = b"\x00\xc0\n\t\x00\xbem\x06\x89Z(\x00\n"  # of the string 10
 
 
 class Redis:
@@ -98,6 +99,17 @@ def options(rng, *choices):
     return found
 
 
+def field(rng):
+    kind, place = rng.choice(["i1", "u4", "i16", "u63", "i64", "u64"]), rng.choice(["0", "13", "#2", "-1"])
+    return rng.choice([["GET", kind, place], [rng.choice(["SET", "INCRBY"]), kind, place, number(rng)],
+                       ["OVERFLOW", rng.choice(["WRAP", "SAT", "FAIL"])]])
+
+
+def span(rng):
+    """Redis 7.0 looks at it only if the key is there, so it is always sound."""
+    return rng.choice([[], [rng.randrange(-40, 40), rng.randrange(-40, 40)] + rng.choice([[], ["BIT"], ["BYTE"]])])
+
+
 def draw(rng):
     key = "k%d" % rng.randrange(8) if rng.random() < 0.97 else ""
     other = "k%d" % rng.randrange(8)
@@ -121,6 +133,15 @@ def draw(rng):
         "INCR": lambda: [rng.choice(["INCR", "DECR"]), key],
         "INCRBY": lambda: [rng.choice(["INCRBY", "DECRBY"]), key, number(rng)],
         "INCRBYFLOAT": lambda: ["INCRBYFLOAT", key, rng.choice(["0.1", "-0.1", "1e2", "3", "1.23456789012345678", "-3.0", "1e-10", "nan", "inf", "-inf", "", "x", " 1", "1 ", "0x1p3", "1e400", "1e4000"])],
+        "SETBIT": lambda: rng.choice([["SETBIT", key, rng.randrange(-1, 200), rng.choice("01012")], ["GETBIT", key, rng.randrange(-1, 200)]]),
+        "BITCOUNT": lambda: rng.choice([["BITCOUNT", key], ["BITPOS", key, rng.choice("01")]]) + span(rng),
+        "BITOP": lambda: ["BITOP", rng.choice(["AND", "OR", "XOR", "NOT", "foo"]), key, other] + options(rng, lambda: [key]),
+        "BITFIELD": lambda: [rng.choice(["BITFIELD", "BITFIELD", "BITFIELD_RO"]), key] + field(rng) + options(rng, lambda: field(rng)),
+        "LCS": lambda: ["LCS", "short" + key, "short" + other] + options(rng, lambda: [rng.choice(["LEN", "IDX", "WITHMATCHLEN"])]),
+        "SHORT": lambda: ["SET", "short" + other, word(rng)],
+        # of two keys, because Redis caches the count of one in its string
+        "PFADD": lambda: rng.choice([["PFADD", "h" + key, word(rng)], [rng.choice(["PFCOUNT", "PFMERGE"]), "h" + key, rng.choice(["h", ""]) + other]]),
+        "RESTORE": lambda: ["RESTORE", key, rng.choice(["0", "5000000", "-1"]), rng.choice([PAYLOAD, PAYLOAD, "x"])] + options(rng, lambda: [rng.choice(["REPLACE", "ABSTTL", "FREQ"])]),
         "DEL": lambda: [rng.choice(["DEL", "UNLINK", "EXISTS", "TOUCH"]), key] + [other for _ in range(rng.randrange(3))],
         "TYPE": lambda: ["TYPE", key],
         "EXPIRE": lambda: ["EXPIRE", key, seconds(rng)] + options(rng, lambda: [rng.choice(["NX", "XX", "GT", "LT", "gt", "foo"])]),

@@ -1,0 +1,67 @@
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "cluster/rdb/rdb.h"
+
+/* Any bytes as a payload of RESTORE, but for the checksum, which is added: they are refused, or what is read is written
+ * as a payload that is read as the same. */
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+enum { WRITTEN_MAX = 1 << 20 };
+
+/* Nothing is saved, so no part is ever read or written. */
+static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE])
+{
+    (void)store;
+    memset(id_out, 0, VALUE_ID_SIZE);
+}
+
+static bool rewrite_in(struct work *work, const struct rdb_payload *payload, struct buffer *out)
+{
+    struct collection_store store = {.new_id = new_id};
+    struct bytes string;
+    if (payload->type == TYPE_STRING) {
+        if (rdb_read_string(work, payload, &string) != OK) return false;
+        rdb_write_string(out, string);
+        return true;
+    }
+    struct collection *collection =
+        collection_open(work, &store, &(struct value){.flags = payload->type});
+    return rdb_read_collection(work, payload, collection) == OK &&
+        collection_count(collection) > 0 && rdb_write_collection(out, collection, WRITTEN_MAX);
+}
+
+static bool rewrite(struct bytes bytes, struct buffer *out)
+{
+    struct rdb_payload payload;
+    void *spare = NULL;
+    if (rdb_open(bytes, &payload) != OK) return false;
+    /* in memory of its own size, so that reading on into the footer is seen */
+    uint8_t *body = malloc(payload.body.size + 1);
+    struct work *work = work_begin(1000, &spare);
+    ASSERT(body != NULL && work != NULL);
+    payload.body.at = memcpy(body + 1, payload.body.at, payload.body.size);
+    bool written = rewrite_in(work, &payload, out) && work_error(work) == OK;
+    ASSERT(work_error(work) != ERR_CORRUPT);
+    work_end(work, &spare);
+    free(spare);
+    free(body);
+    return written;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct buffer given = {0}, once = {0}, twice = {0};
+    uint64_t crc = rdb_crc64(bytes_of(data, size));
+    ASSERT(
+        buffer_append(&given, data, size) == OK && buffer_append(&given, &crc, sizeof crc) == OK);
+    if (rewrite(buffer_view(&given), &once)) {
+        /* the order of members may differ: a hash that has lost expired fields may be small now */
+        ASSERT(rewrite(buffer_view(&once), &twice) && twice.size == once.size);
+    }
+    buffer_deinit(&given);
+    buffer_deinit(&once);
+    buffer_deinit(&twice);
+    return 0;
+}
