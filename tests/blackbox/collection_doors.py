@@ -203,6 +203,7 @@ def check_directory(cluster):
     check(json.loads(cluster[0].http("GET", "/directory/moving/list")[2])["history"]["moves"], "it has not travelled")
     same(job(clients[1], "return count(KEY[1]), sadd(KEY[2], 'x'), zrank(KEY[3], 5)", "{t}h", "{t}s", "{t}z"), [6, 1, 6])
     refused(clients[2].cmd("RPUSH", "list", *range(1024)), "a collection in a directory bucket has up to 1024 elements")
+    refused(clients[2].cmd("HEXPIRE", "{t}h", 10, "FIELDS", 1, 0), "NOTINMODE")
     refused(clients[2].cmd("LMPOP", 0, "list", "LEFT"), "ERR numkeys should be greater than 0")
     same(clients[0].must("LLEN", "list"), 6)
 
@@ -241,18 +242,30 @@ def test_a_collection_too_long_for_a_reply():
         same(node.http("DELETE", "/kv/long")[0], 204)
 
 
+def test_fields_that_have_expired_are_not_shown():
+    with Node() as node, node.client() as client:
+        client.must("HSET", "h", "a", 1, "b", 2)
+        for field, status, count in (("a", 200, 1), ("b", 404, 0)):
+            client.must("HPEXPIRE", "h", 1, "FIELDS", 1, field)
+            eventually(lambda field=field: client.must("HEXISTS", "h", field) == 0)
+            answer = node.http("GET", "/kv/h")
+            check(answer[0] == status and b'"a"' not in answer[2], answer)
+            same(job(client, "return exists(KEY[1]), count(KEY[1])", "h"), [count, count])
+
+
 def test_reports():
     with Node() as node, filled(node) as client:
+        client.must("HEXPIRE", "hash", 1000, "FIELDS", 1, "name")
         client.must("RPUSH", "heavy", *["x" * 100] * 1000)
         for samples in ((), ("SAMPLES", 0), ("SAMPLES", 5)):
             check(100000 < client.must("MEMORY", "USAGE", "heavy", *samples) < 130000)
         check(50 < client.must("MEMORY", "USAGE", "hash") < 150)
         eventually(lambda: json.loads(node.http("GET", "/status")[2])["keys"] == 11)  # they are counted once a second
         status = json.loads(node.http("GET", "/status")[2])
-        check(status["collections"]["parts"] > 100 and status["collections"]["chores"] == 0, status["collections"])
+        check(status["collections"]["parts"] > 100 and status["collections"]["chores"] == 1, status["collections"])
         check(b"db0:keys=11,expires=0," in client.must("INFO", "keyspace"), client.must("INFO", "keyspace"))
         metrics = node.http("GET", "/metrics")[2].decode()
-        for line in ("duramen_keys 11\n", "duramen_collection_chores 0\n", 'duramen_commands_total{family="list"} 3\n'):
+        for line in ("duramen_keys 11\n", "duramen_collection_chores 1\n", 'duramen_commands_total{family="list"} 3\n'):
             check(line in metrics, line)
         for option in ("--bigkeys", "--memkeys") if shutil.which("redis-cli") else ():
             told = subprocess.run(["redis-cli", "-p", str(node.resp_port), option], capture_output=True, text=True, check=True)
