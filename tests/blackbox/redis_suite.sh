@@ -1,7 +1,8 @@
 #!/bin/bash
 # Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster] [unit ...]
 #
-# With --cluster against the last of three nodes, which leads nothing and so hands every command on.
+# With --cluster against the last of three nodes, which leads nothing and so hands every command on. The
+# suite's database, 9, has its keys together in one range there.
 #
 # The suite is not part of this repository. It is taken from Debian's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
@@ -17,7 +18,14 @@ program=${DURAMEN:-$build/duramen}
 cache=$build/redis-suite
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:53 unit/type/incr:21 unit/expire:55 unit/scan:5 unit/keyspace:33 unit/protocol:15 unit/multi:21"
+units="unit/type/string:53 unit/type/incr:21 unit/expire:55 unit/scan:5 unit/keyspace:33 unit/protocol:15 unit/multi:21
+    unit/type/hash:1 unit/type/list:1 unit/type/list-2:1 unit/type/list-3:1 unit/type/set:1 unit/type/zset:1
+    unit/sort:1 unit/bitops:1 unit/bitfield:1 unit/hyperloglog:1 unit/geo:1 unit/dump:1"
+# These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
+# how a string came about.
+older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
+# These use several databases in one command or transaction, or keys of several ranges in another database.
+one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi"
 
 skip() {
     echo "skipped: $*"
@@ -84,17 +92,32 @@ port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
 
+if [ "$nodes" -gt 1 ]; then
+    exec 3<>"/dev/tcp/127.0.0.1/$port"
+    for ((i = 0; i < 300; i++)); do
+        printf 'BUCKET SET 9 TOGETHER\r\n' >&3
+        read -r reply <&3
+        [[ $reply == +OK* ]] && break
+        sleep 0.1
+    done
+    exec 3>&-
+    [[ $reply == +OK* ]] || { echo "the keys do not come together: $reply"; exit 1; }
+fi
+
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/skips"
 
 # Not ours by nature: access to the server's internals (debug), replication, memory limits.
-tags="-needs:debug -needs:repl -needs:config-maxmemory -slow"
+tags="-needs:debug -needs:repl -needs:config-maxmemory"
 failed=0
 for entry in $units; do
     unit=${entry%:*} least=${entry#*:}
     [ $# -eq 0 ] || [[ " $* " == *" $unit "* ]] || continue
     log=$logs/${unit//\//_}
-    (cd "$cache/tree" && timeout -k 5 200 ./runtest --host 127.0.0.1 --port "$port" --singledb --ignore-encoding \
-        --ignore-digest --clients 1 --no-latency --durable --tags "$tags" --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
+    options=()
+    [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
+    [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)
+    (cd "$cache/tree" && timeout -k 5 900 ./runtest --host 127.0.0.1 --port "$port" "${options[@]}" --ignore-digest \
+        --clients 1 --no-latency --durable --tags "$tags" --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
     result=$?
     sed -i 's/\x1b\[[0-9;]*m//g' "$log"
     passed=$(grep -c '^\[ok\]' "$log")
