@@ -1142,15 +1142,17 @@ Test(driver, a_damaged_value_is_written_again_as_it_is_now)
     begin_as_leader(false);
     int64_t expires_ms = world.node->now_ms + 3600000;
     node_txn_begin(world.node);
-    memcpy(node_put(world.node, 0, bytes_of_text("a"), 2, expires_ms), "hi", 2);
+    struct value value = {
+        .bytes = bytes_of_text("hi"), .expires_ms = expires_ms, .flags = TYPE_HASH};
+    cr_assert(node_put_value(world.node, group()->id, 0, bytes_of_text("a"), &value));
     (void)node_txn_commit(world.node);
     settle();
     cr_assert_not(is_mended("a", group()->applied - 1), "what it has not applied will mend it");
     cr_assert(is_mended("a", group()->applied));
-    struct value value;
     cr_assert_eq(node_get(world.node, NODE_COMMITTED, 0, bytes_of_text("a"), &value), OK);
     cr_assert(bytes_equal(value.bytes, bytes_of_text("hi")));
     cr_assert_eq(value.expires_ms, expires_ms);
+    cr_assert_eq(value.flags, TYPE_HASH);
     cr_assert_eq(value.version, group()->applied);
 
     silence(true);
