@@ -3,8 +3,8 @@
 #include <math.h>
 
 /* A search takes the grid whose cells are about as large as the shape, and there the centre's cell and those of its
- * eight neighbours that the shape reaches into. Which grid that is, and the order of the cells, show in an answer that is
- * not sorted, and in what COUNT ANY finds; so both are as in Redis. */
+ * eight neighbours that the shape reaches into. Which grid that is, and the order of the cells, show in an answer that
+ * is not sorted, and in what COUNT ANY finds; so both are as in Redis. */
 
 #define LONGITUDE_MAX 180.0
 #define LATITUDE_MAX 85.05112878 /* where a Mercator map becomes square */
@@ -220,6 +220,8 @@ static double shape_reach_m(const struct shape *shape, struct bounds bounds)
 {
     if (shape->kind == SHAPE_CIRCLE) return shape->radius_m;
     if (shape->kind == SHAPE_BOX) return hypot(shape->width_m / 2, shape->height_m / 2);
+    /* corners may then be near each other the other way round */
+    if (bounds.east - bounds.west > LONGITUDE_MAX) return HALF_EQUATOR_M;
     const struct place corners[] = {{bounds.west, bounds.south}, {bounds.west, bounds.north},
         {bounds.east, bounds.south}, {bounds.east, bounds.north}};
     double reach_m = 0;

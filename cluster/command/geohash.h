@@ -6,8 +6,8 @@
 /* Places on the earth as scores of a sorted set, and the geometry of searching them. Pure.
  *
  * The map is a grid of 2^26 by 2^26 cells, and a place's score is the two numbers of its cell with their bits
- * interleaved. So the places of any cell of a coarser grid are a range of scores. Grid, radius of the earth and formulas
- * are those of Redis: scores are stored and exchanged, and distances are compared to the last digit. */
+ * interleaved. So the places of any cell of a coarser grid are a range of scores. Grid, radius of the earth and
+ * formulas are those of Redis: scores are stored and exchanged, and distances are compared to the last digit. */
 
 /* In degrees. */
 struct place {

@@ -158,7 +158,7 @@ static void weigh(const struct sort *sort, struct row *row)
     row->text = sort->alpha ? weight : row->element;
     if (sort->alpha) {
         row->number = found; /* what is missing comes before what is empty */
-    } else if (weight.size > 0 && work_spend(sort->work, 1 + weight.size / DIGITS_PER_STEP) &&
+    } else if (found && work_spend(sort->work, 1 + weight.size / DIGITS_PER_STEP) &&
         !score_parse(weight, &row->number)) {
         answer_error(
             &sort->call->answer, ANSWER_WRONG, "One or more scores can't be converted into double");
