@@ -28,8 +28,9 @@ bool call_reaches(struct call *call, struct bytes key)
         return false;
     }
     if (node_bucket_range(call->node, call->bucket) != 0) return true;
-    if (call->range == 0 ? node_alone(call->node)
-                         : node_range_of(call->node, call->bucket, key) == call->range)
+    if (call->range == 0 && node_alone(call->node)) return true;
+    /* inside EXEC the call's range is not looked up */
+    if (node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]))
         return true;
     answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     return false;
