@@ -233,6 +233,9 @@ static double shape_reach_m(const struct shape *shape, struct bounds bounds)
 static struct cell centre_cell(const struct shape *shape, struct bounds bounds)
 {
     struct place centre = nearest_valid(shape->centre);
+    /* the column beyond the eastern edge is no neighbour of the first */
+    if (shape->kind == SHAPE_POLYGON && centre.longitude > 179.999999)
+        centre.longitude = 179.999999;
     /* cells are narrower near the poles */
     int level = -1 - (fabs(centre.latitude) > 66) - (fabs(centre.latitude) > 80);
     for (double reach_m = shape_reach_m(shape, bounds);
