@@ -48,7 +48,7 @@ enum err call_get(struct call *call, struct bytes key, struct value *value_out);
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
 /* The range that has a key of the call. */
 uint16_t call_range_of(struct call *call, struct bytes key);
-/* A key that is not among the call's own is where that of argument 1 is, and may be read. False: an error is answered. */
+/* A key that the call does not name is where its argument 1 is, and may be read. False: an error is answered. */
 bool call_reaches(struct call *call, struct bytes key);
 /* Stores a string; on lack of room answers an error and returns false. */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);

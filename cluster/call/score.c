@@ -258,9 +258,10 @@ static double value_of(struct written *written)
     for (size_t i = 0; i < written->count && i < 17; i++)
         digits = digits * 10 + (uint64_t)(written->digits[i] - '0');
     /* both are doubles as they are, so one operation rounds as it must (Clinger, 1990) */
-    if (digits <= (uint64_t)1 << 53 && places < sizeof exact / sizeof *exact)
+    if (digits <= (uint64_t)1 << 53 && places < sizeof exact / sizeof *exact) {
         return written->exponent < 0 ? (double)digits / exact[places]
                                      : (double)digits * exact[places];
+    }
     char *at = written->digits + written->count;
     *put(put(at, bytes_of_text(written->exponent < 0 ? "e-" : "e")), digits_of(places, room)) = 0;
     return strtod(written->digits, NULL);

@@ -425,14 +425,13 @@ static int farthest_first(const void *left, const void *right)
 
 static void store_hits(const struct search *search, const struct hits *hits)
 {
-    struct collection *result = call_create(search->call, search->destination, TYPE_ZSET, 0);
+    struct collection *result = zset_create(search->call, search->destination, hits->count);
     if (result == NULL) return;
     bool distances = (search->options & STORE_DISTANCES) != 0;
     for (size_t i = 0; i < hits->count; i++) {
         const struct hit *hit = &hits->at[i];
         zset_put(result, hit->scored.member, distances ? hit->distance : hit->scored.score);
     }
-    answer_integer(&search->call->answer, (int64_t)hits->count);
 }
 
 static void answer_hits(const struct search *search, const struct hits *hits)
@@ -501,8 +500,8 @@ static void run_geosearchstore(struct call *call)
     run_search(call, SEARCH | SEARCH_STORE);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define MANY COMMAND_MANY
 #define GEO_WRITE "@write @geo @slow"
 #define GEO_READ "@read @geo @slow"

@@ -41,9 +41,10 @@ static struct pattern pattern_of(struct bytes text)
     struct bytes before = bytes_of(text.at, (size_t)(star - text.at));
     struct bytes after = bytes_skip(text, before.size + 1);
     for (size_t i = 0; i + 2 < after.size; i++) {
-        if (after.at[i] == '-' && after.at[i + 1] == '>')
+        if (after.at[i] == '-' && after.at[i + 1] == '>') {
             return (struct pattern){
                 PATTERN_FIELD, before, bytes_of(after.at, i), bytes_skip(after, i + 2)};
+        }
     }
     return (struct pattern){.kind = PATTERN_STRING, .before = before, .after = after};
 }
@@ -268,9 +269,10 @@ static void run_sort(struct call *call)
     uint64_t count = (uint64_t)sort.limit < all - first ? (uint64_t)sort.limit : all - first;
     struct row *rows = result_rows(&sort, source, first, count);
     struct bytes *values = rows == NULL ? NULL : result_values(&sort, rows, count);
-    if (values != NULL)
+    if (values != NULL) {
         (sort.destination != NULL ? store_values : answer_values)(
             &sort, values, count * sort.get_count);
+    }
 }
 
 #define OF_ALL "O(N*log(N)) where N is the number of elements"

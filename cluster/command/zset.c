@@ -45,13 +45,14 @@ bool zset_put(struct collection *zset, struct bytes member, double score)
         zset, &(struct element){.member = member, .score = score == 0 ? 0 : score});
 }
 
-void store_scored(struct call *call, struct bytes key, const struct scored *members, size_t count)
+struct collection *zset_create(struct call *call, struct bytes key, uint64_t count)
 {
+    /* members come in the order of at most one of its two trees, and the other is searched all over */
+    enum { STEPS_TO_SCATTER = 2 * STEPS_TO_FIND };
     struct collection *zset = call_create(call, key, TYPE_ZSET, 0);
-    if (zset == NULL) return;
-    for (size_t i = 0; i < count; i++)
-        zset_put(zset, members[i].member, members[i].score);
+    if (zset == NULL || !work_spend(call_work(call), count * STEPS_TO_SCATTER)) return NULL;
     answer_integer(&call->answer, (int64_t)count);
+    return zset;
 }
 
 /* ---- adding ---- */
@@ -332,9 +333,9 @@ static void run_zrandmember(struct call *call)
     }
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define REMOVE WRITE | COMMAND_REMOVES
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define REMOVE (WRITE | COMMAND_REMOVES)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define FAST COMMAND_FAST
 
 const struct command commands_zset[] = {

@@ -29,6 +29,9 @@ struct scored {
 
 /* Adds to the sorted set that argument 1 names, and answers as ZADD. */
 void zadd(struct call *call, uint32_t options, const struct scored *members, size_t count);
+/* Opens an empty sorted set in the place of whatever `key` has, into which the caller puts `count` members, and answers
+ * that number. NULL: as of call_create(). */
+struct collection *zset_create(struct call *call, struct bytes key, uint64_t count);
 /* Adds or replaces. True: the member is new. */
 bool zset_put(struct collection *zset, struct bytes member, double score);
 
@@ -39,8 +42,6 @@ bool sort_within(struct work *work, void *items, size_t count, size_t size, size
     int (*compare)(const void *, const void *));
 /* Brings them into the order of a sorted set. */
 bool sort_scored(struct work *work, struct scored *members, size_t count);
-/* Makes them the sorted set of `key`, and answers their number. */
-void store_scored(struct call *call, struct bytes key, const struct scored *members, size_t count);
 
 /* ---- for rows ---- */
 

@@ -222,7 +222,9 @@ static void combine(struct call *call, enum operation operation, enum outcome ou
     if (outcome == COUNTED) {
         answer_integer(&call->answer, (int64_t)all.count);
     } else if (outcome == STORED) {
-        store_scored(call, call->argv[1], all.members, all.count);
+        struct collection *result = zset_create(call, call->argv[1], all.count);
+        for (size_t i = 0; result != NULL && i < all.count; i++)
+            zset_put(result, all.members[i].member, all.members[i].score);
     } else if (sort_scored(all.work, all.members, all.count)) {
         answer_result(call, &all);
     }
@@ -263,9 +265,9 @@ static void run_zdiffstore(struct call *call)
     combine(call, DIFFERENCE, STORED);
 }
 
-#define KEYS COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY
-#define READ COMMAND_READ | KEYS
-#define STORE COMMAND_WRITE | COMMAND_STORES | KEYS
+#define KEYS (COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY)
+#define READ (COMMAND_READ | KEYS)
+#define STORE (COMMAND_WRITE | COMMAND_STORES | KEYS)
 #define OF_ALL "O(N*log(N)) where N is the number of members of all inputs"
 #define OF_SMALLEST "O(N*K*log(M)) for K inputs, the smallest of N members and the largest of M"
 #define OF_FIRST "O(N*K*log(M)) for K inputs, the first of N members and the largest of M"

@@ -243,12 +243,11 @@ static struct span limited(struct span span, const struct query *query)
 static void store_span(struct call *call, struct collection *zset, struct span span)
 {
     struct element element;
-    struct collection *result = call_create(call, call->argv[1], TYPE_ZSET, 0);
+    struct collection *result = zset_create(call, call->argv[1], span.count);
     if (result == NULL) return;
     collection_walk(zset, span.first, 0);
     for (uint64_t i = 0; i < span.count && collection_next(zset, &element); i++)
         zset_put(result, element.member, element.score);
-    answer_integer(&call->answer, (int64_t)span.count);
 }
 
 static void run_query(struct call *call, struct query query)
@@ -307,9 +306,9 @@ static void run_zrevrangebylex(struct call *call)
     run_query(call, (struct query){.interval = {.kind = BY_MEMBER, .reverse = true}});
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define REMOVE WRITE | COMMAND_REMOVES
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define REMOVE (WRITE | COMMAND_REMOVES)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define TO_READ "O(log(N)+M) where M is the number of members returned"
 #define TO_WRITE "O(log(N)) for each member"
 
