@@ -110,6 +110,28 @@ def span(rng):
     return rng.choice([[], [rng.randrange(-40, 40), rng.randrange(-40, 40)] + rng.choice([[], ["BIT"], ["BYTE"]])])
 
 
+def score(rng):
+    """Redis 7.0 writes 17 digits, which are the shortest only for such numbers."""
+    return rng.choice(["inf", "-inf", "nan", "x"]) if rng.random() < 0.1 else str(rng.randrange(1, 20) / 4)
+
+
+def sorted_set_command(rng, key, other):
+    member, bounds = rng.choice("12345"), [rng.choice(["", "("]) + score(rng), score(rng)]
+    extras = options(rng, lambda: ["WITHSCORES"], lambda: ["REV"], lambda: ["LIMIT", str(rng.randrange(3)), small(rng)])
+    return rng.choice([
+        *[["ZADD", key] + options(rng, lambda: [rng.choice(["NX", "XX", "GT", "LT", "CH", "INCR"])]) + [score(rng), member]] * 8,
+        [rng.choice(["ZREM", "ZSCORE", "ZMSCORE", "ZRANK", "ZREVRANK", "ZPOPMIN", "ZPOPMAX"]), key, member],
+        [rng.choice(["ZRANGE", "ZREVRANGE"]), key, small(rng), small(rng)] + extras,
+        ["ZRANGE", key] + bounds + ["BYSCORE"] + extras,
+        [rng.choice(["ZCOUNT", "ZREMRANGEBYSCORE"]), key] + bounds,
+        [rng.choice(["ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"]), key, rng.choice("22203"), key, other],
+        ["ZMPOP", "2", key, other, "MAX"],
+        ["SORT", key, "ALPHA"] + options(rng, lambda: ["DESC"], lambda: ["GET", "k*"], lambda: ["STORE", other]),
+        ["GEOADD", key, small(rng), small(rng), member],
+        ["GEOSEARCH", key, "FROMLONLAT", "1", "1", "BYRADIUS", "2000", "km", "WITHCOORD", "WITHDIST"],
+    ])
+
+
 def draw(rng):
     key = "k%d" % rng.randrange(8) if rng.random() < 0.97 else ""
     other = "k%d" % rng.randrange(8)
@@ -158,6 +180,7 @@ def draw(rng):
         "MULTI": lambda: ["MULTI"],
         "EXEC": lambda: ["EXEC"],
         "DISCARD": lambda: ["DISCARD"],
+        **{"ZSET%d" % i: lambda: sorted_set_command(rng, key, other) for i in range(5)},
         "WATCH": lambda: ["WATCH", key],
         "UNWATCH": lambda: ["UNWATCH"],
         "SELECT": lambda: ["SELECT", rng.choice(["0", "1", "2"])],

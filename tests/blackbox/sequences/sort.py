@@ -26,7 +26,8 @@ def sequence(rng):
         yield from fill(rng)
         for _ in range(40):
             key = rng.choice(["list", "set", "zset"] * 6 + ["none", "hash"])
-            by = rng.choice([[], [], ["ALPHA"], ["BY", "w:*:x"], ["BY", "w:*:x->f"], ["BY", "name:*", "ALPHA"], ["BY", "nosort"], ["BY", "#"]])
+            by = rng.choice([[], [], ["ALPHA"], ["BY", "w:*:x"], ["BY", "w:*:x->f"], ["BY", "name:*", "ALPHA"],
+                             ["BY", "nosort"], ["BY", "#"]])
             gets = some(rng, *[["GET", each] for each in ("#", "name:*", "w:*:x", "w:*:x->f", "w:*:x->", "w:*:x->g", "plain", "store")])
             limit = ["LIMIT", integer(rng, 0, 1, 3, 100, -1), integer(rng, 0, 1, 5, 100, -1)]
             stores = rng.random() < 0.25
