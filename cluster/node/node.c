@@ -297,12 +297,12 @@ void node_tick(struct node *node)
     if (node->host.now_ns >= node->mend.due_ns) {
         node->mend.due_ns = node->host.now_ns + REPAIR_NS;
         buckets_sweep(node);
-        together_tend(node);
         mend_tick(node);
         catchup_repair(&node->host);
     }
     if (node->host.now_ns - node->slow_tick_ns >= UINT64_C(100000000)) {
         node->slow_tick_ns = node->host.now_ns;
+        together_tend(node);
         groups_trimmed(&node->host);
         carry_tick(&node->host);
         node->expiry.more = true;

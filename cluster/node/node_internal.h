@@ -316,7 +316,7 @@ bool together_ahead(const struct node *node, struct group *group);
 uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX]);
 /* A slot for one more: in the range with the fewest of them, among those whose leaders have the fewest. */
 uint16_t together_choose(const struct node *node, uint16_t id);
-/* Gives up closings that take too long; about once a second. */
+/* Asks how closings have ended, and gives up those that take too long; some times a second. */
 void together_tend(struct node *node);
 
 /* numbers.c: numbers of buckets are given out again */

@@ -1,5 +1,5 @@
 #include "cluster/map/map.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/membership_internal.h"
 
 /* Buckets whose keys have one hash slot. One that is made so is unknown to whoever has not heard of it. One that
  * becomes so is not: a leader that has not heard would go on taking writes where nobody looks for them any more. So:
@@ -136,11 +136,12 @@ enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, 
 void together_tend(struct node *node)
 {
     enum { RECORD_SIZE = 512, RANGE_MS = 2 };
-    uint64_t patience_ms = 2 * (uint64_t)node->config.deadline_ms + RANGE_MS * node->config.ranges;
-    if (node->buckets.closings == 0 || !node_serves(node, META_RANGE)) return;
-    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+    uint64_t patience_ms =
+        2 * (uint64_t)node->config.deadline_ms + RANGE_MS * (uint64_t)node->config.ranges;
+    for (uint32_t id = 0; id < node_bucket_count(node) && node->buckets.closings > 0; id++) {
         const struct named_bucket *known = bucket_known(node, (uint16_t)id);
-        if (!is_closed_since(node, known, patience_ms)) continue;
+        if (known->closing != 0) table_copy_want(node);
+        if (!is_closed_since(node, known, patience_ms) || !node_serves(node, META_RANGE)) continue;
         if (node_admit_removal(node, RECORD_SIZE) != OK) return;
         node_txn_begin(node);
         (void)txn_end(node, node_bucket_open(node, (uint16_t)id, known->closing, false) == OK);
@@ -158,6 +159,7 @@ static enum err closings_of(
 enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
 {
     uint32_t noted;
+    if (node->buckets.closings < closing) table_copy_want(node);
     if (node->buckets.closings < closing || !node_counted(node)) return ERR_AGAIN;
     if (node_count(node, NODE_PENDING, range, bucket) > 0) return ERR_EXISTS;
     /* parts that nobody sweeps are of a restore, which brings their keys last */

@@ -53,9 +53,10 @@ static enum err run(struct together *together, enum together_step step)
 static void on_failure(struct together *together, const struct answer_failure *failure)
 {
     together->failure = *failure;
-    if (together->step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE)
+    if (together->step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE) {
         together->failure = answer_failure_of(
             ANSWER_UNKNOWN, "the bucket may or may not be together now; say it again");
+    }
     /* else range 0 opens it a little later */
     if (together->step == TOGETHER_VOUCH && run(together, TOGETHER_GIVE_UP) == OK) return;
     together->done(together, &together->failure);
@@ -110,9 +111,10 @@ static bool refuse(struct node_execution *execution, enum together_step step, en
         return execution_fail(execution, ANSWER_WRONG, "the bucket was dropped just now");
     if (err == ERR_MISMATCH && step == TOGETHER_CLOSE)
         return execution_fail(execution, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
-    if (err == ERR_MISMATCH)
+    if (err == ERR_MISMATCH) {
         return execution_fail(
             execution, ANSWER_AGAIN, "it took too long to ask all ranges; nothing was changed");
+    }
     if (err == ERR_CORRUPT)
         return execution_fail(execution, ANSWER_DAMAGED, "what is known of the bucket is damaged");
     return execution_refuse(execution, err);

@@ -78,6 +78,9 @@ def test_one_redis_through_any_node():
             refused(transact(client, ("SET", "a", 2), ("SELECT", 0), ("SET", "a", 2)), "CROSSSLOT")
             refused(transact(client, ("FLUSHALL",)), "several nodes")
             refused(client.cmd("COPY", "a", "a", "DB", 0), "CROSSSLOT")
+            direct = node.client()
+            direct.must("CLUSTER", "SLOTS")
+            check(direct.pipeline([("GET", key) for key in KEYS]) == [None] * 20, "cluster clients are forwarded")
             route = json.loads(node.http("GET", "/buckets/1/route/a")[2])
             check(route["range"] == told[1]["range"], route)
             page = json.loads(node.http("GET", "/buckets/1/kv?limit=2")[2])
@@ -176,6 +179,42 @@ def test_no_write_is_lost_in_the_change():
             won.append(race(cluster, dice, 1 + i, cluster[dice.randrange(3)]))
             cluster.settle()
         print("the change won %d of %d races" % (sum(won), len(won)))
+
+
+def test_a_node_that_has_slept_through_the_change_loses_nothing():
+    with Cluster(3, ranges=8) as cluster:
+        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 0, "TOGETHER") == "OK")
+        clients = {key: cluster[2].enter(1) for key in KEYS}
+        cluster[2].freeze()
+        for key, client in clients.items():
+            client.send("SET", key, 1)
+        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
+        cluster[2].thaw()
+        reader = cluster[1].enter(1)
+        for key, client in clients.items():
+            reply = client.read()
+            check(reply == "OK" or reply.word in KNOWN_ERRORS, reply)
+            if reply == "OK" or reply.word != "UNKNOWN":
+                check(answered(reader, "EXISTS", key) == (reply == "OK"), key, reply)
+
+
+def test_members_without_range_0_hear_of_it_and_leads_are_spread():
+    with Cluster(1, ranges=32) as cluster:
+        for bucket in range(7):
+            cluster.client(0).must("BUCKET", "SET", bucket, "TOGETHER")
+        for _ in range(6):
+            cluster.add()
+        cluster.settle(120)
+
+        def leaders():
+            return {info(cluster.client(0), bucket)["leader"] for bucket in range(7)}
+
+        eventually(lambda: len(leaders()) >= 6, what="other leaders")
+        for bucket in range(7, 11):
+            check(cluster.client(bucket % 7).cmd("BUCKET", "SET", bucket, "TOGETHER") == "OK")
+            for node in cluster:
+                reply = node.enter(bucket).cmd("MSETNX", node.name, 1, "of " + node.name, 2)
+                check(reply == 1, node.name, reply)
 
 
 main()

@@ -55,7 +55,7 @@ Test(together, keys_are_taken_by_no_range_and_then_by_one)
     begin_with_ranges();
     uint32_t closing = close_bucket();
     cr_assert_eq(close_bucket(), closing, "who comes second takes part");
-    for (uint16_t range = 1; range <= RANGES; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)RANGES; range++) {
         cr_assert_not(put_in(range));
         cr_assert_eq(vouch(range, closing), OK);
     }
@@ -68,7 +68,7 @@ Test(together, keys_are_taken_by_no_range_and_then_by_one)
     run(100);
     cr_assert_eq(node_slot_of(world.node, BUCKET, bytes_of_text("k")), SLOT);
     cr_assert_eq(node_bucket_range(world.node, BUCKET), HOME);
-    for (uint16_t range = 1; range <= RANGES; range++)
+    for (uint16_t range = 1; range <= (uint16_t)RANGES; range++)
         cr_assert_eq(put_in(range), range == HOME);
     end();
 }
