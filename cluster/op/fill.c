@@ -37,6 +37,8 @@ struct fill {
     struct fill_found found;
     struct fill_records records;
     struct fill_owned owned;
+    uint16_t wholes[NODE_BUCKETS_MAX]; /* ranges that have a bucket which is together, each once */
+    uint32_t whole_count;
     uint32_t ranges;
     struct part parts[]; /* by range */
 };
@@ -44,6 +46,18 @@ struct fill {
 static struct fill *fill_of(const struct scatter *scatter)
 {
     return CONTAINER_OF(scatter, struct fill, scatter);
+}
+
+static void find_wholes(struct fill *fill)
+{
+    const struct node *node = fill->request.host->node;
+    for (uint32_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
+        uint16_t range = node_bucket_range(node, (uint16_t)bucket);
+        bool is_new = range != 0;
+        for (uint32_t i = 0; i < fill->whole_count && is_new; i++)
+            is_new = fill->wholes[i] != range;
+        if (is_new) fill->wholes[fill->whole_count++] = range;
+    }
 }
 
 struct fill *fill_new(const struct fill_request *request)
@@ -60,6 +74,7 @@ struct fill *fill_new(const struct fill_request *request)
     fill->records.host = fill->owned.host = request->host;
     fill->records.found = fill->owned.found = &fill->found;
     fill->found.node = request->host->node;
+    find_wholes(fill);
     return fill;
 }
 
@@ -119,7 +134,8 @@ static enum err add(
     return OK;
 }
 
-/* A range remembers its clients, and the keys that they wrote may be in any of those that it is here. */
+/* A range remembers its clients, and the keys that they wrote may be in any of those that it is here, or in
+ * that of a bucket which is together. */
 static enum err add_client(struct fill *fill, struct bytes key, const struct value *value)
 {
     uint32_t here = fill->ranges, there = fill->request.ranges;
@@ -133,6 +149,12 @@ static enum err add_client(struct fill *fill, struct bytes key, const struct val
     for (uint32_t range = first; range < first + count; range++) {
         size_t size = once_key(fill->request.host, (uint16_t)range, front, client, at);
         TRY(add(fill, (uint16_t)range, ONCE_BUCKET, bytes_of(at, size), value));
+    }
+    for (uint32_t i = 0; i < fill->whole_count; i++) {
+        uint16_t range = fill->wholes[i];
+        if (range >= first && range < first + count) continue;
+        size_t size = once_key(fill->request.host, range, front, client, at);
+        TRY(add(fill, range, ONCE_BUCKET, bytes_of(at, size), value));
     }
     return OK;
 }

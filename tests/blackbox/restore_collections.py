@@ -145,6 +145,17 @@ def test_from_three_nodes_into_one_and_five():
         restore_twice(file, expected, cluster[4])
 
 
+def test_a_numbered_write_is_not_done_again_where_its_bucket_is_together():
+    writes = [("DURAMEN.ONCE", "client%d" % i, 1, "RPUSH", "list%d" % i, "once") for i in range(8)]
+    with Node(args=["--ranges", "8"]) as node:
+        write(node.client(), writes)
+        file = back_up(node)[0]
+    with Node(args=["--ranges", "8"]) as target:
+        target.client().must("BUCKET", "SET", 0, "TOGETHER")
+        restore(file, target)
+        check(target.client().pipeline(writes) == [1] * 8)
+
+
 def test_what_expires_meanwhile_leaves_nothing():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
