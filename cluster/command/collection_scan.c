@@ -65,13 +65,13 @@ static uint16_t cursor_bucket(const struct call *call)
     return (uint16_t)(NODE_PART_BUCKETS + call->bucket);
 }
 
-/* The place between two neighbours. */
+/* The shortest place that is above one member and not above the next. */
 static struct bytes place_between(struct bytes last, struct bytes next)
 {
     size_t same = 0;
     while (same < last.size && same + 1 < next.size && last.at[same] == next.at[same])
         same++;
-    return bytes_of(next.at, next.size > 0 ? same + 1 : 0);
+    return bytes_of(next.at, same + 1);
 }
 
 /* Takes what matches from the walk that was begun. False: an error is answered, or will be. */

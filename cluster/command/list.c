@@ -157,7 +157,7 @@ static void run_lmpop(struct call *call)
     answer_null_array(&call->answer);
 }
 
-static void move(struct call *call, enum side from, enum side to)
+static void move_element(struct call *call, enum side from, enum side to)
 {
     struct bytes value;
     struct collection *source = open_list(call), *target = source;
@@ -171,12 +171,12 @@ static void run_lmove(struct call *call)
 {
     enum side from, to;
     if (side_argument(call, call->argv[3], &from) && side_argument(call, call->argv[4], &to))
-        move(call, from, to);
+        move_element(call, from, to);
 }
 
 static void run_rpoplpush(struct call *call)
 {
-    move(call, RIGHT, LEFT);
+    move_element(call, RIGHT, LEFT);
 }
 
 /* ---- by index, which counts from the end if it is negative ---- */

@@ -22,6 +22,10 @@ script_test(bits.py LABELS quick)
 script_test(payloads.py LABELS quick)
 script_test(recorded.py ARGS test_the_first_two_on_one_node LABELS quick)
 script_test(recorded.py NAME recorded_all ARGS test_the_others_on_one_node test_all_through_each_of_three_nodes LABELS "cluster;long")
+script_test(collection_commands.py ARGS test_picks_are_different_and_fair test_a_scan_meets_what_stays test_fields_expire
+  test_encodings_are_those_of_valkey test_small_sets_of_integers_are_sorted test_other_modes_refuse_in_a_sentence LABELS quick)
+script_test(collection_commands.py NAME collection_commands_large
+  ARGS test_too_much_is_refused_and_changes_nothing test_a_long_list_is_not_walked LABELS long)
 script_test(redis_suite.sh SERIAL LABELS long)
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;long")
 script_test(clients.sh LABELS long)

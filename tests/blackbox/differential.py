@@ -130,6 +130,41 @@ def sorted_set_command(rng, key, other):
         ["GEOADD", key, small(rng), small(rng), member],
         ["GEOSEARCH", key, "FROMLONLAT", "1", "1", "BYRADIUS", "2000", "km", "WITHCOORD", "WITHDIST"],
     ])
+def index(rng):
+    return rng.choice(["x", "1.5"]) if rng.random() < 0.05 else rng.randrange(-4, 5)
+
+
+def some_words(rng):
+    return [word(rng) for _ in range(rng.randrange(1, 5))]
+
+
+def side(rng):
+    return rng.choice(["LEFT", "RIGHT"])
+
+
+def of_hash(rng, key):
+    return rng.choice([
+        ["HSET", key] + some_words(rng) * 2, ["HSET", key] + some_words(rng), ["HSETNX", key, word(rng), word(rng)],
+        [rng.choice(["HDEL", "HMGET"]), key] + some_words(rng), [rng.choice(["HGET", "HEXISTS", "HSTRLEN"]), key, word(rng)],
+        [rng.choice(["HLEN", "HGETALL", "HKEYS", "HVALS"]), key], ["HSCAN", key, 0], ["HINCRBY", key, word(rng), number(rng)],
+        ["HINCRBYFLOAT", key, word(rng), rng.choice(["0.1", "-3", "x"])]])
+
+
+def of_list(rng, key, other):
+    return rng.choice([
+        [rng.choice(["LPUSH", "RPUSH"]), key] + some_words(rng), [rng.choice(["LPUSH", "LPUSHX", "RPUSHX"]), key] + some_words(rng),
+        [rng.choice(["LPOP", "RPOP", "LINDEX"]), key, index(rng)], [rng.choice(["LPOP", "RPOP", "LLEN"]), key],
+        [rng.choice(["LRANGE", "LTRIM"]), key, index(rng), index(rng)], [rng.choice(["LSET", "LREM"]), key, index(rng), word(rng)],
+        ["LINSERT", key, rng.choice(["BEFORE", "AFTER"]), word(rng), word(rng)], ["LPOS", key, word(rng), "COUNT", index(rng)],
+        ["LMOVE", key, other, side(rng), side(rng)], ["RPOPLPUSH", key, other], ["LMPOP", 2, key, other, side(rng), "COUNT", index(rng)]])
+
+
+def of_set(rng, key, other):
+    return rng.choice([
+        ["SADD", key] + some_words(rng), [rng.choice(["SADD", "SREM", "SMISMEMBER"]), key] + some_words(rng), ["SISMEMBER", key, word(rng)],
+        [rng.choice(["SCARD", "SMEMBERS"]), key], ["SMOVE", key, other, word(rng)], [rng.choice(["SINTER", "SUNION", "SDIFF"]), key, other],
+        [rng.choice(["SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"]), other, key, other], ["SINTERCARD", 2, key, other, "LIMIT", index(rng)],
+        [rng.choice(["SPOP", "SRANDMEMBER"]), key, 1000]])
 
 
 def draw(rng):
@@ -176,6 +211,9 @@ def draw(rng):
         "COPY": lambda: ["COPY", key, other] + options(rng, lambda: ["REPLACE"], lambda: ["DB", rng.choice(["0", "1", "2", "15", "16", "x"])], lambda: ["foo"]),
         "KEYS": lambda: ["KEYS", rng.choice(["*", "k*", "k[0-3]", "k[^0-3]", "?1", "k\\1", "[a-z]?", "k[", "*[5-2]", "nokey", "k**", "[k-]1", "k[\\]1]"])],
         "SCAN": lambda: ["SCAN", rng.choice(["0"] * 8 + ["x", "-"]), "COUNT", rng.choice(["1000"] * 8 + ["0", "x"])] + options(rng, lambda: ["MATCH", rng.choice(["k*", "*3", "*"])], lambda: ["TYPE", rng.choice(["string", "list"])], lambda: ["foo"]),
+        **{"HASH%d" % i: lambda: of_hash(rng, key) for i in range(4)},
+        **{"LIST%d" % i: lambda: of_list(rng, key, other) for i in range(5)},
+        **{"SETS%d" % i: lambda: of_set(rng, key, other) for i in range(4)},
         "OBJECT": lambda: ["OBJECT", "FREQ", key],
         "MULTI": lambda: ["MULTI"],
         "EXEC": lambda: ["EXEC"],
@@ -205,7 +243,7 @@ def same(command, ours, theirs):
         return LIMIT[0].sub("", str(ours)) == LIMIT[0].sub("", str(theirs))
     if name in TIMED and isinstance(ours, int) and isinstance(theirs, int) and ours > 0:
         return abs(ours - theirs) <= TIMED[name]
-    if name in ("KEYS",) and isinstance(ours, list) and isinstance(theirs, list):
+    if name in ("KEYS", "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "SRANDMEMBER") and isinstance(ours, list) and isinstance(theirs, list):
         return sorted(ours) == sorted(theirs)
     if name == "DBSIZE":
         return True  # both count keys that have expired until they have removed them; see the end
