@@ -130,6 +130,8 @@ def sorted_set_command(rng, key, other):
         ["GEOADD", key, small(rng), small(rng), member],
         ["GEOSEARCH", key, "FROMLONLAT", "1", "1", "BYRADIUS", "2000", "km", "WITHCOORD", "WITHDIST"],
     ])
+
+
 def index(rng):
     return rng.choice(["x", "1.5"]) if rng.random() < 0.05 else rng.randrange(-4, 5)
 

@@ -117,7 +117,8 @@ for entry in $units; do
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
     [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)
     (cd "$cache/tree" && timeout -k 5 900 ./runtest --host 127.0.0.1 --port "$port" "${options[@]}" --ignore-digest \
-        --clients 1 --no-latency --durable --tags "$tags" --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
+        --baseport $((12000 + RANDOM % 8000)) --clients 1 --no-latency --durable --tags "$tags" \
+        --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
     result=$?
     sed -i 's/\x1b\[[0-9;]*m//g' "$log"
     passed=$(grep -c '^\[ok\]' "$log")
