@@ -178,6 +178,10 @@ bool call_allows_collections(struct call *call)
     if (call->staged != NULL) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a set in a bucket of mode gossip is neither copied, renamed nor given an expiry");
+    } else if (!node_knows_level(call->node)) {
+        call->abort = call->retry = true;
+        answer_error(&call->answer, ANSWER_AGAIN,
+            "this node has just started, and has yet to hear of the others; nothing was changed");
     } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
         answer_error(&call->answer, ANSWER_WRONG,
             "hashes, lists, sets and sorted sets wait until all members run %s or newer",

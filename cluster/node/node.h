@@ -289,6 +289,8 @@ bool node_member_addresses(
 /* The protocol that the cluster speaks. What is sent or stored in another way than by programs of an earlier protocol
  * waits for it. It never falls, and may rise a moment later here than elsewhere. */
 uint16_t node_level(const struct node *node);
+/* False after a start, until a member without a replica of range 0 has got a copy of it: node_level() is the lowest. */
+bool node_knows_level(const struct node *node);
 /* Bytes of the longest key that clients may use at this level. */
 size_t node_key_max(const struct node *node);
 /* A request was of a kind that only newer programs know. */

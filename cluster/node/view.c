@@ -25,6 +25,11 @@ uint16_t node_level(const struct node *node)
     return node->membership.table.level;
 }
 
+bool node_knows_level(const struct node *node)
+{
+    return node->membership.table.count > 0;
+}
+
 size_t node_key_max(const struct node *node)
 {
     return node_level(node) >= LEVEL_COLLECTIONS ? KEY_SIZE_MAX : KEY_SIZE_SHORT;

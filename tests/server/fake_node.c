@@ -650,6 +650,11 @@ uint16_t node_level(const struct node *node)
     return release_own.highest;
 }
 
+bool node_knows_level(const struct node *node)
+{
+    return !node->just_started;
+}
+
 size_t node_key_max(const struct node *node)
 {
     (void)node;

@@ -30,6 +30,7 @@ struct node {
     bool alone;
     bool serves[FAKE_RANGES + 1], has[FAKE_RANGES + 1];
     bool behind; /* what it has may be of newer buckets than it has heard of */
+    bool just_started; /* it has no copy of range 0 yet */
     uint16_t elsewhere; /* who leads what this node does not; 0: nobody that can be reached */
     uint64_t terms[FAKE_RANGES + 1];
     bool hold_tickets; /* new ones wait until the test decides */

@@ -41,6 +41,17 @@ static void on_relayed(
     on_refused(ctx, whose, NULL, answers, before);
 }
 
+static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t spent_ns)
+{
+    (void)ctx, (void)call, (void)before, (void)spent_ns;
+}
+
+static uint64_t on_answer_max(void *ctx)
+{
+    (void)ctx;
+    return 1 << 20;
+}
+
 static void on_answered(struct op_client *whose, size_t before, ticket_t ticket)
 {
     (void)whose, (void)before, (void)ticket;
@@ -58,6 +69,8 @@ static void start(void)
     asker = leader = (struct op_host){.clock = &clock,
         .turn_ns = on_clock,
         .deadline_ns = 100,
+        .answer_max = on_answer_max,
+        .ran = on_ran,
         .refused = on_refused,
         .relayed = on_relayed,
         .format = resp_format};
@@ -202,4 +215,18 @@ Test(keyspace, older_leaders_are_not_asked_to_empty_a_bucket_without_leaders)
     client.bucket = NODE_BUCKETS_NUMBERED;
     say("FLUSHDB");
     cr_assert(was_told("-ERR NOTINMODE ") && asker.node->request_count == 0);
+}
+
+Test(keyspace, a_collection_waits_for_a_leader_that_has_yet_to_hear_of_the_level)
+{
+    const struct bytes words[] = {bytes_of_text("SADD"), bytes_of_text("s"), bytes_of_text("m")};
+    client.host = &leader;
+    leader.node->just_started = true;
+    level = RELEASE_FIRST;
+    cr_assert_not(op_submit(&client, 3, words, 6), "it was refused as if members were older");
+    cr_assert_eq(leader.node->writes, 0);
+    leader.node->just_started = false;
+    level = LEVEL_COLLECTIONS;
+    cr_assert(op_submit(&client, 3, words, 6));
+    cr_assert(was_told(":1"));
 }
