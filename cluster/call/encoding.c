@@ -54,11 +54,9 @@ static size_t packed_size(struct bytes element)
     if (bytes_integer(element, &number)) {
         if (number >= 0 && number < 128) return 2;
         if (number < 0) number = ~number;
-        return number < 1 << 12   ? 3
-            : number < 1 << 15    ? 4
-            : number < 1 << 23    ? 5
-            : number <= INT32_MAX ? 6
-                                  : 10;
+        if (number < 1 << 15) return number < 1 << 12 ? 3 : 4;
+        if (number <= INT32_MAX) return number < 1 << 23 ? 5 : 6;
+        return 10;
     }
     size_t size = element.size + (element.size < 64 ? 1 : element.size < 4096 ? 2 : 5);
     return size + (size < 128 ? 1 : size < 16384 ? 2 : 3);
@@ -81,13 +79,13 @@ const char *encoding_of(struct collection *collection, const struct encoding_lim
     uint8_t type = collection_type(collection);
     if (type == TYPE_LIST)
         return is_compact_list(collection, limits->list_size) ? "listpack" : "quicklist";
-    if (type == TYPE_ZSET)
-        return is_compact(collection, limits->zset_entries, limits->zset_value) ? "listpack"
-                                                                                : "skiplist";
-    if (type == TYPE_HASH)
-        return is_compact(collection, limits->hash_entries, limits->hash_value) ? "listpack"
-                                                                                : "hashtable";
-    if (is_of_integers(collection, limits->set_integers)) return "intset";
-    return is_compact(collection, limits->set_entries, limits->set_value) ? "listpack"
-                                                                          : "hashtable";
+    if (type == TYPE_ZSET) {
+        bool compact = is_compact(collection, limits->zset_entries, limits->zset_value);
+        return compact ? "listpack" : "skiplist";
+    }
+    if (type == TYPE_SET && is_of_integers(collection, limits->set_integers)) return "intset";
+    bool compact = type == TYPE_SET
+        ? is_compact(collection, limits->set_entries, limits->set_value)
+        : is_compact(collection, limits->hash_entries, limits->hash_value);
+    return compact ? "listpack" : "hashtable";
 }

@@ -165,7 +165,7 @@ static void run_zscan(struct call *call)
     scan_collection(call, TYPE_ZSET);
 }
 
-#define READ COMMAND_READ | COMMAND_KEYS
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define PAGE "O(log N + COUNT) for each call"
 
 const struct command commands_collection_scan[] = {

@@ -271,8 +271,8 @@ static void run_hpexpiretime(struct call *call)
     remaining(call, EXPIRY_ABSOLUTE);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST | COMMAND_MANY
-#define READ COMMAND_READ | COMMAND_KEYS | COMMAND_FAST | COMMAND_MANY
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST | COMMAND_MANY)
+#define READ (COMMAND_READ | COMMAND_KEYS | COMMAND_FAST | COMMAND_MANY)
 #define HASH_WRITE "@write @hash @fast"
 #define HASH_READ "@read @hash @fast"
 #define EACH "O(log N) for each field"

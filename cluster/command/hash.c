@@ -182,8 +182,8 @@ static void run_hincrbyfloat(struct call *call)
     answer_bytes(&call->answer, field.value);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define FAST COMMAND_FAST
 #define MANY COMMAND_MANY
 #define HASH_WRITE "@write @hash @fast"

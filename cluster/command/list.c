@@ -403,10 +403,10 @@ static void run_lpos(struct call *call)
     }
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define READ COMMAND_READ | COMMAND_KEYS
-#define PUSH WRITE | COMMAND_FAST | COMMAND_MANY
-#define REMOVE WRITE | COMMAND_REMOVES
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define READ (COMMAND_READ | COMMAND_KEYS)
+#define PUSH (WRITE | COMMAND_FAST | COMMAND_MANY)
+#define REMOVE (WRITE | COMMAND_REMOVES)
 #define FAST COMMAND_FAST
 #define LIST_WRITE "@write @list @slow"
 #define LIST_WRITE_FAST "@write @list @fast"

@@ -328,8 +328,8 @@ static void run_spop(struct call *call)
     }
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define READ COMMAND_READ | COMMAND_KEYS
+#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
+#define READ (COMMAND_READ | COMMAND_KEYS)
 #define FAST COMMAND_FAST
 #define MANY COMMAND_MANY
 #define SET_WRITE "@write @set @slow"
