@@ -19,8 +19,8 @@ cache=$build/redis-suite
 
 # unit, and how many of its tests have to pass
 units="unit/type/string:53 unit/type/incr:21 unit/expire:55 unit/scan:5 unit/keyspace:33 unit/protocol:15 unit/multi:21
-    unit/type/hash:1 unit/type/list:1 unit/type/list-2:1 unit/type/list-3:1 unit/type/set:1 unit/type/zset:1
-    unit/sort:1 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:1 unit/dump:8"
+    unit/type/hash:1 unit/type/list:1 unit/type/list-2:1 unit/type/list-3:1 unit/type/set:1 unit/type/zset:258
+    unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
