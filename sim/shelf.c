@@ -500,6 +500,8 @@ void shelf_read(const struct shelf_key *key, struct shelf_command *command_out)
         } else {
             put_text(&command_out->answer, key->elements.at[0].value);
         }
+    } else if (key->type == TYPE_HASH && key->doomed) {
+        begin(command_out, "EXISTS", key, false);
     } else if (key->type == TYPE_LIST || key->type == TYPE_ZSET) {
         ask_range(key, 0, -1, command_out);
     } else {
@@ -543,10 +545,14 @@ static const char *judge_members(struct shelf_key *key, struct bytes answer)
 const char *shelf_judge(struct shelf_key *key, struct bytes answer)
 {
     struct bytes rest = answer;
-    struct answer_piece array;
-    if (!command_take(&rest, ANSWER_ARRAY, &array)) return "no array";
-    if (array.number == 0 && key->doomed) {
-        clear(key);
+    struct answer_piece piece;
+    bool exists = key->type == TYPE_HASH && key->doomed; /* was asked */
+    if (!command_take(&rest, exists ? ANSWER_INTEGER : ANSWER_ARRAY, &piece)) return "another type";
+    if (piece.number == 0 && key->doomed) clear(key);
+    if (exists || key->elements.count == 0) return NULL;
+    /* a hash whose fields have all expired is a key until the leader has removed them */
+    if (piece.number == 0 && !is_there_for_sure(key)) {
+        key->doomed = true;
         return NULL;
     }
     if (key->type == TYPE_HASH || key->type == TYPE_SET) return judge_members(key, rest);
