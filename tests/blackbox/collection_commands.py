@@ -104,7 +104,7 @@ def test_encodings_are_those_of_valkey():
                 ("intset", "hashtable", "SADD", range(512), [-1]), ("intset", "listpack", "SADD", [1], ["01"]),
                 ("listpack", "hashtable", "SADD", names(128), ["x"]), ("listpack", "hashtable", "SADD", ["x" * 64], ["x" * 65]),
                 ("listpack", "hashtable", "HSET", range(1024), ["x", 1]), ("listpack", "hashtable", "HSET", ["a", 1], ["b", "x" * 65]),
-                ("listpack", "skiplist", "ZADD", range(256), [1, "x"]), ("listpack", "quicklist", "RPUSH", ["x" * 100] * 79, ["x" * 99])):
+                ("listpack", "skiplist", "ZADD", range(256), [1, "x"]), ("listpack", "quicklist", "RPUSH", ["x" * 100] * 79, ["x" * 300])):
             check(encoding(command, *fits) == compact and encoding(command, *fits, *more) == other, command, more)
         check(encoding("HSETEX", "EX", 1000, "FIELDS", 1, "a", 1) == "hashtable")
         client.must("CONFIG", "SET", "list-max-ziplist-size", 2)

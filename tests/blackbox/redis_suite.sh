@@ -18,13 +18,13 @@ program=${DURAMEN:-$build/duramen}
 cache=$build/redis-suite
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:53 unit/type/incr:21 unit/expire:55 unit/scan:5 unit/keyspace:33 unit/protocol:15 unit/multi:21
-    unit/type/hash:1 unit/type/list:1 unit/type/list-2:1 unit/type/list-3:1 unit/type/set:1 unit/type/zset:258
+units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:18 unit/multi:25
+    unit/type/hash:70 unit/type/list:125 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:258
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
-# These use several databases in one command or transaction, or keys of several ranges in another database.
+# These run in database 0, whose keys are spread over the ranges (but for multi), and without their tests of MOVE and SWAPDB.
 one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi"
 
 skip() {
@@ -92,17 +92,19 @@ port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
 
-if [ "$nodes" -gt 1 ]; then
+together() { # empties a database, and puts its keys into one range
+    [ "$nodes" -gt 1 ] || return 0
     exec 3<>"/dev/tcp/127.0.0.1/$port"
     for ((i = 0; i < 300; i++)); do
-        printf 'BUCKET SET 9 TOGETHER\r\n' >&3
-        read -r reply <&3
+        printf 'FLUSHALL\r\nBUCKET SET %d TOGETHER\r\n' "$1" >&3
+        read -r _ <&3 && read -r reply <&3
         [[ $reply == +OK* ]] && break
         sleep 0.1
     done
     exec 3>&-
     [[ $reply == +OK* ]] || { echo "the keys do not come together: $reply"; exit 1; }
-fi
+}
+together 9
 
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/skips"
 
@@ -113,6 +115,7 @@ for entry in $units; do
     unit=${entry%:*} least=${entry#*:}
     [ $# -eq 0 ] || [[ " $* " == *" $unit "* ]] || continue
     log=$logs/${unit//\//_}
+    [ "$unit" != unit/multi ] || together 0
     options=()
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
     [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)

@@ -21,6 +21,7 @@ from lib import DURAMEN, SOURCE, Node, RespError, check, main, own_environment, 
 FILES = os.path.join(SOURCE, "tests", "golden", "uses")
 # Answers that were wrong, and why they are others now.
 CORRECTED: dict[str, str] = {
+    "$ redis-cli LPUSH list a": "it was an unknown command; there are lists since 0.5.0",
 }
 ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact")
 HEADERS = ("content-type", "etag", "allow", "retry-after", "accept-encoding")
