@@ -57,6 +57,7 @@ struct cursor {
     MDB_cursor *lmdb;
     struct kv_read *read;
     MDB_val key; /* of the last one that was read; of size 0: none */
+    uint8_t name[KEY_NAME_MAX]; /* that is looked for, among long keys */
     size_t skim; /* values that are larger are not read; 0: all are */
     struct lmdb_walk walk;
     struct lmdb_long_walk *long_walk; /* NULL: it has met no long key yet */
@@ -598,7 +599,7 @@ static int enter_long(struct cursor *cursor, struct bytes from)
 static int read_long(struct cursor *cursor, int code, struct bytes *key_out,
     struct value *value_out, enum err *err_out)
 {
-    uint8_t at[KEY_NAME_MAX];
+    uint8_t *at = cursor->name;
     cursor->in_long = false;
     while (code == MDB_NOTFOUND) {
         cursor->key = val_of(bytes_of(at, lmdb_behind_head(bytes_of_val(cursor->key), at)));

@@ -499,8 +499,10 @@ static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, M
     else if (code ==
         MDB_CORRUPTED) /* it goes all the same, and lmdb_pieces_sweep() takes what is left */
         code = remove_current(write, range, cursor, bytes_of_val(*name), *stored);
-    *name = val_of(bytes_of(walk.key, KEY_PIECE));
-    return code == MDB_SUCCESS ? lmdb_cursor_move(cursor, name, stored, MDB_SET_RANGE) : code;
+    MDB_val next = val_of(bytes_of(walk.key, KEY_PIECE));
+    if (code == MDB_SUCCESS) code = lmdb_cursor_move(cursor, &next, stored, MDB_SET_RANGE);
+    if (code == MDB_SUCCESS) *name = next;
+    return code;
 }
 
 static enum err del_entry(struct kv_write *write, uint16_t range, struct bytes key)
