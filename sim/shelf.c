@@ -550,11 +550,6 @@ const char *shelf_judge(struct shelf_key *key, struct bytes answer)
     if (!command_take(&rest, exists ? ANSWER_INTEGER : ANSWER_ARRAY, &piece)) return "another type";
     if (piece.number == 0 && key->doomed) clear(key);
     if (exists || key->elements.count == 0) return NULL;
-    /* a hash whose fields have all expired is a key until the leader has removed them */
-    if (piece.number == 0 && !is_there_for_sure(key)) {
-        key->doomed = true;
-        return NULL;
-    }
     if (key->type == TYPE_HASH || key->type == TYPE_SET) return judge_members(key, rest);
     struct buffer expected = {0};
     put_elements(&expected, key, 0, key->elements.count);

@@ -1,6 +1,7 @@
 #include "cluster/call/call.h"
 
 #include "base/check.h"
+#include "cluster/call/part_store.h"
 #include "cluster/call/staged.h"
 #include "cluster/call/watch.h"
 #include "cluster/own/own.h"
@@ -67,13 +68,22 @@ enum err call_look(struct call *call, struct bytes key, struct value *value_out)
         call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
 }
 
-enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out)
 {
     enum err err = call_look(call, key, value_out);
     if (command_has(call->command, COMMAND_READ)) count_lookup(call, err);
     if (err == OK || err == ERR_NOT_FOUND) return err;
     reply_unreadable(call, err);
     return ERR_CORRUPT;
+}
+
+enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call_get_stored(call, key, value_out);
+    if (err != OK || value_type(value_out->flags) != TYPE_HASH) return err;
+    struct part_store parts =
+        part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key);
+    return hash_has_expired(&parts, value_out) ? ERR_NOT_FOUND : OK;
 }
 
 enum err call_get(struct call *call, struct bytes key, struct value *value_out)

@@ -42,9 +42,11 @@ struct call {
 /* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_CORRUPT after answering an error. Keys over KEY_SIZE_MAX
  * were refused already. */
 enum err call_get_any(struct call *call, struct bytes key, struct value *value_out);
-/* The same for a string: another type is such an error. */
+/* The same, but finds a hash whose fields have all expired, until that is removed: for those who open it anyway. */
+enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out);
+/* As call_get_any(), for a string: another type is such an error. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
-/* As call_get_any(), but neither counts nor answers, and returns any error as it is. */
+/* As call_get_stored(), but neither counts nor answers, and returns any error as it is. */
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
 /* The range that has a key of the call. */
 uint16_t call_range_of(struct call *call, struct bytes key);

@@ -85,7 +85,7 @@ struct collection *call_open_among(struct call *call, struct bytes key, uint32_t
 {
     struct value value;
     if (!has_collections(call)) return NULL;
-    enum err found = call_get_any(call, key, &value);
+    enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
     if (found == ERR_CORRUPT) return NULL;
     if (found == ERR_NOT_FOUND)
         value = (struct value){.flags = (uint8_t)(31 - __builtin_clz(types))};

@@ -93,6 +93,18 @@ struct part_store part_store_of(
     };
 }
 
+bool hash_has_expired(struct part_store *parts, const struct value *value)
+{
+    struct op_host *host = parts->host;
+    struct work *work = work_begin(node_now_ms(host->node), &host->spare_work);
+    if (work == NULL) return false;
+    struct collection *hash = collection_open(work, &parts->store, value);
+    bool gone = hash != NULL && collection_count(hash) == 0 && work_error(work) == OK;
+    work_end(work, &host->spare_work);
+    if (gone) node_note_expired(host->node, parts->range, node_now_ms(host->node));
+    return gone;
+}
+
 /* ---- chores ---- */
 
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)

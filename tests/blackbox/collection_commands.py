@@ -95,6 +95,18 @@ def test_fields_expire():
             eventually(lambda: client.cmd("DBSIZE") == 2, what="the key goes with its last field, unasked")
 
 
+def test_a_hash_is_gone_with_its_last_field():
+    with Node() as node, node.client() as client:
+        def look():
+            return client.pipeline([("MULTI",), ("HLEN", "h"), ("EXISTS", "h"), ("TTL", "h"), ("EXEC",)])[-1]
+
+        for members in (names(1), names(200)) * 3:
+            client.must("HSETEX", "h", "PX", 15, "FIELDS", len(members), *(word for name in members for word in (name, 1)))
+            while (seen := look())[0] != 0:
+                check(seen[1:] == [1, -1], seen)
+            check(seen == [0, 0, -2], seen)
+
+
 def test_encodings_are_those_of_valkey():
     with Node() as node, node.client() as client:
         def encoding(command, *words):
