@@ -361,10 +361,10 @@ static void become_large(struct collection *collection)
 /* After an element was added, or has grown. */
 static void check_form(struct collection *collection)
 {
-    const struct page *leaf = main_tree(collection)->root;
+    struct page *leaf = main_tree(collection)->root;
     collection->changed = true;
     if (collection->parts.large || work_of(collection)->err != OK) return;
-    size_t size = page_size(leaf);
+    size_t size = page_weight(leaf);
     if (collection->parts.store->new_id == NULL) {
         if (leaf->count > COLLECTION_PLAIN_COUNT || size > COLLECTION_PLAIN_BYTES)
             work_fail(work_of(collection), ERR_UNSUPPORTED);

@@ -44,6 +44,7 @@ struct page {
     struct item *items;
     uint32_t count, capacity;
     uint64_t part; /* 0: the only page of a small collection */
+    size_t size; /* of a leaf: about page_size(), for page_weight(); 0: not known */
     uint8_t height; /* 0: a leaf */
     bool stored, dirty;
     /* As of the last way down through it: */
@@ -85,6 +86,8 @@ void page_recycle(struct work *work, struct page *page);
 /* NULL: the work has ended, with ERR_CORRUPT if this is no page. */
 struct page *page_decode(struct work *work, struct bytes bytes);
 size_t page_size(const struct page *page);
+/* About the same, and cheap while a leaf only gets further items. Who changes items otherwise sets `size` to 0. */
+size_t page_weight(struct page *page);
 /* Writes page_size() bytes. */
 void page_encode(const struct page *page, uint8_t *at);
 /* Elements in it, or below. */
@@ -131,6 +134,7 @@ struct tree {
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
     struct page *root; /* NULL: not read yet, or empty */
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
+    uint64_t searched; /* part of the leaf that a key was last searched in */
     struct item *lent; /* has the leaf that was read last, which makes room for the next */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
 };

@@ -45,6 +45,27 @@ bool varint_take(struct bytes *rest, uint64_t *number_out)
     return take_number(rest, number_out);
 }
 
+static uint64_t key_head(const struct item *item)
+{
+    return (uint64_t)item->member.size << 2 | (item->numbered ? NUMBERED : 0) |
+        (item->member_part != 0 ? FAR : 0);
+}
+
+static uint64_t value_head(const struct item *item)
+{
+    return (uint64_t)item->value.size << 1 | (item->value_part != 0 ? FAR : 0);
+}
+
+static size_t item_size(const struct page *page, const struct item *item)
+{
+    size_t size = varint_size(key_head(item)) + (item->numbered ? sizeof item->number : 0);
+    size +=
+        item->member_part != 0 ? varint_size(item->member_part) + PREFIX_SIZE : item->member.size;
+    if (page->height > 0) return size + varint_size(item->child_part) + varint_size(item->count);
+    size += varint_size(value_head(item));
+    return size + (item->value_part != 0 ? varint_size(item->value_part) : item->value.size);
+}
+
 /* ---- in memory ---- */
 
 static struct page *page_with(struct work *work, uint8_t height, uint32_t capacity)
@@ -95,6 +116,7 @@ bool page_insert(struct work *work, struct page *page, uint32_t index, const str
     memmove(page->items + index + 1, page->items + index, (page->count - index) * sizeof *item);
     page->items[index] = *item;
     page->count++;
+    if (page->size != 0) page->size += item_size(page, item);
     return true;
 }
 
@@ -102,6 +124,7 @@ void page_remove(struct page *page, uint32_t index, uint32_t count)
 {
     ASSERT(index + count <= page->count);
     page->count -= count;
+    page->size = 0;
     memmove(page->items + index, page->items + index + count,
         (page->count - index) * sizeof *page->items);
 }
@@ -167,6 +190,7 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     if (sound) page = page_with(work, *height, (uint32_t)count + 1);
     if (page != NULL) {
         page->count = (uint32_t)count;
+        page->size = bytes.size + 2;
         struct item *item = page->items, *end = item + count;
         for (bool leaf = *height == 0; item < end && sound; item++) {
             sound = take_key(&bytes, item) &&
@@ -180,32 +204,18 @@ struct page *page_decode(struct work *work, struct bytes bytes)
 
 /* ---- writing ---- */
 
-static uint64_t key_head(const struct item *item)
-{
-    return (uint64_t)item->member.size << 2 | (item->numbered ? NUMBERED : 0) |
-        (item->member_part != 0 ? FAR : 0);
-}
-
-static uint64_t value_head(const struct item *item)
-{
-    return (uint64_t)item->value.size << 1 | (item->value_part != 0 ? FAR : 0);
-}
-
 size_t page_size(const struct page *page)
 {
     size_t size = 1 + varint_size(page->count);
-    for (const struct item *item = page->items; item < page->items + page->count; item++) {
-        size += varint_size(key_head(item)) + (item->numbered ? sizeof item->number : 0);
-        size += item->member_part != 0 ? varint_size(item->member_part) + PREFIX_SIZE
-                                       : item->member.size;
-        if (page->height > 0) {
-            size += varint_size(item->child_part) + varint_size(item->count);
-        } else {
-            size += varint_size(value_head(item));
-            size += item->value_part != 0 ? varint_size(item->value_part) : item->value.size;
-        }
-    }
+    for (uint32_t i = 0; i < page->count; i++)
+        size += item_size(page, &page->items[i]);
     return size;
+}
+
+size_t page_weight(struct page *page)
+{
+    if (page->size == 0 || page->height > 0) page->size = page_size(page);
+    return page->size;
 }
 
 static inline uint8_t *put_bytes(uint8_t *at, const void *bytes, size_t size)

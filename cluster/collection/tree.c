@@ -139,7 +139,11 @@ bool tree_seek(struct tree *tree, double number, struct bytes member)
         if (!search(tree, page, 1, number, member)) page->index--;
     }
     tree->leaf = page;
-    return page != NULL && search(tree, page, 0, number, member) && work_of(tree)->err == OK;
+    if (page == NULL) return false;
+    /* a way that was not gone right before is in no cache */
+    if (page->part != tree->searched) work_spend(work_of(tree), STEPS_TO_READ);
+    tree->searched = page->part;
+    return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
 }
 
 /* The leaf that has the position, by what is said of the children. *position becomes one within it. */
@@ -280,9 +284,10 @@ static size_t bytes_max(const struct page *page)
     return page->height == 0 ? LEAF_BYTES : INNER_BYTES;
 }
 
-static bool is_overfull(const struct page *page)
+static bool is_overfull(struct page *page)
 {
-    return page->count > items_max(page) || (page->count > 1 && page_size(page) > bytes_max(page));
+    return page->count > items_max(page) ||
+        (page->count > 1 && page_weight(page) > bytes_max(page));
 }
 
 /* The item has the key of `from`, which has none any more. */
@@ -339,7 +344,7 @@ static bool split(struct tree *tree, struct page *page)
     for (uint32_t i = kept; i < page->count; i++) {
         if (!page_insert(work_of(tree), right, right->count, &page->items[i])) return false;
     }
-    page->count = kept;
+    page_remove(page, kept, page->count - kept);
     struct item item = {0};
     if (page->height == 0) {
         item = separator_of(tree, &page->items[kept - 1], &right->items[0]);
@@ -400,6 +405,7 @@ void tree_update(struct tree *tree, const struct item *item)
         old->value = item->value;
         parts_place_value(tree->parts, old);
     }
+    tree->leaf->size = 0;
     grown(tree, 0);
 }
 
@@ -440,6 +446,7 @@ static void merge(struct tree *tree, struct page *parent, uint32_t index)
     if (right->height > 0) move_key(&right->items[0], &parent->items[index + 1]);
     memcpy(left->items + left->count, right->items, right->count * sizeof *right->items);
     left->count += right->count;
+    left->size = 0;
     touch(tree, left);
     parent->items[index].count = page_total(left);
     drop_page(tree, right);
