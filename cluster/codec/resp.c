@@ -487,7 +487,8 @@ static uint8_t *digits_before(uint8_t *end, uint64_t value)
 }
 
 /* Appends type, number, CRLF; leaves room for `more` bytes behind them. NULL: no memory. */
-static uint8_t *header(struct buffer *out, char type, bool negative, uint64_t value, size_t more)
+static inline uint8_t *header(
+    struct buffer *out, char type, bool negative, uint64_t value, size_t more)
 {
     uint8_t *at = buffer_reserve(out, DIGITS_MAX + 4 + more);
     if (at == NULL) return NULL;
@@ -496,6 +497,9 @@ static uint8_t *header(struct buffer *out, char type, bool negative, uint64_t va
     if (negative) *at++ = '-';
     if (value < 10) {
         *at++ = (uint8_t)('0' + value);
+    } else if (value < 100) {
+        memcpy(at, digit_pairs + value * 2, 2);
+        at += 2;
     } else {
         uint8_t digits[DIGITS_MAX];
         uint8_t *first = digits_before(digits + sizeof digits, value);

@@ -11,7 +11,7 @@
  *   value  varint (size << 1 | FAR) | its bytes; if FAR: varint part
  *   child  varint part | varint count */
 
-enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1 };
+enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1, CACHE_LINE = 64 };
 
 size_t varint_put(uint8_t *at, uint64_t number)
 {
@@ -185,6 +185,9 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     const uint8_t *height;
     uint64_t count;
     struct page *page = NULL;
+    /* where an item begins is known only when the one before is read: each line would be waited for */
+    for (size_t line = CACHE_LINE; line < bytes.size && line < INNER_BYTES; line += CACHE_LINE)
+        __builtin_prefetch(bytes.at + line);
     bool sound = take_bytes(&bytes, 1, &height) && take_number(&bytes, &count) && count > 0 &&
         count <= COLLECTION_PLAIN_COUNT;
     if (sound) page = page_with(work, *height, (uint32_t)count + 1);
