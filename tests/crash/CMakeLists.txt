@@ -2,7 +2,7 @@
 script_test(kill9.py LABELS "crash;epoll")
 script_test(powercut.py LABELS crash)
 script_test(diskfull.py LABELS crash)
-script_test(first_start.py LABELS crash)
+script_test(first_start.py LABELS "crash;long")
 script_test(sweeps.py ARGS test_one_kill9 LABELS crash)
 script_test(sweeps.py NAME sweeps.kill9 ARGS test_kill9 LABELS "crash;long")
 script_test(sweeps.py NAME sweeps.power ARGS test_power_cuts LABELS "crash;long")
