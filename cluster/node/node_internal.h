@@ -81,7 +81,7 @@ struct lead {
     uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
     uint64_t numbers_term; /* in which that was last looked at for leading */
     bool level_used; /* level.c: the range says so, in an entry that is committed */
-    uint64_t closings_term; /* together.c: in which this node has heard of all that the range has */
+    uint64_t closings_term; /* slots.c: in which this node has heard of all that the range has */
     /* txn.c */
     uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
 };
@@ -307,13 +307,17 @@ enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *recor
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
 enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
 
-/* together.c: buckets whose keys have one hash slot */
+/* slots.c: where keys are */
 /* A key of the bucket may be put into the range. */
 bool together_admits(const struct node *node, uint16_t range, uint16_t bucket);
 /* The range, which this node leads, knows of a closing that it has not heard of. */
 bool together_ahead(const struct node *node, struct group *group);
-/* Returns how many such buckets there are, and gives the range of each. */
+/* In the open transaction: the range has vouched for this closing. */
+enum err together_note_closing(struct node *node, uint16_t range, uint32_t closing) MUST_CHECK;
+/* Returns how many buckets are together, and gives the range of each. */
 uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX]);
+
+/* together.c: buckets whose keys have one hash slot */
 /* A slot for one more: in the range with the fewest of them, among those whose leaders have the fewest. */
 uint16_t together_choose(const struct node *node, uint16_t id);
 /* Asks how closings have ended, and gives up those that take too long; some times a second. */

@@ -11,41 +11,6 @@
  * 3. Range 0 ends the closing: the bucket is together if all have vouched, else as it was. Its leader also ends one
  *    that takes too long, as whoever began it may be gone. */
 
-static const char range_key[] = "closings";
-
-static struct bytes key_of_range(void)
-{
-    return bytes_of(range_key, sizeof range_key - 1);
-}
-
-/* ---- where keys are ---- */
-
-/* NULL: its keys are spread, or it is hidden. */
-static const struct bucket_settings *together_of(const struct node *node, uint16_t bucket)
-{
-    const struct named_bucket *known = bucket_known(node, bucket);
-    return known != NULL && known->settings.together ? &known->settings : NULL;
-}
-
-uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
-{
-    const struct bucket_settings *settings = together_of(node, bucket);
-    if (settings != NULL) return settings->slot;
-    bool says_it = node_is_of_collections(bucket) && key.size >= 2;
-    return says_it ? load_u16_be(key.at) % MAP_SLOTS : map_slot(key);
-}
-
-uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
-{
-    return map_slot_range(node_slot_of(node, bucket, key), node->config.ranges);
-}
-
-uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
-{
-    const struct bucket_settings *settings = together_of(node, bucket);
-    return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
-}
-
 static bool is_closed_since(const struct node *node, const struct named_bucket *known, uint64_t ms)
 {
     return known->closing != 0 && node->host.now_ns - known->closed_ns >= ms * 1000000;
@@ -59,25 +24,7 @@ enum node_access node_bucket_access(const struct node *node, uint16_t bucket)
                                                                   : NODE_ACCESS_CLOSED;
 }
 
-bool together_admits(const struct node *node, uint16_t range, uint16_t bucket)
-{
-    const struct named_bucket *known = bucket_known(node, bucket);
-    if (known == NULL || range == META_RANGE || range > node->config.ranges) return true;
-    return known->closing == 0 &&
-        (!known->settings.together || range == node_bucket_range(node, bucket));
-}
-
 /* ---- choosing a slot ---- */
-
-uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX])
-{
-    uint32_t count = 0;
-    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        ranges_out[count] = node_bucket_range(node, (uint16_t)id);
-        count += ranges_out[count] != 0;
-    }
-    return count;
-}
 
 /* Neighbours come far apart, however many ranges there are. */
 static uint16_t reversed(uint16_t id)
@@ -150,15 +97,8 @@ void together_tend(struct node *node)
 
 /* ---- in the other ranges ---- */
 
-static enum err closings_of(
-    struct node *node, enum node_view view, uint16_t range, uint32_t *closings_out)
-{
-    return numbers_read(node, view, range, key_of_range(), closings_out);
-}
-
 enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
 {
-    uint32_t noted;
     if (node->buckets.closings < closing) table_copy_want(node);
     if (node->buckets.closings < closing || !node_counted(node)) return ERR_AGAIN;
     if (node_count(node, NODE_PENDING, range, bucket) > 0) return ERR_EXISTS;
@@ -166,22 +106,5 @@ enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, u
     if (node_count(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) > 0 &&
         node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) == 0)
         return ERR_EXISTS;
-    TRY(closings_of(node, NODE_PENDING, range, &noted));
-    if (noted >= closing) return OK;
-    uint8_t *at = node_put_in(node, range, NUMBERS_BUCKET, key_of_range(), sizeof closing, 0);
-    if (at == NULL) return ERR_NOMEM;
-    store_u32(at, closing);
-    return OK;
-}
-
-bool together_ahead(const struct node *node, struct group *group)
-{
-    uint32_t noted;
-    if (lead_of(group)->closings_term == group->raft.term) return false;
-    if (group->id == META_RANGE || group->id > node->config.ranges) return false;
-    /* who has nobody to be behind goes on without what cannot be read */
-    enum err err = closings_of(node_of(group->host), NODE_COMMITTED, group->id, &noted);
-    if (err != OK ? !node->membership.alone : noted > node->buckets.closings) return true;
-    lead_of(group)->closings_term = group->raft.term; /* from now on only this node raises it */
-    return false;
+    return together_note_closing(node, range, closing);
 }
