@@ -110,7 +110,7 @@ bool hash_has_expired(struct part_store *parts, const struct value *value)
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
 {
     struct node *node = parts->host->node;
-    uint8_t at[FIELDS_KEY_SIZE];
+    uint8_t at[FIELDS_KEY_SIZE] = {0};
     struct bytes key = bytes_of(at, sizeof at);
     struct value chore;
     store_u16_be(at, node_slot_of(node, parts->bucket, parts->key));

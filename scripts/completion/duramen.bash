@@ -15,14 +15,14 @@ _duramen()
         leader) words='transfer --node --password-file --range --help' ;;
         move) words='list pause resume limit --node --password-file --json --all --at-once --help' ;;
         route) words=' --node --password-file --json --help' ;;
-        bucket) words='create list info drop --node --password-file --json --mode --protocol --policy --tree --replicas --help' ;;
+        bucket) words='create list info drop set --node --password-file --json --mode --protocol --policy --tree --replicas --together --help' ;;
         own) words=' --node --password-file --bucket --ttl --wait --help' ;;
         directory) words=' --node --password-file --json --bucket --help' ;;
         backup) words=' --node --password-file --out --local --help' ;;
         compact) words=' --node --password-file --help' ;;
         restore) words=' --in --data --node --password-file --dry-run --help' ;;
         verify) words=' --help' ;;
-        bench) words=' --node --password --resp3 --wait --engine --workload --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
+        bench) words=' --node --password --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
         config) words='check show list --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;

@@ -35,8 +35,11 @@ Test(command_table, every_family_is_in_the_table)
     (void)command_table(&count);
     const struct command *const families[] = {commands_string, commands_key, commands_keyspace,
         commands_expire, commands_transaction, commands_once, commands_own, commands_bucket,
-        commands_gossip, commands_job, commands_versioned, commands_connection, commands_server,
-        commands_describe, commands_cluster};
+        commands_bitmap, commands_hyperloglog, commands_lcs, commands_dump, commands_hash,
+        commands_field_expiry, commands_collection_scan, commands_list, commands_set, commands_zset,
+        commands_zset_range, commands_zset_combine, commands_geo, commands_sort, commands_job,
+        commands_versioned, commands_connection, commands_server, commands_describe,
+        commands_cluster};
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;
