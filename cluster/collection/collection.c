@@ -34,6 +34,8 @@ struct collection {
     struct tree trees[TREES];
     struct tree *walked;
     uint32_t walk_flags;
+    bool walk_counts; /* it began at a position, so it knows: */
+    uint64_t walk_passed; /* how many elements are behind it */
 };
 
 static struct work *work_of(const struct collection *collection)
@@ -226,6 +228,8 @@ void collection_walk(struct collection *collection, uint64_t position, uint32_t 
     ASSERT(is_ranked(collection) || (position == 0 && !back));
     collection->walked = position < tree->count ? tree : NULL;
     collection->walk_flags = flags;
+    collection->walk_counts = true;
+    collection->walk_passed = back ? tree->count - 1 - position : position;
     if (collection->walked != NULL) tree_seek_position(tree, position + back);
 }
 
@@ -238,7 +242,16 @@ void collection_walk_from(struct collection *collection, struct bytes from, uint
     }
     collection->walked = &collection->trees[BY_MEMBER];
     collection->walk_flags = flags;
+    collection->walk_counts = false;
     (void)tree_seek(collection->walked, 0, from);
+}
+
+/* Answers say how many elements follow before these are read: a client would wait for ever for one that is missing. */
+static bool end_walk(struct collection *collection)
+{
+    if (collection->walk_counts && collection->walk_passed != collection_count(collection))
+        work_fail(work_of(collection), ERR_CORRUPT);
+    return false;
 }
 
 bool collection_next(struct collection *collection, struct element *element_out)
@@ -247,9 +260,10 @@ bool collection_next(struct collection *collection, struct element *element_out)
     while (tree != NULL && work_spend(work_of(collection), 1)) {
         struct item *item =
             (collection->walk_flags & WALK_BACK) != 0 ? tree_previous(tree) : tree_next(tree);
-        if (item == NULL) return false;
-        if (!has_expired(collection, item))
-            return element_of(collection, item, collection->walk_flags, element_out);
+        if (item == NULL) return end_walk(collection);
+        if (has_expired(collection, item)) continue;
+        collection->walk_passed++;
+        return element_of(collection, item, collection->walk_flags, element_out);
     }
     return false;
 }

@@ -106,7 +106,7 @@ void collection_copy(struct collection *from, struct collection *to);
 enum walk_flags { WALK_BACK = 1, WALK_NO_VALUES = 2 };
 void collection_walk(struct collection *collection, uint64_t position, uint32_t flags);
 void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags);
-/* False: there are no more. */
+/* False: there are no more. If that disagrees with collection_count(), the work ends with ERR_CORRUPT. */
 bool collection_next(struct collection *collection, struct element *element_out);
 
 /* ---- by member: hashes, sets, sorted sets ---- */

@@ -350,6 +350,27 @@ Test(collection, a_part_that_is_missing_is_damage)
     shelf_deinit(&shelf);
 }
 
+Test(collection, a_count_that_the_pages_do_not_have_is_damage)
+{
+    static const uint8_t types[] = {TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET};
+    enum { COUNT = 200 }; /* as a varint: COUNT, 1 */
+    for (uint32_t run = 0; run < 8; run++) {
+        struct shelf shelf;
+        struct element element;
+        fill(&shelf, types[run % 4], COUNT, 0);
+        uint8_t *count = (uint8_t *)shelf.value.bytes.at + shelf.value.bytes.size - 1;
+        while (*count != COUNT) /* the last tree that has any is the one that is walked */
+            count--;
+        *count = run < 4 ? COUNT + 1 : COUNT - 1;
+        cr_assert_eq(collection_count(shelf_open(&shelf)), *count);
+        collection_walk(shelf.collection, 0, 0);
+        while (collection_next(shelf.collection, &element))
+            continue;
+        cr_expect_eq(shelf_close(&shelf), ERR_CORRUPT, "run %u", run);
+        shelf_deinit(&shelf);
+    }
+}
+
 /* Checksums are below this layer; but a backup may come from anywhere. */
 Test(collection, changed_bytes_end_the_work_at_worst)
 {
