@@ -105,7 +105,7 @@ struct scratch {
 struct txn_effect {
     struct pending_entry *entry; /* NULL: a clear */
     uint8_t *at;
-    size_t size;
+    size_t size; /* 0: a later one has superseded it */
     uint16_t range;
 };
 
@@ -115,7 +115,7 @@ struct node_txn {
     struct entry *only;
     struct scratch *scratch; /* of the others; the chunk in use is first */
     ARRAY(struct txn_effect) effects;
-    size_t bytes;
+    size_t bytes, superseded_bytes;
     uint32_t buckets_before;
     uint32_t bucket_reused; /* its place in buckets.named + 1, and what was there; 0: none */
     struct named_bucket bucket_before;

@@ -9,6 +9,7 @@
 enum {
     SCRATCH_BYTES = 64 * 1024,
     TIME_BYTES = 8,
+    SUPERSEDED_BYTES_MAX = 128 << 20,
     REFUSED_AGAIN_MS = 1000, /* refusals further apart are not of one shortage */
 };
 
@@ -52,6 +53,7 @@ void node_txn_begin(struct node *node)
     node->txn.effects.count = 0;
     node->txn.touched_count = 0;
     node->txn.bytes = TIME_BYTES;
+    node->txn.superseded_bytes = 0;
     node->txn.buckets_before = node->buckets.count;
     node->txn.bucket_reused = 0;
     node->txn.generation_before = node->buckets.generation;
@@ -123,6 +125,21 @@ static void touch(struct node *node, uint16_t range)
     node->txn.touched[node->txn.touched_count++] = range;
 }
 
+/* Commands on one collection write the same pages again and again, and only the last effect on a key need be logged.
+ * The memory of the one before may still be borrowed. It stays until the transaction ends, so there is a limit. */
+static void supersede(struct node *node, const struct txn_effect *newest)
+{
+    struct node_txn *txn = &node->txn;
+    size_t place = (size_t)(newest - txn->effects.at), before = newest->entry->txn_place;
+    newest->entry->txn_place = place;
+    if (before >= place || txn->effects.at[before].entry != newest->entry ||
+        txn->superseded_bytes > SUPERSEDED_BYTES_MAX)
+        return;
+    txn->bytes -= txn->effects.at[before].size;
+    txn->superseded_bytes += txn->effects.at[before].size;
+    txn->effects.at[before].size = 0;
+}
+
 static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
 {
     ASSERT(node->host.drafting);
@@ -149,6 +166,8 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
         pending_clear(&group->pending, effect->bucket, index);
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
+        if (node_is_of_collections(effect->bucket) || type_is_collection(value_type(effect->flags)))
+            supersede(node, entry);
     }
     node->txn.bytes += size;
     return value;

@@ -20,6 +20,7 @@ struct pending_entry {
     lsn_t lsn;
     lsn_t queued; /* LSN this entry was last put in the queue for */
     uint64_t order; /* of all effects and clears */
+    size_t txn_place; /* the owner's: where a transaction had an effect on the key; may be stale */
     struct effect effect; /* key and value point to the transaction's memory, then to the log's */
 };
 

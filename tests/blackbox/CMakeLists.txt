@@ -26,7 +26,8 @@ script_test(collection_commands.py ARGS test_picks_are_different_and_fair test_a
   test_a_hash_is_gone_with_its_last_field
   test_encodings_are_those_of_valkey test_small_sets_of_integers_are_sorted test_other_modes_refuse_in_a_sentence LABELS quick)
 script_test(collection_commands.py NAME collection_commands_large
-  ARGS test_too_much_is_refused_and_changes_nothing test_a_long_list_is_not_walked LABELS long)
+  ARGS test_too_much_is_refused_and_changes_nothing test_a_long_list_is_not_walked
+  test_a_transaction_logs_each_page_once LABELS long)
 script_test(redis_suite.sh SERIAL LABELS long)
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;long")
 script_test(clients.sh LABELS long)

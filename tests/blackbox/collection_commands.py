@@ -163,6 +163,24 @@ def test_too_much_is_refused_and_changes_nothing():
         check(client.pipeline([("SCARD", "s"), ("HLEN", "h"), ("LRANGE", "l", 0, -1)]) == [2, 2, [b"a"]])
 
 
+def transact(client, commands):
+    return client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
+
+
+def test_a_transaction_logs_each_page_once():
+    """The pages that these commands write, one after the other, are more than a record of the log."""
+    members = names(25000)
+    scores = {member: i * 7919 % 25013 for i, member in enumerate(members)}
+    with Node(args=["--deadline-ms", "60000"]) as node:
+        with node.client() as client:
+            commands = [("ZADD", "z", scores[member], member) for member in members]
+            replies = transact(client, commands[:500] + [("DEL", "z")] + commands + [("ZREM", "z", *members[:5000])])
+            check(replies == [1] * 25501 + [5000], str(replies)[:200])
+        node.kill9()
+        node.start()
+        check(node.client().must("ZRANGE", "z", 0, -1) == sorted(members[5000:], key=scores.get))
+
+
 def test_a_long_list_is_not_walked():
     """A walk over it would be over the limit of steps."""
     with Node(args=["--deadline-ms", "60000"]) as node, node.client() as client:
