@@ -28,6 +28,7 @@ struct call {
     struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
     struct call_collections *collections; /* that it has opened; NULL: none */
     size_t effects_before; /* that its transaction had when it began to run */
+    uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;

@@ -274,6 +274,7 @@ void call_close_collections(struct call *call, size_t before)
     for (const struct opened *opened = all->first; opened != NULL && work_saw_expired(all->work);
          opened = opened->next)
         node_note_expired(call->node, opened->parts.range, node_now_ms(call->node));
+    call->steps += work_steps(all->work);
     call->collections = NULL;
     work_end(all->work, &call->host->spare_work);
 }

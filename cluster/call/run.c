@@ -79,6 +79,7 @@ void call_run_inner(struct call *call, const struct command *inner)
     call_run(&one);
     call->abort = one.abort;
     call->retry = one.retry;
+    call->steps = one.steps;
     /* the transaction is dropped, as of any command that failed */
     call->answer.error = one.answer.error;
 }

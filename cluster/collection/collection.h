@@ -60,6 +60,7 @@ void work_end(struct work *work, void **spare);
 /* OK; ERR_FULL: too many steps, or bytes; ERR_TOO_LARGE: a string is; ERR_UNSUPPORTED: a collection is too large for a
  * store without parts; ERR_AGAIN: the store had no room; ERR_NOMEM; ERR_CORRUPT, or why else a part cannot be read. */
 enum err work_error(const struct work *work);
+uint64_t work_steps(const struct work *work);
 /* Some field was taken for expired. */
 bool work_saw_expired(const struct work *work);
 /* For what the caller does with elements. False, NULL: the work has ended. */

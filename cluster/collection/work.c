@@ -47,6 +47,11 @@ enum err work_error(const struct work *work)
     return work->err;
 }
 
+uint64_t work_steps(const struct work *work)
+{
+    return work->steps;
+}
+
 bool work_saw_expired(const struct work *work)
 {
     return work->saw_expired;

@@ -272,6 +272,7 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
 {
     struct buffer *reply = context->execution->reply;
     uint32_t count = forward_get_u32(&context->reader);
+    uint64_t steps = 0;
     *wrote_out = false;
     for (uint32_t i = 0; i < count; i++) {
         uint16_t bucket = forward_get_u16(&context->reader);
@@ -296,7 +297,9 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
             return false;
         }
         if (call.command != NULL) {
+            call.steps = steps;
             call_run(&call);
+            steps = call.steps;
             *wrote_out |= command_has(call.command, COMMAND_WRITE);
         }
         const char *text;

@@ -24,8 +24,8 @@ enum transaction_place { TRANSACTION_SOMEWHERE, TRANSACTION_SPREAD, TRANSACTION_
 /* The one range of all queued commands and watched keys, 0 if they have no keys. */
 enum transaction_place transaction_range(
     struct node *node, const struct op_client *client, uint16_t *range_out);
-/* Why the transaction cannot go on after the command that has just run in it (no room, or the answers since `mark` are
- * too long); ANSWER_SOUND: it can. */
+/* Why the transaction cannot go on after the command that has just run in it (no room, too many steps, or the
+ * answers since `mark` are too long); ANSWER_SOUND: it can. */
 enum answer_error transaction_stopped(const struct call *call, size_t mark, const char **text_out);
 /* The one range in which a COMMAND_KEYSPACE finds all that it is about; 0: there is none. */
 uint16_t transaction_keyspace_range(

@@ -28,6 +28,8 @@ script_test(collection_commands.py ARGS test_picks_are_different_and_fair test_a
 script_test(collection_commands.py NAME collection_commands_large
   ARGS test_too_much_is_refused_and_changes_nothing test_a_long_list_is_not_walked
   test_a_transaction_logs_each_page_once LABELS long)
+script_test(collection_commands.py NAME collection_commands_cluster
+  ARGS test_the_work_of_a_transaction_is_limited LABELS "cluster;long")
 script_test(redis_suite.sh SERIAL LABELS long)
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;long")
 script_test(clients.sh LABELS long)

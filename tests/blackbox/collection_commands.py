@@ -4,6 +4,7 @@
 import collections
 import random
 
+from cluster import Cluster, answered
 from lib import Node, RespError, check, eventually, main, take_seed
 
 SEED = take_seed()
@@ -179,6 +180,16 @@ def test_a_transaction_logs_each_page_once():
         node.kill9()
         node.start()
         check(node.client().must("ZRANGE", "z", 0, -1) == sorted(members[5000:], key=scores.get))
+
+
+def test_the_work_of_a_transaction_is_limited():
+    costly = ("SRANDMEMBER", "{s}", -4194000)  # pays nearly all steps beforehand, and so ends at once
+    with Cluster(3) as cluster:
+        cluster.client().must("SADD", "{s}", "x")
+        for i in range(3):  # where the key is led, and forwarded
+            client = cluster.client(i)
+            refused(transact(client, [("SET", "{s}t", 1)] + [costly] * 10), "Transaction discarded: its commands are over")
+            check(answered(client, "EXISTS", "{s}t") == 0)
 
 
 def test_a_long_list_is_not_walked():
