@@ -307,7 +307,8 @@ void node_tick(struct node *node)
         carry_tick(&node->host);
         node->expiry.more = true;
     }
-    if (node->expiry.more) txn_remove_expired(node);
+    if (node->expiry.more || node->host.now_ns < node->expiry.chores_until_ns)
+        txn_remove_expired(node);
     requests_turn(node);
     host_start_reads(&node->host);
     host_send_dirty(&node->host);

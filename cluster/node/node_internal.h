@@ -128,6 +128,8 @@ struct node_txn {
 /* txn.c: keys whose time has passed */
 struct node_expiry {
     uint64_t removed;
+    uint64_t
+        chores_until_ns; /* a chore was due lately: until then each tick looks for its next slice */
     bool more; /* more of them wait than the last tick had time for */
     bool untold; /* perhaps the told.gone_ms of some group is not in an applied entry yet */
 };

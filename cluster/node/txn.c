@@ -506,6 +506,8 @@ ticket_t node_alone_ticket(struct node *node, enum node_view view)
 /* ---- expiry ---- */
 
 enum { EXPIRED_PER_RECORD = 256, EXPIRED_ROUNDS = 20, EXPIRED_NS = 2000000 };
+/* Longer than the entry of a chore's slice usually takes to be applied. */
+enum { CHORES_NS = 100000000 };
 
 struct expiring {
     struct node *node;
@@ -541,14 +543,17 @@ static int by_range(const void *a, const void *b)
 /* Takes those out that are not to be removed, and tells of them. */
 static void tell_due(struct expiring *expiring)
 {
-    const struct node_config *config = &expiring->node->config;
+    struct node *node = expiring->node;
+    const struct node_config *config = &node->config;
     size_t left = 0;
     for (size_t i = 0; i < expiring->count; i++) {
         uint16_t range = expiring->at[i].range, bucket = expiring->at[i].bucket;
         struct bytes key = bytes_of(expiring->at[i].key, expiring->at[i].size);
+        if (node_is_of_collections(bucket))
+            node->expiry.chores_until_ns = node->host.now_ns + CHORES_NS;
         if (bucket < NODE_BUCKETS_DUE)
             expiring->at[left++] = expiring->at[i];
-        else if (config->due != NULL && !read_is_changing(expiring->node, range, bucket, key))
+        else if (config->due != NULL && !read_is_changing(node, range, bucket, key))
             config->due(config->ctx, range, bucket, key);
     }
     expiring->count = left;

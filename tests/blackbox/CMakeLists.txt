@@ -27,7 +27,7 @@ script_test(collection_commands.py ARGS test_picks_are_different_and_fair test_a
   test_encodings_are_those_of_valkey test_small_sets_of_integers_are_sorted test_other_modes_refuse_in_a_sentence LABELS quick)
 script_test(collection_commands.py NAME collection_commands_large
   ARGS test_too_much_is_refused_and_changes_nothing test_a_long_list_is_not_walked
-  test_a_transaction_logs_each_page_once LABELS long)
+  test_a_transaction_logs_each_page_once test_a_sweep_does_not_dawdle LABELS long)
 script_test(collection_commands.py NAME collection_commands_cluster
   ARGS test_the_work_of_a_transaction_is_limited LABELS "cluster;long")
 script_test(redis_suite.sh SERIAL LABELS long)

@@ -2,10 +2,12 @@
 """What a recording cannot say of hashes, lists and sets: luck, time, cursors, limits."""
 
 import collections
+import json
 import random
+import time
 
 from cluster import Cluster, answered
-from lib import Node, RespError, check, eventually, main, take_seed
+from lib import Node, RespError, check, eventually, in_time, main, take_seed
 
 SEED = take_seed()
 
@@ -190,6 +192,21 @@ def test_the_work_of_a_transaction_is_limited():
             client = cluster.client(i)
             refused(transact(client, [("SET", "{s}t", 1)] + [costly] * 10), "Transaction discarded: its commands are over")
             check(answered(client, "EXISTS", "{s}t") == 0)
+
+
+def test_a_sweep_does_not_dawdle():
+    """With ten slices in a second this would take 40 seconds."""
+    with Node(args=["--deadline-ms", "60000"]) as node, node.client() as client:
+        def parts():
+            return json.loads(node.http("GET", "/status")[2])["collections"]["parts"]
+
+        for _ in range(5):
+            client.must("RPUSH", "l", *["x" * 201] * 10000)
+        eventually(lambda: parts() > 50000)
+        began = time.monotonic()
+        client.must("DEL", "l")
+        eventually(lambda: parts() == 0)
+        in_time(time.monotonic() - began < 25, "the sweep took", time.monotonic() - began)
 
 
 def test_a_long_list_is_not_walked():
