@@ -158,7 +158,7 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
     /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
      * EXPIRE of a big one): it is asked for here. */
     enum { ASKED_FOR = 4096 };
-    enum err err = size <= ASKED_FOR ? OK : node_admit(call->node, size);
+    enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
     uint8_t *at = NULL;
     if (call->staged != NULL && size > LEADERLESS_VALUE_MAX) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,

@@ -137,6 +137,36 @@ def test_a_right_without_space_for_it():
     subprocess.run(["umount", "-l", folder])
 
 
+def test_removals_from_collections_without_space():
+    folder = temp_folder("duramen-full-")
+    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder]).returncode != 0:
+        print("skipped: needs a mount of its own")
+        return
+    with Cluster(0) as cluster:
+        node = cluster.add(data=os.path.join(folder, "data"), args=["--log-bytes", "256MiB"])
+        client, owner = node.client(), node.client()
+        client.must("BUCKET", "CREATE", "owned", "MODE", "directory")
+        owner.must("SELECT", "owned")
+        owner.must("RPUSH", "l", *["x" * 600] * 100)  # one value, which each removal writes anew
+        client.must("ZADD", "z", *[word for i in range(20000) for word in (i * 7919 % 20011, i)])
+
+        def refused(size):
+            reply = client.cmd("RPUSH", "l", os.urandom(size))
+            check(isinstance(reply, int) or reply.word == "OOM", reply)
+            return not isinstance(reply, int)
+
+        for size in (1 << 20, 1 << 16, 1 << 12):
+            refusals = 0
+            while refusals < 20:
+                refusals += refused(size)
+        for _ in range(20):
+            owner.must("LPOP", "l")
+        check(client.must("ZREMRANGEBYSCORE", "z", 0, 5000) > 4000)
+        client.must("LTRIM", "l", -1, -1)
+        eventually(lambda: sum(refused(1 << 20) for _ in range(10)) == 0, what="the room that the list had")
+    subprocess.run(["umount", "-l", folder])
+
+
 def throttle(device, node, operations):
     """Lets the node do so many writes a second on the device; returns the control group, None if there is no such."""
     base = "/sys/fs/cgroup/blkio"
