@@ -53,6 +53,9 @@ enum {
     NODE_BUCKET_NAME_MAX = 64
 };
 
+/* Of the keys in NUMBERS_BUCKET, the one with the range's generation. */
+#define NUMBERS_GENERATION_KEY "generation"
+
 /* It has parts or chores: each key begins with its hash slot, big-endian. The bucket of clients that they belong to is
  * its number modulo NODE_BUCKETS_MAX. */
 static inline bool node_is_of_collections(uint16_t bucket)

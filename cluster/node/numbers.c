@@ -13,7 +13,7 @@
  *
  * In range 0 is the present one. */
 
-static const char range_key[] = "generation";
+static const char range_key[] = NUMBERS_GENERATION_KEY;
 
 /* The bucket of clients that keys under this number belong to: also what is hidden of it. 0: none of those
  * that have names. */

@@ -79,7 +79,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
         learn_bucket(source, entry);
         return OK;
     }
-    if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t))
+    if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t) &&
+        bytes_equal(user_key(entry), bytes_of_text(NUMBERS_GENERATION_KEY)))
         source->generations[entry->range] = load_u32(entry->value.bytes.at);
     source->parts[part_of(entry)]++;
     if (fill_is_of_collections(bucket, entry->value.flags) || user_key(entry).size > KEY_SIZE_SHORT)

@@ -125,6 +125,19 @@ Test(fill_source, what_dropped_buckets_have_left_stays_behind)
     source_free(source);
 }
 
+Test(fill_source, other_numbers_of_a_range_are_not_its_generation)
+{
+    struct source *source = source_new();
+    name(source, "bucket/new", FIRST);
+    generation(source, 0, 0, "bucket/16", 5);
+    generation(source, 3, NUMBERS_BUCKET, "generation", 5);
+    generation(source, 3, NUMBERS_BUCKET, "level", 4);
+    generation(source, 4, NUMBERS_BUCKET, "closings", 9);
+    cr_assert_eq(taken(source, SOURCE_DATA, 3, FIRST, "k"), 0, "of the new bucket");
+    cr_assert_eq(taken(source, SOURCE_DATA, 4, FIRST, "k"), -1, "of the first one");
+    source_free(source);
+}
+
 Test(fill_source, clients_with_numbered_writes_go_over_and_notes_of_ranges_do_not)
 {
     struct source *source = source_new();
