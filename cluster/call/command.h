@@ -45,7 +45,8 @@ enum command_flags {
     COMMAND_JOB = 1 << 26, /* names a job in its argument JOB_NAME */
     COMMAND_JOB_RUN = 1 << 27, /* and runs it now, whatever it does */
 
-    COMMAND_VERSIONED = 1 << 28, /* only for a client_is_versioned(); others do not see the row */
+    COMMAND_VERSIONED =
+        1 << 28, /* only for nodes and a client_is_versioned(); others do not see the row */
 };
 
 enum { COMMAND_NAME_MAX = 24 };

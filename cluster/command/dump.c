@@ -140,6 +140,39 @@ static void run_restore(struct call *call)
     if (restore(call, &payload, expires_ms)) reply_ok(call);
 }
 
+/* ---- small collections as they are stored, for a restore of a backup: cluster/op/fill_owned.c ---- */
+
+static bool type_argument(struct call *call, uint8_t *type_out)
+{
+    int64_t type;
+    if (!bounded_argument(call, call->argv[2], 0, TYPE_COUNT - 1, NULL, &type)) return false;
+    *type_out = (uint8_t)type;
+    if (!type_is_collection(*type_out)) reply_syntax_error(call);
+    return type_is_collection(*type_out);
+}
+
+/* key type: its bytes; none if it has another type. */
+static void run_stored_get(struct call *call)
+{
+    struct value value;
+    uint8_t type;
+    if (!type_argument(call, &type)) return;
+    enum err found = call_get_any(call, call->argv[1], &value);
+    if (found == ERR_NOT_FOUND) answer_null(&call->answer);
+    if (found == OK)
+        answer_bytes(&call->answer, value.flags == type ? value.bytes : bytes_of("", 0));
+}
+
+/* key type bytes expires-ms */
+static void run_stored_put(struct call *call)
+{
+    struct value value = {.bytes = call->argv[3]};
+    if (type_argument(call, &value.flags) && value_fits(call, value.bytes.size) &&
+        bounded_argument(call, call->argv[4], 0, INT64_MAX, NULL, &value.expires_ms) &&
+        call_put_value(call, call->argv[1], &value))
+        reply_ok(call);
+}
+
 const struct command commands_dump[] = {
     {"dump", 2, COMMAND_READ | COMMAND_KEYS, 1, 1, 1, run_dump, "generic", "2.6.0",
         "O(size of the value)", "Get the value of a key in the format of Redis",
@@ -147,5 +180,9 @@ const struct command commands_dump[] = {
     {"restore", -4, COMMAND_WRITE | COMMAND_KEYS, 1, 1, 1, run_restore, "generic", "2.6.0",
         "O(size of the value)", "Create a key from what DUMP has given",
         "@keyspace @write @slow @dangerous"},
+    {"stored|get", 3, COMMAND_VERSIONED | COMMAND_READ | COMMAND_KEYS, 1, 1, 1, run_stored_get,
+        "generic", "1.0.0", "O(1)", "Get a small collection as it is stored", "@keyspace @read"},
+    {"stored|put", 5, COMMAND_VERSIONED | COMMAND_WRITE | COMMAND_KEYS, 1, 1, 1, run_stored_put,
+        "generic", "1.0.0", "O(1)", "Set a small collection as it was stored", "@keyspace @write"},
     {.name = NULL},
 };

@@ -312,8 +312,6 @@ static void take_fates(struct fill *fill, struct part *part, struct forward_read
         if (reader->failed) return;
         if (fate != FILL_ELSEWHERE)
             fill_note(&fill->found, bucket, entry.key, fate);
-        else if (entry.version != TYPE_STRING) /* no command would put it as it is */
-            fill_note(&fill->found, bucket, entry.key, FILL_DIFFERENT);
         else if (fill_owned_add(&fill->owned, bucket, &entry) != OK)
             reader->failed = true;
     }

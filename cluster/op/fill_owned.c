@@ -13,6 +13,7 @@ struct fill_owned_key {
     struct node_request request;
     bool active;
     bool compared; /* its value is as it was put; now its expiry is asked for */
+    uint8_t type;
     uint16_t bucket;
     int64_t expires_ms;
     struct bytes key, value; /* which stand behind it */
@@ -29,8 +30,10 @@ enum err fill_owned_add(
         free(owned_key);
         return ERR_NOMEM;
     }
-    *owned_key =
-        (struct fill_owned_key){.owned = owned, .bucket = bucket, .expires_ms = entry->expires_ms};
+    *owned_key = (struct fill_owned_key){.owned = owned,
+        .type = (uint8_t)entry->version,
+        .bucket = bucket,
+        .expires_ms = entry->expires_ms};
     if (key.size > 0) memcpy(owned_key->at, key.at, key.size);
     if (value.size > 0) memcpy(owned_key->at + key.size, value.at, value.size);
     owned_key->key = bytes_of(owned_key->at, key.size);
@@ -55,7 +58,8 @@ static void note_failure(struct fill_owned_key *key, enum answer_error error, st
 
 static void put_command(const struct fill_owned_key *key, struct buffer *body)
 {
-    char expires[24];
+    char expires[24], digit = (char)('0' + key->type);
+    struct bytes type = bytes_of(&digit, 1);
     struct bytes set[] = {bytes_of_text("SET"), key->key, key->value, bytes_of_text("PXAT"), {0}};
     struct bytes get[] = {bytes_of_text(key->compared ? "PEXPIRETIME" : "GET"), key->key};
     int size = snprintf(expires, sizeof expires, "%lld", (long long)key->expires_ms);
@@ -63,7 +67,11 @@ static void put_command(const struct fill_owned_key *key, struct buffer *body)
     forward_put_head(body, FORWARD_COMMAND);
     forward_put_u8(body, DIALECT);
     forward_put_u16(body, key->bucket);
-    if (key->owned->checks) {
+    if (key->type != TYPE_STRING && !key->compared) {
+        const char *name = key->owned->checks ? "stored|get" : "stored|put";
+        struct bytes stored[] = {bytes_of_text(name), key->key, type, key->value, set[4]};
+        forward_put_arguments(body, key->owned->checks ? 3 : 5, stored);
+    } else if (key->owned->checks) {
         forward_put_arguments(body, 2, get);
     } else {
         forward_put_arguments(body, key->expires_ms == 0 ? 3 : 5, set);

@@ -156,6 +156,27 @@ def test_a_numbered_write_is_not_done_again_where_its_bucket_is_together():
         check(target.client().pipeline(writes) == [1] * 8)
 
 
+def test_collections_of_a_directory_arrive_where_clients_have_looked_for_them():
+    def enter(node):
+        node.client().must("BUCKET", "CREATE", "way", "MODE", "directory")
+        client = node.client()
+        client.must("SELECT", "way")
+        return client
+
+    def read(client):
+        return [(elements(client, "small " + kind, kind), client.must("PEXPIRETIME", "small " + kind))
+                for kind in ("hash", "set", "list", "zset")]
+
+    with Node(args=["--ranges", "4"]) as node, Node(args=["--ranges", "8"]) as target:
+        source, client = enter(node), enter(target)
+        add(source, "small", 3)
+        source.must("PEXPIREAT", "small set", FAR)
+        check(read(client) != read(source))  # from now on the right to each is somewhere
+        check("4 keys" in restore(back_up(node)[0], target).out)
+        check(read(client) == read(source), read(client))
+        check("unknown command" in str(client.cmd("stored|put", "k", 1, "anything", 0)))
+
+
 def test_what_expires_meanwhile_leaves_nothing():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
