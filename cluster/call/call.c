@@ -190,8 +190,7 @@ bool call_allows_collections(struct call *call)
             "a set in a bucket of mode gossip is neither copied, renamed nor given an expiry");
     } else if (!node_knows_level(call->node)) {
         call->abort = call->retry = true;
-        answer_error(&call->answer, ANSWER_AGAIN,
-            "this node has just started, and has yet to hear of the others; nothing was changed");
+        answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
         answer_error(&call->answer, ANSWER_WRONG,
             "hashes, lists, sets and sorted sets wait until all members run %s or newer",

@@ -126,6 +126,8 @@ static inline bool argument_is(struct bytes argument, const char *word)
 #define KEY_NOT_OWNED_TEXT KEY_NOT_SHORT_TEXT ", the limit in a directory bucket"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
 #define BUCKET_CLOSED_TEXT "the bucket is being put together in one range; nothing was changed"
+#define JUST_STARTED_TEXT                                                                          \
+    "this node has just started, and has yet to hear of the others; nothing was changed"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
 
 #endif

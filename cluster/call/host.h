@@ -18,6 +18,7 @@ struct op_host {
     const struct clock *clock;
     uint64_t (*turn_ns)(void *ctx); /* its monotonic time when this turn began */
     uint64_t deadline_ns; /* of what other nodes are asked for */
+    uint64_t level_due_ns; /* until when long keys wait for node_knows_level(); 0: none has yet */
     void (*wake)(void *ctx); /* there is to be another turn soon */
     /* The longest answer to one command or transaction now. What is longer becomes an error in its place, before
      * anything is changed. */

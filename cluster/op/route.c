@@ -565,6 +565,18 @@ static bool dispatch(struct call *call)
     return node_alone(call->node) ? run_here(call) : run_in_cluster(call);
 }
 
+/* A node that has yet to hear of the level does not know its limit: for as long as a request may wait, keys do. */
+static bool refuse_key(struct call *call, size_t most)
+{
+    struct op_host *host = call->host;
+    if (node_knows_level(call->node))
+        return refuse(
+            call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
+    uint64_t now_ns = host->turn_ns(host->ctx);
+    if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
+    return now_ns >= host->level_due_ns && refuse(call, ANSWER_AGAIN, JUST_STARTED_TEXT);
+}
+
 static bool submit(struct call *call)
 {
     struct op_client *client = call->client;
@@ -586,8 +598,7 @@ static bool submit(struct call *call)
     size_t most = node_key_max(call->node);
     if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_keys_fit(command, call->argc, call->argv, most))
-        return refuse(
-            call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
+        return refuse_key(call, most);
     client->last_command = command;
     return dispatch(call);
 }

@@ -45,7 +45,9 @@ static void request_refuse(struct request *request, struct outcome outcome)
 
 static void take_key(struct request *request, struct bytes text)
 {
-    size_t most = node_key_max(request->http->server->node);
+    const struct node *node = request->http->server->node;
+    /* until the level is known, a command with a long key waits for it */
+    size_t most = node_knows_level(node) ? node_key_max(node) : KEY_SIZE_MAX;
     switch (http_percent_decode(text, false, request->key, most, &request->key_size)) {
     case OK:
         return;

@@ -657,8 +657,7 @@ bool node_knows_level(const struct node *node)
 
 size_t node_key_max(const struct node *node)
 {
-    (void)node;
-    return KEY_SIZE_MAX;
+    return node->just_started ? KEY_SIZE_SHORT : KEY_SIZE_MAX;
 }
 
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind)

@@ -230,3 +230,17 @@ Test(keyspace, a_collection_waits_for_a_leader_that_has_yet_to_hear_of_the_level
     cr_assert(op_submit(&client, 3, words, 6));
     cr_assert(was_told(":1"));
 }
+
+Test(keyspace, a_long_key_waits_for_a_node_that_has_yet_to_hear_of_the_level)
+{
+    static const uint8_t key[KEY_SIZE_SHORT + 1];
+    const struct bytes words[] = {bytes_of_text("EXISTS"), bytes_of(key, sizeof key)};
+    client.host = &leader;
+    leader.node->just_started = true;
+    cr_assert_not(op_submit(&client, 2, words, sizeof key), "it was refused as too long");
+    now_ns += leader.deadline_ns;
+    cr_assert(op_submit(&client, 2, words, sizeof key) && was_told("-TRYAGAIN "));
+    leader.node->just_started = false;
+    buffer_reset(&out, 0);
+    cr_assert(op_submit(&client, 2, words, sizeof key) && was_told(":0"));
+}
