@@ -1,6 +1,7 @@
 #include "server/http/internal.h"
 
 #include <arpa/inet.h>
+#include <stdio.h>
 
 /* The head of a request: its route, and whether it may be served (Host, Origin, password, method). The first refusal
  * counts, and is told when the body has been read, so that the connection stays in step. */
@@ -271,9 +272,22 @@ static void check_method(struct request *request)
     }
 }
 
+/* The request line has room for the longest key with each byte escaped, and for nothing else of that length. */
+static void check_length(struct request *request)
+{
+    enum { PATH_USUAL_MAX = 8192 };
+    if (request->head->target.path.size <= PATH_USUAL_MAX) return;
+    if (request->route != NULL && request->outcome.status == 0) return;
+    snprintf(request->message, sizeof request->message,
+        "the path is longer than %d bytes, and not for a key within the limit of %zu bytes",
+        PATH_USUAL_MAX, node_key_max(request->http->server->node));
+    request->outcome = outcome_of(414, "target_too_long", request->message);
+}
+
 void request_check_head(struct request *request)
 {
     request->route = find_route(request);
+    check_length(request);
     check_browser(request);
     if (request->outcome.status == 421 || request->outcome.status == 403) return;
     check_password(request);

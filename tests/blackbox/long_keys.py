@@ -111,6 +111,9 @@ def test_both_doors_and_their_limits():
         check(client.pipeline([("MULTI",), ("SET", key, "x"), ("EXEC",)])[2] is None)
         status, _, body = node.http("GET", "/kv?prefix=" + quoted(key + b"x"))
         check(status == 400 and b"4096 bytes" in body, status, body)
+        for path, expected in (("/kv/" + "k" * 4097, 400), ("/kv/" + "k" * 9000, 414), ("/" + "x" * 9000, 414)):
+            status, _, body = node.http("GET", path)
+            check(status == expected and b"4096 bytes" in body, len(path), status, body)
 
         client.must("BUCKET", "CREATE", "rights", "MODE", "directory")
         for method, path in (("PUT", "kv"), ("GET", "kv"), ("POST", "own")):
