@@ -364,7 +364,7 @@ enum err level_open(struct node *node, char *detail, size_t detail_size) MUST_CH
 /* In the open transaction, before a collection or a long key is put: the range notes that it has had one. False: no
  * room. */
 bool level_note_use(struct node *node, uint16_t range);
-/* The range has had one; range 0: a bucket that is together, or was closed. */
+/* The range has had one, or the records of this node have; range 0: a bucket that is together, or was closed. */
 bool level_is_used(struct node *node, uint16_t range);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
 void membership_table_changed(struct node *node);

@@ -237,7 +237,8 @@ uint8_t *node_put_as(
         .expires_ms = value->expires_ms,
         .key = key,
     };
-    bool is_new = value->flags != TYPE_STRING || key.size > KEY_SIZE_SHORT;
+    size_t front = range == node_local_range(node) ? EFFECT_KEY_MAX - KEY_SIZE_MAX : 0;
+    bool is_new = value->flags != TYPE_STRING || key.size > front + KEY_SIZE_SHORT;
     if (is_new && !level_note_use(node, range)) return NULL;
     return replace(node, &effect, value->bytes);
 }

@@ -428,6 +428,15 @@ static enum err put_ranges(
                               : put_range(target, write, target->local, &range, reader->time_ms);
 }
 
+/* Records may have long keys: then the node's own range says so, as in cluster/node/level.c. */
+static enum err put_level_used(struct target *target, struct kv_write *write)
+{
+    struct value value = {.bytes = bytes_of("\4\0\0", 4), .version = LOCAL_INDEX};
+    if (!target->collections || target->local == 0) return OK;
+    target->given++;
+    return target->ops->put(write, target->local, bytes_of("\0\0level", 7), &value);
+}
+
 static enum err put_meta(struct target *target, struct kv_write *write, const uint8_t node_id[16],
     const struct reader *reader)
 {
@@ -437,6 +446,7 @@ static enum err put_meta(struct target *target, struct kv_write *write, const ui
     TRY(meta_put_number(ops, write, META_RANGES, 4, target->config.ranges));
     TRY(meta_put_number(ops, write, META_LOG_ABSENT, 1, 1));
     TRY(put_ranges(target, write, reader));
+    TRY(put_level_used(target, write));
     TRY(meta_put_number(ops, write, META_PROMISED, 8, lsn));
     return meta_put_number(ops, write, META_APPLIED, 8, lsn);
 }

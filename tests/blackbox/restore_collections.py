@@ -135,6 +135,27 @@ def test_only_a_backup_that_older_programs_would_misread_has_the_new_format():
                     check(file.read(9)[8] == form, write_first)
 
 
+def test_long_keys_without_a_leader_need_the_new_format_too():
+    def back_up_as(node, form):
+        name = back_up(node)[0]
+        with open(name, "rb") as file:
+            check(file.read(9)[8] == form, form)
+        return name
+
+    with Node(args=["--ranges", "2"]) as node:
+        client = node.client()
+        client.must("BUCKET", "CREATE", "votes", "MODE", "quorum")
+        client.must("SELECT", "votes")
+        for form, size in ((4, 400), (5, 401)):
+            client.must("SET", "k" * size, 1)
+            name = back_up_as(node, form)
+    folder = os.path.join(temp_folder(), "data")
+    check(run("restore", "--in", name, "--data", folder).code == 0 and run("verify", folder).code == 0)
+    with Node(data=folder) as node:
+        check(back_up(node)[2] == 2)
+        back_up_as(node, 5)
+
+
 def test_from_three_nodes_into_one_and_five():
     with Cluster(3, ranges=8) as cluster:
         prepare_source(cluster.client(0))
