@@ -95,6 +95,22 @@ def test_one_redis_through_any_node():
             eventually(lambda: node.client().cmd("MSETNX", "a", 1, "b", 2) == 0, what="the setting is kept")
 
 
+def test_a_cluster_client_sorts_by_other_keys_in_a_transaction():
+    sort = ("SORT", "ids", "BY", "weight:*", "GET", "#", "GET", "item:*->name")
+    with Cluster(3, ranges=8) as cluster:
+        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 0, "TOGETHER") == "OK")
+        for node in cluster:
+            client = node.client()
+            client.must("CLUSTER", "SLOTS")
+            client.must("WATCH", "ids", "weight:1")
+            replies = transact(
+                client, ("FLUSHDB",), ("RPUSH", "ids", 1, 2), ("MSET", "weight:1", 9, "weight:2", 3),
+                ("HSET", "item:1", "name", node.name), sort, (*sort, "STORE", "sorted"), ("DBSIZE",))
+            expected = [b"2", None, b"1", node.name.encode()]
+            check(replies == ["OK", 2, "OK", 1, expected, 4, 5], node.name, replies)
+            check(client.cmd(*sort) == expected and client.cmd("LLEN", "sorted") == 4)
+
+
 def test_what_is_said_of_it():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
