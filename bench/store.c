@@ -180,7 +180,7 @@ static bool prepare_folder(void *ctx, uint16_t level)
 {
     struct store *store = ctx;
     (void)level;
-    return folder_raise_format(&store->folder) == OK;
+    return folder_raise_format(&store->folder, FOLDER_FORMAT) == OK;
 }
 
 static enum err open_node(struct store *store, const struct store_config *config)

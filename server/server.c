@@ -474,12 +474,12 @@ static bool has_gathered(void *ctx, uint16_t range, uint64_t backup)
     return server->op.node != NULL && op_gathered(&server->op, range, backup);
 }
 
-/* All levels above the first have the folder's present format. */
+/* Each level above the first has a format that the programs below it refuse, but for 3, which stores nothing new. */
 static bool prepare_folder(void *ctx, uint16_t level)
 {
     struct server *server = ctx;
-    (void)level;
-    enum err err = folder_raise_format(server->folder);
+    enum err err = folder_raise_format(
+        server->folder, level >= LEVEL_COLLECTIONS ? FOLDER_FORMAT : FOLDER_FORMAT_STRINGS);
     /* it is asked again and again */
     if (err != OK && !server->format_waits)
         log_warn("the folder's identity cannot be written; the cluster's level waits for it",

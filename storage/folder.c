@@ -177,12 +177,12 @@ bool folder_is_restored(const struct folder_identity *identity)
 
 /* The text has the same length as before and lies in one sector, which a disk writes whole or not at all: so a node can
  * do it on a full disk, too. */
-enum err folder_raise_format(struct folder *folder)
+enum err folder_raise_format(struct folder *folder, uint32_t format)
 {
     struct folder_identity identity = folder->identity;
     char text[FOLDER_IDENTITY_MAX];
-    if (identity.format >= FOLDER_FORMAT) return OK;
-    identity.format = FOLDER_FORMAT;
+    if (identity.format >= format) return OK;
+    identity.format = format;
     size_t size = folder_identity_encode(text, &identity);
     int fd = file_open_folder(AT_FDCWD, folder->path);
     if (fd < 0) return err_from_errno(errno);

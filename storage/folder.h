@@ -16,9 +16,9 @@
  *   witness    where the log ended (wal/witness.c)
  * mode 0700, files 0600. */
 
-/* Both are opened. A folder stays of the earlier one until something is written that programs of that time could not
+/* All are opened. A folder stays of an earlier one until something is written that programs of that time could not
  * read: folder_raise_format(). */
-enum { FOLDER_FORMAT_LEAST = 2, FOLDER_FORMAT = 3 };
+enum { FOLDER_FORMAT_LEAST = 2, FOLDER_FORMAT_STRINGS = 3, FOLDER_FORMAT = 4 };
 
 struct folder_identity {
     uint32_t format;
@@ -62,9 +62,9 @@ enum err folder_write_identity(const char *path, const struct folder_identity *i
 enum err folder_rewrite_identity(
     struct folder *folder, const struct folder_identity *identity) MUST_CHECK;
 bool folder_is_restored(const struct folder_identity *identity);
-/* From now on, durably, the folder is of FOLDER_FORMAT: to be called before anything is written that earlier programs
- * could not read, so that they refuse it as that of a newer one. */
-enum err folder_raise_format(struct folder *folder) MUST_CHECK;
+/* From now on, durably, the folder is of `format` at least: to be called before anything is written that earlier
+ * programs could not read, so that they refuse it as that of a newer one. */
+enum err folder_raise_format(struct folder *folder, uint32_t format) MUST_CHECK;
 /* Marks the folder as new or as used, durably. Mark it as used before the first client is served. */
 enum err folder_set_new(struct folder *folder, bool new) MUST_CHECK;
 /* The mark, without changing anything in the folder. */

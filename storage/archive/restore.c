@@ -356,8 +356,8 @@ struct target {
 };
 
 /* Of the system's range, what belongs to the data: the buckets' names, numbers that are not to be used again yet, and
- * how often buckets were closed, which ranges want their leaders to know. The level, by which older programs see that
- * they would misread the data. And what the operator has set for moves. */
+ * how often buckets were closed, which ranges want their leaders to know. The level, if the data
+ * needs it. And what the operator has set for moves. */
 static bool taken_over(const struct target *target, const struct backup_entry *entry)
 {
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
@@ -520,7 +520,9 @@ static enum err fill_folder(struct reader *reader, struct sink *sink, const char
     struct target target = {.ops = &kv_lmdb,
         .ranges = reader->header.ranges,
         .collections = reader->header.collections};
-    struct folder_identity identity = {.format = FOLDER_FORMAT, .ranges = reader->header.ranges};
+    struct folder_identity identity = {
+        .format = target.collections ? FOLDER_FORMAT : FOLDER_FORMAT_STRINGS,
+        .ranges = reader->header.ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));
     memcpy(identity.restored_from, reader->header.cluster_id, 16);
