@@ -15,6 +15,9 @@ ARGUMENTS = {
     "SET": "t v", "SETEX": "t 9 v", "MGET": "{t} {t}2", "MSET": "{t} 1 {t}2 2", "SETNX": "t v", "GETSET": "t v", "APPEND": "t v",
     "EXPIRE": "t 9", "INCRBYFLOAT": "n 1", "INCR": "n", "DECR": "n", "INCRBY": "n 2", "DECRBY": "n 2", "SADD": "s a", "SREM": "s a",
     "SMEMBERS": "s", "SISMEMBER": "s a", "SCARD": "s", "DURAMEN.ONCE": "me 1 SET t v", "FLUSHDB": "", "KEYS": "*", "SCAN": "0", "DBSIZE": "",
+    "GETBIT": "t 1", "BITPOS": "t 1", "BITFIELD_RO": "t GET u8 0", "PFCOUNT": "n", "LCS": "{t} {t}2", "SETBIT": "t 1 1",
+    "BITFIELD": "t SET u8 0 1", "BITOP": "NOT {t} {t}2", "PFADD": "n a", "PFMERGE": "{t}3 {t}4", "HSET": "s a 1", "LPUSH": "s a",
+    "ZADD": "s 1 a", "SPOP": "s", "HEXPIRE": "s 9 FIELDS 1 a",
     "JOB RUN": "look KEYS 1 t", "JOB SUBMIT": "look KEYS 1 t"}
 
 
@@ -24,7 +27,7 @@ def rows():
         table = file.read().split("| commands | leader |")[1].split("\n\n")[0]
     for line in table.splitlines()[2:]:
         first, *cells = [cell.strip() for cell in line.strip("|").split("|")]
-        yield re.findall("`([A-Z. ]+)`", first), [cell.split(",")[0] for cell in cells]
+        yield re.findall("`([A-Z._ ]+)`", first.split(";")[0]), [cell.split(",")[0] for cell in cells]
 
 
 def answer(client, command):
@@ -37,6 +40,8 @@ def answer(client, command):
         fenced = client.cmd("FENCE", own if isinstance(own, int) else 1, "GET", "t")
         client.cmd("OWN.RELEASE", "t")
         return own if command == "OWN" else fenced
+    if command == "HEXPIRE":
+        client.cmd("HSET", "s", "a", 1)
     return client.cmd(*command.split(), *ARGUMENTS.get(command, "t").split())
 
 
