@@ -114,18 +114,13 @@ static void run_keys(struct call *call)
     (call->scatters ? keyspace_keys : walk_keys)(call);
 }
 
-/* False: an error is answered. Redis has streams, too: they are TYPE_COUNT, which no key has. */
-static bool type_argument(struct call *call, struct bytes name, uint8_t *type_out)
+/* A name that is no type here, such as "stream", is TYPE_COUNT, which no key has. */
+static uint8_t type_named(struct bytes name)
 {
-    enum { SHOWN_MAX = 128 };
     uint8_t type = 0;
     while (type < TYPE_COUNT && (type == TYPE_RECORD || !argument_is(name, type_name(type))))
         type++;
-    *type_out = type;
-    if (type < TYPE_COUNT || argument_is(name, "stream")) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "unknown type name '%.*s'",
-        name.size < SHOWN_MAX ? (int)name.size : SHOWN_MAX, (const char *)name.at);
-    return false;
+    return type;
 }
 
 static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
@@ -151,7 +146,7 @@ static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
         } else if (argument_is(option, "match")) {
             scan_out->pattern = argument;
         } else if (argument_is(option, "type")) {
-            if (!type_argument(call, argument, &scan_out->type)) return false;
+            scan_out->type = type_named(argument);
             scan_out->typed = true;
         } else {
             reply_syntax_error(call);

@@ -93,10 +93,9 @@ def check_pages(node):
 
 
 def check_scan(client):
-    for name in ("string", "HASH", "list", "set", "zset", "stream"):
+    for name in ("string", "HASH", "list", "set", "zset", "stream", "record"):
         cursor, keys = client.must("SCAN", 0, "TYPE", name, "COUNT", 1000)
         same((cursor, sorted(keys)), (b"0", sorted(row[1].encode() for row in FILLING if type_of(row[1]) == name.lower())))
-    refused(client.cmd("SCAN", 0, "TYPE", "record"), "ERR unknown type name 'record'")
 
 
 def check_txn(node):

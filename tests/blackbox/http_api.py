@@ -546,7 +546,7 @@ def test_info_has_what_clients_read():
         check(0 <= int(now[0]) - int(fields["rdb_last_save_time"]) < 600, now, fields["rdb_last_save_time"])
         client.cmd("NOPE")
         client.cmd("INCR")
-        client.cmd("SET", "a", "b", "NOPE")
+        client.cmd("SELECT", 99)
         check(b"errorstat_ERR:count=3" in client.must("INFO", "everything"))
 
         def busy():
