@@ -340,7 +340,10 @@ static enum resp_result parse_multibulk_header(struct resp_parser *parser,
     case LINE_OK:
         break;
     }
-    if (count > limits->arguments_max) {
+    enum { SKIPPED_MAX = 16 * RESP_ARGUMENTS_MAX }; /* more is no command that somebody means */
+    if (count > RESP_ARGUMENTS_MAX && count <= SKIPPED_MAX && !limits->unauthenticated) {
+        parser->refusal = "ERR command exceeds maximum allowed number of arguments (1048576)";
+    } else if (count > limits->arguments_max) {
         *error_out = limits->unauthenticated && count <= RESP_ARGUMENTS_MAX
             ? "ERR Protocol error: unauthenticated multibulk length"
             : "ERR Protocol error: invalid multibulk length";

@@ -110,6 +110,13 @@ def test_a_hash_is_gone_with_its_last_field():
             check(seen == [0, 0, -2], seen)
 
 
+def test_too_many_fields_are_an_error_that_names_the_limit():
+    with Node() as node, node.client() as client:
+        reply = client.cmd("HSET", "h", *[b"f"] * 2**20)
+        check(isinstance(reply, RespError) and "1048576" in str(reply), reply)
+        check(client.cmd("EXISTS", "h") == 0, "the connection goes on")
+
+
 def test_encodings_are_those_of_valkey():
     with Node() as node, node.client() as client:
         def encoding(command, *words):

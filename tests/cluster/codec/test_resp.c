@@ -171,7 +171,7 @@ Test(resp_parse, wrong_lengths_get_the_errors_of_redis)
     const char *bulk = "error ERR Protocol error: invalid bulk length\n";
     expect_text("*3000000000\r\n", multibulk);
     expect_text("*2147483647\r\n", multibulk);
-    expect_text("*1048577\r\n", multibulk);
+    expect_text("*16777217\r\n", multibulk);
     expect_text("*\r\n", multibulk);
     expect_text("*abc\r\n", multibulk);
     expect_text("*+1\r\n", multibulk);
