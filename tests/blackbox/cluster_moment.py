@@ -140,20 +140,27 @@ def test_a_node_stops_well_while_its_backup_waits_for_others():
         check(ended, "the client is told that this is not all")
 
 
+def leads(cluster, node, range_id):
+    return any(part["id"] == range_id and part["leader"] == node.name for part in cluster.status()["ranges"])
+
+
 def test_a_leader_that_dies_while_it_sends_ends_the_backup_with_a_reason():
     dice = random.Random(1)
     with Cluster(5, ranges=RANGES) as cluster:
         client = cluster.client(0)
+        # one range has it all, which is more than its leader may send ahead of the reader
+        eventually(lambda: min(cluster.leaders().values()) > 2, 60, "leaders everywhere")
+        victim = cluster[1]
+        full = next(part["id"] for part in cluster.status()["ranges"] if part["leader"] == victim.name)
         for i in range(300):
-            check(client.must("SET", "big:%d" % i, dice.randbytes(200000)) == "OK")
+            check(client.must("SET", "{%s}%d" % (key_of_range(full, RANGES), i), dice.randbytes(200000)) == "OK")
+        eventually(lambda: leads(cluster, victim, full), 60, "the range is led where it belongs")
         connection = cluster[0].http_connection(timeout=60)
         connection.request("GET", "/backup")
         response = connection.getresponse()
         check(response.status == 200, response.status)
         got = response.read(1 << 20)
-        leaders = cluster.leaders()
-        victim = max(list(cluster)[1:], key=lambda node: leaders[node.name])
-        check(leaders[victim.name] > 0, leaders)
+        eventually(lambda: leads(cluster, victim, full), 1, "it has kept the lead")
         victim.kill9()
         whole = True
         try:
@@ -172,14 +179,13 @@ def test_a_leader_that_dies_while_it_sends_ends_the_backup_with_a_reason():
         # the others have everything, and another moment; the program looks for it by itself
         victim.start()
         cluster.settle(60)
-        leaders = cluster.leaders()
-        second = max(list(cluster)[1:], key=lambda node: leaders[node.name])
+        eventually(lambda: leads(cluster, victim, full), 60, "it leads again")
         partial = file + ".partial"
         results = []
         program = threading.Thread(target=lambda: results.append(cluster[0].run("backup", "--out", file, timeout=120)))
         program.start()
         eventually(lambda: results or (os.path.exists(partial) and os.path.getsize(partial) > 1 << 20), 60, "bytes")
-        second.kill9()
+        victim.kill9()
         program.join(150)
         check(results[0].code == 0, results)
         print("it was begun %s" % ("anew" if "anew" in results[0].err else "once"))
