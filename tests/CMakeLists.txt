@@ -9,13 +9,24 @@
 #   long      only in the long run
 #   quick     in the quick run, too
 #   epoll     in the default run once more, with io_uring forbidden; in the long run all are, but for those with `once`
-#   search    under the sanitizers only in the long run
+#   search    computes much: under the sanitizers only in the long run, as those with `sim`
 
 # seconds after which a test hangs, on however busy a machine
 set(patience 900)
-# what the sanitizers' part of the default run needs
+# what the parts of the default run need
 add_custom_target(unit_tests)
 add_custom_target(stress_tests)
+add_custom_target(search_tests)
+
+function(needed_by target name labels)
+  if("long" IN_LIST labels)
+    return()
+  elseif("search" IN_LIST labels OR "sim" IN_LIST labels)
+    add_dependencies(search_tests ${name})
+  else()
+    add_dependencies(${target} ${name})
+  endif()
+endfunction()
 
 function(unit_test name)
   if(NOT DURAMEN_CRITERION)
@@ -27,7 +38,7 @@ function(unit_test name)
   endif()
   add_executable(${name} ${T_SOURCES})
   target_link_libraries(${name} PRIVATE ${T_USES} PkgConfig::CRITERION)
-  add_dependencies(unit_tests ${name})
+  needed_by(unit_tests ${name} "${T_LABELS}")
   foreach(suite ${T_SUITES})
     add_test(NAME ${name}.${suite} COMMAND ${name} --filter ${suite}/* -j1)
     set_tests_properties(${name}.${suite} PROPERTIES
@@ -43,7 +54,7 @@ function(plain_test name)
   endif()
   add_executable(${name} ${T_SOURCES})
   target_link_libraries(${name} PRIVATE ${T_USES})
-  add_dependencies(stress_tests ${name})
+  needed_by(stress_tests ${name} "${T_LABELS}")
   plain_run(${name} ${name} ARGS ${T_ARGS} LABELS ${T_LABELS})
 endfunction()
 

@@ -55,7 +55,7 @@ PARTS = {
     "default": [
         Part("release", "blackbox", "long"),
         Part("release", "epoll", "long", POSIX),
-        Part("bugs", "unit|fuzz|stress", "long"),
+        Part("bugs", "search|sim", "long"),
         Part("dev", "unit|fuzz", "long|search"),
         Part("stress", "stress", "long"),
     ],
@@ -68,7 +68,8 @@ PARTS = {
     ],
 }
 # what the default run needs of a build
-TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "dev": ["unit_tests"], "stress": ["stress_tests"]}
+TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "bugs": ["search_tests"],
+           "dev": ["unit_tests"], "stress": ["stress_tests"]}
 
 
 class Test:
@@ -212,7 +213,7 @@ class Report:
 
 def how_to_build(name, which):
     if name == "bugs":
-        return [[sys.executable, "tests/bugs/bank.py", "--build-only"]]
+        return [[sys.executable, "tests/bugs/bank.py", "--build-only", *TARGETS[name]]]
     chosen = ["--target", *TARGETS[name]] if which == "default" else []
     return [["cmake", "--preset", name], ["cmake", "--build", "--preset", name, *chosen]]
 

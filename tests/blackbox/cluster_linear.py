@@ -18,7 +18,7 @@ OPERATIONS = 13000
 
 
 def test_linearizable_under_faults():
-    seconds = number("CLUSTER_SECONDS", 45)
+    seconds = number("CLUSTER_SECONDS", 45 if os.environ.get("DURAMEN_LONG") else 20)
     seed = take_seed("CLUSTER_SEED")
     print("links are %s" % ("cut too" if can_cut() else "not cut here"), flush=True)
     with Cluster(3, links=can_cut(), args=["--memory", "64MiB"]) as cluster:

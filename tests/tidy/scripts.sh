@@ -9,7 +9,8 @@ files() {
 }
 mapfile -t scripts < <(files | while read -r file; do
     [ -f "$file" ] || continue
-    case $(head -c 40 "$file" | tr -d '\0' | head -n 1) in '#!'*sh) echo "$file" ;; esac
+    read -r -n 40 first <"$file" || true
+    case $first in '#!'*sh) echo "$file" ;; esac
 done)
 [ ${#scripts[@]} -gt 0 ] || { echo "no scripts found"; exit 1; }
 shellcheck -S warning "${scripts[@]}"
