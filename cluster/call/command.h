@@ -49,6 +49,17 @@ enum command_flags {
         1 << 28, /* only for nodes and a client_is_versioned(); others do not see the row */
 };
 
+/* Further flags, for which an enum is too narrow. */
+#define COMMAND_BLOCKS (UINT64_C(1) << 32) /* may wait for one of its keys to change */
+
+#define COMMAND_STREAMS                                                                            \
+    (UINT64_C(1) << 36) /* its keys are the first half of what follows STREAMS */
+
+#define COMMAND_SCRIPT (UINT64_C(1) << 40) /* runs a script, which may use further keys */
+#define COMMAND_NO_SCRIPT (UINT64_C(1) << 41) /* refused in scripts */
+
+#define COMMAND_PUBLISHES (UINT64_C(1) << 48) /* what it says leaves if its transaction commits */
+
 enum { COMMAND_NAME_MAX = 24 };
 
 /* Arguments, the names among them, of a command that does not take any number of keys. Some do work for each. */
@@ -59,7 +70,7 @@ struct call; /* cluster/call/call.h */
 struct command {
     const char *name; /* lower case; "client|setname" for subcommands */
     int arity; /* as Redis: negative is "at least" */
-    uint32_t flags;
+    uint64_t flags;
     int first_key, last_key, step;
     void (*run)(struct call *call);
     const char *group; /* string, generic, transactions, connection, server */
@@ -84,7 +95,7 @@ const struct command *command_refuse_unknown(
 bool command_is_subcommand_of(const struct command *command, const struct command *container);
 bool command_is_top_level(const struct command *command);
 
-static inline bool command_has(const struct command *command, uint32_t flags)
+static inline bool command_has(const struct command *command, uint64_t flags)
 {
     return (command->flags & flags) != 0;
 }

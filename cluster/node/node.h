@@ -307,6 +307,8 @@ enum {
     LEVEL_STOPPING = 2, /* a node that stops says so */
     LEVEL_VERSIONED = 3, /* versioned commands are forwarded as any other */
     LEVEL_COLLECTIONS = 4, /* values of other types than string */
+    LEVEL_PROGRAMS =
+        4, /* scripts, waiting for keys, messages, changes; writes that are sent again */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);

@@ -524,7 +524,7 @@ static bool join_flight(struct call *call)
 /* The client would not see there what it has written right before. */
 static bool overtakes(const struct call *call)
 {
-    uint32_t flags = call->command->flags;
+    uint64_t flags = call->command->flags;
     bool asks = (flags & COMMAND_KEYSPACE) != 0 && !node_alone(call->node);
     return call->client->awaits_own &&
         (asks || (flags & COMMAND_FOLLOWS) != 0 || job_is_executable(call));

@@ -108,7 +108,7 @@ static void run_unwatch(struct call *call)
     reply_ok(call);
 }
 
-bool transaction_has(const struct op_client *client, uint32_t flags)
+bool transaction_has(const struct op_client *client, uint64_t flags)
 {
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {

@@ -13,7 +13,7 @@ bool transaction_queue(struct op_client *client, const struct command *command, 
 /* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
 void transaction_discard(struct op_client *client);
 /* One of the queued commands has one of the flags. */
-bool transaction_has(const struct op_client *client, uint32_t flags);
+bool transaction_has(const struct op_client *client, uint64_t flags);
 /* A queued command that writes: one that may store, if there is such, else one that removes. NULL: all read. */
 const struct command *transaction_writer(const struct op_client *client);
 /* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */

@@ -17,7 +17,7 @@ static void reply_words(struct call *call, const char *const *words, uint64_t co
 static void reply_flags(struct call *call, const struct command *command)
 {
     static const struct {
-        uint32_t flag;
+        uint64_t flag;
         const char *word;
     } known[] = {
         {COMMAND_WRITE, "write"},
