@@ -7,7 +7,8 @@
 # The suite is not part of this repository. It is taken from Debian's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
 # Tests of commands that are not ours are skipped by name, each with its reason, in
-# redis_suite_skips.txt; docs/COMMANDS.md says the same for people. The run fails if a test fails,
+# redis_suite_skips.txt; docs/COMMANDS.md says the same for people. The units run from a copy, in which the blocks
+# of redis_suite_untagged.txt have lost the tag external:skip. The run fails if a test fails,
 # and also if fewer tests passed than the unit is known to have: a suite that silently
 # runs nothing must not look green.
 set -u
@@ -108,6 +109,20 @@ together 9
 
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/skips"
 
+mkdir "$logs/tree" && cp -r "$cache/tree/runtest" "$cache/tree/tests" "$logs/tree" || exit 1
+while read -r unit _ lines; do
+    file=$logs/tree/tests/$unit.tcl
+    sed "${lines}s/external:skip//" "$file" >"$logs/untagged" || exit 1
+    ! cmp -s "$file" "$logs/untagged" || { echo "$unit has no tag external:skip at $lines"; exit 1; }
+    mv "$logs/untagged" "$file"
+done < <(grep '^[^#]' "$here/redis_suite_untagged.txt")
+
+free_port() { # the suite listens on the 32nd port below its --baseport; those that the system hands out are higher
+    local port
+    while port=$((12000 + RANDOM % 8000)) && grep -qs ":$(printf %04X $((port - 32))) " /proc/net/tcp{,6}; do :; done
+    echo "$port"
+}
+
 # Not ours by nature: access to the server's internals (debug), replication, memory limits.
 tags="-needs:debug -needs:repl -needs:config-maxmemory"
 failed=0
@@ -119,8 +134,8 @@ for entry in $units; do
     options=()
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
     [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)
-    (cd "$cache/tree" && timeout -k 5 900 ./runtest --host 127.0.0.1 --port "$port" "${options[@]}" --ignore-digest \
-        --baseport $((12000 + RANDOM % 8000)) --clients 1 --no-latency --durable --tags "$tags" \
+    (cd "$logs/tree" && timeout -k 5 900 ./runtest --host 127.0.0.1 --port "$port" "${options[@]}" --ignore-digest \
+        --baseport "$(free_port)" --clients 1 --no-latency --durable --tags "$tags" \
         --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
     result=$?
     sed -i 's/\x1b\[[0-9;]*m//g' "$log"
