@@ -32,6 +32,7 @@ struct call {
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;
+    bool in_script; /* then in_exec as well; a command that would have to wait is refused */
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
     bool abort; /* there is no room, which was answered: the transaction is to be aborted */
@@ -124,6 +125,12 @@ void call_run_inner(struct call *call, const struct command *inner);
 /* Runs a command that may write in a transaction of its own, for which there is room, and says what its answer waits
  * for. False: there is no room after all; nothing was changed or answered. */
 bool call_transact(struct call *call, ticket_t *ticket_out);
+/* All that commands have done in the open transaction up to some moment, and the way back to there. */
+struct call_savepoint {
+    struct node_savepoint node;
+};
+struct call_savepoint call_savepoint(const struct call *call);
+void call_rollback(const struct call *call, const struct call_savepoint *savepoint);
 /* Returns what an answer waits for that wrote nothing and has read call->range (0: several, or all) in `view`. */
 ticket_t call_read_ticket(const struct call *call, enum node_view view);
 

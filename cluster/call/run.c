@@ -84,6 +84,16 @@ void call_run_inner(struct call *call, const struct command *inner)
     call->answer.error = one.answer.error;
 }
 
+struct call_savepoint call_savepoint(const struct call *call)
+{
+    return (struct call_savepoint){.node = node_txn_savepoint(call->node)};
+}
+
+void call_rollback(const struct call *call, const struct call_savepoint *savepoint)
+{
+    node_txn_rollback(call->node, &savepoint->node);
+}
+
 ticket_t call_read_ticket(const struct call *call, enum node_view view)
 {
     struct node *node = call->node;

@@ -529,6 +529,17 @@ bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 size_t node_txn_effects(const struct node *node);
 /* Removes all keys of a bucket, with parts and chores, in one range; range 0xffff: in all, only while node_alone(). */
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
+/* How far the open transaction has come; its fields are the node's. Savepoints nest, and need not be given back. */
+struct node_savepoint {
+    size_t effects, bytes, superseded_bytes;
+    const void *scratch;
+    size_t scratch_used;
+    uint32_t touched, buckets;
+};
+struct node_savepoint node_txn_savepoint(const struct node *node);
+/* Drops the effects since then, which have made no bucket; the transaction goes on. Values that were read from them,
+ * and later savepoints, are no longer valid. */
+void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint);
 /* Proposes the effects; 0 if there were none. They must be of one range that this node serves, or node_alone(). */
 ticket_t node_txn_commit(struct node *node);
 /* Drops the effects since begin. */

@@ -106,6 +106,7 @@ struct txn_effect {
     struct pending_entry *entry; /* NULL: a clear */
     uint8_t *at;
     size_t size; /* 0: a later one has superseded it */
+    size_t superseded, superseded_size; /* the place of the one that this has; size 0: none */
     uint16_t range;
 };
 

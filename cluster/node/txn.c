@@ -127,7 +127,7 @@ static void touch(struct node *node, uint16_t range)
 
 /* Commands on one collection write the same pages again and again, and only the last effect on a key need be logged.
  * The memory of the one before may still be borrowed. It stays until the transaction ends, so there is a limit. */
-static void supersede(struct node *node, const struct txn_effect *newest)
+static void supersede(struct node *node, struct txn_effect *newest)
 {
     struct node_txn *txn = &node->txn;
     size_t place = (size_t)(newest - txn->effects.at), before = newest->entry->txn_place;
@@ -135,6 +135,8 @@ static void supersede(struct node *node, const struct txn_effect *newest)
     if (before >= place || txn->effects.at[before].entry != newest->entry ||
         txn->superseded_bytes > SUPERSEDED_BYTES_MAX)
         return;
+    newest->superseded = before;
+    newest->superseded_size = txn->effects.at[before].size;
     txn->bytes -= txn->effects.at[before].size;
     txn->superseded_bytes += txn->effects.at[before].size;
     txn->effects.at[before].size = 0;
@@ -305,6 +307,46 @@ bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
         }
     }
     return true;
+}
+
+/* ---- savepoints ---- */
+
+struct node_savepoint node_txn_savepoint(const struct node *node)
+{
+    const struct node_txn *txn = &node->txn;
+    ASSERT(node->host.drafting);
+    return (struct node_savepoint){.effects = txn->effects.count,
+        .bytes = txn->bytes,
+        .superseded_bytes = txn->superseded_bytes,
+        .scratch = txn->scratch,
+        .scratch_used = txn->scratch == NULL ? 0 : txn->scratch->used,
+        .touched = txn->touched_count,
+        .buckets = node->buckets.count};
+}
+
+void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint)
+{
+    struct node_txn *txn = &node->txn;
+    ASSERT(node->host.drafting && savepoint->effects <= txn->effects.count);
+    ASSERT(savepoint->buckets == node->buckets.count);
+    while (txn->effects.count > savepoint->effects) {
+        const struct txn_effect *last = &txn->effects.at[--txn->effects.count];
+        pending_undo_last(&group_of(&node->host, last->range)->pending);
+        if (last->superseded_size != 0)
+            txn->effects.at[last->superseded].size = last->superseded_size;
+    }
+    txn->bytes = savepoint->bytes;
+    txn->superseded_bytes = savepoint->superseded_bytes;
+    txn->touched_count = savepoint->touched;
+    while (txn->scratch != savepoint->scratch) {
+        struct scratch *next = txn->scratch->next;
+        free(txn->scratch);
+        txn->scratch = next;
+    }
+    if (txn->scratch != NULL) txn->scratch->used = savepoint->scratch_used;
+    if (txn->effects.count > 0) return;
+    free(txn->only);
+    txn->only = NULL;
 }
 
 /* ---- commit ---- */

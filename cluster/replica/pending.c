@@ -200,26 +200,31 @@ static void remove_clear(struct pending *pending, size_t i)
     pending->clears.at[i] = pending->clears.at[--pending->clears.count];
 }
 
+void pending_undo_last(struct pending *pending)
+{
+    ASSERT(pending->undo.count > 0);
+    struct pending_undo *undo = &pending->undo.at[--pending->undo.count];
+    if (undo->entry != NULL && undo->existed) {
+        /* the chain may have changed since: it stays */
+        undo->before.chain = undo->entry->chain;
+        *undo->entry = undo->before;
+    } else if (undo->entry != NULL) {
+        unlink_entry(pending, undo->entry);
+    } else {
+        size_t i = 0;
+        while (i < pending->clears.count && pending->clears.at[i].bucket != undo->bucket)
+            i++;
+        ASSERT(i < pending->clears.count);
+        pending->clears.at[i].lsn = undo->clear_lsn;
+        pending->clears.at[i].order = undo->clear_order;
+        if (!undo->existed) remove_clear(pending, i);
+    }
+}
+
 void pending_undo_all(struct pending *pending)
 {
-    while (pending->undo.count > 0) {
-        struct pending_undo *undo = &pending->undo.at[--pending->undo.count];
-        if (undo->entry != NULL && undo->existed) {
-            /* the chain may have changed since: it stays */
-            undo->before.chain = undo->entry->chain;
-            *undo->entry = undo->before;
-        } else if (undo->entry != NULL) {
-            unlink_entry(pending, undo->entry);
-        } else {
-            size_t i = 0;
-            while (i < pending->clears.count && pending->clears.at[i].bucket != undo->bucket)
-                i++;
-            ASSERT(i < pending->clears.count);
-            pending->clears.at[i].lsn = undo->clear_lsn;
-            pending->clears.at[i].order = undo->clear_order;
-            if (!undo->existed) remove_clear(pending, i);
-        }
-    }
+    while (pending->undo.count > 0)
+        pending_undo_last(pending);
 }
 
 void pending_applied(struct pending *pending, lsn_t lsn)

@@ -75,7 +75,8 @@ struct pending_entry *pending_add(struct pending *pending, const struct effect *
 void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn);
 /* Ends the transaction: what it entered stays until pending_applied(). */
 void pending_keep(struct pending *pending);
-/* Takes back everything since the last keep. */
+/* Take back the newest effect or clear since the last keep, and all of them. */
+void pending_undo_last(struct pending *pending);
 void pending_undo_all(struct pending *pending);
 /* Records up to lsn are applied. */
 void pending_applied(struct pending *pending, lsn_t lsn);

@@ -306,3 +306,44 @@ Test(node_full, what_only_removes_is_taken_and_the_rest_when_there_is_room_again
     cr_assert_eq(get(&world, "key"), OK);
     world_deinit(&world);
 }
+
+/* A collection, whose earlier effects in a transaction are superseded by later ones. */
+static void put_hash(struct node *node, const char *key, const char *text)
+{
+    struct value value = {.bytes = bytes_of_text(text), .flags = TYPE_HASH};
+    uint16_t range = node_range_of(node, 0, bytes_of_text(key));
+    cr_assert(node_put_value(node, range, 0, bytes_of_text(key), &value));
+}
+
+static bool has(struct node *node, enum node_view view, const char *key, const char *text)
+{
+    struct value value;
+    return node_get(node, view, 0, bytes_of_text(key), &value) == OK &&
+        bytes_equal(value.bytes, bytes_of_text(text));
+}
+
+Test(node_time, what_stands_before_a_savepoint_is_committed_as_it_was)
+{
+    static char large[100000];
+    struct world world;
+    world_init(&world);
+    struct node *node = world.node;
+    memset(large, 'x', sizeof large - 1);
+    set(&world, "a", 0);
+    set(&world, "b", 0);
+    node_txn_begin(node);
+    struct node_savepoint empty = node_txn_savepoint(node);
+    put_hash(node, "b", "never");
+    node_txn_rollback(node, &empty);
+    cr_assert_eq(node_txn_effects(node), 0);
+    put_hash(node, "a", "kept");
+    struct node_savepoint middle = node_txn_savepoint(node);
+    put_hash(node, "a", large);
+    cr_assert(node_clear(node, 0, node_range_of(node, 0, bytes_of_text("b"))));
+    cr_assert_not(has(node, NODE_PENDING, "b", "v"));
+    node_txn_rollback(node, &middle);
+    cr_assert(has(node, NODE_PENDING, "a", "kept") && has(node, NODE_PENDING, "b", "v"));
+    commit(&world);
+    cr_assert(has(node, NODE_COMMITTED, "a", "kept") && has(node, NODE_COMMITTED, "b", "v"));
+    world_deinit(&world);
+}

@@ -366,6 +366,19 @@ bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
     return true;
 }
 
+struct node_savepoint node_txn_savepoint(const struct node *node)
+{
+    uint8_t *keys = new_bytes((struct node *)(uintptr_t)node, sizeof node->keys);
+    memcpy(keys, node->keys, sizeof node->keys);
+    return (struct node_savepoint){.effects = node->effects, .scratch = keys};
+}
+
+void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint)
+{
+    memcpy(node->keys, savepoint->scratch, sizeof node->keys);
+    node->effects = savepoint->effects;
+}
+
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->before != NULL);
