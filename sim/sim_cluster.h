@@ -73,6 +73,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(TABLE_COPIES, "copies of the member table taken")                                            \
     X(CONFIG_CHANGES, "changes of configurations")                                                 \
     X(FORWARDED, "requests forwarded")                                                             \
+    X(RESENT, "writes that their node sent again")                                                 \
+    X(REPEATED, "of them answered from a receipt")                                                 \
     X(CHECKPOINTS, "checkpoints")                                                                  \
     X(DIVERGENCES, "divergences found by hashes")                                                  \
     X(REPAIRS, "repairs")                                                                          \

@@ -138,6 +138,8 @@ void monitor_collect(struct machine *machine)
     seen[SIM_SEEN_TABLE_COPIES] += stats.table_copies;
     seen[SIM_SEEN_CONFIG_CHANGES] += stats.config_changes;
     seen[SIM_SEEN_FORWARDED] += stats.forwarded;
+    seen[SIM_SEEN_RESENT] += stats.resent;
+    seen[SIM_SEEN_REPEATED] += stats.repeated;
     seen[SIM_SEEN_DIVERGENCES] += stats.divergences;
     seen[SIM_SEEN_REPAIRS] += stats.repairs;
     if (machine->op.leaderless != NULL) {

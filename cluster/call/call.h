@@ -16,6 +16,8 @@ struct call {
     struct op_host *host;
     struct op_client *client;
     struct node *node;
+    struct node_execution
+        *execution; /* the request that it is a part of; NULL: it runs for its client directly */
     const struct command *command;
     uint32_t argc;
     const struct bytes *argv;

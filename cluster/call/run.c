@@ -121,6 +121,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     if (call->abort || call->answer.out->failed || call->answer.error != ANSWER_SOUND) {
         node_txn_abort(node);
     } else {
+        if (call->execution != NULL) node_remember(node, call->execution);
         ticket = node_txn_commit(node);
     }
     *ticket_out = ticket;

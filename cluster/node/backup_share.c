@@ -356,6 +356,7 @@ static enum err open_part(struct node *node)
         .count = (uint32_t)share->ranges.count,
         .local = node_local_range(node),
         .record = carry_record,
+        .left_out = RECEIPT_BUCKET, /* a restored cluster gives the numbers of nodes anew */
         .background = node->config.background,
         .wake_ctx = node->config.ctx,
         .wake = node->config.wake,

@@ -173,7 +173,8 @@ enum err node_open(
         snprintf(node->cluster_id + (size_t)i * 2, 3, "%02x", config->cluster_id[i]);
     for (int i = 0; i < NODE_BUCKETS_NUMBERED; i++)
         snprintf(node->buckets.numbered[i].name, NODE_BUCKET_NAME_MAX, "%d", i);
-    node->requests.next_id = hash64(config->io->seed, bytes_of(&config->starts.count, 8)) | 1;
+    /* they rise, and are far from their end */
+    node->requests.next_id = hash64(config->io->seed, bytes_of(&config->starts.count, 8)) >> 1 | 1;
     enum err err = make_tables(node);
     if (err == OK) {
         membership_open(node);

@@ -44,6 +44,7 @@ enum { NODE_REQUEST_MAX = 40 << 20 };
 enum {
     NODE_BUCKETS_NUMBERED = 16,
     NODE_BUCKETS_MAX = 1024,
+    RECEIPT_BUCKET = NODE_BUCKETS_MAX + 10, /* hidden: cluster/node/receipt.c */
     NUMBERS_BUCKET = NODE_BUCKETS_MAX + 64, /* hidden: cluster/node/numbers.c */
     NODE_PART_BUCKETS = 2048, /* + a bucket: the parts of its large values */
     NODE_BUCKETS_DUE = 4096,
@@ -127,6 +128,14 @@ struct node_config {
     void (*wake)(void *ctx);
 };
 
+/* Which request it is, of those that run once however often they are sent: cluster/node/receipt.c. */
+struct node_receipt {
+    uint64_t id;
+    uint32_t start; /* of the origin's folder */
+    uint16_t origin;
+    uint16_t number; /* 0: it is not one of those */
+};
+
 /* A request that is evaluated here for some node (perhaps this one). */
 struct node_execution {
     uint16_t range;
@@ -136,6 +145,10 @@ struct node_execution {
     bool late; /* its time is nearly over: it is to be answered now */
     struct bytes body; /* what node_request_start() got */
     uint32_t generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */
+    struct node_receipt receipt;
+    bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
+    bool remembered; /* the node's: its receipt is written */
+    bool acts; /* may be set: it does something that is no effect, and must not do so twice */
     struct buffer *reply; /* to be filled */
     ticket_t ticket; /* to be set: what the reply waits for */
     uint64_t
@@ -210,6 +223,9 @@ struct node_request {
     void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply);
     void *ctx;
     bool read_only; /* set by the owner: it may be evaluated twice */
+    /* Set by the owner of a write whose evaluation calls node_remember(): it is sent again when its outcome is not
+     * known, until the deadline, and runs once. Not below LEVEL_PROGRAMS. */
+    bool once;
     bool admin; /* the node's own kind */
     /* Set by the owner: so many generations of numbers have begun since those of buckets in the body were looked up. */
     uint32_t generations_old;
@@ -222,6 +238,8 @@ struct node_request {
     uint64_t passed_ns; /* another leader than the one asked is known, since */
     uint32_t generation; /* of the numbers in the body */
     uint16_t range, sent_to;
+    uint16_t receipt; /* its number; 0: it has none */
+    uint16_t attempt; /* 0: it has certainly not run, unless where it is now */
     uint8_t state;
     struct buffer body;
 };
@@ -233,6 +251,10 @@ enum err node_request_start(
 enum err node_request_adopt(struct node *node, struct node_request *request, uint16_t range,
     struct buffer *body) MUST_CHECK;
 void node_request_cancel(struct node *node, struct node_request *request);
+/* In the transaction that has the effects of a request, last before the commit, when the reply is whole: from then on
+ * whoever leads answers the same request with that reply, and does not evaluate it. Nothing for a request that is not
+ * `once`, or has no effects and does not `act`. */
+void node_remember(struct node *node, struct node_execution *execution);
 /* Executions that await this are tried again, in the order they came. */
 void node_wake(struct node *node, uint64_t awaits);
 /* There are such, woken or not. */

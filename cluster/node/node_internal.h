@@ -110,6 +110,8 @@ struct txn_effect {
     uint16_t range;
 };
 
+enum { TXN_PART_HEAD = 64 }; /* bytes that a record of the log may need for each range */
+
 /* txn.c: the open transaction; there is one while host.drafting */
 struct node_txn {
     /* Has the open transaction's first effect; becomes the next entry if that is the only one. */
@@ -117,6 +119,7 @@ struct node_txn {
     struct scratch *scratch; /* of the others; the chunk in use is first */
     ARRAY(struct txn_effect) effects;
     size_t bytes, superseded_bytes;
+    size_t spare; /* bytes that admissions and transactions leave for a receipt */
     uint32_t buckets_before;
     uint32_t bucket_reused; /* its place in buckets.named + 1, and what was there; 0: none */
     struct named_bucket bucket_before;
@@ -154,6 +157,7 @@ struct node_requests {
     struct list all; /* newest first */
     struct table by_id;
     uint64_t next_id;
+    struct receipt_numbers *receipts; /* receipt.c; by range; NULL: none was taken yet */
     struct list executions; /* to be evaluated, in order of arrival */
     struct list replies; /* evaluated, wait for their tickets */
     struct list awaiting; /* something else than room */
@@ -405,6 +409,21 @@ void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);
 /* Somebody is known now who may lead the range: those that wait for that go there, in the order they came. */
 void requests_route_again(struct node *node, uint16_t range);
+
+/* receipt.c: requests that run once */
+enum { RECEIPT_ROOM = 640 }; /* txn.spare, while such a one is evaluated */
+/* Returns a number that no other request of this node to the range has; 0: there is none, or not at this level. */
+uint16_t receipt_take(struct node *node, uint16_t range);
+void receipt_give_back(struct node *node, uint16_t range, uint16_t number);
+void receipts_free(struct node *node);
+enum receipt_verdict {
+    RECEIPT_NEW, /* it has not run */
+    RECEIPT_REPEATED, /* it has: the execution has its reply and ticket */
+    RECEIPT_UNKNOWN, /* it must not run: a later one has, its reply is not kept, or the record cannot be read */
+};
+enum receipt_verdict receipt_judge(struct node *node, struct node_execution *execution);
+/* In the open transaction. */
+void receipt_write(struct node *node, struct node_execution *execution);
 
 /* routing.c: which node is asked for a range */
 void routing_tick(struct node *node);

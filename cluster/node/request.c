@@ -4,25 +4,38 @@
 
 /* Requests for any range from any node. Where it started, a request looks for the leader: it waits while there is
  * none, goes to the leader's node, and comes back here when that node says it does not lead. It is sent again
- * only if it certainly was not evaluated, or only reads. Where it is evaluated, requests of one node are taken in
- * the order they came, and a reply leaves when its ticket is done.
+ * if it certainly was not evaluated, only reads, or has a receipt. Where it is evaluated, requests of one node are
+ * taken in the order they came, and a reply leaves when its ticket is done.
+ *
+ * One with a receipt begins a new attempt whenever nobody knows what became of the last, which may still be on its
+ * way. So only the newest attempt's reply counts, and every attempt but the first leaves a receipt even if it changes
+ * nothing: else an earlier one could pop what the client was told is not there.
  *
  *   REQUEST  u64 id | u8 flags | u24 generation of the numbers of buckets in the body |
- *            u32 lower half of the sender's term, if it vouches for the leader | body
- *   REPLY    u64 id | u32 how | u16 leader, if known | u16 0 | reply
+ *            u32 lower half of the sender's term, if it vouches for the leader |
+ *            with REQUEST_RECEIPT: u32 the sender's start, u16 number of the receipt, u16 attempt | body
+ *   REPLY    u64 id | u32 how | u16 leader, if known | u16 attempt | reply
  */
 
 enum {
     HEAD = 16,
+    RECEIPT_HEAD = HEAD + 8,
     PASSED_MS = 200,
     REQUEST_READ_ONLY = 1,
     REQUEST_ADMIN = 2,
+    REQUEST_RECEIPT = 4,
     GENERATION_SHIFT = 8, /* above the flags */
 };
 
 enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
 
-enum reply_how { REPLY_DONE = 1, REPLY_NOT_LEADER, REPLY_UNKNOWN, REPLY_REFUSED };
+enum reply_how {
+    REPLY_DONE = 1,
+    REPLY_NOT_LEADER,
+    REPLY_UNKNOWN,
+    REPLY_REFUSED,
+    REPLY_FORGOTTEN, /* not known, and no further attempt will find out */
+};
 
 struct execution_item {
     struct list_link link; /* in executions, replies or awaiting */
@@ -35,6 +48,9 @@ struct execution_item {
     uint32_t flags;
     uint32_t generation;
     uint32_t vouched; /* the origin's term; 0: it does not vouch */
+    struct node_receipt receipt;
+    uint16_t attempt;
+    bool forgotten; /* it is answered so */
     uint64_t deadline_ns;
     ticket_t ticket;
     struct buffer reply;
@@ -74,7 +90,8 @@ static struct execution_item *execution_new(struct node *node, uint16_t origin, 
 
 static uint32_t flags_of(const struct node_request *request)
 {
-    return (request->read_only ? REQUEST_READ_ONLY : 0) | (request->admin ? REQUEST_ADMIN : 0);
+    return (request->read_only ? REQUEST_READ_ONLY : 0) | (request->admin ? REQUEST_ADMIN : 0) |
+        (request->receipt != 0 ? REQUEST_RECEIPT : 0);
 }
 
 /* Who asks the leader it follows tells it so, which spares a read the question whether it still leads. */
@@ -115,18 +132,26 @@ static void route(struct node *node, struct node_request *request)
         item->deadline_ns = request->deadline_ns;
         item->generation = request->generation;
         item->copy = copy;
+        item->receipt = (struct node_receipt){.id = request->id,
+            .start = (uint32_t)node_starts(node),
+            .origin = node->config.number,
+            .number = request->receipt};
+        item->attempt = request->attempt;
         enqueue_execution(node, item);
         request->state = REQUEST_HERE;
         return;
     }
     uint16_t leader = routing_leader(node, request->range);
     if (leader == 0 || leader == node->config.number) return;
-    uint8_t head[HEAD] = {0};
+    uint8_t head[RECEIPT_HEAD];
     store_u64(head, request->id);
     store_u32(head + 8, flags_of(request) | request->generation << GENERATION_SHIFT);
     store_u32(head + 12, vouch(group, request, leader));
+    store_u32(head + HEAD, (uint32_t)node_starts(node));
+    store_u16(head + HEAD + 4, request->receipt);
+    store_u16(head + HEAD + 6, request->attempt);
     if (!wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
-            bytes_of(head, sizeof head), body))
+            bytes_of(head, request->receipt != 0 ? RECEIPT_HEAD : HEAD), body))
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
@@ -157,6 +182,8 @@ enum err node_request_adopt(
     request->generation = node->buckets.generation - request->generations_old;
     request->sent_to = 0;
     request->passed_ns = 0;
+    request->receipt = request->once ? receipt_take(node, range) : 0;
+    request->attempt = 0;
     request->state = REQUEST_WAITING;
     request->deadline_ns = node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
     request->link = (struct list_link){0};
@@ -169,6 +196,8 @@ void node_request_cancel(struct node *node, struct node_request *request)
 {
     if (list_is_linked(&request->link)) table_remove(&node->requests.by_id, &request->by_id);
     list_remove(&request->link);
+    if (request->receipt != 0) receipt_give_back(node, request->range, request->receipt);
+    request->receipt = 0;
     buffer_deinit(&request->body);
     request->state = 0;
 }
@@ -186,14 +215,22 @@ static void settle(
     ASSERT(request->state == REQUEST_SENT || request->state == REQUEST_HERE);
     if (how == REPLY_DONE) {
         finish(node, request, NODE_REPLIED, reply);
-    } else if (how == REPLY_UNKNOWN && !request->read_only) {
-        node->host.stats.unknown++;
-        finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
-    } else {
-        /* certainly nothing was changed: the next tick looks for the leader anew */
-        request->state = REQUEST_WAITING;
-        request->sent_to = 0;
+        return;
     }
+    /* its record may be damaged: the number is not used again */
+    if (how == REPLY_FORGOTTEN) request->receipt = 0;
+    if ((how == REPLY_UNKNOWN || how == REPLY_FORGOTTEN) && !request->read_only) {
+        if (request->receipt == 0) {
+            node->host.stats.unknown++;
+            finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
+            return;
+        }
+        request->attempt = (uint16_t)(request->attempt % UINT16_MAX + 1);
+        node->host.stats.resent++;
+    }
+    /* the next tick looks for the leader anew */
+    request->state = REQUEST_WAITING;
+    request->sent_to = 0;
 }
 
 /* Lists are newest first: moving all requests to another one turns their order round. */
@@ -247,6 +284,7 @@ static void answer(struct node *node, struct execution_item *item, enum reply_ho
         store_u64(head, item->id);
         store_u32(head + 8, how);
         store_u16(head + 12, node_range_leader(node, item->range));
+        store_u16(head + 14, item->attempt);
         wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
             bytes_of(head, sizeof head), reply);
     }
@@ -331,6 +369,38 @@ void requests_peer_down(struct node *node, uint16_t number)
 
 /* ---- */
 
+static bool execute(
+    struct node *node, struct execution_item *item, struct node_execution *execution)
+{
+    const struct peer *peer = peer_find(node, item->origin);
+    node->requests.vouched = item->vouched != 0 && peer != NULL && peer->confirms &&
+        raft_read_vouched(&group_of(&node->host, item->range)->raft, item->origin, item->vouched);
+    bool done = node->config.execute(node->config.ctx, execution);
+    node->requests.vouched = false;
+    return done;
+}
+
+/* As execute(), unless it has run before. */
+static bool execute_once(
+    struct node *node, struct execution_item *item, struct node_execution *execution)
+{
+    enum receipt_verdict verdict = receipt_judge(node, execution);
+    node->host.stats.repeated += verdict == RECEIPT_REPEATED;
+    item->forgotten = verdict == RECEIPT_UNKNOWN;
+    if (verdict != RECEIPT_NEW) return true;
+    node->txn.spare = RECEIPT_ROOM;
+    /* its receipt is needed even to say that the disk is full */
+    bool done = (!execution->resent || node_admit_removal(node, 0) == OK) &&
+        node->config.execute(node->config.ctx, execution);
+    if (done && execution->resent && !execution->remembered) {
+        node_txn_begin(node);
+        receipt_write(node, execution);
+        execution->ticket = node_txn_commit(node);
+    }
+    node->txn.spare = 0;
+    return done;
+}
+
 /* false: no room now, or another change is under way; or it awaits something (*awaits_out not 0) */
 static bool evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out)
 {
@@ -346,13 +416,12 @@ static bool evaluate(struct node *node, struct execution_item *item, uint64_t *a
         .late = node->host.now_ns >= late_ns(node, item),
         .body = body,
         .generation = item->generation,
+        .receipt = item->receipt,
+        .resent = item->attempt != 0,
         .reply = &item->reply};
     if (node->config.execute == NULL) return true;
-    const struct peer *peer = peer_find(node, item->origin);
-    node->requests.vouched = item->vouched != 0 && peer != NULL && peer->confirms &&
-        raft_read_vouched(&group_of(&node->host, item->range)->raft, item->origin, item->vouched);
-    bool done = node->config.execute(node->config.ctx, &execution);
-    node->requests.vouched = false;
+    bool done = item->receipt.number != 0 ? execute_once(node, item, &execution)
+                                          : execute(node, item, &execution);
     if (done) item->ticket = execution.ticket;
     if (!done && !execution.late) *awaits_out = execution.awaits;
     return done;
@@ -405,7 +474,8 @@ static void send_replies(struct node *node)
         enum ticket_state state = item->ticket == 0 ? TICKET_DONE : node_ticket(node, item->ticket);
         if (state == TICKET_WAITING) continue;
         answer(node, item,
-            state == TICKET_DONE          ? REPLY_DONE
+            item->forgotten               ? REPLY_FORGOTTEN
+                : state == TICKET_DONE    ? REPLY_DONE
                 : state == TICKET_UNKNOWN ? REPLY_UNKNOWN
                                           : REPLY_REFUSED);
     }
@@ -440,6 +510,7 @@ static bool passed_over(struct node *node, struct node_request *request)
         request->passed_ns = 0;
         return false;
     }
+    if (request->receipt != 0) return true; /* to ask both does no harm */
     if (request->passed_ns == 0) request->passed_ns = node->host.now_ns;
     return node->host.now_ns - request->passed_ns > (uint64_t)PASSED_MS * 1000000;
 }
@@ -454,7 +525,8 @@ void requests_tick(struct node *node)
     /* done() may cancel others, also of these, and start new ones */
     while (late.count > 0) {
         struct node_request *request = LIST_HEAD_OF(&late, struct node_request, link);
-        bool sure = request->state == REQUEST_WAITING || request->read_only;
+        bool sure =
+            (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only;
         if (!sure) node->host.stats.unknown++;
         finish(node, request, sure ? NODE_UNAVAILABLE : NODE_UNKNOWN, bytes_of(NULL, 0));
     }
@@ -477,6 +549,10 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
     uint64_t id = load_u64(at);
     if (message->type == WIRE_REQUEST) {
         uint32_t flags = load_u32(at + 8);
+        if ((flags & REQUEST_RECEIPT) != 0) {
+            if (!wire_check(&node->host, message, RECEIPT_HEAD)) return;
+            body = bytes_skip(message->body, RECEIPT_HEAD);
+        }
         struct execution_item *item =
             execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
         if (item == NULL) {
@@ -486,16 +562,24 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
         item->generation =
             generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
         item->vouched = load_u32(at + 12);
+        if ((flags & REQUEST_RECEIPT) != 0) {
+            item->receipt = (struct node_receipt){.id = id,
+                .start = load_u32(at + HEAD),
+                .origin = from,
+                .number = load_u16(at + HEAD + 4)};
+            item->attempt = load_u16(at + HEAD + 6);
+        }
         enqueue_execution(node, item);
         return;
     }
     uint32_t how = load_u32(at + 8);
     struct node_request *request = find_request(node, id);
-    if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from) {
+    if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
+        request->attempt != load_u16(at + 14)) {
         wire_dropped(&node->host, NODE_DROP_LATE);
         return;
     }
-    if (how < REPLY_DONE || how > REPLY_REFUSED) {
+    if (how < REPLY_DONE || how > REPLY_FORGOTTEN) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
@@ -513,6 +597,7 @@ void requests_free(struct node *node)
     }
     LIST_EACH (&requests->all, struct node_request, link, request)
         node_request_cancel(node, request);
+    receipts_free(node);
     table_deinit(&requests->by_awaits);
     table_deinit(&requests->by_id);
 }

@@ -13,9 +13,9 @@ enum {
     REFUSED_AGAIN_MS = 1000, /* refusals further apart are not of one shortage */
 };
 
-static size_t logged_size(size_t size)
+static size_t logged_size(const struct node *node, size_t size)
 {
-    return size + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
+    return size + node->txn.spare + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
 }
 
 /* A backup looks for a moment at which nothing is written: soon writes are taken again. */
@@ -28,7 +28,7 @@ enum err node_admit(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
-    enum err err = engine_admit(node->host.engine, logged_size(size));
+    enum err err = engine_admit(node->host.engine, logged_size(node, size));
     /* who waits for a log that the disk has no room for is refused as well, only later */
     bool starved = err == ERR_AGAIN && wal_is_starved(engine_wal(node->host.engine));
     if (err != ERR_FULL && !starved) return err;
@@ -43,7 +43,7 @@ enum err node_admit_removal(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
-    return engine_admit_removal(node->host.engine, logged_size(size));
+    return engine_admit_removal(node->host.engine, logged_size(node, size));
 }
 
 void node_txn_begin(struct node *node)
@@ -110,9 +110,9 @@ void txn_deinit(struct node *node)
 /* room for one more effect of the transaction in every table; false: refuse it */
 static bool reserve_effect(struct node *node, struct group *group, size_t size)
 {
-    size_t heads = (node->txn.touched_count + 1) * (size_t)64; /* of the record's parts */
-    if (node->txn.bytes + size + heads > wal_record_size_max(engine_wal(node->host.engine)))
-        return false;
+    size_t heads = (node->txn.touched_count + 1) * (size_t)TXN_PART_HEAD;
+    size_t most = wal_record_size_max(engine_wal(node->host.engine));
+    if (node->txn.bytes + node->txn.spare + size + heads > most) return false;
     return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending, 1) == OK;
 }
 

@@ -96,8 +96,10 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
         forward_put_u8(&body, bucket->settings.tree);
         if (bucket->settings.together) forward_put_u8(&body, true);
     }
-    bucket->request = (struct node_request){
-        .done = done, .ctx = bucket, .read_only = bucket->what == BUCKET_FIND};
+    bucket->request = (struct node_request){.done = done,
+        .ctx = bucket,
+        .read_only = bucket->what == BUCKET_FIND,
+        .once = what != BUCKET_FIND};
     enum err err = op_request(bucket->host, &bucket->request, META_RANGE, &body);
     bucket->asking = err == OK;
     return err;

@@ -55,6 +55,7 @@ static struct call call_of(struct context *context, int version, uint16_t bucket
     return (struct call){.host = context->host,
         .client = &context->client,
         .node = context->host->node,
+        .execution = context->execution,
         .argc = context->arguments.argc,
         .argv = context->arguments.argv,
         .answer = {.format = context->host->format(version), .out = context->execution->reply},
@@ -364,6 +365,7 @@ static bool execute_exec(struct context *context)
         (void)execution_malformed(context->execution);
     }
     if (keep && wrote) {
+        node_remember(node, execution);
         execution->ticket = node_txn_commit(node);
     } else {
         node_txn_abort(node);
@@ -426,6 +428,11 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     return run && writes ? BATCHED_SPOILS : BATCHED_LEFT;
 }
 
+static void put_answered(struct buffer *reply, uint32_t answered)
+{
+    if (!reply->failed) store_u32(reply->at + reply->head + 1, answered);
+}
+
 /* Runs them in one transaction as far as they go together; returns how many are answered. */
 static uint32_t run_batch(struct context *context, struct batch *batch)
 {
@@ -452,6 +459,8 @@ static uint32_t run_batch(struct context *context, struct batch *batch)
             node_txn_abort(node);
             batch->count = answered; /* once more, without it */
         } else {
+            put_answered(execution->reply, answered);
+            node_remember(node, execution);
             execution->ticket = node_txn_commit(node);
         }
     }
@@ -488,7 +497,7 @@ static bool execute_batch(struct context *context)
         forward_put_u8(reply, FORWARD_DONE);
         forward_put_u32(reply, 0);
     }
-    if (!reply->failed) store_u32(reply->at + reply->head + 1, answered);
+    put_answered(reply, answered);
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, batch.view);
     return true;

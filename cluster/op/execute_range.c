@@ -167,8 +167,9 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
         return execution_fail(
             execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
     }
-    execution->ticket = node_txn_commit(node);
     forward_put_u8(execution->reply, FORWARD_DONE);
+    node_remember(node, execution);
+    execution->ticket = node_txn_commit(node);
     return true;
 }
 
@@ -323,12 +324,13 @@ static bool answer_bucket(
             snprintf(text, sizeof text, "the bucket cannot be changed: %s", err_text(err));
         return execution_fail(execution, ANSWER_WRONG, text);
     }
-    execution->ticket = node_txn_commit(node);
     ASSERT(bucket >= NODE_BUCKETS_NUMBERED && bucket < NODE_BUCKETS_MAX);
-    if (execution->ticket == 0)
-        execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
     forward_put_u8(execution->reply, FORWARD_DONE);
     forward_put_u16(execution->reply, bucket);
+    node_remember(node, execution);
+    execution->ticket = node_txn_commit(node);
+    if (execution->ticket == 0)
+        execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
     return true;
 }
 
@@ -354,6 +356,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
         id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         uint64_t made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
         bool begun = !forward_at_end(reader) && forward_get_u8(reader) != 0;
+        begun = begun || execution->resent; /* who said so may not have been heard */
         bool all = bucket == ALL_BUCKETS;
         if (all && buckets_made(node) < made) return false;
         if (!all && id == 0) {

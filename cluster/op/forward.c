@@ -172,6 +172,7 @@ static enum err send(struct forwarded *forwarded, uint16_t range)
     forwarded->request = (struct node_request){.done = on_done,
         .ctx = forwarded,
         .read_only = !forwarded->writes,
+        .once = forwarded->writes && forwarded->kind != FORWARD_KEY,
         .generations_old = node_bucket_generation(node) - forwarded->generation};
     /* the body of a new key may have to be sent again */
     TRY(forwarded->kind == FORWARD_NEW_KEY

@@ -7,7 +7,7 @@
 /* Transactions whose range another node leads, and what answers from other nodes have in common.
  *
  * Asking: the client is blocked, the request goes to whoever leads the range (node_request_start()), and its answer is
- * given when it comes. Nothing is ever sent again from here: who asks is told if an outcome is not known. */
+ * given when it comes. The node sends it again if need be; who asks is told if the outcome is not known even so. */
 
 /* Each blocks call->client and answers it later; call->range says where. Single commands are for cluster/op/pipeline.h,
  * unless they are versioned, or their keys are in a directory bucket. */

@@ -369,6 +369,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .first = first,
         .last = last,
         .writes = command->work == WORK_CLEAR,
+        .once = command->work == WORK_CLEAR,
         .begins = command->work == WORK_CLEAR && leaderless_is_used(command->waiter.host->node),
         .copies = command->work != WORK_CLEAR &&
             leaderless_merges(command->waiter.host->node, command->bucket),

@@ -13,7 +13,8 @@
  * REPLIES_MAX, none is sent while so much waits, and what has a longer reply goes alone when everything before it is
  * answered.
  *
- * Nothing that may have been evaluated is sent again, but for reads with no write behind them. */
+ * The node sends a request again until its outcome is known. If it gives up, only reads with no write behind them go
+ * once more. */
 
 enum {
     PIECES_MAX = 1024,
@@ -614,6 +615,7 @@ static void send_lane(struct lane *lane)
         lane->request = (struct node_request){.done = on_done,
             .ctx = lane,
             .read_only = !writes,
+            .once = writes,
             .generations_old = node_bucket_generation(host->node) - client->generation};
         enum err err = op_request(host, &lane->request, lane->range, &body);
         lane->active = err == OK;

@@ -25,6 +25,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
     slot->request = (struct node_request){.done = on_reply,
         .ctx = slot,
         .read_only = !scatter->writes,
+        .once = scatter->once,
         .copy = scatter->copies && op_leaderless(host) != NULL &&
             leaderless_has_met(host->leaderless, slot->range),
         .generations_old = node_bucket_generation(host->node) - scatter->generation};

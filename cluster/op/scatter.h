@@ -25,6 +25,7 @@ struct scatter {
     struct op_host *host;
     uint16_t first, last; /* ranges */
     bool writes;
+    bool once; /* as node_request has it */
     bool begins; /* who has not done it may have done a part */
     bool copies; /* this node's own copies will do, where they are not new */
     /* Whether a range is asked at all; NULL: each is. One at least. */

@@ -60,6 +60,8 @@ const char *node_drop_name(enum node_drop reason);
 struct node_cluster_stats {
     uint64_t elections, leader_changes, snapshots_sent, snapshots_received, snapshot_bytes;
     uint64_t frames_sent, frames_received, frames_dropped, forwarded, executed, unknown;
+    uint64_t resent,
+        repeated; /* writes that were sent again; that were answered here from their receipts */
     uint64_t frame_bytes_sent; /* before they are sealed and put into packets */
     uint64_t divergences, repairs, config_changes, log_catch_ups;
     uint64_t table_copies; /* of the member table, taken where range 0 has no replica */

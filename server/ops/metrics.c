@@ -271,6 +271,10 @@ static void metrics_cluster(struct buffer *out, struct server *server)
         out, "executed_total", "Requests of any node evaluated here by request.", stats.executed);
     counter(
         out, "unknown_outcomes_total", "Requests whose outcome could not be told.", stats.unknown);
+    counter(out, "writes_resent_total", "Writes sent again because their outcome was not known.",
+        stats.resent);
+    counter(out, "writes_repeated_total",
+        "Writes that came again and were answered from their receipts.", stats.repeated);
     counter(out, "frames_sent_total", "Frames to other nodes.", stats.frames_sent);
     counter(out, "frame_bytes_sent_total", "Bytes of these frames.", stats.frame_bytes_sent);
     counter(out, "frames_received_total", "Frames of other nodes.", stats.frames_received);

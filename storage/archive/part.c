@@ -75,9 +75,12 @@ static void end_range(struct backup_part *part)
 
 static enum err next_value(struct backup_part *part, struct backup_entry *entry)
 {
-    enum err err = image_cursor_next(&part->values.cursor, &entry->key, &entry->value);
-    if (err != OK) return err;
-    return entry->key.size >= 2 && entry->key.size <= KEY_SIZE_MAX_STORED ? OK : ERR_CORRUPT;
+    uint16_t left_out = part->config.left_out;
+    do {
+        TRY(image_cursor_next(&part->values.cursor, &entry->key, &entry->value));
+        if (entry->key.size < 2 || entry->key.size > KEY_SIZE_MAX_STORED) return ERR_CORRUPT;
+    } while (left_out != 0 && load_u16_be(entry->key.at) == left_out);
+    return OK;
 }
 
 /* The next of this node's records of the range that is more than a note. */

@@ -19,6 +19,7 @@ struct backup_part_config {
      * NULL: there is no such range. ERR_CORRUPT, ERR_NOMEM. */
     uint16_t local;
     enum err (*record)(struct bytes key, struct bytes stored, struct buffer *out);
+    uint16_t left_out; /* a bucket that is not in the backup; 0: none */
     bool background;
     void *wake_ctx;
     void (*wake)(

@@ -556,6 +556,11 @@ enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, 
 
 /* ---- the rest ---- */
 
+void node_remember(struct node *node, struct node_execution *execution)
+{
+    (void)node, (void)execution;
+}
+
 void node_wake(struct node *node, uint64_t awaits)
 {
     (void)node;
