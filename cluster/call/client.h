@@ -52,6 +52,8 @@ struct op_door {
      * through this kind of door. */
     bool (*place)(const struct op_client *client, uint16_t leader, struct bytes key,
         char text_out[CLIENT_PLACE_MAX]);
+    /* NULL: nothing can be said to its clients unasked. As client_push(). */
+    void (*push)(struct op_client *client, struct bytes message);
 };
 
 struct op_client {
@@ -73,6 +75,7 @@ struct op_client {
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
     bool awaits_own; /* what it has written is not all committed, or what it has read */
+    bool withheld; /* nothing leaves for it yet; who ends that gives client_push() no bytes */
     bool in_multi; /* between MULTI and EXEC */
     bool spoiled; /* a queued command was refused: EXEC does not run them */
     struct queued_command *queue, *queue_last;
@@ -81,6 +84,8 @@ struct op_client {
     uint64_t queue_memory; /* and what is around them */
     struct watched_key *watched;
     uint64_t watched_bytes; /* memory of these */
+    uint32_t listens; /* to so many sources of pushes: it is not idle */
+    uint32_t subscriptions; /* to channels and patterns: in RESP 2 it may give few commands then */
     uint64_t commands; /* run for it */
     uint64_t ran_ns; /* spent in them since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */
@@ -93,6 +98,19 @@ struct op_client {
 static inline bool client_is_versioned(const struct op_client *client)
 {
     return client->dialect == RESP_VERSIONED;
+}
+
+static inline bool client_takes_pushes(const struct op_client *client)
+{
+    return client->door != NULL && client->door->push != NULL;
+}
+
+/* Gives a client that takes pushes a whole message in its dialect, at any time, also while a command of its own runs.
+ * It is told behind all answers so far and that of such a command, and before the answer to the next command that is
+ * taken from it. One who is too far behind is `closing` afterwards, and ended later, not within this call. */
+static inline void client_push(struct op_client *client, struct bytes message)
+{
+    if (!client->closing) client->door->push(client, message);
 }
 
 static inline bool client_is_greedy(const struct op_client *client, uint64_t held)

@@ -87,6 +87,7 @@ struct answer_format {
     void (*array)(struct buffer *out, uint64_t count); /* so many values follow */
     void (*map)(struct buffer *out, uint64_t pairs); /* so many names, each followed by its value */
     void (*set)(struct buffer *out, uint64_t count); /* so many values, in no order */
+    void (*push)(struct buffer *out, uint64_t count); /* so many values that nobody has asked for */
     void (*real)(struct buffer *out, struct bytes text); /* a number that need not be whole */
     bool nests_pairs; /* answer_pairs() */
     /* An array when the count is known only at the end: begin() returns a place for end(). */
@@ -153,6 +154,12 @@ static inline void answer_map(struct answer *answer, uint64_t pairs)
 static inline void answer_set(struct answer *answer, uint64_t count)
 {
     answer->format->set(answer->out, count);
+}
+
+/* Begins a message for client_push(). */
+static inline void answer_push(struct answer *answer, uint64_t count)
+{
+    answer->format->push(answer->out, count);
 }
 
 static inline void answer_real(struct answer *answer, struct bytes text)

@@ -601,6 +601,11 @@ void resp_set(struct buffer *out, int version, uint64_t count)
     header(out, version >= 3 ? '~' : '*', false, count, 0);
 }
 
+void resp_push(struct buffer *out, int version, uint64_t count)
+{
+    header(out, version >= 3 ? '>' : '*', false, count, 0);
+}
+
 void resp_verbatim(struct buffer *out, int version, struct bytes text)
 {
     if (version < 3) {

@@ -72,6 +72,7 @@ void resp_null_array(struct buffer *out, int version);
 void resp_array(struct buffer *out, uint64_t count);
 void resp_map(struct buffer *out, int version, uint64_t pairs);
 void resp_set(struct buffer *out, int version, uint64_t count);
+void resp_push(struct buffer *out, int version, uint64_t count);
 void resp_verbatim(struct buffer *out, int version, struct bytes text);
 
 #endif

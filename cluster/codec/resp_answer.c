@@ -42,6 +42,11 @@ static void set_3(struct buffer *out, uint64_t count)
     resp_set(out, 3, count);
 }
 
+static void push_3(struct buffer *out, uint64_t count)
+{
+    resp_push(out, 3, count);
+}
+
 static void real_3(struct buffer *out, struct bytes text)
 {
     uint8_t *at = buffer_reserve(out, text.size + 3);
@@ -177,7 +182,7 @@ static bool take(struct bytes *rest, struct answer_piece *piece_out)
 
 #define RESP_3                                                                                     \
     .null = null_3, .null_array = null_array_3, .map = map_3, .set = set_3, .real = real_3,        \
-    .nests_pairs = true, COMMON
+    .push = push_3, .nests_pairs = true, COMMON
 
 const struct answer_format *resp_format(int dialect)
 {
@@ -186,6 +191,7 @@ const struct answer_format *resp_format(int dialect)
             .null_array = null_array_2,
             .map = map_2,
             .set = resp_array,
+            .push = resp_array,
             .real = resp_bulk,
             .error = error,
             COMMON},

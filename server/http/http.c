@@ -40,6 +40,7 @@ void http_turn(struct server *server)
         http->swept_ns = server->now_ns;
         LIST_EACH (&http->connections, struct connection, link, connection) {
             connection_check_time(connection);
+            request_keep_events_alive(&connection->request);
         }
     }
     /* each once, in the order of their waking; the rest in the next turn, after other work of the loop */

@@ -69,6 +69,24 @@ struct commands {
     bool submitting, submitted, answered, writes;
 };
 
+/* What feeds a response of server-sent events. */
+struct event_source {
+    /* All events so far have left: it may put some more, or end them. If it does neither, it is asked again after
+     * connection_wake(). NULL: it puts them as they come, and looks at request_events_waiting(). */
+    void (*more)(struct request *request);
+    /* The request ends: frees events.ctx. */
+    void (*end)(struct request *request);
+};
+
+/* server/http/events.c's */
+struct events {
+    const struct event_source *source; /* NULL: the response is of another kind */
+    void *ctx; /* the source's */
+    struct buffer out;
+    uint64_t sent_ns;
+    bool last; /* the response ends when `out` has left */
+};
+
 struct request {
     struct http *http; /* NULL: ended */
     const struct http_head *head;
@@ -112,6 +130,7 @@ struct request {
     uint64_t began_ns;
     struct node_backup *backup;
     struct news_reader *reader; /* of the status as it changes */
+    struct events events;
     stream_read_fn *read; /* of a streamed response; else NULL */
     uint8_t key[KEY_SIZE_MAX]; /* last: it is not zeroed for each request */
 };
@@ -326,6 +345,28 @@ void request_stream(
     struct request *request, const char *fields, const char *type, stream_read_fn *read);
 /* The last response of a connection whose framing or pace is refused. */
 void response_refusal(struct buffer *out, unsigned status, const char *reason);
+
+/* ---- server/http/events.c ---- */
+
+/* Proxies that collect answers before they pass them on leave such a one alone. */
+#define EVENTS_FIELDS "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n"
+
+/* Answers 200. The response lasts until the source ends it, the client closes, or the server stops. */
+void request_begin_events(struct request *request, const struct event_source *source, void *ctx);
+/* `id` (may be empty) and `data` have no line ends. */
+void request_put_event(
+    struct request *request, const char *name, struct bytes id, struct bytes data);
+/* The response ends behind the events that were put. */
+void request_end_events(struct request *request);
+/* Sends a comment if there has been no event for a while, so that nobody on the way takes the connection for dead. */
+void request_keep_events_alive(struct request *request);
+void request_close_events(struct request *request);
+
+/* Bytes of events that have not left. */
+static inline size_t request_events_waiting(const struct request *request)
+{
+    return buffer_view(&request->events.out).size;
+}
 
 /* ---- handlers ---- */
 

@@ -95,9 +95,7 @@ void request_follow_status(struct request *request)
         return;
     }
     list_append(&http->live->followers, &request->link);
-    /* proxies that collect answers before they pass them on leave this one alone */
-    request_stream(request, "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n",
-        "text/event-stream", read_news);
+    request_stream(request, EVENTS_FIELDS, "text/event-stream", read_news);
 }
 
 void request_unfollow(struct request *request)

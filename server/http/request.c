@@ -39,7 +39,7 @@ void request_count_bytes(struct request *request)
 {
     const struct commands *commands = &request->commands;
     size_t bytes = request->body.capacity + request->value.capacity + txn_bytes(request->txn) +
-        fill_bytes(request->fill) + commands->reply.capacity;
+        fill_bytes(request->fill) + commands->reply.capacity + request->events.out.capacity;
     if (commands->client.host != NULL) bytes += op_client_bytes(&commands->client);
     request->http->server->client_bytes += bytes;
     request->http->server->client_bytes -= request->counted;
@@ -147,6 +147,7 @@ void request_end(struct request *request)
         node_backup_close(request->backup);
     }
     request_unfollow(request);
+    request_close_events(request);
     list_remove(&request->link);
     buffer_deinit(&request->body);
     buffer_deinit(&request->value);

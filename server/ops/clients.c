@@ -57,6 +57,15 @@ uint64_t clients_room(const struct server *server)
                                                        : CLIENT_LITTLE;
 }
 
+/* Those that do not read go first, while there is still memory for those that do. */
+bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck)
+{
+    uint64_t hard = server->push_limits.hard;
+    if (hard != 0 && waiting + more > hard) return false;
+    if (waiting + more <= CLIENT_LITTLE) return true;
+    return stuck ? clients_room(server) > CLIENT_LITTLE : !clients_over_budget(server);
+}
+
 /* ---- addresses ---- */
 
 uint32_t server_source(const struct sockaddr_storage *peer)

@@ -67,6 +67,11 @@ struct server_config {
     bool log_json;
 };
 
+/* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */
+struct push_limits {
+    uint64_t hard, soft, soft_s;
+};
+
 struct server_counters {
     uint64_t commands;
     uint64_t connections;
@@ -155,6 +160,7 @@ struct server {
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */
+    struct push_limits push_limits;
     uint64_t now_ns; /* monotonic, taken once a turn */
     uint64_t active_session; /* id of the last one that sent something */
     uint64_t other_active_ns; /* when the active session last changed */
@@ -205,6 +211,9 @@ enum { CLIENT_LITTLE = 64 << 10 };
 uint64_t clients_room(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
 bool clients_over_budget(const struct server *server);
+
+/* A client for which `waiting` bytes are kept may be pushed `more`; `stuck`: it has not taken what it was last sent. */
+bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck);
 
 /* server/ops/report.c: what INFO, /metrics and /status are made of. */
 enum err report_metrics(struct server *server, struct buffer *out) MUST_CHECK;

@@ -35,6 +35,9 @@
  * Sending. A session with released output is in the list `dirty`; at the end of the turn each gives all it
  * may to the loop as one send. While that is out, `out` fills for the next: the two buffers take turns.
  *
+ * Pushes. They collect in `pushes`, since a reply may be half written, and join `out` as a reply that waits for nothing
+ * does: before the next command is run, or at the end of the turn. Who is too far behind with them is disconnected.
+ *
  * Memory. client_bytes adds up all buffers of all sessions. No reply is longer than the output limit (the dispatcher
  * makes it an error, before anything is changed), and no command is run while half of that is waiting: so there
  * is a bound for a peer that does not read, and one that reads is never cut off. The former is dropped when it has
@@ -97,7 +100,7 @@ static void account(struct session *session)
         if (stranger) list_prepend(&server->strangers, &session->in_strangers);
     }
     uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
-        session->sending.capacity + session->parser.scratch.capacity +
+        session->pushes.capacity + session->sending.capacity + session->parser.scratch.capacity +
         session->parser.capacity * sizeof(struct bytes) +
         session->held.capacity * sizeof(struct held) + op_client_bytes(&session->client);
     session_count(session, bytes - session->counted_bytes);
@@ -117,7 +120,7 @@ static bool strangers_over_budget(const struct server *server)
 
 static uint64_t output_bytes(const struct session *session)
 {
-    return session->out.size - session->out.head + session->stream.send_left;
+    return session->out.size - session->out.head + session->pushes.size + session->stream.send_left;
 }
 
 /* so much output waits for the peer that no further command is run for it */
@@ -197,6 +200,25 @@ static void replied(struct session *session, ticket_t ticket)
         return;
     }
     if (state == TICKET_UNKNOWN || state == TICKET_REFUSED) session_release(session);
+}
+
+/* Between two replies. */
+static void take_pushes(struct session *session)
+{
+    struct buffer *out = &session->out, *pushes = &session->pushes;
+    size_t size = pushes->size;
+    ASSERT(session->out_total == session->out_given + buffer_view(out).size || out->failed ||
+        (session->flags & SESSION_CLOSING) != 0);
+    if (out->size == out->head && !out->failed) {
+        struct buffer empty = *out;
+        *out = *pushes;
+        *pushes = empty;
+    } else {
+        (void)!buffer_append(out, pushes->at, size); /* out->failed */
+    }
+    buffer_reset(pushes, BUFFER_KEEP);
+    replied(session, 0);
+    if (session->client.in_multi) session->open_bytes += size;
 }
 
 /* What stands first in the ring is not to be told: errors take the place of its replies. */
@@ -301,6 +323,7 @@ static size_t output_ready(const struct session *session)
     const struct held *front = RING_FIRST(&session->held);
     bool exec_is_away = session->client.in_multi && session->client.blocked;
     uint64_t released = session->out_released - session->out_given, joined = 0;
+    if (session->client.withheld) return 0;
     if (front != NULL) {
         joined = front->joined;
     } else if (exec_is_away) {
@@ -352,6 +375,7 @@ void sessions_turn_end(struct server *server)
     if (server->dirty.count == 0) return;
     uint64_t now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     while ((session = LIST_HEAD_OF(&server->dirty, struct session, in_dirty)) != NULL) {
+        if (session->pushes.size > 0) take_pushes(session);
         list_remove(&session->in_dirty);
         if ((session->flags & SESSION_CLOSING) != 0) continue;
         give_output(session);
@@ -401,6 +425,7 @@ static size_t parse(struct session *session, struct bytes input)
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;
         }
+        if (session->pushes.size > 0) take_pushes(session);
         const struct resp_limits *limits = &server->limits[session->client.known];
         size_t consumed;
         uint32_t argc;
@@ -581,6 +606,7 @@ static void on_closed(struct loop_stream *stream)
     buffer_deinit(&session->in);
     buffer_deinit(&session->out);
     buffer_deinit(&session->sending);
+    buffer_deinit(&session->pushes);
     free(session->held.at);
     free(session);
 }
@@ -659,13 +685,27 @@ static bool on_crowded(struct op_client *client)
     return true;
 }
 
+static void on_push(struct op_client *client, struct bytes message)
+{
+    struct session *session = session_of_client(client);
+    size_t capacity = session->pushes.capacity;
+    mark_dirty(session);
+    if (message.size == 0 || (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) return;
+    if (!clients_may_push(
+            session->server, output_bytes(session), message.size, session->stream.send_left > 0) ||
+        buffer_append(&session->pushes, message.at, message.size) != OK)
+        drop_slow_reader(session);
+    session_count(session, session->pushes.capacity - capacity);
+}
+
 const struct op_door session_door = {.answered = on_answered,
     .resume = on_resume,
     .give_up = on_give_up,
     .keeps = on_keeps,
     .greedy = on_greedy,
     .crowded = on_crowded,
-    .place = cluster_place};
+    .place = cluster_place,
+    .push = on_push};
 
 /* ---- beginning and end ---- */
 
@@ -752,6 +792,7 @@ static void shrink(struct session *session)
         resp_parser_trim(&session->parser);
     }
     if (session->out.size == session->out.head) buffer_deinit(&session->out);
+    if (session->pushes.size == 0) buffer_deinit(&session->pushes);
     if (!loop_sending(&session->stream)) buffer_deinit(&session->sending);
     op_client_trim(&session->client);
     if (session->held.count == 0) {
@@ -759,6 +800,20 @@ static void shrink(struct session *session)
         memset(&session->held, 0, sizeof session->held);
     }
     account(session);
+}
+
+/* It listens, and has been over the soft limit for too long. */
+static bool stays_behind(struct session *session)
+{
+    const struct push_limits *limits = &session->server->push_limits;
+    uint64_t now_ns = session->server->now_ns;
+    if (session->client.listens == 0 || limits->soft == 0 ||
+        output_bytes(session) <= limits->soft) {
+        session->behind_since_ns = 0;
+        return false;
+    }
+    if (session->behind_since_ns == 0) session->behind_since_ns = now_ns;
+    return (now_ns - session->behind_since_ns) / 1000000000 >= limits->soft_s;
 }
 
 /* about once a second, more often when there are few */
@@ -776,6 +831,10 @@ static void visit(struct session *session)
         drop_slow_reader(session);
         return;
     }
+    if (stays_behind(session)) {
+        drop_slow_reader(session);
+        return;
+    }
     /* the time that the check of a password takes is ours */
     if (!session->client.known && !session->client.blocked &&
         server->now_ns - session->created_ns > UNAUTHENTICATED_MAX_S * second) {
@@ -785,7 +844,7 @@ static void visit(struct session *session)
     }
     uint32_t timeout_s = server->config.idle_timeout_s;
     if (timeout_s > 0 && idle_ns > timeout_s * second && session->held.count == 0 &&
-        !session->client.blocked && !session->client.in_flight &&
+        !session->client.blocked && !session->client.in_flight && session->client.listens == 0 &&
         (session->flags & SESSION_PAUSED) == 0) {
         session_close(session);
         return;

@@ -41,6 +41,7 @@ struct session {
     struct resp_parser parser;
     struct buffer in; /* unparsed rest */
     struct buffer out; /* replies not yet given to the loop */
+    struct buffer pushes; /* not yet in `out` */
     struct buffer sending; /* owned by the loop until on_sent */
     uint64_t out_total; /* all bytes ever appended to out: the scale of held.end */
     uint64_t out_released; /* of these, what may leave */
@@ -48,6 +49,7 @@ struct session {
     uint64_t open_bytes; /* of all, the last: replies since MULTI; 0 outside a transaction */
     uint64_t stalled_left; /* bytes not taken by the peer when it was last looked at */
     uint64_t stalled_since_ns;
+    uint64_t behind_since_ns; /* its output is over the soft limit of pushes; 0: it is not */
     RING(struct held) held;
     char name[64];
     char lib_name[32], lib_version[32];

@@ -1,0 +1,80 @@
+/* A response of server-sent events. Whoever feeds it appends whole events; they leave as the client takes them. */
+
+#include "base/check.h"
+#include "server/http/internal.h"
+
+enum { KEEP_ALIVE_MS = 15000, EVENTS_KEEP = 4096 };
+
+static enum err read_events(struct request *request, void *at, size_t capacity, size_t *size_out)
+{
+    struct events *events = &request->events;
+    if (request->http->stopping) return ERR_NOT_FOUND;
+    if (request_events_waiting(request) == 0 && !events->last && events->source->more != NULL)
+        events->source->more(request);
+    if (events->out.failed) return ERR_NOMEM;
+    struct bytes waiting = buffer_view(&events->out);
+    if (waiting.size == 0) return events->last ? ERR_NOT_FOUND : ERR_AGAIN;
+    *size_out = waiting.size < capacity ? waiting.size : capacity;
+    memcpy(at, waiting.at, *size_out);
+    buffer_consume(&events->out, *size_out);
+    if (request_events_waiting(request) == 0) buffer_reset(&events->out, EVENTS_KEEP);
+    events->sent_ns = request->http->server->now_ns;
+    request_count_bytes(request);
+    return OK;
+}
+
+void request_begin_events(struct request *request, const struct event_source *source, void *ctx)
+{
+    struct events *events = &request->events;
+    ASSERT(events->source == NULL);
+    events->source = source;
+    events->ctx = ctx;
+    events->sent_ns = request->http->server->now_ns;
+    request_stream(request, EVENTS_FIELDS, "text/event-stream", read_events);
+    connection_of(request)->ends_with_client = true;
+}
+
+/* A failure is seen when the buffer is read. */
+static void put_line(struct buffer *out, const char *field, struct bytes value)
+{
+    (void)!buffer_append(out, field, strlen(field));
+    (void)!buffer_append(out, value.at, value.size);
+    (void)!buffer_append(out, "\n", 1);
+}
+
+void request_put_event(
+    struct request *request, const char *name, struct bytes id, struct bytes data)
+{
+    struct buffer *out = &request->events.out;
+    ASSERT(!request->events.last);
+    put_line(out, "event: ", bytes_of_text(name));
+    if (id.size > 0) put_line(out, "id: ", id);
+    put_line(out, "data: ", data);
+    (void)!buffer_append(out, "\n", 1);
+    request_count_bytes(request);
+    connection_wake(connection_of(request));
+}
+
+void request_end_events(struct request *request)
+{
+    request->events.last = true;
+    connection_wake(connection_of(request));
+}
+
+void request_keep_events_alive(struct request *request)
+{
+    struct events *events = &request->events;
+    if (request->http == NULL || events->source == NULL || events->last) return;
+    uint64_t quiet_ns = request->http->server->now_ns - events->sent_ns;
+    if (request_events_waiting(request) > 0 || quiet_ns < KEEP_ALIVE_MS * MILLISECOND) return;
+    put_line(&events->out, ":\n", bytes_of("", 0));
+    connection_wake(connection_of(request));
+}
+
+void request_close_events(struct request *request)
+{
+    struct events *events = &request->events;
+    if (events->source != NULL) events->source->end(request);
+    buffer_deinit(&events->out);
+    *events = (struct events){0};
+}
