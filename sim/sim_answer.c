@@ -123,7 +123,7 @@ static bool contains(struct bytes text, const char *words)
     return memmem(text.at, text.size, words, strlen(words)) != NULL;
 }
 
-/* Where all is done on purpose, clients notice nothing. */
+/* Where all is done on purpose, or one process is killed, the clients of those that live notice nothing. */
 static void check_plan(struct caller *caller, struct bytes text)
 {
     struct sim_cluster *cluster = caller->workload->cluster;
@@ -558,7 +558,8 @@ static bool is_numbered(const struct caller *caller, const struct part *part)
 
 void caller_lose(struct caller *caller)
 {
-    if (caller->answered < caller->part_count)
+    bool kills = caller->workload->cluster->nemesis.scenario.rates[SIM_FAULT_KILL] > 0;
+    if (caller->answered < caller->part_count && !kills)
         check_plan(caller, bytes_of_text("the connection broke"));
     for (; caller->answered < caller->part_count; caller->answered++) {
         const struct part *part = &caller->parts[caller->answered];

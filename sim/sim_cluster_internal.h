@@ -124,7 +124,8 @@ struct scenario {
     bool jobs; /* clients also have programs do what they want */
     bool tenants; /* others make and drop buckets */
     bool collectors; /* others use hashes, lists, sets and sorted sets */
-    bool planned; /* nothing fails: no command may */
+    bool brittle; /* connections break when they are used, with requests under way */
+    bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 
 struct nemesis {

@@ -6,7 +6,7 @@
 /* What goes wrong, and when. Every kind begins by chance at its scenario's rate and ends by itself; damage waits until
  * the cluster is whole, so that it stays with a minority. */
 
-enum weather_kind { WEATHER_LOSS, WEATHER_DELAY, WEATHER_DUPLICATE };
+enum weather_kind { WEATHER_LOSS, WEATHER_DELAY, WEATHER_DUPLICATE, WEATHER_BRITTLE };
 
 static uint64_t between_ms(struct nemesis *nemesis, uint64_t least, uint64_t most)
 {
@@ -73,6 +73,11 @@ static bool is_running(const struct machine *machine)
 static bool can_crash(const struct machine *machine)
 {
     return machine_has_process(machine) && !machine->frozen;
+}
+
+static bool is_writing(const struct machine *machine)
+{
+    return is_running(machine) && wal_in_flight(engine_wal(node_engine(machine->node)));
 }
 
 /* Who plans waits until the last one that he has stopped is back, and stops none before all copies are whole. */
@@ -160,6 +165,10 @@ static void network(struct sim_cluster *cluster)
         nemesis->weather.duplicate_ppm = (uint32_t)prng_below(prng, 300000);
         set_weather(cluster, WEATHER_DUPLICATE, between_ms(nemesis, 100, 5000));
     }
+    if (nemesis->scenario.brittle && nemesis->weather.reset_ppm == 0) {
+        nemesis->weather.reset_ppm = (uint32_t)(1000 + prng_below(prng, 10000));
+        set_weather(cluster, WEATHER_BRITTLE, between_ms(nemesis, 100, 5000));
+    }
     if (happens(nemesis, SIM_FAULT_RESET)) {
         unsigned a = (unsigned)prng_below(prng, cluster->machine_count);
         unsigned b = (unsigned)prng_below(prng, cluster->machine_count);
@@ -181,12 +190,13 @@ static void calm_down(struct sim_cluster *cluster)
     struct nemesis *nemesis = &cluster->nemesis;
     uint64_t now = cluster->now_ns;
     bool changed = false;
-    for (int i = 0; i <= WEATHER_DUPLICATE; i++) {
+    for (int i = 0; i <= WEATHER_BRITTLE; i++) {
         if (nemesis->weather_until_ns[i] == 0 || nemesis->weather_until_ns[i] > now) continue;
         nemesis->weather_until_ns[i] = 0;
         if (i == WEATHER_LOSS) nemesis->weather.loss_ppm = 0;
         if (i == WEATHER_DELAY) nemesis->weather.slow_ppm = 0;
         if (i == WEATHER_DUPLICATE) nemesis->weather.duplicate_ppm = 0;
+        if (i == WEATHER_BRITTLE) nemesis->weather.reset_ppm = 0;
         changed = true;
     }
     if (changed) sim_net_set_weather(cluster->net, &nemesis->weather);
@@ -219,8 +229,8 @@ static void processes(struct sim_cluster *cluster)
     struct machine *machine;
     for (int power = 0; power <= 1; power++) {
         enum sim_fault fault = power ? SIM_FAULT_POWER : SIM_FAULT_KILL;
-        if (!happens(nemesis, fault)) continue;
-        machine = any_machine(cluster, can_crash);
+        if (!happens(nemesis, fault) || !is_time(cluster, true)) continue;
+        machine = any_machine(cluster, nemesis->scenario.planned ? is_writing : can_crash);
         if (machine == NULL) continue;
         count(cluster, fault, NULL, machine->index);
         machine_crash(machine, power, between_ms(nemesis, 1, 4000));
@@ -733,7 +743,7 @@ void nemesis_heal(struct sim_cluster *cluster)
     struct nemesis *nemesis = &cluster->nemesis;
     if (cluster->expiry != NULL) expiry_look_at_clocks(cluster->expiry);
     clear_cuts(cluster);
-    for (int i = 0; i <= WEATHER_DUPLICATE; i++)
+    for (int i = 0; i <= WEATHER_BRITTLE; i++)
         nemesis->weather_until_ns[i] = cluster->now_ns;
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         struct machine *machine = &cluster->machines[i];

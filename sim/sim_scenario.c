@@ -294,6 +294,17 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_REMOVE] = 4000,
             [SIM_FAULT_TRANSFER] = 2000,
             [SIM_FAULT_STOP] = 1000}},
+    {.name = "failover", .planned = true, .rates = {[SIM_FAULT_KILL] = 200000}},
+    {.name = "resend",
+        .brittle = true,
+        .rates = {[SIM_FAULT_DELAY] = 3000,
+            [SIM_FAULT_ONE_WAY] = 1000,
+            [SIM_FAULT_KILL] = 2000,
+            [SIM_FAULT_POWER] = 500,
+            [SIM_FAULT_PAUSE] = 2000,
+            [SIM_FAULT_FREEZE_INSIDE] = 300,
+            [SIM_FAULT_SLOW_DISK] = 3000,
+            [SIM_FAULT_TRANSFER] = 5000}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };

@@ -58,6 +58,7 @@ script_test(cluster_routing.py ARGS test_every_command_works_through_every_node 
   test_a_write_with_a_number_is_run_once_through_any_node test_without_a_majority_everything_says_so_in_time
   LABELS "quick;cluster;once")
 script_test(cluster_routing.py NAME cluster_routing_all LABELS "cluster;long")
+script_test(cluster_resend.py LABELS "cluster;long")
 script_test(cluster_clients.py LABELS "cluster;once;long")
 script_test(cluster_basics.py LABELS "cluster;long")
 script_test(cluster_leaving.py LABELS "cluster;once")
