@@ -26,7 +26,7 @@ layer(cluster_leaderless
   SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c leaderless/check.c
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
 layer(cluster_call
-  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/staged.c call/watch.c call/cursor.c
+  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/wait.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/encoding.c call/score.c
   USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_node)
 layer(cluster_op

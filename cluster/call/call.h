@@ -10,6 +10,7 @@
  * exactly one answer. It never begins or commits. Inside EXEC all queued commands share one transaction. */
 
 struct call_collections; /* cluster/call/collections.c */
+struct call_wait; /* cluster/call/wait.h */
 struct staged_keys; /* cluster/call/staged.h */
 
 struct call {
@@ -29,6 +30,7 @@ struct call {
     uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */
     struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
     struct call_collections *collections; /* that it has opened; NULL: none */
+    struct call_wait *wait; /* NULL: it cannot wait for keys */
     size_t effects_before; /* that its transaction had when it began to run */
     uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */

@@ -1,8 +1,12 @@
 #include "cluster/command/elements.h"
 
+#include <math.h>
+
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/call/score.h"
+#include "cluster/call/wait.h"
+#include "cluster/command/increment.h"
 
 /* ---- distinct members ---- */
 
@@ -169,4 +173,60 @@ void remove_members(struct call *call, uint8_t type)
     for (uint32_t i = 2; i < call->argc; i++)
         removed += collection_remove(collection, call->argv[i]);
     answer_integer(&call->answer, removed);
+}
+
+/* ---- pops ---- */
+
+/* Seconds, with a fraction. */
+static bool timeout_argument(struct call *call, struct bytes argument, int64_t *timeout_ms_out)
+{
+    long double seconds;
+    const char *complaint = NULL;
+    if (!float_of(argument, &seconds)) {
+        complaint = "timeout is not a float or out of range";
+    } else if (seconds * 1000 > (long double)(INT64_MAX - node_now_ms(call->node))) {
+        complaint = "timeout is out of range";
+    } else if (ceill(seconds * 1000) < 0) {
+        complaint = "timeout is negative";
+    } else {
+        *timeout_ms_out = (int64_t)ceill(seconds * 1000);
+        return true;
+    }
+    answer_error(&call->answer, ANSWER_WRONG, "%s", complaint);
+    return false;
+}
+
+/* Who waits already goes on waiting while a key is of another type. */
+static bool is_passed_over(struct call *call, struct bytes key, uint8_t type)
+{
+    struct value value;
+    return call_has_waited(call) && call_look(call, key, &value) == OK &&
+        value_type(value.flags) != type;
+}
+
+struct collection *seek_first_filled(
+    struct call *call, const struct pop_keys *keys, uint32_t *found_out, bool *none_out)
+{
+    struct wait_terms terms = {
+        .first = keys->first, .count = keys->end - keys->first, .type = keys->type};
+    *none_out = false;
+    if (keys->timeout != 0 && !timeout_argument(call, call->argv[keys->timeout], &terms.timeout_ms))
+        return NULL;
+    for (uint32_t i = keys->first; i < keys->end; i++) {
+        if (is_passed_over(call, call->argv[i], keys->type)) continue;
+        struct collection *collection = call_open(call, call->argv[i], keys->type);
+        *found_out = i;
+        if (collection == NULL || collection_count(collection) > 0) return collection;
+    }
+    *none_out = keys->timeout == 0 || !call_wait(call, &terms);
+    return NULL;
+}
+
+struct collection *open_first_filled(
+    struct call *call, const struct pop_keys *keys, uint32_t *found_out)
+{
+    bool none;
+    struct collection *collection = seek_first_filled(call, keys, found_out, &none);
+    if (none) answer_null_array(&call->answer);
+    return collection;
 }

@@ -32,6 +32,23 @@ void reply_count(struct call *call, uint8_t type);
 void reply_random_member(struct call *call, uint8_t type);
 void remove_members(struct call *call, uint8_t type);
 
+/* ---- pops, which may wait ---- */
+
+/* The keys of a pop: the first that has elements gives them. */
+struct pop_keys {
+    uint8_t type;
+    uint32_t first, end; /* among the arguments */
+    uint32_t timeout; /* the argument that has it; 0: the command never waits */
+};
+
+/* Opens the first of them that is not empty, and says which argument that is. NULL: the command returns, for it is
+ * answered, with a null array if need be, or it waits. */
+struct collection *open_first_filled(
+    struct call *call, const struct pop_keys *keys, uint32_t *found_out);
+/* The same, but *none_out says that there is nothing, and that the answer to this is left to the command. */
+struct collection *seek_first_filled(
+    struct call *call, const struct pop_keys *keys, uint32_t *found_out, bool *none_out);
+
 /* Members, each once, in the memory of the call's work. Their bytes are borrowed. */
 struct distinct {
     struct bytes *members; /* in the order of their arrival */

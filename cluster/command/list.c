@@ -123,18 +123,43 @@ static void run_rpop(struct call *call)
     run_pop(call, RIGHT);
 }
 
-static void run_lmpop(struct call *call)
+static void run_blocking_pop(struct call *call, enum side side)
 {
-    int64_t keys, count = 1;
+    struct pop_keys keys = {
+        TYPE_LIST, .first = 1, .end = call->argc - 1, .timeout = call->argc - 1};
+    struct bytes value;
+    uint32_t found;
+    struct collection *list = open_first_filled(call, &keys, &found);
+    if (list == NULL) return;
+    answer_array(&call->answer, 2);
+    answer_bytes(&call->answer, call->argv[found]);
+    (void)pop(call, list, side, &value);
+}
+
+static void run_blpop(struct call *call)
+{
+    run_blocking_pop(call, LEFT);
+}
+
+static void run_brpop(struct call *call)
+{
+    run_blocking_pop(call, RIGHT);
+}
+
+/* `timeout`: as struct pop_keys has it. The number of keys follows that. */
+static void pop_of_keys(struct call *call, uint32_t timeout)
+{
+    int64_t key_count, count = 1;
     enum side side;
-    if (!bounded_argument(
-            call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
+    uint32_t first = timeout + 2, found;
+    if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
+            "numkeys should be greater than 0", &key_count))
         return;
-    if (keys > call->argc - 3) {
+    if (key_count >= call->argc - first) {
         reply_syntax_error(call);
         return;
     }
-    uint32_t end = 2 + (uint32_t)keys, options = call->argc - end - 1;
+    uint32_t end = first + (uint32_t)key_count, options = call->argc - end - 1;
     if (!side_argument(call, call->argv[end], &side)) return;
     bool counts = options >= 2 && argument_is(call->argv[end + 1], "count");
     if (counts &&
@@ -145,38 +170,64 @@ static void run_lmpop(struct call *call)
         reply_syntax_error(call);
         return;
     }
-    for (uint32_t i = 2; i < end; i++) {
-        struct collection *list = call_open(call, call->argv[i], TYPE_LIST);
-        if (list == NULL) return;
-        if (collection_count(list) == 0) continue;
-        answer_array(&call->answer, 2);
-        answer_bytes(&call->answer, call->argv[i]);
-        pop_many(call, list, side, (uint64_t)count);
-        return;
-    }
-    answer_null_array(&call->answer);
+    struct collection *list =
+        open_first_filled(call, &(struct pop_keys){TYPE_LIST, first, end, timeout}, &found);
+    if (list == NULL) return;
+    answer_array(&call->answer, 2);
+    answer_bytes(&call->answer, call->argv[found]);
+    pop_many(call, list, side, (uint64_t)count);
 }
 
-static void move_element(struct call *call, enum side from, enum side to)
+static void run_lmpop(struct call *call)
 {
+    pop_of_keys(call, 0);
+}
+
+static void run_blmpop(struct call *call)
+{
+    pop_of_keys(call, 1);
+}
+
+/* `timeout`: as struct pop_keys has it. */
+static void move_element(struct call *call, enum side from, enum side to, uint32_t timeout)
+{
+    struct pop_keys keys = {TYPE_LIST, .first = 1, .end = 2, .timeout = timeout};
     struct bytes value;
-    struct collection *source = open_list(call), *target = source;
+    uint32_t found;
+    bool none;
+    struct collection *source = seek_first_filled(call, &keys, &found, &none), *target = source;
+    if (none) answer_null(&call->answer);
     if (source == NULL) return;
-    if (collection_count(source) > 0 && !bytes_equal(call->argv[1], call->argv[2]))
+    if (!bytes_equal(call->argv[1], call->argv[2]))
         target = call_open(call, call->argv[2], TYPE_LIST);
     if (target != NULL && pop(call, source, from, &value)) push(target, to, value);
 }
 
-static void run_lmove(struct call *call)
+static void move_by_sides(struct call *call, uint32_t timeout)
 {
     enum side from, to;
     if (side_argument(call, call->argv[3], &from) && side_argument(call, call->argv[4], &to))
-        move_element(call, from, to);
+        move_element(call, from, to, timeout);
+}
+
+static void run_lmove(struct call *call)
+{
+    move_by_sides(call, 0);
+}
+
+static void run_blmove(struct call *call)
+{
+    move_by_sides(call, 5);
 }
 
 static void run_rpoplpush(struct call *call)
 {
-    move_element(call, RIGHT, LEFT);
+    move_element(call, RIGHT, LEFT, 0);
+}
+
+static void run_brpoplpush(struct call *call)
+{
+    move_element(call, RIGHT, LEFT, 3);
 }
 
 /* ---- by index, which counts from the end if it is negative ---- */
@@ -408,14 +459,28 @@ static void run_lpos(struct call *call)
 #define PUSH (WRITE | COMMAND_FAST | COMMAND_MANY)
 #define REMOVE (WRITE | COMMAND_REMOVES)
 #define FAST COMMAND_FAST
+#define BLOCKS COMMAND_BLOCKS
 #define LIST_WRITE "@write @list @slow"
 #define LIST_WRITE_FAST "@write @list @fast"
+#define LIST_BLOCKING "@write @list @slow @blocking"
 #define LIST_READ "@read @list @slow"
 #define AT_END "O(1) for each element"
 #define BY_INDEX "O(log N) with N elements"
 #define BY_VALUE "O(N) with N elements before the last that is found"
 
 const struct command commands_list[] = {
+    {"blmove", 6, WRITE | BLOCKS, 1, 2, 1, run_blmove, "list", "6.2.0", "O(1)",
+        "Pop an element from a list and push it to another, or wait for one", LIST_BLOCKING},
+    {"blmpop", -5, REMOVE | BLOCKS | COMMAND_COUNTED, 3, -1, 1, run_blmpop, "list", "7.0.0",
+        "O(1) for each key and element",
+        "Pop elements from the first list that has some, or wait for them", LIST_BLOCKING},
+    {"blpop", -3, REMOVE | BLOCKS, 1, -2, 1, run_blpop, "list", "2.0.0", "O(1) for each key",
+        "Remove and get the first element of a list, or wait for one", LIST_BLOCKING},
+    {"brpop", -3, REMOVE | BLOCKS, 1, -2, 1, run_brpop, "list", "2.0.0", "O(1) for each key",
+        "Remove and get the last element of a list, or wait for one", LIST_BLOCKING},
+    {"brpoplpush", 4, WRITE | BLOCKS, 1, 2, 1, run_brpoplpush, "list", "2.2.0", "O(1)",
+        "Remove the last element of a list and prepend it to another, or wait for one",
+        LIST_BLOCKING},
     {"lindex", 3, READ, 1, 1, 1, run_lindex, "list", "1.0.0", BY_INDEX,
         "Get an element of a list by its index", LIST_READ},
     {"linsert", 5, WRITE, 1, 1, 1, run_linsert, "list", "2.2.0", BY_VALUE,

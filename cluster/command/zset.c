@@ -239,6 +239,7 @@ enum pop_form {
     POP_FLAT, /* a member and its score */
     POP_PAIRS,
     POP_NESTED, /* each pair is an array, in any dialect */
+    POP_BARE, /* members and scores, in an array that is begun */
 };
 
 static void pop(
@@ -250,7 +251,7 @@ static void pop(
     collection_walk(zset, highest ? all - 1 : 0, highest ? WALK_BACK : 0);
     size_t mark = answer_size(&call->answer);
     uint32_t shown = form == POP_PAIRS ? SHOW_SCORED : SHOW_MEMBER | SHOW_SCORE;
-    reply_elements(call, form == POP_FLAT ? 2 * count : count, shown);
+    if (form != POP_BARE) reply_elements(call, form == POP_FLAT ? 2 * count : count, shown);
     for (uint64_t i = 0; i < count && collection_next(zset, &element); i++) {
         if (form == POP_NESTED) answer_array(&call->answer, 2);
         if (!reply_element(call, mark, &element, shown)) return;
@@ -281,13 +282,37 @@ static void run_zpopmax(struct call *call)
     pop_of_key(call, true);
 }
 
-static void run_zmpop(struct call *call)
+static void run_blocking_pop(struct call *call, bool highest)
 {
-    int64_t keys, count = 1;
-    if (!bounded_argument(
-            call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
+    struct pop_keys keys = {
+        TYPE_ZSET, .first = 1, .end = call->argc - 1, .timeout = call->argc - 1};
+    uint32_t found;
+    struct collection *zset = open_first_filled(call, &keys, &found);
+    if (zset == NULL) return;
+    answer_array(&call->answer, 3);
+    answer_bytes(&call->answer, call->argv[found]);
+    pop(call, zset, highest, 1, POP_BARE);
+}
+
+static void run_bzpopmin(struct call *call)
+{
+    run_blocking_pop(call, false);
+}
+
+static void run_bzpopmax(struct call *call)
+{
+    run_blocking_pop(call, true);
+}
+
+/* `timeout`: as struct pop_keys has it. The number of keys follows that. */
+static void pop_of_keys(struct call *call, uint32_t timeout)
+{
+    int64_t key_count, count = 1;
+    uint32_t first = timeout + 2, found;
+    if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
+            "numkeys should be greater than 0", &key_count))
         return;
-    uint32_t end = keys < call->argc - 2 ? 2 + (uint32_t)keys : 0, next = end + 1;
+    uint32_t end = key_count < call->argc - first ? first + (uint32_t)key_count : 0, next = end + 1;
     bool highest = end != 0 && argument_is(call->argv[end], "max");
     bool sound = highest || (end != 0 && argument_is(call->argv[end], "min"));
     if (sound && next + 1 < call->argc && argument_is(call->argv[next], "count")) {
@@ -300,16 +325,22 @@ static void run_zmpop(struct call *call)
         reply_syntax_error(call);
         return;
     }
-    for (uint32_t i = 2; i < end; i++) {
-        struct collection *zset = call_open(call, call->argv[i], TYPE_ZSET);
-        if (zset == NULL) return;
-        if (collection_count(zset) == 0) continue;
-        answer_array(&call->answer, 2);
-        answer_bytes(&call->answer, call->argv[i]);
-        pop(call, zset, highest, (uint64_t)count, POP_NESTED);
-        return;
-    }
-    answer_null_array(&call->answer);
+    struct collection *zset =
+        open_first_filled(call, &(struct pop_keys){TYPE_ZSET, first, end, timeout}, &found);
+    if (zset == NULL) return;
+    answer_array(&call->answer, 2);
+    answer_bytes(&call->answer, call->argv[found]);
+    pop(call, zset, highest, (uint64_t)count, POP_NESTED);
+}
+
+static void run_zmpop(struct call *call)
+{
+    pop_of_keys(call, 0);
+}
+
+static void run_bzmpop(struct call *call)
+{
+    pop_of_keys(call, 1);
 }
 
 /* ---- at random ---- */
@@ -339,6 +370,16 @@ static void run_zrandmember(struct call *call)
 #define FAST COMMAND_FAST
 
 const struct command commands_zset[] = {
+    {"bzmpop", -5, REMOVE | COMMAND_BLOCKS | COMMAND_COUNTED, 3, -1, 1, run_bzmpop, "sorted-set",
+        "7.0.0", "O(number of keys), and O(log(N)) for each member",
+        "Pop members from the first sorted set that has any, or wait for them",
+        ZSET_WRITE " @blocking"},
+    {"bzpopmax", -3, REMOVE | COMMAND_BLOCKS | FAST, 1, -2, 1, run_bzpopmax, "sorted-set", "5.0.0",
+        "O(log(N))", "Remove and return the highest member of a sorted set, or wait for one",
+        ZSET_WRITE_FAST " @blocking"},
+    {"bzpopmin", -3, REMOVE | COMMAND_BLOCKS | FAST, 1, -2, 1, run_bzpopmin, "sorted-set", "5.0.0",
+        "O(log(N))", "Remove and return the lowest member of a sorted set, or wait for one",
+        ZSET_WRITE_FAST " @blocking"},
     {"zadd", -4, WRITE | FAST | COMMAND_MANY, 1, 1, 1, run_zadd, "sorted-set", "1.2.0",
         "O(log(N)) for each member", "Add members to a sorted set, or update their scores",
         ZSET_WRITE_FAST},

@@ -24,6 +24,7 @@ static void reply_flags(struct call *call, const struct command *command)
         {COMMAND_READ, "readonly"},
         {COMMAND_ADMIN, "admin"},
         {COMMAND_LOADING, "loading"},
+        {COMMAND_BLOCKS, "blocking"},
         {COMMAND_FAST, "fast"},
         {COMMAND_NO_AUTH, "no_auth"},
         {COMMAND_NO_MULTI, "no_multi"},
