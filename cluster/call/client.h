@@ -48,6 +48,8 @@ struct op_door {
     /* It does not take its answers, so nothing more is asked of others for it; the door calls op_client_flush() when it
      * has taken them. */
     bool (*crowded)(struct op_client *client);
+    /* Its command has begun to wait for keys, which may take days (cluster/op/block.h). NULL: commands do not. */
+    void (*waits)(struct op_client *client);
     /* Only for those that may be `direct`: writes where the client finds the leader of a key, by its number. False: not
      * through this kind of door. */
     bool (*place)(const struct op_client *client, uint16_t leader, struct bytes key,

@@ -50,6 +50,7 @@ struct op_host {
     struct list cursors_by_use; /* and the one that was used longest ago first */
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
+    struct blocks *blocks; /* cluster/op/block.c's; NULL: no command has waited for keys yet */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
     struct own *own; /* op_own()'s */

@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/wait.h"
 
 /* From a command to its answer and what that waits for.
  *
@@ -49,10 +50,14 @@ void call_run(struct call *call)
     uint64_t start_ns = op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
     call->effects_before = node_txn_effects(call->node);
-    call->command->run(call);
+    if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
+        answer_null_array(&call->answer);
+    } else {
+        call->command->run(call);
+    }
     if (call->collections != NULL) call_close_collections(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
-    if (call->retry) return;
+    if (call->retry || call_waits(call)) return;
     call->client->commands++;
     call->client->ran_ns += spent_ns;
     host->ran(host->ctx, call, before, spent_ns);
@@ -118,10 +123,12 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
         return false;
     }
     ticket_t ticket = 0;
-    if (call->abort || call->answer.out->failed || call->answer.error != ANSWER_SOUND) {
+    bool waits = call_waits(call);
+    if (call->abort || call->answer.out->failed || call->answer.error != ANSWER_SOUND ||
+        (waits && call->wait->has_waited)) {
         node_txn_abort(node);
     } else {
-        if (call->execution != NULL) node_remember(node, call->execution);
+        if (call->execution != NULL && !waits) node_remember(node, call->execution);
         ticket = node_txn_commit(node);
     }
     *ticket_out = ticket;

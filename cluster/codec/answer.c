@@ -35,6 +35,7 @@ static const struct {
     [ANSWER_KEY_EXISTS] = {.word = "BUSYKEY"},
     [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
     [ANSWER_NOT_KNOWN] = {.word = "NOAUTH"},
+    [ANSWER_UNBLOCKED] = {.word = "UNBLOCKED"},
     [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},
     [ANSWER_TOO_LARGE] = {.word = "ERR", .own = "TOOLARGE"},
     [ANSWER_TOO_MANY_KEYS] = {.word = "OOM", .own = "TOOMANYKEYS"},

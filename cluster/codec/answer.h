@@ -30,6 +30,7 @@ enum answer_error {
     ANSWER_KEY_EXISTS, /* and is not to be replaced */
     ANSWER_JOB_FAILED, /* a job has ended itself with these words; nothing was changed */
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
+    ANSWER_UNBLOCKED, /* its wait for keys was ended; nothing was changed */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */
     /* Finer kinds of ANSWER_WRONG and ANSWER_NO_ROOM, which only answer_own_word() tells apart. */
     ANSWER_TOO_LARGE,

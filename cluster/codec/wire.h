@@ -11,6 +11,8 @@
  *
  *   COMMAND  u8 resp, u16 bucket, arguments                     -> RESP
  *   NEW_KEY  as COMMAND, in a directory bucket, if nobody has had the right to the key; else -> nothing
+ *   WAIT     u8 resp, u16 bucket, u64 arrival, u64 time-out in ms, arguments; both are 0 until it has waited
+ *                                                               -> RESP
  *   EXEC     u8 resp, u32 n, n * {u16 bucket, u64 version, u64 token, key}, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, then RESP (an error) or n * text (RESP)
  *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token}
@@ -64,7 +66,8 @@ enum forward_kind {
     FORWARD_NEW_KEY, /* as COMMAND */
     FORWARD_JOB, /* cluster/op/job.h */
     FORWARD_TOGETHER,
-    FORWARD_KIND_LAST = FORWARD_TOGETHER,
+    FORWARD_WAIT,
+    FORWARD_KIND_LAST = FORWARD_WAIT,
 };
 
 enum forward_batch_flags {

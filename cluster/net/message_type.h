@@ -34,6 +34,7 @@ enum wire_type {
     WIRE_BACKUP, /* backup_internal.h has what is said */
     WIRE_TOLD, /* node_tell() */
     WIRE_STOPPING, /* the sender's process evaluates no more requests, and is about to end */
+    WIRE_STAY, /* of requests that stay at the leader */
     WIRE_TYPES
 };
 

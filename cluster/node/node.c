@@ -175,6 +175,7 @@ enum err node_open(
         snprintf(node->buckets.numbered[i].name, NODE_BUCKET_NAME_MAX, "%d", i);
     /* they rise, and are far from their end */
     node->requests.next_id = hash64(config->io->seed, bytes_of(&config->starts.count, 8)) >> 1 | 1;
+    node->stays.queues.seed = hash64(config->io->seed, bytes_of_text("queues"));
     enum err err = make_tables(node);
     if (err == OK) {
         membership_open(node);
@@ -241,6 +242,7 @@ void node_turn_begin(struct node *node)
     hybrid_clock_advance(&node->host.clock, &node->config.io->clock);
     node->now_ms = hybrid_clock_ms(&node->host.clock);
     node->host.now_ns = host_clock_ns(&node->host);
+    node->stays.tries = 0;
 }
 
 void node_turn_end(struct node *node, bool alone)
@@ -255,7 +257,9 @@ void node_turn_end(struct node *node, bool alone)
         host_send_dirty(&node->host);
         node_check(node);
         peers_flush(node, false);
+        lsn_t durable = node->host.log.durable;
         if (wal_waiting(engine_wal(node->host.engine))) engine_flush(node->host.engine, alone);
+        if (node->host.log.durable != durable) requests_flushed(node);
         tell_tickets(node);
     }
     engine_read_done(node->host.engine);

@@ -29,6 +29,7 @@
 
 struct node;
 struct node_execution;
+struct stay; /* cluster/node/request_internal.h */
 struct join_peer; /* cluster/node/join.h */
 
 /* Returns the outcome of a ticket, however long ago that was. */
@@ -149,6 +150,10 @@ struct node_execution {
     bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
     bool remembered; /* the node's: its receipt is written */
     bool acts; /* may be set: it does something that is no effect, and must not do so twice */
+    bool may_stay; /* node_stay() may be called, unless: */
+    bool over; /* it has stayed, and is to say now that there is nothing */
+    bool stays; /* the node's: that was called */
+    struct stay *stay; /* the node's; not NULL: it is in its queues already */
     struct buffer *reply; /* to be filled */
     ticket_t ticket; /* to be set: what the reply waits for */
     uint64_t
@@ -226,6 +231,11 @@ struct node_request {
     /* Set by the owner of a write whose evaluation calls node_remember(): it is sent again when its outcome is not
      * known, until the deadline, and runs once. Not below LEVEL_PROGRAMS. */
     bool once;
+    /* Set by the owner of one that may stay at the leader (node_stay()), not below LEVEL_PROGRAMS: called once, when it
+     * does; `body` is what the evaluation has made of it. From then on it has no deadline until node_request_end(), and
+     * is sent again for as long as it takes. It cancels no request. A write is
+     * not started without a number for its receipt: ERR_FULL. */
+    void (*stays)(struct node_request *request);
     bool admin; /* the node's own kind */
     /* Set by the owner: so many generations of numbers have begun since those of buckets in the body were looked up. */
     uint32_t generations_old;
@@ -241,6 +251,8 @@ struct node_request {
     uint16_t receipt; /* its number; 0: it has none */
     uint16_t attempt; /* 0: it has certainly not run, unless where it is now */
     uint8_t state;
+    bool has_stayed, rests, over;
+    uint64_t sent_ns;
     struct buffer body;
 };
 /* Copies `body` (at most NODE_REQUEST_MAX bytes). done() comes later, never from within, in order for requests of the
@@ -259,6 +271,33 @@ void node_remember(struct node *node, struct node_execution *execution);
 void node_wake(struct node *node, uint64_t awaits);
 /* There are such, woken or not. */
 bool node_awaited(const struct node *node, uint64_t awaits);
+
+/* ---- requests that stay at the leader until a key is written ---- */
+
+struct node_stay_terms {
+    uint16_t bucket;
+    const struct bytes *keys; /* of the request's range, unless node_alone() */
+    uint32_t key_count;
+    uint8_t type; /* that a key has when it is worth another evaluation; */
+    bool notices_loss; /* or any change is, also one that leaves no such key */
+    uint64_t arrival; /* those of one key are evaluated in the order of this */
+};
+/* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again
+ * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin is
+ * told when `ticket` is done; later both are ignored, as are the terms. ERR_NOMEM. */
+enum err node_stay(struct node *node, struct node_execution *execution,
+    const struct node_stay_terms *terms) MUST_CHECK;
+/* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around
+ * requests; who runs a command by other ways does so before. No done() is called from within. */
+void node_serve_stays(struct node *node);
+/* Of a request that has stayed: it is evaluated as `over`, unless it has been answered meanwhile; done() comes within
+ * the deadline. */
+void node_request_end(struct node *node, struct node_request *request);
+/* What stays here, for all members. */
+struct node_stay_stats {
+    uint64_t requests, queues;
+};
+void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 
 /* ---- the cluster as this node knows it ---- */
 

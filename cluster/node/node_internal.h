@@ -4,6 +4,7 @@
 #include "cluster/map/members.h"
 #include "cluster/map/place.h"
 #include "cluster/node/node.h"
+#include "cluster/node/queue.h"
 #include "cluster/replica/replica.h"
 #include "cluster/swim/swim.h"
 
@@ -163,7 +164,20 @@ struct node_requests {
     struct list awaiting; /* something else than room */
     struct table by_awaits; /* these, and those that were woken since */
     bool woken; /* some were, in this turn */
+    const struct execution_item *evaluating; /* NULL: none is, right now */
     bool vouched; /* of the one being evaluated: reads in its range need no round */
+};
+
+/* stay.c, stay_origin.c */
+struct node_stays {
+    struct table by_id; /* items that may stay, from their arrival to their reply */
+    struct stay_range *ranges; /* NULL: nothing has stayed yet */
+    size_t count; /* of stays here */
+    struct list untold; /* those that their origins do not know of yet */
+    struct key_queues queues;
+    uint32_t tries; /* in this turn */
+    uint64_t look_ns; /* when all are looked at next, */
+    uint64_t table_seen; /* unless the table changes */
 };
 
 /* mend.c */
@@ -250,6 +264,7 @@ struct node {
     struct node_expiry expiry;
     struct node_buckets buckets;
     struct node_requests requests;
+    struct node_stays stays;
     struct node_mend mend;
     struct node_backups backups;
     struct node_membership membership;
@@ -401,9 +416,12 @@ void starts_keep(struct node *node, struct peer *peer);
 /* The answer; boot: of this process. */
 void starts_on_confirmed(struct node *node, uint16_t from, struct bytes body, uint64_t boot);
 
-/* request.c */
+/* request.c and its neighbours */
 void requests_on_message(struct node *node, uint16_t from, const struct message *message);
+void stays_on_message(struct node *node, uint16_t from, const struct message *message);
 void requests_turn(struct node *node);
+/* The end of the turn has made something durable, in this thread: no event will follow. */
+void requests_flushed(struct node *node);
 void requests_tick(struct node *node);
 void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);

@@ -85,6 +85,9 @@ static void dispatch(struct node *node, const struct net_peer *from, enum net_la
     case WIRE_REPLY:
         requests_on_message(node, from->node, message);
         break;
+    case WIRE_STAY:
+        stays_on_message(node, from->node, message);
+        break;
     case WIRE_SWIM:
         /* the message is padded to 8; the failure detector's codec knows its own end */
         table_copy_on_hint(node, from->node, message->group);

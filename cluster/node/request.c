@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "cluster/node/node_internal.h"
+#include "cluster/node/request_internal.h"
 
 /* Requests for any range from any node. Where it started, a request looks for the leader: it waits while there is
  * none, goes to the leader's node, and comes back here when that node says it does not lead. It is sent again
@@ -21,41 +21,8 @@ enum {
     HEAD = 16,
     RECEIPT_HEAD = HEAD + 8,
     PASSED_MS = 200,
-    REQUEST_READ_ONLY = 1,
-    REQUEST_ADMIN = 2,
-    REQUEST_RECEIPT = 4,
+    OVER_AGAIN_MS = 500, /* a request that is over, and has not been answered, is sent again */
     GENERATION_SHIFT = 8, /* above the flags */
-};
-
-enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
-
-enum reply_how {
-    REPLY_DONE = 1,
-    REPLY_NOT_LEADER,
-    REPLY_UNKNOWN,
-    REPLY_REFUSED,
-    REPLY_FORGOTTEN, /* not known, and no further attempt will find out */
-};
-
-struct execution_item {
-    struct list_link link; /* in executions, replies or awaiting */
-    struct table_link by_awaits;
-    bool awaits, again;
-    bool copy; /* this node need not lead the range */
-    uint64_t id;
-    uint16_t origin; /* 0: here */
-    uint16_t range;
-    uint32_t flags;
-    uint32_t generation;
-    uint32_t vouched; /* the origin's term; 0: it does not vouch */
-    struct node_receipt receipt;
-    uint16_t attempt;
-    bool forgotten; /* it is answered so */
-    uint64_t deadline_ns;
-    ticket_t ticket;
-    struct buffer reply;
-    size_t size;
-    uint8_t body[];
 };
 
 /* ---- where a request started ---- */
@@ -64,14 +31,28 @@ static void finish(
     struct node *node, struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     ASSERT(request->state != 0 && list_is_linked(&request->link));
-    node_request_cancel(node, request);
+    if (request->stays != NULL && outcome != NODE_REPLIED) request_withdraw(node, request);
+    request_release(node, request);
     request->done(request, outcome, reply);
 }
 
-static void enqueue_execution(struct node *node, struct execution_item *item)
+void item_enqueue(struct node *node, struct execution_item *item)
 {
     ASSERT(item->ticket == 0); /* evaluated once */
     list_append(&node->requests.executions, &item->link);
+}
+
+/* Takes an item that has just come. False: it is freed. */
+static bool take_item(struct node *node, struct execution_item *item)
+{
+    if ((item->flags & REQUEST_MAY_STAY) != 0 && !stay_admit(node, item)) {
+        free(item);
+        return false;
+    }
+    item_enqueue(node, item);
+    /* it may be the next command of a client that was just answered */
+    if (item->findable) node->requests.woken = true;
+    return true;
 }
 
 static struct execution_item *execution_new(struct node *node, uint16_t origin, uint16_t range,
@@ -83,7 +64,7 @@ static struct execution_item *execution_new(struct node *node, uint16_t origin, 
         node->config.number); /* own ones are of 0: the reply does not go over the network */
     *item = (struct execution_item){
         .id = id, .origin = origin, .range = range, .flags = flags, .size = body.size};
-    item->deadline_ns = node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
+    item->deadline_ns = request_deadline_ns(node);
     if (body.size > 0) memcpy(item->body, body.at, body.size);
     return item;
 }
@@ -91,7 +72,8 @@ static struct execution_item *execution_new(struct node *node, uint16_t origin, 
 static uint32_t flags_of(const struct node_request *request)
 {
     return (request->read_only ? REQUEST_READ_ONLY : 0) | (request->admin ? REQUEST_ADMIN : 0) |
-        (request->receipt != 0 ? REQUEST_RECEIPT : 0);
+        (request->receipt != 0 ? REQUEST_RECEIPT : 0) |
+        (request->stays != NULL ? REQUEST_MAY_STAY : 0) | (request->over ? REQUEST_OVER : 0);
 }
 
 /* Who asks the leader it follows tells it so, which spares a read the question whether it still leads. */
@@ -137,8 +119,7 @@ static void route(struct node *node, struct node_request *request)
             .origin = node->config.number,
             .number = request->receipt};
         item->attempt = request->attempt;
-        enqueue_execution(node, item);
-        request->state = REQUEST_HERE;
+        if (take_item(node, item)) request->state = REQUEST_HERE;
         return;
     }
     uint16_t leader = routing_leader(node, request->range);
@@ -155,6 +136,7 @@ static void route(struct node *node, struct node_request *request)
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
+    request->sent_ns = node->host.now_ns;
     node->host.stats.forwarded++;
 }
 
@@ -175,17 +157,23 @@ enum err node_request_adopt(
     ASSERT(range < node->host.group_slots && request->done != NULL);
     if (buffer_view(body).size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
     request->id = node->requests.next_id++;
-    if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) return ERR_NOMEM;
+    request->receipt = request->once ? receipt_take(node, range) : 0;
+    if (request->stays != NULL && request->once && request->receipt == 0) return ERR_FULL;
+    if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) {
+        if (request->receipt != 0) receipt_give_back(node, range, request->receipt);
+        request->receipt = 0;
+        return ERR_NOMEM;
+    }
     request->body = *body;
     *body = (struct buffer){0};
     request->range = range;
     request->generation = node->buckets.generation - request->generations_old;
     request->sent_to = 0;
     request->passed_ns = 0;
-    request->receipt = request->once ? receipt_take(node, range) : 0;
     request->attempt = 0;
+    request->has_stayed = request->rests = request->over = false;
     request->state = REQUEST_WAITING;
-    request->deadline_ns = node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
+    request->deadline_ns = request_deadline_ns(node);
     request->link = (struct list_link){0};
     list_prepend(&node->requests.all, &request->link);
     route(node, request);
@@ -193,6 +181,12 @@ enum err node_request_adopt(
 }
 
 void node_request_cancel(struct node *node, struct node_request *request)
+{
+    if (request->stays != NULL) request_withdraw(node, request);
+    request_release(node, request);
+}
+
+void request_release(struct node *node, struct node_request *request)
 {
     if (list_is_linked(&request->link)) table_remove(&node->requests.by_id, &request->by_id);
     list_remove(&request->link);
@@ -202,7 +196,7 @@ void node_request_cancel(struct node *node, struct node_request *request)
     request->state = 0;
 }
 
-static struct node_request *find_request(struct node *node, uint64_t id)
+struct node_request *request_find(struct node *node, uint64_t id)
 {
     struct table_link *link = table_find(&node->requests.by_id, id); /* no two have the same */
     return CONTAINER_OR_NULL(link, struct node_request, by_id);
@@ -217,6 +211,11 @@ static void settle(
         finish(node, request, NODE_REPLIED, reply);
         return;
     }
+    if (how == REPLY_STAYS) {
+        request_rest(node, request, reply);
+        return;
+    }
+    request_rouse(node, request);
     /* its record may be damaged: the number is not used again */
     if (how == REPLY_FORGOTTEN) request->receipt = 0;
     if ((how == REPLY_UNKNOWN || how == REPLY_FORGOTTEN) && !request->read_only) {
@@ -233,6 +232,11 @@ static void settle(
     request->sent_to = 0;
 }
 
+void request_lose(struct node *node, struct node_request *request)
+{
+    settle(node, request, REPLY_UNKNOWN, bytes_of(NULL, 0));
+}
+
 /* Lists are newest first: moving all requests to another one turns their order round. */
 static void move_request(struct list *list, struct node_request *request)
 {
@@ -246,7 +250,16 @@ static void settle_lost(struct node *node, struct list *list)
     while (list->count > 0) {
         struct node_request *request = LIST_HEAD_OF(list, struct node_request, link);
         move_request(&node->requests.all, request);
-        settle(node, request, REPLY_UNKNOWN, bytes_of(NULL, 0));
+        request_lose(node, request);
+    }
+}
+
+/* Routes those that were moved to the list, so the oldest first. */
+static void route_all(struct node *node, struct list *list)
+{
+    LIST_EACH (list, struct node_request, link, request) {
+        move_request(&node->requests.all, request);
+        route(node, request);
     }
 }
 
@@ -257,38 +270,50 @@ void requests_route_again(struct node *node, uint16_t range)
         if (request->state != REQUEST_WAITING || request->range != range) continue;
         move_request(&waiting, request);
     }
-    LIST_EACH (&waiting, struct node_request, link, request) {
-        move_request(&node->requests.all, request);
-        route(node, request);
-    }
+    route_all(node, &waiting);
 }
 
 /* ---- where it is evaluated ---- */
 
-static void item_free(struct execution_item *item)
+static void stop_awaiting(struct node *node, struct execution_item *item)
 {
+    if (item->awaits) table_remove(&node->requests.by_awaits, &item->by_awaits);
+    item->awaits = false;
+}
+
+void item_free(struct node *node, struct execution_item *item)
+{
+    if (item->findable) stay_forget(node, item);
+    stop_awaiting(node, item);
     list_remove(&item->link);
     buffer_deinit(&item->reply);
     free(item);
 }
 
-static void answer(struct node *node, struct execution_item *item, enum reply_how how)
+void item_tell(
+    struct node *node, const struct execution_item *item, enum reply_how how, struct bytes reply)
+{
+    if (item->origin == 0) {
+        struct node_request *request = request_find(node, item->id);
+        if (request != NULL && request->state == REQUEST_HERE && request->attempt == item->attempt)
+            settle(node, request, how, reply);
+        return;
+    }
+    uint8_t head[HEAD] = {0};
+    store_u64(head, item->id);
+    store_u32(head + 8, how);
+    store_u16(head + 12, node_range_leader(node, item->range));
+    store_u16(head + 14, item->attempt);
+    wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
+        bytes_of(head, sizeof head), reply);
+}
+
+void item_answer(struct node *node, struct execution_item *item, enum reply_how how)
 {
     ASSERT_IF(how == REPLY_DONE, node_ticket(node, item->ticket) == TICKET_DONE);
-    struct bytes reply = how == REPLY_DONE ? buffer_view(&item->reply) : bytes_of(NULL, 0);
-    if (item->origin == 0) {
-        struct node_request *request = find_request(node, item->id);
-        if (request != NULL && request->state == REQUEST_HERE) settle(node, request, how, reply);
-    } else {
-        uint8_t head[HEAD] = {0};
-        store_u64(head, item->id);
-        store_u32(head + 8, how);
-        store_u16(head + 12, node_range_leader(node, item->range));
-        store_u16(head + 14, item->attempt);
-        wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
-            bytes_of(head, sizeof head), reply);
-    }
-    item_free(item);
+    if (item->findable) stay_forget(node, item); /* done() may withdraw it */
+    item_tell(node, item, how, how == REPLY_DONE ? buffer_view(&item->reply) : bytes_of(NULL, 0));
+    item_free(node, item);
 }
 
 /* ---- those that wait for something else than room ---- */
@@ -310,13 +335,7 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
 static void wake(struct node *node, struct execution_item *item)
 {
     list_remove(&item->link);
-    enqueue_execution(node, item);
-}
-
-static void stop_awaiting(struct node *node, struct execution_item *item)
-{
-    if (item->awaits) table_remove(&node->requests.by_awaits, &item->by_awaits);
-    item->awaits = false;
+    item_enqueue(node, item);
 }
 
 void node_wake(struct node *node, uint64_t awaits)
@@ -359,11 +378,11 @@ void requests_peer_down(struct node *node, uint16_t number)
             move_request(&lost, request);
     }
     settle_lost(node, &lost);
+    resting_peer_down(node, number);
+    stays_peer_down(node, number);
     /* a reply would not arrive: if the member lives it asks again */
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
-        if (item->origin != number) continue;
-        stop_awaiting(node, item);
-        item_free(item);
+        if (item->origin == number) item_free(node, item);
     }
 }
 
@@ -392,7 +411,7 @@ static bool execute_once(
     /* its receipt is needed even to say that the disk is full */
     bool done = (!execution->resent || node_admit_removal(node, 0) == OK) &&
         node->config.execute(node->config.ctx, execution);
-    if (done && execution->resent && !execution->remembered) {
+    if (done && execution->resent && !execution->remembered && !execution->stays) {
         node_txn_begin(node);
         receipt_write(node, execution);
         execution->ticket = node_txn_commit(node);
@@ -401,14 +420,16 @@ static bool execute_once(
     return done;
 }
 
-/* false: no room now, or another change is under way; or it awaits something (*awaits_out not 0) */
-static bool evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out)
+enum evaluation item_evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out)
 {
     *awaits_out = 0;
     ASSERT(item->ticket == 0 && (item->copy || node_serves(node, item->range)));
-    struct bytes body = bytes_of(item->body, item->size);
-    if ((item->flags & REQUEST_ADMIN) != 0)
-        return membership_execute(node, body, &item->reply, &item->ticket);
+    struct bytes body =
+        item->stay != NULL ? buffer_view(&item->stay->body) : bytes_of(item->body, item->size);
+    if ((item->flags & REQUEST_ADMIN) != 0) {
+        bool done = membership_execute(node, body, &item->reply, &item->ticket);
+        return done ? EVALUATION_DONE : EVALUATION_LATER;
+    }
     struct node_execution execution = {.range = item->range,
         .origin = item->origin,
         .again = item->again,
@@ -418,13 +439,21 @@ static bool evaluate(struct node *node, struct execution_item *item, uint64_t *a
         .generation = item->generation,
         .receipt = item->receipt,
         .resent = item->attempt != 0,
+        .may_stay = item->findable,
+        .over = (item->flags & REQUEST_OVER) != 0,
+        .stay = item->stay,
         .reply = &item->reply};
-    if (node->config.execute == NULL) return true;
+    if (node->config.execute == NULL) return EVALUATION_DONE;
+    node->requests.evaluating = item;
     bool done = item->receipt.number != 0 ? execute_once(node, item, &execution)
                                           : execute(node, item, &execution);
+    node->requests.evaluating = NULL;
     if (done) item->ticket = execution.ticket;
     if (!done && !execution.late) *awaits_out = execution.awaits;
-    return done;
+    ASSERT_IF(execution.stays, done);
+    item->stay = execution.stay;
+    if (!done) return EVALUATION_LATER;
+    return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
 }
 
 static bool blocked(const uint16_t *origins, uint32_t count, uint16_t origin)
@@ -435,6 +464,25 @@ static bool blocked(const uint16_t *origins, uint32_t count, uint16_t origin)
     return false;
 }
 
+/* False: there is no room for it now. */
+static bool run_execution(struct node *node, struct execution_item *item)
+{
+    uint64_t awaits;
+    enum evaluation evaluation = item_evaluate(node, item, &awaits);
+    if (evaluation == EVALUATION_LATER) {
+        buffer_reset(&item->reply, 0);
+        return awaits != 0 && await(node, item, awaits);
+    }
+    node->host.stats.executed++;
+    if (evaluation == EVALUATION_STAYS) {
+        stay_begin(node, item);
+    } else {
+        list_prepend(&node->requests.replies, &item->link);
+    }
+    node_serve_stays(node);
+    return true;
+}
+
 static void run_executions(struct node *node)
 {
     struct list *queue = &node->requests.executions;
@@ -443,27 +491,20 @@ static void run_executions(struct node *node)
     for (size_t left = queue->count; left > 0; left--) {
         struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
         list_remove(&item->link);
-        uint64_t awaits = 0;
         stop_awaiting(node, item);
         if (blocked(origins, origin_count, item->origin)) {
-            enqueue_execution(node, item);
+            item_enqueue(node, item);
         } else if (node->host.now_ns >= item->deadline_ns) {
             if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_EXPIRED);
-            answer(node, item, REPLY_REFUSED);
+            item_answer(node, item, REPLY_REFUSED);
         } else if (!item->copy && !node_serves(node, item->range)) {
             if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_NOT_LEADER);
-            answer(node, item, REPLY_NOT_LEADER);
-        } else if (evaluate(node, item, &awaits)) {
-            node->host.stats.executed++;
-            list_prepend(&node->requests.replies, &item->link);
-        } else if (awaits != 0 && await(node, item, awaits)) {
-            buffer_reset(&item->reply, 0);
-        } else {
-            buffer_reset(&item->reply, 0);
+            item_answer(node, item, REPLY_NOT_LEADER);
+        } else if (!run_execution(node, item)) {
             /* an operator's change keeps no data waiting */
             if ((item->flags & REQUEST_ADMIN) == 0 && origin_count < NODE_MEMBERS_MAX)
                 origins[origin_count++] = item->origin;
-            enqueue_execution(node, item);
+            item_enqueue(node, item);
         }
     }
 }
@@ -473,7 +514,7 @@ static void send_replies(struct node *node)
     LIST_EACH (&node->requests.replies, struct execution_item, link, item) {
         enum ticket_state state = item->ticket == 0 ? TICKET_DONE : node_ticket(node, item->ticket);
         if (state == TICKET_WAITING) continue;
-        answer(node, item,
+        item_answer(node, item,
             item->forgotten               ? REPLY_FORGOTTEN
                 : state == TICKET_DONE    ? REPLY_DONE
                 : state == TICKET_UNKNOWN ? REPLY_UNKNOWN
@@ -484,12 +525,25 @@ static void send_replies(struct node *node)
 void requests_turn(struct node *node)
 {
     enum { ROUNDS = 8 }; /* those that are woken by others are evaluated in the same turn */
+    node_serve_stays(node);
     node->requests.woken = true;
     for (int round = 0; round < ROUNDS && node->requests.woken; round++) {
         node->requests.woken = false;
         if (node->requests.executions.count > 0) run_executions(node);
     }
     send_replies(node);
+    if (node->stays.by_id.count == 0) return;
+    stays_tell(node);
+    node_serve_stays(node);
+    bool goes_on = node->requests.woken || node->stays.tries == STAY_TRIES_MAX;
+    if (goes_on && node->config.wake != NULL) node->config.wake(node->config.ctx);
+}
+
+void requests_flushed(struct node *node)
+{
+    bool waits = node->requests.replies.count > 0 || node->stays.untold.count > 0;
+    if (node->stays.by_id.count > 0 && waits && node->config.wake != NULL)
+        node->config.wake(node->config.ctx);
 }
 
 /* One that speaks will answer, too, if only that it does not know: what is said of another leader may be old. */
@@ -499,14 +553,21 @@ static bool is_silent(const struct node *node, uint16_t number)
     return peer == NULL || node->host.now_ns - peer->heard_ns > (uint64_t)PASSED_MS * 1000000;
 }
 
-/* Somebody else leads the range now, and nothing has come for a while from the one that was asked: it hangs. */
+bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked)
+{
+    uint16_t leader = routing_known(node, range);
+    return leader != 0 && leader != asked && is_silent(node, asked);
+}
+
+/* No reply is waited for any longer from the one that was asked. */
 static bool passed_over(struct node *node, struct node_request *request)
 {
     uint64_t began_ns = request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000;
     if (node->host.now_ns - began_ns > (uint64_t)PASSED_MS * 1000000)
         routing_doubt(node, request->range);
-    uint16_t leader = routing_known(node, request->range);
-    if (leader == 0 || leader == request->sent_to || !is_silent(node, request->sent_to)) {
+    if (request->over && node->host.now_ns - request->sent_ns > (uint64_t)OVER_AGAIN_MS * 1000000)
+        return true;
+    if (!leader_hangs(node, request->range, request->sent_to)) {
         request->passed_ns = 0;
         return false;
     }
@@ -515,29 +576,61 @@ static bool passed_over(struct node *node, struct node_request *request)
     return node->host.now_ns - request->passed_ns > (uint64_t)PASSED_MS * 1000000;
 }
 
-void requests_tick(struct node *node)
+/* It has certainly changed nothing. */
+static bool is_unapplied(const struct node_request *request)
 {
-    awaiting_tick(node);
+    return (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only;
+}
+
+static bool is_late(const struct node *node, const struct node_request *request)
+{
+    /* that there was nothing is known since it stayed */
+    if (request->over && request->state == REQUEST_WAITING && is_unapplied(request)) return true;
+    return node->host.now_ns >= request->deadline_ns;
+}
+
+static void end_late(struct node *node)
+{
     struct list late = {0};
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (node->host.now_ns >= request->deadline_ns) move_request(&late, request);
+        if (is_late(node, request)) move_request(&late, request);
     }
     /* done() may cancel others, also of these, and start new ones */
     while (late.count > 0) {
         struct node_request *request = LIST_HEAD_OF(&late, struct node_request, link);
-        bool sure =
-            (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only;
+        if (!is_late(node, request)) { /* it was ended meanwhile */
+            move_request(&node->requests.all, request);
+            continue;
+        }
+        if (request->has_stayed && !request->over) {
+            move_request(&node->requests.all, request);
+            request->deadline_ns = request_deadline_ns(node);
+            if (request->state != REQUEST_WAITING) request_lose(node, request);
+            continue;
+        }
+        bool sure = is_unapplied(request);
         if (!sure) node->host.stats.unknown++;
         finish(node, request, sure ? NODE_UNAVAILABLE : NODE_UNKNOWN, bytes_of(NULL, 0));
     }
-    struct list lost = {0};
+}
+
+void requests_tick(struct node *node)
+{
+    awaiting_tick(node);
+    stays_tick(node);
+    resting_tick(node);
+    end_late(node);
+    struct list lost = {0}, astray = {0};
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (request->state == REQUEST_WAITING) {
+        if (request->state == REQUEST_WAITING && request->has_stayed) {
+            move_request(&astray, request);
+        } else if (request->state == REQUEST_WAITING) {
             route(node, request);
         } else if (request->state == REQUEST_SENT && passed_over(node, request)) {
             move_request(&lost, request);
         }
     }
+    route_all(node, &astray);
     settle_lost(node, &lost);
 }
 
@@ -569,17 +662,17 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
                 .number = load_u16(at + HEAD + 4)};
             item->attempt = load_u16(at + HEAD + 6);
         }
-        enqueue_execution(node, item);
+        (void)take_item(node, item);
         return;
     }
     uint32_t how = load_u32(at + 8);
-    struct node_request *request = find_request(node, id);
+    struct node_request *request = request_find(node, id);
     if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
         request->attempt != load_u16(at + 14)) {
         wire_dropped(&node->host, NODE_DROP_LATE);
         return;
     }
-    if (how < REPLY_DONE || how > REPLY_FORGOTTEN) {
+    if (how < REPLY_DONE || how > REPLY_STAYS) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
@@ -593,10 +686,11 @@ void requests_free(struct node *node)
     struct list *lists[] = {&requests->executions, &requests->replies, &requests->awaiting};
     for (int i = 0; i < 3; i++) {
         LIST_EACH (lists[i], struct execution_item, link, item)
-            item_free(item);
+            item_free(node, item);
     }
     LIST_EACH (&requests->all, struct node_request, link, request)
-        node_request_cancel(node, request);
+        request_release(node, request);
+    stays_free(node);
     receipts_free(node);
     table_deinit(&requests->by_awaits);
     table_deinit(&requests->by_id);

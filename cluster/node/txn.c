@@ -433,12 +433,25 @@ static bool commit_several(struct node *node, ticket_t ticket)
     return done;
 }
 
+static void note_awaited_keys(struct node *node)
+{
+    for (size_t i = 0; i < node->txn.effects.count; i++) {
+        const struct pending_entry *entry = node->txn.effects.at[i].entry;
+        if (entry == NULL) {
+            queues_note_clear(&node->stays.queues);
+        } else if (entry->effect.bucket < NODE_BUCKETS_MAX) {
+            queues_note_key(&node->stays.queues, entry->effect.bucket, entry->effect.key);
+        }
+    }
+}
+
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting);
     node->host.drafting = false;
     if (node->txn.effects.count == 0) return 0;
     node->backups.commits++;
+    if (node->stays.count > 0) note_awaited_keys(node);
     ASSERT(node->txn.touched_count == 1 || node->membership.alone);
     ticket_t ticket = ticket_new(&node->host, (uint16_t)node->txn.touched_count);
     bool done = !node->host.failed &&

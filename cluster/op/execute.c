@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
+#include "cluster/op/block.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
@@ -19,6 +20,8 @@ struct context {
     struct forward_arguments arguments;
     struct node_execution *execution;
     struct forward_reader reader;
+    struct call_wait *wait; /* NULL: the command cannot wait */
+    bool spans; /* its keys may be in any ranges, as the node is alone */
     bool disk_full; /* what a transaction may still do is remove */
     bool closed; /* a command was not run, as its bucket is closed */
     bool uncounted; /* or as keys are being counted */
@@ -60,9 +63,10 @@ static struct call call_of(struct context *context, int version, uint16_t bucket
         .argv = context->arguments.argv,
         .answer = {.format = context->host->format(version), .out = context->execution->reply},
         .bucket = bucket,
-        .range = context->execution->range,
+        .wait = context->wait,
+        .range = context->spans ? 0 : context->execution->range,
         .place = context->owned ? context->execution->range : 0,
-        .view = context->owned ? NODE_PENDING : NODE_COMMITTED};
+        .view = context->owned || context->wait != NULL ? NODE_PENDING : NODE_COMMITTED};
 }
 
 /* The keys of a directory bucket are where the right to them is; those of others, where they hash to. */
@@ -75,6 +79,7 @@ static bool is_in_place(const struct context *context, const struct call *call)
         return context->owned && own_use_of_command(call, &use, &text) == ANSWER_SOUND &&
             use.object.bucket == context->use.object.bucket &&
             bytes_equal(use.object.tag, context->use.object.tag);
+    if (context->spans) return true;
     return !context->owned &&
         command_range(call->node, call->bucket, call->command, call->argc, call->argv, &range) &&
         (range == 0 || range == context->execution->range);
@@ -216,6 +221,25 @@ static bool execute_command(struct context *context, bool only_new)
     uint16_t bucket = forward_get_u16(&context->reader);
     (void)forward_get_arguments(&context->reader, &context->arguments);
     return run_command(context, version, bucket, only_new);
+}
+
+static bool execute_wait(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    struct block_head head = block_get_head(&context->reader);
+    if (!forward_get_arguments(&context->reader, &context->arguments) || !execution->may_stay)
+        context->reader.failed = true;
+    struct call_wait wait = {.argv = context->arguments.argv,
+        .has_waited = head.arrival != 0,
+        .is_over = execution->over};
+    context->wait = &wait;
+    context->spans = node_alone(context->host->node);
+    bool done = run_command(context, head.dialect, head.bucket, false);
+    if (done && wait.waits && buffer_view(execution->reply).size == 0)
+        block_stay(context->host, execution, head, context->arguments.argc, &wait);
+    context->wait = NULL;
+    buffer_deinit(&wait.pins);
+    return done;
 }
 
 /* Runs a versioned command that has come in its first form, and answers in that. */
@@ -556,6 +580,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     case FORWARD_COMMAND:
     case FORWARD_NEW_KEY:
         done = execute_command(&context, kind == FORWARD_NEW_KEY);
+        break;
+    case FORWARD_WAIT:
+        done = execute_wait(&context);
         break;
     case FORWARD_EXEC:
         done = execute_exec(&context);

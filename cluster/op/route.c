@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/waiter.h"
+#include "cluster/op/block.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/leaderless.h"
@@ -141,7 +142,7 @@ static bool run_write(struct call *call)
     ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
     if (!call_transact(call, &ticket)) return false;
     ASSERT(!client->blocked);
-    client->door->answered(client, before, ticket);
+    if (!call_waits(call)) client->door->answered(client, before, ticket);
     return true;
 }
 
@@ -158,6 +159,7 @@ static bool run_other(struct call *call)
     if (call->retry) return false;
     /* some wait for others, as SELECT: whoever unblocks the client takes the answer */
     if (client->blocked) return true;
+    if (call_waits(call)) return true;
     ticket_t ticket = 0;
     if (call->read_pending) {
         ticket = call_read_ticket(call, NODE_PENDING);
@@ -285,6 +287,55 @@ static bool run_in_cluster(struct call *call)
         return pipeline_add(call);
     }
     return true;
+}
+
+/* ---- commands that may wait for keys ---- */
+
+/* A node that has yet to hear of the level does not know what it may do: for as long as a request may wait, commands
+ * do. As op_submit(). */
+static bool await_level(struct call *call)
+{
+    struct op_host *host = call->host;
+    uint64_t now_ns = host->turn_ns(host->ctx);
+    if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
+    return now_ns >= host->level_due_ns && refuse(call, ANSWER_AGAIN, JUST_STARTED_TEXT);
+}
+
+static bool run_blocking_alone(struct call *call)
+{
+    struct call_wait wait = {.argv = call->argv};
+    call->wait = &wait;
+    bool done = run_here(call);
+    if (done && call_waits(call)) block_start(call);
+    call->wait = NULL;
+    buffer_deinit(&wait.pins);
+    return done;
+}
+
+static bool run_blocking(struct call *call)
+{
+    struct node *node = call->node;
+    char place[CLIENT_PLACE_MAX];
+    if (!node_knows_level(node)) return await_level(call);
+    if (node_level(node) < LEVEL_PROGRAMS) {
+        size_t before = answer_size(&call->answer);
+        answer_error(&call->answer, ANSWER_WRONG,
+            "commands wait for keys when all members run %s or newer",
+            release_with(LEVEL_PROGRAMS));
+        return refused(call, before);
+    }
+    if (node_alone(node)) return run_blocking_alone(call);
+    if (!command_range(node, call->bucket, call->command, call->argc, call->argv, &call->range))
+        return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    if (call->range == 0) return run_here(call); /* which says what is wrong with its keys */
+    if (is_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
+    block_start(call);
+    return true;
+}
+
+static bool may_block(const struct call *call)
+{
+    return command_has(call->command, COMMAND_BLOCKS | COMMAND_WRAPS) && block_concerns(call);
 }
 
 /* ---- in directory buckets ---- */
@@ -466,7 +517,7 @@ static bool may_join(const struct call *call)
         !command_has(command, COMMAND_IN_MULTI) &&
         command_keys_fit(command, call->argc, call->argv, node_key_max(call->node)) &&
         !lacks_bucket(call) && !is_closed(call->node, call->bucket) && !is_owned(call) &&
-        !is_hidden(call);
+        !is_hidden(call) && !may_block(call);
 }
 
 /* As join_flight(), in a bucket without leaders. */
@@ -562,19 +613,15 @@ static bool dispatch(struct call *call)
     if (is_owned(call)) return run_in_directory(call);
     bool done;
     if (run_leaderless(call, &done)) return done;
+    if (may_block(call)) return run_blocking(call);
     return node_alone(call->node) ? run_here(call) : run_in_cluster(call);
 }
 
-/* A node that has yet to hear of the level does not know its limit: for as long as a request may wait, keys do. */
 static bool refuse_key(struct call *call, size_t most)
 {
-    struct op_host *host = call->host;
-    if (node_knows_level(call->node))
-        return refuse(
-            call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
-    uint64_t now_ns = host->turn_ns(host->ctx);
-    if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
-    return now_ns >= host->level_due_ns && refuse(call, ANSWER_AGAIN, JUST_STARTED_TEXT);
+    if (!node_knows_level(call->node)) return await_level(call);
+    return refuse(
+        call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
 }
 
 static bool submit(struct call *call)
@@ -608,6 +655,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
     if (client->blocked) return false; /* not every door waits to be told */
+    if (call.host->blocks != NULL) node_serve_stays(call.node);
     bool done = client->in_flight ? join_flight(&call) : submit(&call);
     if (done) job_search_end(client);
     return done;

@@ -5,6 +5,7 @@
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
+#include "cluster/op/block.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/job.h"
 #include "cluster/op/op.h"
@@ -15,6 +16,7 @@
 void op_turn(struct op_host *host)
 {
     waiters_turn(host);
+    if (host->blocks != NULL) blocks_turn(host);
     if (op_own(host) != NULL) own_turn(host->own, host->turn_ns(host->ctx));
     if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
     if (host->clearings.count > 0) clearings_turn(host);
@@ -65,6 +67,7 @@ bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
 void op_close(struct op_host *host)
 {
     waiters_close(host);
+    blocks_close(host);
     clearings_close(host);
     leaderless_free(host->leaderless);
     host->leaderless = NULL;

@@ -83,6 +83,7 @@ struct outcome outcome_of_answer(
         [ANSWER_KEY_EXISTS] = {409, "key_exists"},
         [ANSWER_JOB_FAILED] = {409, "job_failed"},
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
+        [ANSWER_UNBLOCKED] = {409, "unblocked"},
         [ANSWER_NOT_IN_MODE] = {400, "not_in_mode"},
         [ANSWER_TOO_LARGE] = {413, "too_large"},
         [ANSWER_TOO_MANY_KEYS] = {409, "too_many_keys"},

@@ -4,6 +4,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "cluster/op/block.h"
 #include "server/ops/report_internal.h"
 
 /* INFO, as Redis has it. */
@@ -67,7 +68,7 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("cluster_connections", "%d", 0);
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
-    FIELD("blocked_clients", "%d", 0);
+    FIELD("blocked_clients", "%llu", U(block_count(&server->op)));
     FIELD("http_connections", "%u", sample->http.connections);
 }
 

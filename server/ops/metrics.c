@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/op/block.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
 
@@ -130,6 +131,13 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     sample_of(out, "connections_rejected_total", "protocol", "http", http->rejected);
     gauge(
         out, "client_buffers_bytes", "Memory in the buffers of all connections.", sample->clients);
+    struct node_stay_stats stays;
+    node_stay_stats(server->node, &stays);
+    gauge(out, "blocked_clients", "Clients of this node that wait for keys.",
+        block_count(&server->op));
+    gauge(out, "waiting_commands", "Commands of all nodes' clients that wait for keys led here.",
+        stays.requests);
+    gauge(out, "awaited_keys", "Keys led here that commands wait for.", stays.queues);
     counter(out, "received_bytes_total", "Bytes from clients.", counters->net_in);
     counter(out, "sent_bytes_total", "Bytes to clients.", counters->net_out);
     counter(out, "error_replies_total", "RESP error replies.", counters->errors);

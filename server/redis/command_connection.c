@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "cluster/call/waiter.h"
+#include "cluster/op/block.h"
 #include "cluster/op/own.h"
 #include "cluster/op/transaction.h"
 #include "server/redis/command.h"
@@ -518,6 +519,23 @@ static void run_client_kill(struct call *call)
     }
 }
 
+static void run_client_unblock(struct call *call)
+{
+    int64_t id;
+    bool fails = call->argc == 4 && argument_is(call->argv[3], "error");
+    if (call->argc > 4) {
+        resp_error(call->answer.out,
+            "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.",
+            (int)call->argv[1].size, (const char *)call->argv[1].at);
+    } else if (call->argc == 4 && !fails && !argument_is(call->argv[3], "timeout")) {
+        resp_error(call->answer.out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    } else if (integer_argument(call, call->argv[2], &id)) {
+        struct session *session = find_session(call_server(call), (uint64_t)id);
+        resp_integer(call->answer.out,
+            session != NULL && block_end(&session->client, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT));
+    }
+}
+
 static void run_client_reply(struct call *call)
 {
     struct session *session = call_session(call);
@@ -574,6 +592,8 @@ static void run_client_help(struct call *call)
         "      Return clients of specified type.",
         "    * ID <client-id> [<client-id> ...]",
         "      Return clients of specified IDs only.",
+        "UNBLOCK <clientid> [TIMEOUT|ERROR]",
+        "    Unblock the specified blocked client.",
         "NO-EVICT (ON|OFF)",
         "    Accepted: clients are never evicted.",
         "NO-TOUCH (ON|OFF)",
@@ -627,6 +647,9 @@ const struct command commands_connection[] = {
         "O(1)", "Set client or connection specific info", CONNECTION_SLOW},
     {"client|setname", 3, COMMAND_LOADING, 0, 0, 0, run_client_setname, "connection", "2.6.9",
         "O(1)", "Set the current connection name", CONNECTION_SLOW},
+    {"client|unblock", -3, COMMAND_ADMIN | COMMAND_LOADING, 0, 0, 0, run_client_unblock,
+        "connection", "5.0.0", "O(N) with N connections", "End the wait of a client of this node",
+        "@admin @slow @dangerous @connection"},
     {"echo", 2, ANY_TIME, 0, 0, 0, run_echo, "connection", "1.0.0", "O(1)", "Echo the given string",
         CONNECTION_FAST},
     {"hello", -1, ANY_TIME | COMMAND_NO_AUTH, 0, 0, 0, run_hello, "connection", "6.0.0", "O(1)",

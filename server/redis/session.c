@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "cluster/call/waiter.h"
+#include "cluster/op/block.h"
 #include "server/redis/command.h"
 
 /* Connections of RESP clients.
@@ -534,10 +535,19 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
     if (has_answered(session)) session->asked_ns = 0; /* a part of a command: the rest is awaited */
 }
 
+/* If it waits for keys, nothing more is popped for it, and what it has sent behind that command is not run. */
+static void abandon_wait(struct session *session)
+{
+    if (!session->client.blocked || !block_end(&session->client, BLOCK_ABANDONED)) return;
+    session->flags |= SESSION_CLOSE_AFTER;
+    mark_dirty(session);
+}
+
 static void on_end(struct loop_stream *stream)
 {
     struct session *session = session_of(stream);
     session->flags |= SESSION_ENDED;
+    abandon_wait(session);
     mark_dirty(session);
 }
 
@@ -662,6 +672,13 @@ static void on_resume(struct op_client *client)
     session_continue(session_of_client(client));
 }
 
+static void on_waits(struct op_client *client)
+{
+    struct session *session = session_of_client(client);
+    session->asked_ns = 0; /* how long it takes says nothing of this node */
+    if ((session->flags & (SESSION_ENDED | SESSION_CLOSING)) != 0) abandon_wait(session);
+}
+
 static void on_give_up(struct op_client *client)
 {
     session_close(session_of_client(client));
@@ -704,6 +721,7 @@ const struct op_door session_door = {.answered = on_answered,
     .keeps = on_keeps,
     .greedy = on_greedy,
     .crowded = on_crowded,
+    .waits = on_waits,
     .place = cluster_place,
     .push = on_push};
 
@@ -762,6 +780,7 @@ void session_accept(void *ctx, int fd)
 void session_close(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
+    abandon_wait(session);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true;
     loop_close_stream(&session->stream);
@@ -770,6 +789,7 @@ void session_close(struct session *session)
 void sessions_end(struct server *server, bool late)
 {
     LIST_EACH (&server->sessions, struct session, link, session) {
+        abandon_wait(session);
         bool rests = has_answered(session) && session->in.size == session->in.head &&
             !session->client.in_multi;
         if ((session->flags & SESSION_CLOSING) != 0 || !(late || rests)) continue;

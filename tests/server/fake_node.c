@@ -561,6 +561,31 @@ void node_remember(struct node *node, struct node_execution *execution)
     (void)node, (void)execution;
 }
 
+/* No request stays here. */
+enum err node_stay(
+    struct node *node, struct node_execution *execution, const struct node_stay_terms *terms)
+{
+    (void)node, (void)execution, (void)terms;
+    UNREACHABLE();
+}
+
+void node_request_end(struct node *node, struct node_request *request)
+{
+    (void)node, (void)request;
+    UNREACHABLE();
+}
+
+void node_serve_stays(struct node *node)
+{
+    (void)node;
+}
+
+void node_stay_stats(const struct node *node, struct node_stay_stats *out)
+{
+    (void)node;
+    *out = (struct node_stay_stats){0};
+}
+
 void node_wake(struct node *node, uint64_t awaits)
 {
     (void)node;

@@ -1,0 +1,286 @@
+#include "cluster/op/block.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "cluster/call/waiter.h"
+#include "cluster/op/forward.h"
+
+/* A command that may wait is a request also where this node leads its keys. So those of all nodes are in one queue,
+ * each pop has a receipt, and a change of leaders is the same for all. Only a node alone first runs the command as any
+ * other.
+ *
+ * When the time is over, the leader is asked to end the wait, and its reply is the answer: the element if it was faster,
+ * else that there is nothing. A time-out never races with a pop.
+ *
+ * Times are kept in a wheel: with thousands of them some are due in every turn. */
+
+enum {
+    SLOT_SHIFT = 22, /* a slot of the wheel has 4 ms */
+    SLOTS = 1024,
+    KEY_BYTES = 200, /* that a key's place and queue take at the leader */
+    OPTIONS_MAX = 9, /* arguments in which BLOCK may be */
+};
+
+/* Longer ones last for ever. */
+#define TIMEOUT_MAX_MS (UINT64_MAX / 4 / 1000000)
+
+struct blocks {
+    uint64_t count;
+    uint64_t arrival; /* the last that was given out */
+    uint64_t slot; /* the last that was looked at, not yet modulo SLOTS */
+    struct list wheel[SLOTS];
+};
+
+struct block {
+    struct waiter waiter;
+    struct node_request request;
+    struct list_link timed; /* in the wheel */
+    uint64_t began_ns, due_ns;
+    uint32_t argc;
+    bool active; /* the request is under way */
+    bool waits; /* it has stayed, and was not ended */
+    bool ended;
+    enum block_end how;
+};
+
+/* NULL: no memory. */
+static struct blocks *blocks_of(struct op_host *host)
+{
+    if (host->blocks == NULL) host->blocks = calloc(1, sizeof *host->blocks);
+    return host->blocks;
+}
+
+/* ---- the request's body ---- */
+
+struct block_head block_get_head(struct forward_reader *reader)
+{
+    struct block_head head = {.dialect = forward_get_u8(reader)};
+    head.bucket = forward_get_u16(reader);
+    head.arrival = forward_get_u64(reader);
+    head.timeout_ms = forward_get_u64(reader);
+    return head;
+}
+
+/* With the arguments that are pinned in the place of the others. */
+static void put_body(struct buffer *body, const struct block_head *head, uint32_t argc,
+    const struct bytes *argv, struct bytes pins)
+{
+    struct forward_reader reader = {.rest = pins};
+    uint32_t pinned = forward_get_u32(&reader);
+    forward_put_head(body, FORWARD_WAIT);
+    forward_put_u8(body, (uint8_t)head->dialect);
+    forward_put_u16(body, head->bucket);
+    forward_put_u64(body, head->arrival);
+    forward_put_u64(body, head->timeout_ms);
+    forward_put_u32(body, argc);
+    for (uint32_t i = 0; i < argc; i++) {
+        bool is_pinned = !reader.failed && i == pinned;
+        forward_put_text(body, is_pinned ? forward_get_text(&reader) : argv[i]);
+        if (is_pinned) pinned = forward_get_u32(&reader);
+    }
+}
+
+/* The command has begun to wait. Its arrival goes by the clock of the cluster, so it holds under the next leader. */
+static void note_arrival(
+    struct op_host *host, const struct call_wait *wait, struct block_head *head)
+{
+    uint64_t now = (uint64_t)node_now_ms(host->node) << 16;
+    host->blocks->arrival = now > host->blocks->arrival ? now : host->blocks->arrival + 1;
+    head->arrival = host->blocks->arrival;
+    head->timeout_ms = (uint64_t)wait->terms.timeout_ms;
+}
+
+void block_stay(struct op_host *host, struct node_execution *execution, struct block_head head,
+    uint32_t argc, const struct call_wait *wait)
+{
+    struct buffer *reply = execution->reply;
+    bool sound = blocks_of(host) != NULL;
+    if (sound && head.arrival == 0) note_arrival(host, wait, &head);
+    if (execution->stay == NULL) put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
+    struct node_stay_terms terms = {.bucket = head.bucket,
+        .keys = wait->argv + wait->terms.first,
+        .key_count = wait->terms.count,
+        .type = wait->terms.type,
+        .notices_loss = wait->terms.notices_loss,
+        .arrival = head.arrival};
+    if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
+    buffer_deinit(reply);
+    struct answer answer = {.format = host->format(head.dialect), .out = reply};
+    answer_error(&answer, ANSWER_FAILED, "out of memory");
+}
+
+/* ---- where the client is ---- */
+
+bool block_concerns(const struct call *call)
+{
+    uint32_t skipped;
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
+    if (command == NULL || !command_has(command, COMMAND_BLOCKS)) return false;
+    if (call->client->door->waits == NULL) return false;
+    if (!command_has(command, COMMAND_STREAMS)) return true;
+    for (uint32_t i = skipped; i < call->argc && i < skipped + OPTIONS_MAX; i++) {
+        if (argument_is(call->argv[i], "block")) return true;
+    }
+    return false;
+}
+
+static void stop_waiting(struct block *block)
+{
+    if (block->waits) block->waiter.host->blocks->count--;
+    block->waits = false;
+    list_remove(&block->timed);
+}
+
+static void on_end(struct waiter *waiter)
+{
+    struct block *block = (struct block *)waiter;
+    stop_waiting(block);
+    if (block->active) node_request_cancel(waiter->host->node, &block->request);
+}
+
+static size_t on_bytes(const struct waiter *waiter)
+{
+    const struct block *block = (const struct block *)waiter;
+    /* the leader has the body twice, and the keys once more */
+    return sizeof *block + 4 * block->request.body.capacity + (size_t)block->argc * KEY_BYTES;
+}
+
+static const struct waiter_kind waits = {.end = on_end, .bytes = on_bytes};
+
+static void on_stays(struct node_request *request)
+{
+    struct block *block = request->ctx;
+    struct op_client *client = block->waiter.client;
+    struct blocks *blocks = client->host->blocks;
+    struct forward_reader reader = {.rest = buffer_view(&request->body)};
+    (void)forward_get_head(&reader);
+    uint64_t timeout_ms = block_get_head(&reader).timeout_ms;
+    block->waits = true;
+    blocks->count++;
+    if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS) {
+        block->due_ns = block->began_ns + timeout_ms * 1000000;
+        uint64_t slot = block->due_ns >> SLOT_SHIFT;
+        if (slot < blocks->slot) slot = blocks->slot;
+        list_append(&blocks->wheel[(slot + 1) % SLOTS], &block->timed);
+    }
+    client->door->waits(client);
+}
+
+static bool is_null(const struct op_client *client, struct bytes reply)
+{
+    struct buffer null = {0};
+    struct answer answer = {.format = client->host->format(client->dialect), .out = &null};
+    answer_null_array(&answer);
+    bool is = bytes_equal(reply, buffer_view(&null));
+    buffer_deinit(&null);
+    return is;
+}
+
+static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+{
+    struct block *block = request->ctx;
+    struct op_client *client = block->waiter.client;
+    block->active = false;
+    bool nothing = block->ended &&
+        (outcome == NODE_REPLIED ? is_null(client, reply) : outcome == NODE_UNAVAILABLE);
+    if (nothing && block->how == BLOCK_ABANDONED) {
+        waiter_end(&block->waiter);
+        client_unblock(client);
+        return;
+    }
+    struct answer answer = waiter_call(&block->waiter).answer;
+    if (nothing && block->how == BLOCK_FAILS) {
+        answer_error(&answer, ANSWER_UNBLOCKED, "client unblocked via CLIENT UNBLOCK");
+    } else if (nothing) {
+        answer_null_array(&answer);
+    } else if (outcome == NODE_REPLIED) {
+        forward_take_answer(&answer, reply);
+    } else {
+        const char *text;
+        enum answer_error error = forward_outcome_error(outcome, !request->read_only, &text);
+        answer_error(&answer, error, "%s", text);
+    }
+    if (!nothing && !request->read_only) op_client_writes(client);
+    waiter_finish(&block->waiter);
+}
+
+static enum err send(const struct call *call, struct block *block)
+{
+    struct block_head head = {.dialect = call->client->dialect, .bucket = call->bucket};
+    struct bytes pins = {0};
+    struct buffer body = {0};
+    uint16_t range = call->range;
+    if (call->wait != NULL) {
+        note_arrival(call->host, call->wait, &head);
+        pins = buffer_view(&call->wait->pins);
+        range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
+    }
+    put_body(&body, &head, call->argc, call->argv, pins);
+    bool writes = command_has(call_fenced(call), COMMAND_WRITE);
+    block->request = (struct node_request){
+        .done = on_done, .stays = on_stays, .ctx = block, .read_only = !writes, .once = writes};
+    block->began_ns = call->host->turn_ns(call->host->ctx);
+    block->argc = call->argc;
+    return op_request(call->host, &block->request, range, &body);
+}
+
+void block_start(struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT(!client->in_flight && !client->in_multi);
+    ASSERT(call->wait != NULL ? call_waits(call) : call->range != 0);
+    enum answer_error error = ANSWER_NO_ROOM;
+    const char *text = OVER_BUDGET;
+    if (!client_is_greedy(client, 4 * call->size + (size_t)call->argc * KEY_BYTES)) {
+        struct block *block = waiter_new(&waits, sizeof *block, call->host, client);
+        enum err err =
+            block == NULL || blocks_of(call->host) == NULL ? ERR_NOMEM : send(call, block);
+        if (err == OK) {
+            block->active = client->blocked = true;
+            return;
+        }
+        if (block != NULL) waiter_end(&block->waiter);
+        text = "too many clients of this node wait for the keys of this range";
+        if (err != ERR_FULL) error = forward_start_error(err, &text);
+    }
+    size_t before = answer_size(&call->answer);
+    answer_error(&call->answer, error, "%s", text);
+    client_relay(client, before);
+}
+
+bool block_end(struct op_client *client, enum block_end how)
+{
+    struct block *block = waiter_find(client, &waits);
+    if (block == NULL || !block->waits) return false;
+    stop_waiting(block);
+    block->ended = true;
+    block->how = how;
+    node_request_end(client->host->node, &block->request);
+    return true;
+}
+
+uint64_t block_count(const struct op_host *host)
+{
+    return host->blocks == NULL ? 0 : host->blocks->count;
+}
+
+void blocks_turn(struct op_host *host)
+{
+    struct blocks *blocks = host->blocks;
+    uint64_t now_ns = host->turn_ns(host->ctx), slot = now_ns >> SLOT_SHIFT;
+    if (slot - blocks->slot > SLOTS) blocks->slot = slot - SLOTS;
+    while (blocks->slot < slot) {
+        blocks->slot++;
+        LIST_EACH (&blocks->wheel[blocks->slot % SLOTS], struct block, timed, block) {
+            if (block->due_ns <= now_ns) (void)block_end(block->waiter.client, BLOCK_TIMES_OUT);
+        }
+    }
+}
+
+void blocks_close(struct op_host *host)
+{
+    ASSERT(block_count(host) == 0);
+    free(host->blocks);
+    host->blocks = NULL;
+}
