@@ -2,13 +2,10 @@
 #define CLUSTER_CALL_SCORE_H
 
 #include "cluster/call/call.h"
+#include "cluster/codec/score_text.h"
 
 /* The scores of sorted sets as text, read and written as Valkey does. A score is never NaN. */
 
-enum { SCORE_TEXT_MAX = 32 };
-
-/* Writes a short text that reads back as the same score, without a NUL, and returns it. */
-struct bytes score_text(double score, char text_out[SCORE_TEXT_MAX]);
 /* Reads a decimal number, "inf" or "infinity". False: it is none, or too large or too small for a double. */
 bool score_parse(struct bytes text, double *score_out);
 /* The same for what is only compared with scores: an empty text is 0, and a number that does not fit is rounded. */
