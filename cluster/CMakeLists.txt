@@ -20,6 +20,10 @@ layer(cluster_node
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
 layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
+layer(cluster_script
+  SOURCES script/script.c script/meter.c script/sandbox.c script/scratch.c script/shebang.c script/library.c script/sha1.c script/convert.c
+    script/redis.c script/base.c script/coroutine.c script/array.c script/pattern.c script/number.c script/cjson.c script/cmsgpack.c script/struct.c
+  USES cluster_codec PkgConfig::LUA)
 layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c own/check.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless

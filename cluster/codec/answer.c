@@ -119,6 +119,10 @@ void answer_in_dialect(struct answer *answer, struct bytes written)
             answer_set(answer, (uint64_t)piece.number);
         } else if (piece.type == ANSWER_REAL) {
             answer_real(answer, piece.text);
+        } else if (piece.type == ANSWER_INTEGER && !answer->format->nests_pairs) {
+            answer_integer(answer, piece.number); /* it may have been a boolean */
+        } else if (piece.type == ANSWER_BYTES && !answer->format->nests_pairs) {
+            answer_bytes(answer, piece.text); /* or a big number, or verbatim */
         } else if (piece.type == ANSWER_NOTHING && piece.number == 0) {
             answer_null(answer); /* the other kinds of nothing are of all dialects */
         } else {

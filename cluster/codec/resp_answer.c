@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "cluster/codec/resp.h"
 
-enum { ARRAY_HEADER_MAX = 24 };
+enum { ARRAY_HEADER_MAX = 24, VERBATIM_PREFIX_SIZE = 4 /* "txt:" */ };
 
 static void null_2(struct buffer *out)
 {
@@ -165,6 +165,25 @@ static bool take(struct bytes *rest, struct answer_piece *piece_out)
         piece.type = ANSWER_BYTES;
         sound = number_of(piece.text, &piece.number) && take_bytes(rest, line, &piece);
         if (piece.type == ANSWER_BYTES) size += (size_t)piece.number + 2;
+        break;
+    /* these three are read as what version 2 has for them */
+    case '=':
+        piece.type = ANSWER_BYTES;
+        sound = number_of(piece.text, &piece.number) && piece.number >= VERBATIM_PREFIX_SIZE &&
+            take_bytes(rest, line, &piece);
+        if (!sound) break;
+        size += piece.text.size + 2;
+        piece.text = bytes_skip(piece.text, VERBATIM_PREFIX_SIZE);
+        piece.number = (int64_t)piece.text.size;
+        break;
+    case '(':
+        piece.type = ANSWER_BYTES;
+        piece.number = (int64_t)piece.text.size;
+        break;
+    case '#':
+        piece.type = ANSWER_INTEGER;
+        piece.number = bytes_equal(piece.text, bytes_of_text("t"));
+        sound = piece.number == 1 || bytes_equal(piece.text, bytes_of_text("f"));
         break;
     default:
         sound = false;
