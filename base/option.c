@@ -216,6 +216,9 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
     case OPTION_ADDRESSES:
         return parse_list(spec->kind, text, value->text, sizeof value->text) ||
             advise(value, "write HOST:PORT, several separated by commas");
+    case OPTION_LETTERS:
+        return text[strspn(text, spec->words)] == '\0' ||
+            advise(value, "write letters out of %s", spec->words);
     case OPTION_WORD:
     case OPTION_CHOICE:
         *number = (uint64_t)option_word(spec->words, text);

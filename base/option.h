@@ -16,6 +16,7 @@ enum option_kind {
     OPTION_HOSTS, /* host names, separated by commas */
     OPTION_ADDRESS, /* "host:port" or "off" */
     OPTION_ADDRESSES, /* separated by commas, never "off" */
+    OPTION_LETTERS, /* any of those in `words` */
     OPTION_WORD, /* one of `words` */
     /* the field is a bool, an enum or an unsigned number of any width */
     OPTION_SWITCH, /* yes or no; the flag alone is yes */

@@ -29,10 +29,12 @@ layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
   SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c leaderless/check.c
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
+layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pubsub/link.c USES cluster_codec)
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/wait.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/encoding.c call/score.c
-  USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_node)
+    call/messages.c call/outbox.c call/classes.c
+  USES cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
@@ -41,7 +43,7 @@ layer(cluster_op
   USES cluster_jobs cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
-    command/bitmap.c command/hyperloglog.c command/lcs.c command/dump.c
+    command/bitmap.c command/hyperloglog.c command/lcs.c command/pubsub.c command/dump.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/expiry.c command/field_expiry.c command/collection_scan.c
     command/zset.c command/zset_range.c command/zset_combine.c command/geo.c command/geohash.c command/sort.c

@@ -9,7 +9,7 @@ layer(server_redis
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/request.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/backup.c http/restore.c
-  http/own.c http/live.c http/events.c http/news.c http/changes.c ../web/assets.c
+  http/own.c http/live.c http/events.c http/channels.c http/news.c http/changes.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/logger.h"
+#include "cluster/call/messages.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
 #include "server/address.h"
@@ -449,6 +450,12 @@ static void on_due(void *ctx, uint16_t range, uint16_t bucket, struct bytes key)
     if (server->op.node != NULL) op_due(&server->op, range, bucket, key);
 }
 
+static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
+{
+    struct server *server = ctx;
+    if (server->op.node != NULL) op_expired(&server->op, bucket, key);
+}
+
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
     struct server *server = ctx;
@@ -522,6 +529,7 @@ static struct node_config node_config_of(
         .on_tickets = on_tickets,
         .execute = on_execute,
         .due = on_due,
+        .expired = on_expired,
         .told = on_told,
         .ending = on_ending,
         .settled = is_settled,
@@ -584,6 +592,12 @@ static int open_node(struct server *server, struct folder *folder)
     }
     opening_ends(opening);
     operations_open(server);
+    server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    if (op_messages(&server->op) == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
+    uint32_t classes;
+    if (config->notify_events != NULL &&
+        classes_parse(bytes_of_text(config->notify_events), &classes))
+        messages_take_classes(&server->op, classes);
     if (config->jobs_dir != NULL && config->jobs_dir[0] != '\0')
         server->op.run_executable = errand_start;
     err = folder->new ? folder_set_new(folder, false) : OK;

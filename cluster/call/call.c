@@ -1,6 +1,7 @@
 #include "cluster/call/call.h"
 
 #include "base/check.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/part_store.h"
 #include "cluster/call/staged.h"
 #include "cluster/call/watch.h"
@@ -51,12 +52,13 @@ bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
     return false;
 }
 
-void count_lookup(struct call *call, enum err found)
+void count_lookup(struct call *call, struct bytes key, enum err found)
 {
     if (found == OK) {
         call->host->keys_found++;
     } else {
         call->host->keys_missed++;
+        call_notify(call, NOTIFY_MISS, "keymiss", key);
     }
 }
 
@@ -71,7 +73,7 @@ enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out)
 {
     enum err err = call_look(call, key, value_out);
-    if (command_has(call->command, COMMAND_READ)) count_lookup(call, err);
+    if (command_has(call->command, COMMAND_READ)) count_lookup(call, key, err);
     if (err == OK || err == ERR_NOT_FOUND) return err;
     reply_unreadable(call, err);
     return ERR_CORRUPT;
@@ -171,6 +173,7 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
         if (at == NULL) call_refuse_no_room(call, err);
         return at;
     }
+    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags != TYPE_STRING);
     if (err == OK && call->place != 0) return put_owned(call, key, value);
     watch_touch(call->host, call->bucket, key);
     if (err == OK) at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);

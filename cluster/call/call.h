@@ -32,6 +32,7 @@ struct call {
     struct call_collections *collections; /* that it has opened; NULL: none */
     struct call_wait *wait; /* NULL: it cannot wait for keys */
     size_t effects_before; /* that its transaction had when it began to run */
+    size_t outbox_before; /* likewise, bytes of op_host.outbox */
     uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
@@ -77,9 +78,38 @@ void call_refuse_no_room(struct call *call, enum err err);
  * answered. */
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key);
 /* Counts a hit or miss of a command that writes as well, which call_get() does not count. */
-void count_lookup(struct call *call, enum err found);
+void count_lookup(struct call *call, struct bytes key, enum err found);
 /* Checks the size of a value that is put together; false: an error is answered. */
 bool value_fits(struct call *call, uint64_t size);
+
+/* ---- keyspace events (cluster/call/outbox.c) ---- */
+
+enum notify_class {
+    NOTIFY_KEYSPACE = 1 << 0, /* these two say on which channels */
+    NOTIFY_KEYEVENT = 1 << 1,
+    NOTIFY_GENERIC = 1 << 2,
+    NOTIFY_STRING = 1 << 3,
+    NOTIFY_LIST = 1 << 4,
+    NOTIFY_SET = 1 << 5,
+    NOTIFY_HASH = 1 << 6,
+    NOTIFY_ZSET = 1 << 7,
+    NOTIFY_STREAM = 1 << 8,
+    NOTIFY_EXPIRED = 1 << 9,
+    NOTIFY_NEW = 1 << 10,
+    NOTIFY_MISS = 1 << 11,
+    NOTIFY_EVICTED = 1 << 12, /* these two can be set, and have no events */
+    NOTIFY_MODULE = 1 << 13,
+};
+
+void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key);
+
+/* Says what the command does to a key, in Redis' word. Subscribers hear of it if it is committed. "new", and "del" for
+ * a collection that becomes empty, need not be said. */
+static inline void call_notify(
+    struct call *call, uint32_t class, const char *event, struct bytes key)
+{
+    if ((call->host->notifies & class) != 0) outbox_event(call, class, event, key);
+}
 
 /* ---- arguments and replies (cluster/call/reply.c); false: an error is answered ---- */
 
@@ -132,6 +162,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out);
 /* All that commands have done in the open transaction up to some moment, and the way back to there. */
 struct call_savepoint {
     struct node_savepoint node;
+    size_t outbox;
 };
 struct call_savepoint call_savepoint(const struct call *call);
 void call_rollback(const struct call *call, const struct call_savepoint *savepoint);

@@ -88,6 +88,7 @@ struct op_client {
     uint64_t watched_bytes; /* memory of these */
     uint32_t listens; /* to so many sources of pushes: it is not idle */
     uint32_t subscriptions; /* to channels and patterns: in RESP 2 it may give few commands then */
+    uint64_t last_parcel; /* of what it has published: cluster/call/outbox.c */
     uint64_t commands; /* run for it */
     uint64_t ran_ns; /* spent in them since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */
@@ -100,6 +101,11 @@ struct op_client {
 static inline bool client_is_versioned(const struct op_client *client)
 {
     return client->dialect == RESP_VERSIONED;
+}
+
+static inline bool client_is_in_subscribed_mode(const struct op_client *client)
+{
+    return client->subscriptions > 0 && client->dialect == 2;
 }
 
 static inline bool client_takes_pushes(const struct op_client *client)

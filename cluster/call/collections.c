@@ -1,6 +1,7 @@
 #include "cluster/call/collections.h"
 
 #include "base/check.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/part_store.h"
 
 /* What a call has opened lives in the memory of its work, and ends with it. */
@@ -133,6 +134,13 @@ void call_expire(struct call *call, const struct collection *collection, int64_t
     opened->replaces = true;
 }
 
+void call_notify_changed(
+    struct call *call, const struct collection *collection, uint32_t class, const char *event)
+{
+    if ((call->host->notifies & class) != 0 && collection_is_changed(collection))
+        call_notify(call, class, event, (*link_to(call, collection))->parts.key);
+}
+
 /* ---- whole keys ---- */
 
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
@@ -206,7 +214,9 @@ static bool has_room(struct call *call, size_t written)
 static bool remove_key(struct call *call, struct bytes key)
 {
     struct value value;
-    return call_look(call, key, &value) == ERR_NOT_FOUND || call_delete(call, key);
+    if (call_look(call, key, &value) == ERR_NOT_FOUND) return true;
+    outbox_note_emptied(call, key);
+    return call_delete(call, key);
 }
 
 /* False: the work has ended, or an error is answered. */

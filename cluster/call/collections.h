@@ -26,6 +26,9 @@ struct collection *call_create(
 void call_discard(struct call *call, const struct collection *collection);
 /* An open collection is to be stored, with this expiry of its key. */
 void call_expire(struct call *call, const struct collection *collection, int64_t expires_ms);
+/* As call_notify(), for the key of an open collection, if that has changed. */
+void call_notify_changed(
+    struct call *call, const struct collection *collection, uint32_t class, const char *event);
 /* The call's work, for memory and steps of the command's own. */
 struct work *call_work(struct call *call);
 /* Fields may expire in the call's bucket. */

@@ -59,6 +59,9 @@ enum command_flags {
 #define COMMAND_NO_SCRIPT (UINT64_C(1) << 41) /* refused in scripts */
 
 #define COMMAND_PUBLISHES (UINT64_C(1) << 48) /* what it says leaves if its transaction commits */
+#define COMMAND_PUBSUB (UINT64_C(1) << 49) /* is about channels */
+#define COMMAND_SUBSCRIBED (UINT64_C(1) << 50) /* a subscriber may give it, also in RESP 2 */
+#define COMMAND_SHARD (UINT64_C(1) << 51) /* cluster clients take its channels for keys */
 
 enum { COMMAND_NAME_MAX = 24 };
 

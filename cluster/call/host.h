@@ -53,6 +53,10 @@ struct op_host {
     struct blocks *blocks; /* cluster/op/block.c's; NULL: no command has waited for keys yet */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
+    struct messages *messages; /* op_messages()'s */
+    struct buffer outbox; /* what the commands that run now will publish: cluster/call/outbox.c */
+    uint32_t notifies; /* enum notify_class: the events that are published */
+    uint32_t depth; /* so many calls run, each within the other */
     struct own *own; /* op_own()'s */
     struct leaderless *leaderless; /* op_leaderless()'s */
     uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/messages.h"
 
 /* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
  * transaction of its own. So every replica loses the same parts at the same place of the log.
@@ -143,10 +144,13 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     collection_expire(hash, most);
     int64_t due_ms = collection_next_expiry(hash);
     bool room = true;
+    if (collection_is_changed(hash))
+        outbox_notify(parts->host, NOTIFY_HASH, "hexpired", parts->bucket, parts->key);
     if (collection_is_changed(hash) && collection_save(hash, &value)) {
         room = node_put_value(node, parts->range, parts->bucket, parts->key, &value);
     } else if (collection_is_changed(hash) && work_error(work) == OK) {
         room = node_delete_in(node, parts->range, parts->bucket, parts->key);
+        outbox_notify(parts->host, NOTIFY_GENERIC, "del", parts->bucket, parts->key);
         due_ms = 0;
     }
     if (!room || work_error(work) != OK) return -1;

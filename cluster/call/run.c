@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/wait.h"
 
 /* From a command to its answer and what that waits for.
@@ -50,12 +51,16 @@ void call_run(struct call *call)
     uint64_t start_ns = op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
     call->effects_before = node_txn_effects(call->node);
+    call->outbox_before = host->outbox.size;
+    host->depth++;
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
     } else {
         call->command->run(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);
+    host->depth--;
+    if (host->outbox.size != call->outbox_before) outbox_ran(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     if (call->retry || call_waits(call)) return;
     call->client->commands++;
@@ -91,12 +96,14 @@ void call_run_inner(struct call *call, const struct command *inner)
 
 struct call_savepoint call_savepoint(const struct call *call)
 {
-    return (struct call_savepoint){.node = node_txn_savepoint(call->node)};
+    return (struct call_savepoint){
+        .node = node_txn_savepoint(call->node), .outbox = call->host->outbox.size};
 }
 
 void call_rollback(const struct call *call, const struct call_savepoint *savepoint)
 {
     node_txn_rollback(call->node, &savepoint->node);
+    call->host->outbox.size = savepoint->outbox;
 }
 
 ticket_t call_read_ticket(const struct call *call, enum node_view view)

@@ -42,6 +42,7 @@ static uint8_t *put_copy(struct call *call, const struct value *old, uint64_t le
     if (at == NULL) return NULL;
     if (old->bytes.size > 0) memcpy(at, old->bytes.at, old->bytes.size);
     memset(at + old->bytes.size, 0, size - old->bytes.size);
+    call_notify(call, NOTIFY_STRING, "setbit", call->argv[1]);
     return at;
 }
 
@@ -296,8 +297,10 @@ static void run_bitop(struct call *call)
         uint8_t *result = call_put_begin(call, key, sources.longest, 0);
         if (result == NULL) return;
         compute(bitop, &sources, result);
-    } else if (call_look(call, key, &old) != ERR_NOT_FOUND && !call_delete(call, key)) {
-        return;
+        call_notify(call, NOTIFY_STRING, "set", key);
+    } else if (call_look(call, key, &old) != ERR_NOT_FOUND) {
+        if (!call_delete(call, key)) return;
+        call_notify(call, NOTIFY_GENERIC, "del", key);
     }
     answer_integer(&call->answer, (int64_t)sources.longest);
 }

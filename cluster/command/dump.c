@@ -114,7 +114,9 @@ static bool restore(struct call *call, const struct rdb_payload *payload, int64_
     if (payload->type == TYPE_STRING) {
         if (!was_read(call, rdb_read_string(work, payload, &string))) return false;
         if (!expired) return call_put(call, key, string, expires_ms);
-        return call_look(call, key, &old) == ERR_NOT_FOUND || call_delete(call, key);
+        if (call_look(call, key, &old) == ERR_NOT_FOUND) return true;
+        call_notify(call, NOTIFY_GENERIC, "del", key);
+        return call_delete(call, key);
     }
     struct collection *collection = call_create(call, key, payload->type, expires_ms);
     if (collection == NULL || !was_read(call, rdb_read_collection(work, payload, collection)))
@@ -137,7 +139,10 @@ static void run_restore(struct call *call)
         __builtin_add_overflow(expires_ms, node_now_ms(call->node), &expires_ms))
         expires_ms = INT64_MAX;
     if (!was_read(call, rdb_open(call->argv[3], &payload))) return;
-    if (restore(call, &payload, expires_ms)) reply_ok(call);
+    if (!restore(call, &payload, expires_ms)) return;
+    if (expires_ms == 0 || expires_ms > node_now_ms(call->node))
+        call_notify(call, NOTIFY_GENERIC, "restore", call->argv[1]);
+    reply_ok(call);
 }
 
 /* ---- small collections as they are stored, for a restore of a backup: cluster/op/fill_owned.c ---- */

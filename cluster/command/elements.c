@@ -165,13 +165,14 @@ void reply_random_member(struct call *call, uint8_t type)
     }
 }
 
-void remove_members(struct call *call, uint8_t type)
+void remove_members(struct call *call, uint8_t type, enum notify_class class)
 {
     struct collection *collection = call_open(call, call->argv[1], type);
     int64_t removed = 0;
     if (collection == NULL) return;
     for (uint32_t i = 2; i < call->argc; i++)
         removed += collection_remove(collection, call->argv[i]);
+    if (removed > 0) call_notify(call, class, call->command->name, call->argv[1]);
     answer_integer(&call->answer, removed);
 }
 

@@ -30,7 +30,7 @@ void reply_random(struct call *call, struct collection *collection, int64_t coun
 /* Whole commands, on the key in argument 1: its count; one member at random; removes the members that follow it. */
 void reply_count(struct call *call, uint8_t type);
 void reply_random_member(struct call *call, uint8_t type);
-void remove_members(struct call *call, uint8_t type);
+void remove_members(struct call *call, uint8_t type, enum notify_class class);
 
 /* ---- pops, which may wait ---- */
 

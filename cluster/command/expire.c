@@ -32,9 +32,11 @@ static void expire(struct call *call, uint32_t unit)
     }
     if (when <= node_now_ms(call->node)) {
         if (!call_delete(call, call->argv[1])) return;
+        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
     } else {
         value.expires_ms = when;
         if (!call_put_value(call, call->argv[1], &value)) return;
+        call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
     }
     answer_integer(&call->answer, 1);
 }
@@ -105,6 +107,7 @@ static void run_persist(struct call *call)
     bool persists = found == OK && value.expires_ms != 0;
     value.expires_ms = 0;
     if (persists && !call_put_value(call, call->argv[1], &value)) return;
+    if (persists) call_notify(call, NOTIFY_GENERIC, "persist", call->argv[1]);
     answer_integer(&call->answer, persists);
 }
 

@@ -20,6 +20,7 @@ extern const struct command commands_keyspace[];
 extern const struct command commands_lcs[];
 extern const struct command commands_list[];
 extern const struct command commands_own[];
+extern const struct command commands_pubsub[];
 extern const struct command commands_set[];
 extern const struct command commands_sort[];
 extern const struct command commands_string[];

@@ -112,6 +112,16 @@ static bool put_until(
     return true;
 }
 
+/* What put_until() has done to the hash. */
+static void notify_until(struct call *call, const struct collection *hash, int64_t expires_ms)
+{
+    bool past = expires_ms <= node_now_ms(call->node);
+    call_notify_changed(call, hash, NOTIFY_HASH,
+        expires_ms == 0 ? "hpersist"
+            : past      ? "hexpired"
+                        : "hexpire");
+}
+
 static void expire(struct call *call, uint32_t unit)
 {
     struct fields fields;
@@ -131,6 +141,7 @@ static void expire(struct call *call, uint32_t unit)
             answer_integer(&call->answer, put_until(call, hash, field, when) ? 1 : DELETED);
         }
     }
+    notify_until(call, hash, when);
 }
 
 static void run_hexpire(struct call *call)
@@ -165,6 +176,7 @@ static void run_hpersist(struct call *call)
                 &call->answer, field.expires_ms == 0 ? NO_EXPIRY : put_until(call, hash, field, 0));
         }
     }
+    if (hash != NULL) notify_until(call, hash, 0);
 }
 
 /* FNX: none of the fields is there; FXX: all are. */
@@ -198,6 +210,8 @@ static void run_hsetex(struct call *call)
         bool keeps = (options & SET_KEEPTTL) != 0 && collection_find(hash, field.member, &old);
         (void)put_until(call, hash, field, keeps ? old.expires_ms : when);
     }
+    call_notify_changed(call, hash, NOTIFY_HASH, "hset");
+    if (when != 0) notify_until(call, hash, when);
     answer_integer(&call->answer, 1);
 }
 
@@ -218,6 +232,7 @@ static void run_hgetex(struct call *call)
         if (found && fields.request.options != 0 && field.expires_ms != when)
             (void)put_until(call, hash, field, when);
     }
+    notify_until(call, hash, when);
 }
 
 static void run_hgetdel(struct call *call)
@@ -230,6 +245,7 @@ static void run_hgetdel(struct call *call)
         if (reply_field(call, hash, call->argv[i], &field))
             (void)collection_remove(hash, field.member);
     }
+    call_notify_changed(call, hash, NOTIFY_HASH, "hdel");
 }
 
 /* Seconds are rounded to the nearest. */

@@ -114,6 +114,7 @@ static int64_t put_fields(struct call *call)
         struct element field = {.member = call->argv[i], .value = call->argv[i + 1]};
         added += collection_put(hash, &field);
     }
+    call_notify(call, NOTIFY_HASH, "hset", call->argv[1]);
     return added;
 }
 
@@ -135,11 +136,12 @@ static void run_hsetnx(struct call *call)
     if (hash == NULL) return;
     answer_integer(
         &call->answer, !collection_find(hash, field.member, NULL) && collection_put(hash, &field));
+    call_notify_changed(call, hash, NOTIFY_HASH, "hset");
 }
 
 static void run_hdel(struct call *call)
 {
-    remove_members(call, TYPE_HASH);
+    remove_members(call, TYPE_HASH, NOTIFY_HASH);
 }
 
 static void run_hincrby(struct call *call)
@@ -157,6 +159,7 @@ static void run_hincrby(struct call *call)
     field.value = increment_integer(call, &number, amount, text);
     if (field.value.size == 0) return;
     (void)collection_put(hash, &field);
+    call_notify(call, NOTIFY_HASH, "hincrby", call->argv[1]);
     answer_integer(&call->answer, number);
 }
 
@@ -179,6 +182,7 @@ static void run_hincrbyfloat(struct call *call)
     field.value = increment_float(call, number, amount, text);
     if (field.value.size == 0) return;
     (void)collection_put(hash, &field);
+    call_notify(call, NOTIFY_HASH, "hincrbyfloat", call->argv[1]);
     answer_bytes(&call->answer, field.value);
 }
 

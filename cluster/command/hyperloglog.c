@@ -61,6 +61,7 @@ static void run_pfadd(struct call *call)
     for (uint32_t i = 2; i < call->argc; i++)
         changed = hll_add(&hll, call->argv[i]) || changed;
     if (changed && !put_hll(call, call->argv[1], &hll, &old)) return;
+    if (changed) call_notify(call, NOTIFY_STRING, "pfadd", call->argv[1]);
     answer_integer(&call->answer, changed);
 }
 
@@ -84,7 +85,9 @@ static void run_pfmerge(struct call *call)
     struct value old;
     if (get_hll(call, call->argv[1], &old) == ERR_CORRUPT) return;
     if (!merge(call, &hll, old.bytes) || !merge_others(call, &hll)) return;
-    if (put_hll(call, call->argv[1], &hll, &old)) reply_ok(call);
+    if (!put_hll(call, call->argv[1], &hll, &old)) return;
+    call_notify(call, NOTIFY_STRING, "pfadd", call->argv[1]);
+    reply_ok(call);
 }
 
 /* GETREG and TODENSE both leave the key dense. */

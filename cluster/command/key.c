@@ -14,6 +14,7 @@ static void run_del(struct call *call)
         if (found == ERR_CORRUPT) answer_back(&call->answer, mark);
         if (found == ERR_NOT_FOUND) continue;
         if (!call_delete(call, call->argv[i])) return;
+        call_notify(call, NOTIFY_GENERIC, "del", call->argv[i]);
         deleted++;
     }
     answer_integer(&call->answer, deleted);
@@ -56,6 +57,10 @@ static void rename_key(struct call *call, bool only_new)
         if (taken == OK) done = false;
     }
     if (done && !call_move(call, from, &value, to)) return;
+    if (done) {
+        call_notify(call, NOTIFY_GENERIC, "rename_from", from);
+        call_notify(call, NOTIFY_GENERIC, "rename_to", to);
+    }
     if (only_new) {
         answer_integer(&call->answer, done);
     } else {
@@ -111,6 +116,7 @@ static void run_copy(struct call *call)
     if (copied && !call_copy(call, source, call->argv[1], &value, call->argv[2])) {
         found = ERR_CORRUPT; /* the error is written */
     }
+    if (copied) call_notify(call, NOTIFY_GENERIC, "copy_to", call->argv[2]);
     call->bucket = source;
     if (found != ERR_CORRUPT) answer_integer(&call->answer, copied);
 }

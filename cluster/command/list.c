@@ -37,6 +37,16 @@ static void cut_end(struct collection *list, enum side side, uint64_t count)
     collection_cut(list, side == LEFT ? 0 : collection_count(list) - count, count);
 }
 
+static void notify_push(struct call *call, const struct collection *list, enum side side)
+{
+    call_notify_changed(call, list, NOTIFY_LIST, side == LEFT ? "lpush" : "rpush");
+}
+
+static void notify_pop(struct call *call, const struct collection *list, enum side side)
+{
+    call_notify_changed(call, list, NOTIFY_LIST, side == LEFT ? "lpop" : "rpop");
+}
+
 /* Answers the element at one end, and removes it. False: there is none. */
 static bool pop(struct call *call, struct collection *list, enum side side, struct bytes *value_out)
 {
@@ -70,6 +80,7 @@ static void run_push(struct call *call, enum side side, bool creates)
         for (uint32_t i = 2; i < call->argc; i++)
             push(list, side, call->argv[i]);
     }
+    notify_push(call, list, side);
     answer_integer(&call->answer, (int64_t)collection_count(list));
 }
 
@@ -111,6 +122,7 @@ static void run_pop(struct call *call, enum side side)
     } else {
         pop_many(call, list, side, (uint64_t)count);
     }
+    notify_pop(call, list, side);
 }
 
 static void run_lpop(struct call *call)
@@ -134,6 +146,7 @@ static void run_blocking_pop(struct call *call, enum side side)
     answer_array(&call->answer, 2);
     answer_bytes(&call->answer, call->argv[found]);
     (void)pop(call, list, side, &value);
+    notify_pop(call, list, side);
 }
 
 static void run_blpop(struct call *call)
@@ -176,6 +189,7 @@ static void pop_of_keys(struct call *call, uint32_t timeout)
     answer_array(&call->answer, 2);
     answer_bytes(&call->answer, call->argv[found]);
     pop_many(call, list, side, (uint64_t)count);
+    notify_pop(call, list, side);
 }
 
 static void run_lmpop(struct call *call)
@@ -200,7 +214,10 @@ static void move_element(struct call *call, enum side from, enum side to, uint32
     if (source == NULL) return;
     if (!bytes_equal(call->argv[1], call->argv[2]))
         target = call_open(call, call->argv[2], TYPE_LIST);
-    if (target != NULL && pop(call, source, from, &value)) push(target, to, value);
+    if (target == NULL || !pop(call, source, from, &value)) return;
+    push(target, to, value);
+    notify_push(call, target, to);
+    notify_pop(call, source, from);
 }
 
 static void move_by_sides(struct call *call, uint32_t timeout)
@@ -276,6 +293,7 @@ static void run_lset(struct call *call)
         return;
     }
     collection_set(list, position, call->argv[3]);
+    call_notify(call, NOTIFY_LIST, "lset", call->argv[1]);
     reply_ok(call);
 }
 
@@ -311,6 +329,7 @@ static void run_ltrim(struct call *call)
     uint64_t first, count;
     struct collection *list = open_span(call, &first, &count);
     if (list == NULL) return;
+    if (collection_count(list) > 0) call_notify(call, NOTIFY_LIST, "ltrim", call->argv[1]);
     cut_end(list, RIGHT, collection_count(list) - first - count);
     cut_end(list, LEFT, first);
     reply_ok(call);
@@ -358,6 +377,7 @@ static void run_linsert(struct call *call)
     struct search search = search_begin(list, LEFT, call->argv[3]);
     if (search_next(&search, &position)) {
         collection_insert(list, position + after, call->argv[4]);
+        call_notify(call, NOTIFY_LIST, "linsert", call->argv[1]);
         answer_integer(&call->answer, (int64_t)search.count + 1);
     } else {
         answer_integer(&call->answer, search.count == 0 ? 0 : -1);
@@ -394,6 +414,7 @@ static void run_lrem(struct call *call)
         collection_cut(list, run->first - (search.from == RIGHT ? removed : 0), run->count);
         removed += run->count;
     }
+    call_notify_changed(call, list, NOTIFY_LIST, "lrem");
     answer_integer(&call->answer, (int64_t)removed);
 }
 

@@ -159,6 +159,7 @@ static void store_combined(struct call *call, combine_fn *combine)
     if (target == NULL) return;
     for (uint64_t i = 0; i < members.count; i++)
         (void)add(target, members.at[i]);
+    call_notify_changed(call, target, NOTIFY_SET, call->command->name);
     answer_integer(&call->answer, (int64_t)members.count);
 }
 
@@ -231,6 +232,8 @@ static void run_smove(struct call *call)
     if (target == NULL) return;
     bool moved = collection_remove(source, member);
     if (moved) (void)add(target, member);
+    call_notify_changed(call, source, NOTIFY_SET, "srem");
+    call_notify_changed(call, target, NOTIFY_SET, "sadd");
     answer_integer(&call->answer, moved);
 }
 
@@ -243,12 +246,13 @@ static void run_sadd(struct call *call)
     if (set == NULL) return;
     for (uint32_t i = 2; i < call->argc; i++)
         added += add(set, call->argv[i]);
+    if (added > 0) call_notify(call, NOTIFY_SET, "sadd", call->argv[1]);
     answer_integer(&call->answer, added);
 }
 
 static void run_srem(struct call *call)
 {
-    if (!gossip_srem(call)) remove_members(call, TYPE_SET);
+    if (!gossip_srem(call)) remove_members(call, TYPE_SET, NOTIFY_SET);
 }
 
 static void run_scard(struct call *call)
@@ -315,6 +319,8 @@ static void run_spop(struct call *call)
     if (counted && !count_argument(call, call->argv[2], &count)) return;
     struct collection *set = open_set(call);
     if (set == NULL) return;
+    if (count > 0 && collection_count(set) > 0)
+        call_notify(call, NOTIFY_SET, "spop", call->argv[1]);
     if (counted && (uint64_t)count >= collection_count(set)) {
         reply_all(call, set);
         collection_clear(set);

@@ -233,6 +233,7 @@ static void store_values(const struct sort *sort, const struct bytes *values, ui
     struct collection *list = call_create(sort->call, *sort->destination, TYPE_LIST, 0);
     for (uint64_t i = 0; i < count && !has_failed(sort); i++)
         collection_insert(list, i, values[i]);
+    if (count > 0) call_notify(sort->call, NOTIFY_LIST, "sortstore", *sort->destination);
     if (list != NULL) answer_integer(&sort->call->answer, (int64_t)count);
 }
 

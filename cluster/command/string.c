@@ -15,6 +15,15 @@ static void reply_value(struct call *call, enum err found, const struct value *v
     }
 }
 
+/* Stores the whole value of a key anew. `event`: what that is called. */
+static bool put(
+    struct call *call, const char *event, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    if (!call_put(call, key, value, expires_ms)) return false;
+    call_notify(call, NOTIFY_STRING, event, key);
+    return true;
+}
+
 static void run_get(struct call *call)
 {
     struct value value;
@@ -40,7 +49,7 @@ static void run_set(struct call *call)
             ((request.options & SET_GET) != 0 ? call_get : call_get_any)(call, call->argv[1], &old);
         if (found == ERR_CORRUPT) return;
     }
-    if ((request.options & SET_GET) != 0) count_lookup(call, found);
+    if ((request.options & SET_GET) != 0) count_lookup(call, call->argv[1], found);
     bool refused = ((request.options & SET_NX) != 0 && found == OK) ||
         ((request.options & SET_XX) != 0 && found != OK);
     if (refused) {
@@ -52,7 +61,9 @@ static void run_set(struct call *call)
         return;
     }
     if ((request.options & SET_KEEPTTL) != 0 && found == OK) expires_ms = old.expires_ms;
-    if (!call_put(call, call->argv[1], call->argv[2], expires_ms)) return;
+    if (!put(call, "set", call->argv[1], call->argv[2], expires_ms)) return;
+    if ((request.options & SET_EXPIRES) != 0)
+        call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
     if ((request.options & SET_GET) != 0) {
         reply_value(call, found, &old);
     } else {
@@ -65,7 +76,7 @@ static void run_setnx(struct call *call)
     struct value old;
     enum err found = call_get_any(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND && !call_put(call, call->argv[1], call->argv[2], 0)) return;
+    if (found == ERR_NOT_FOUND && !put(call, "set", call->argv[1], call->argv[2], 0)) return;
     answer_integer(&call->answer, found == ERR_NOT_FOUND);
 }
 
@@ -73,7 +84,8 @@ static void set_with_expiry(struct call *call, uint32_t unit)
 {
     int64_t expires_ms;
     if (!expiry_argument(call, call->argv[2], unit, &expires_ms)) return;
-    if (!call_put(call, call->argv[1], call->argv[3], expires_ms)) return;
+    if (!put(call, "set", call->argv[1], call->argv[3], expires_ms)) return;
+    call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
     reply_ok(call);
 }
 
@@ -92,8 +104,8 @@ static void run_getset(struct call *call)
     struct value old;
     enum err found = call_get(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
-    count_lookup(call, found);
-    if (!call_put(call, call->argv[1], call->argv[2], 0)) return;
+    count_lookup(call, call->argv[1], found);
+    if (!put(call, "set", call->argv[1], call->argv[2], 0)) return;
     reply_value(call, found, &old);
 }
 
@@ -102,8 +114,9 @@ static void run_getdel(struct call *call)
     struct value old;
     enum err found = call_get(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
-    count_lookup(call, found);
+    count_lookup(call, call->argv[1], found);
     if (found == OK && !call_delete(call, call->argv[1])) return;
+    if (found == OK) call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
     reply_value(call, found, &old);
 }
 
@@ -115,7 +128,7 @@ static void run_getex(struct call *call)
     if (!parse_set_options(call, 2, call->argc, SET_PERSIST | SET_EXPIRES, &request)) return;
     enum err found = call_get(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
-    count_lookup(call, found);
+    count_lookup(call, call->argv[1], found);
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);
         return;
@@ -127,8 +140,10 @@ static void run_getex(struct call *call)
     }
     if (expires && expires_ms <= node_now_ms(call->node)) {
         if (!call_delete(call, call->argv[1])) return;
+        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
     } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
         if (!call_put(call, call->argv[1], value.bytes, expires_ms)) return;
+        call_notify(call, NOTIFY_GENERIC, expires ? "expire" : "persist", call->argv[1]);
     }
     reply_value(call, OK, &value);
 }
@@ -156,7 +171,7 @@ static void run_mget(struct call *call)
 static bool put_pairs(struct call *call)
 {
     for (uint32_t i = 1; i < call->argc; i += 2) {
-        if (!call_put(call, call->argv[i], call->argv[i + 1], 0)) return false;
+        if (!put(call, "set", call->argv[i], call->argv[i + 1], 0)) return false;
     }
     return true;
 }
@@ -201,6 +216,7 @@ static void run_append(struct call *call)
     if (at == NULL) return;
     if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
     if (more.size > 0) memcpy(at + old.bytes.size, more.at, more.size);
+    call_notify(call, NOTIFY_STRING, "append", call->argv[1]);
     answer_integer(&call->answer, (int64_t)size);
 }
 
@@ -257,6 +273,7 @@ static void run_setrange(struct call *call)
     if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
     if (size > old.bytes.size) memset(at + old.bytes.size, 0, size - old.bytes.size);
     memcpy(at + offset, patch.at, patch.size);
+    call_notify(call, NOTIFY_STRING, "setrange", call->argv[1]);
     answer_integer(&call->answer, (int64_t)size);
 }
 
@@ -271,7 +288,7 @@ static void add_integer(struct call *call, int64_t amount)
     if (found == ERR_NOT_FOUND) old = (struct value){0};
     if (found == OK && !integer_argument(call, old.bytes, &number)) return;
     struct bytes sum = increment_integer(call, &number, amount, text);
-    if (sum.size == 0 || !call_put(call, call->argv[1], sum, old.expires_ms)) return;
+    if (sum.size == 0 || !put(call, "incrby", call->argv[1], sum, old.expires_ms)) return;
     answer_integer(&call->answer, number);
 }
 
@@ -314,7 +331,7 @@ static void run_incrbyfloat(struct call *call)
     if (found == OK && !float_argument(call, old.bytes, &number)) return;
     if (!float_argument(call, call->argv[2], &amount)) return;
     struct bytes sum = increment_float(call, number, amount, text);
-    if (sum.size == 0 || !call_put(call, call->argv[1], sum, old.expires_ms)) return;
+    if (sum.size == 0 || !put(call, "incrbyfloat", call->argv[1], sum, old.expires_ms)) return;
     answer_bytes(&call->answer, sum);
 }
 

@@ -166,6 +166,8 @@ static void run_put(struct call *call)
     int64_t expires_ms =
         request.ttl_ms == 0 ? 0 : node_now_ms(call->node) + (int64_t)request.ttl_ms;
     if (!call_put(call, request.key, request.value, expires_ms)) return;
+    call_notify(call, NOTIFY_STRING, "set", request.key);
+    if (expires_ms != 0) call_notify(call, NOTIFY_GENERIC, "expire", request.key);
     struct value value = {0};
     if (has_versions(call)) {
         /* it is pending, with the index of its entry as its version */
@@ -181,6 +183,7 @@ static void run_delete(struct call *call)
     bool exists;
     if (!request_of(call, &request) || !may_write(call, &request, &exists)) return;
     if (exists && !call_delete(call, request.key)) return;
+    if (exists) call_notify(call, NOTIFY_GENERIC, "del", request.key);
     reply(call, exists ? VERSIONED_DONE : VERSIONED_ABSENT, NULL);
 }
 

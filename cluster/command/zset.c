@@ -51,6 +51,10 @@ struct collection *zset_create(struct call *call, struct bytes key, uint64_t cou
     enum { STEPS_TO_SCATTER = 2 * STEPS_TO_FIND };
     struct collection *zset = call_create(call, key, TYPE_ZSET, 0);
     if (zset == NULL || !work_spend(call_work(call), count * STEPS_TO_SCATTER)) return NULL;
+    /* GEORADIUS and GEORADIUSBYMEMBER store under one name */
+    bool radius = strncmp(call->command->name, "georadius", strlen("georadius")) == 0;
+    if (count > 0)
+        call_notify(call, NOTIFY_ZSET, radius ? "georadiusstore" : call->command->name, key);
     answer_integer(&call->answer, (int64_t)count);
     return zset;
 }
@@ -108,6 +112,7 @@ void zadd(struct call *call, uint32_t options, const struct scored *members, siz
         outcome = add_one(zset, options, members[i].member, &score);
         counted += outcome == ZADD_ADDED || (outcome == ZADD_CHANGED && (options & ZADD_CH) != 0);
     }
+    call_notify_changed(call, zset, NOTIFY_ZSET, (options & ZADD_INCR) != 0 ? "zincr" : "zadd");
     if ((options & ZADD_INCR) == 0) {
         answer_integer(&call->answer, counted);
     } else if (outcome == ZADD_NAN) {
@@ -166,7 +171,7 @@ static void run_zincrby(struct call *call)
 
 static void run_zrem(struct call *call)
 {
-    remove_members(call, TYPE_ZSET);
+    remove_members(call, TYPE_ZSET, NOTIFY_ZSET);
 }
 
 static void run_zcard(struct call *call)
@@ -257,6 +262,7 @@ static void pop(
         if (!reply_element(call, mark, &element, shown)) return;
     }
     collection_cut(zset, highest ? all - count : 0, count);
+    call_notify_changed(call, zset, NOTIFY_ZSET, highest ? "zpopmax" : "zpopmin");
 }
 
 static void pop_of_key(struct call *call, bool highest)

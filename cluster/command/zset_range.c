@@ -157,6 +157,7 @@ static void count_span(struct call *call, enum interval_kind kind, bool removes)
     if (zset == NULL) return;
     struct span span = span_of(zset, &interval);
     if (removes) collection_cut(zset, span.first, span.count);
+    call_notify_changed(call, zset, NOTIFY_ZSET, call->command->name);
     answer_integer(&call->answer, (int64_t)span.count);
 }
 

@@ -110,6 +110,8 @@ struct node_config {
     /* The time of a record has come in a range that this node serves. It is told again and again until the record is
      * written with a later one, or none. */
     void (*due)(void *ctx, uint16_t range, uint16_t bucket, struct bytes key);
+    /* The open transaction removes a key of clients that has expired. May be NULL. */
+    void (*expired)(void *ctx, uint16_t bucket, struct bytes key);
     /* Another member has said something with node_tell(). May be NULL, like the three below. */
     void (*told)(void *ctx, uint16_t from, struct bytes message);
     /* Before the end of each turn: what is written now still goes with it. */
@@ -601,6 +603,10 @@ struct node_savepoint node_txn_savepoint(const struct node *node);
 /* Drops the effects since then, which have made no bucket; the transaction goes on. Values that were read from them,
  * and later savepoints, are no longer valid. */
 void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint);
+/* Has on_end() called once, when the open transaction has been committed, with its ticket, or aborted. One may follow
+ * it. False: none is open. */
+bool node_txn_follow(
+    struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx);
 /* Proposes the effects; 0 if there were none. They must be of one range that this node serves, or node_alone(). */
 ticket_t node_txn_commit(struct node *node);
 /* Drops the effects since begin. */

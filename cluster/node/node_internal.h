@@ -127,6 +127,8 @@ struct node_txn {
     uint32_t generation_before;
     uint16_t *touched; /* ranges */
     uint32_t touched_count;
+    void (*on_end)(void *ctx, bool committed, ticket_t ticket); /* node_txn_follow()'s; or NULL */
+    void *follower;
     uint32_t ids; /* of large values, that all transactions have made */
 };
 

@@ -445,11 +445,30 @@ static void note_awaited_keys(struct node *node)
     }
 }
 
+bool node_txn_follow(
+    struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx)
+{
+    ASSERT(node->txn.on_end == NULL);
+    if (!node->host.drafting) return false;
+    node->txn.on_end = on_end;
+    node->txn.follower = ctx;
+    return true;
+}
+
+static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
+{
+    void (*on_end)(void *, bool, ticket_t) = node->txn.on_end;
+    if (on_end == NULL) return ticket;
+    node->txn.on_end = NULL;
+    on_end(node->txn.follower, committed, ticket);
+    return ticket;
+}
+
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting);
     node->host.drafting = false;
-    if (node->txn.effects.count == 0) return 0;
+    if (node->txn.effects.count == 0) return tell_end(node, true, 0);
     node->backups.commits++;
     if (node->stays.count > 0) note_awaited_keys(node);
     ASSERT(node->txn.touched_count == 1 || node->membership.alone);
@@ -461,9 +480,9 @@ ticket_t node_txn_commit(struct node *node)
         /* the log has no memory although it admitted the write: stop rather than answer wrongly. The
          * ticket is never fulfilled, so no reply leaves */
         host_fail(&node->host, "no memory for a log record");
-        return UINT64_MAX;
+        return tell_end(node, false, UINT64_MAX);
     }
-    return ticket;
+    return tell_end(node, true, ticket);
 }
 
 void node_txn_abort(struct node *node)
@@ -477,6 +496,7 @@ void node_txn_abort(struct node *node)
     if (node->txn.bucket_reused != 0)
         node->buckets.named[node->txn.bucket_reused - 1] = node->txn.bucket_before;
     scratch_reset(node);
+    (void)tell_end(node, false, 0);
 }
 
 ticket_t txn_end(struct node *node, bool complete)
@@ -615,6 +635,15 @@ static void tell_due(struct expiring *expiring)
     expiring->count = left;
 }
 
+static void tell_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    const struct node_config *config = &node->config;
+    node->expiry.removed++;
+    if (config->expired != NULL && bucket < NODE_BUCKETS_MAX && range != META_RANGE &&
+        range <= config->ranges)
+        config->expired(config->ctx, bucket, key);
+}
+
 /* one entry for each range that has some of them */
 static void remove_noted(struct expiring *expiring)
 {
@@ -627,7 +656,8 @@ static void remove_noted(struct expiring *expiring)
         for (; i < expiring->count && expiring->at[i].range == range; i++) {
             struct bytes key = bytes_of(expiring->at[i].key, expiring->at[i].size);
             if (read_is_changing(node, range, expiring->at[i].bucket, key)) continue;
-            if (node_delete_in(node, range, expiring->at[i].bucket, key)) node->expiry.removed++;
+            if (node_delete_in(node, range, expiring->at[i].bucket, key))
+                tell_expired(node, range, expiring->at[i].bucket, key);
         }
         node_txn_commit(node);
     }

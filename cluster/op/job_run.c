@@ -236,9 +236,11 @@ static bool keep_writes(struct run *run)
         ASSERT_IF(slot->state != SLOT_AS_IT_WAS, slot->first == i);
         if (slot->state == SLOT_PUT) {
             done = call_put(run->call, key, bytes_of(slot->at, slot->size), slot->expires_ms);
+            call_notify(run->call, NOTIFY_STRING, "set", key);
         } else if (slot->state == SLOT_REMOVED) {
             enum err found = call_get_any(run->call, key, &value);
             done = found == ERR_NOT_FOUND || (found == OK && call_delete(run->call, key));
+            if (found == OK) call_notify(run->call, NOTIFY_GENERIC, "del", key);
         }
     }
     return done;

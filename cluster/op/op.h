@@ -34,6 +34,7 @@ void op_turn(struct op_host *host);
 bool op_has_spread(const struct op_host *host);
 /* As node_config has them. */
 void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key);
+void op_expired(struct op_host *host, uint16_t bucket, struct bytes key);
 void op_tickets(struct op_host *host);
 void op_told(struct op_host *host, uint16_t from, struct bytes message);
 void op_ending(struct op_host *host);

@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "cluster/op/forward.h"
@@ -589,6 +590,15 @@ static bool miscounts_keys(const struct call *call)
         !command_keys(call->command, call->argc, call->argv, &first, &last, &step);
 }
 
+/* It may publish, and other nodes are not ready for that. */
+static bool outruns_channels(const struct call *call)
+{
+    const uint64_t publishes = COMMAND_PUBLISHES | COMMAND_SCRIPT;
+    if (!command_has(call->command, publishes | COMMAND_EXEC) || messages_may_publish(call->host))
+        return false;
+    return command_has(call->command, publishes) || transaction_has(call->client, publishes);
+}
+
 /* A command that may be run for the client. */
 static bool dispatch(struct call *call)
 {
@@ -606,6 +616,7 @@ static bool dispatch(struct call *call)
     }
     if (client->in_multi && !command_has(command, COMMAND_IN_MULTI)) return queue(call);
     if (overtakes(call)) return false;
+    if (outruns_channels(call)) return false;
     if (lacks_bucket(call)) return refuse_bucket(call);
     if (uses(call, is_closed)) return uses(call, is_overdue) && refuse_closed(call);
     if (job_is_executable(call)) return run_executable(call);
@@ -622,6 +633,17 @@ static bool refuse_key(struct call *call, size_t most)
     if (!node_knows_level(call->node)) return await_level(call);
     return refuse(
         call, ANSWER_WRONG, most == KEY_SIZE_MAX ? KEY_TOO_LONG_TEXT : KEY_NOT_SHORT_TEXT);
+}
+
+/* In RESP 2 nobody could tell its answer from a message. */
+static bool refuse_subscriber(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
+        "allowed in this context",
+        call->command->name);
+    return refused(call, before);
 }
 
 static bool submit(struct call *call)
@@ -642,6 +664,10 @@ static bool submit(struct call *call)
     }
     if (!client->known && !command_has(command, COMMAND_NO_AUTH))
         return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
+    if (client_is_in_subscribed_mode(client) && !command_has(command, COMMAND_SUBSCRIBED))
+        return refuse_subscriber(call);
+    if (command_has(command, COMMAND_PUBSUB) && !node_knows_level(call->node))
+        return await_level(call);
     size_t most = node_key_max(call->node);
     if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
         !command_keys_fit(command, call->argc, call->argv, most))

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
@@ -17,6 +18,7 @@ void op_turn(struct op_host *host)
 {
     waiters_turn(host);
     if (host->blocks != NULL) blocks_turn(host);
+    if (host->messages != NULL) messages_turn(host);
     if (op_own(host) != NULL) own_turn(host->own, host->turn_ns(host->ctx));
     if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
     if (host->clearings.count > 0) clearings_turn(host);
@@ -34,13 +36,23 @@ void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes 
     }
 }
 
+void op_expired(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    outbox_notify(host, NOTIFY_EXPIRED, "expired", bucket, key);
+}
+
 void op_told(struct op_host *host, uint16_t from, struct bytes message)
 {
-    if (op_leaderless(host) != NULL) leaderless_told(host->leaderless, from, message);
+    if (message.size > 0 && message.at[0] == PUBSUB_WORD) {
+        if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
+    } else if (op_leaderless(host) != NULL) {
+        leaderless_told(host->leaderless, from, message);
+    }
 }
 
 void op_tickets(struct op_host *host)
 {
+    if (host->messages != NULL) outbox_tickets(host);
     if (host->leaderless != NULL && leaderless_tickets(host->leaderless)) host->wake(host->ctx);
 }
 
@@ -51,6 +63,7 @@ bool op_has_spread(const struct op_host *host)
 
 void op_ending(struct op_host *host)
 {
+    if (host->messages != NULL) pubsub_flush(host->messages->pubsub);
     if (host->leaderless != NULL) leaderless_ending(host->leaderless);
 }
 
@@ -68,6 +81,7 @@ void op_close(struct op_host *host)
 {
     waiters_close(host);
     blocks_close(host);
+    messages_close(host);
     clearings_close(host);
     leaderless_free(host->leaderless);
     host->leaderless = NULL;

@@ -74,7 +74,7 @@ void request_keep_events_alive(struct request *request)
 void request_close_events(struct request *request)
 {
     struct events *events = &request->events;
-    if (events->source != NULL) events->source->end(request);
+    if (events->source != NULL && events->source->end != NULL) events->source->end(request);
     buffer_deinit(&events->out);
     *events = (struct events){0};
 }

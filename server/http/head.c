@@ -20,6 +20,8 @@ static const struct route routes[] = {
     {"/own/", IN_BUCKET, TAIL_KEY, READ ", POST, DELETE", request_run_own, 0, 0},
     {"/buckets", AT_ROOT, TAIL_NONE, READ, request_list_buckets, 0, 0},
     {"/directory/", AT_ROOT, TAIL_BUCKET_KEY, READ, request_show_directory, 0, 0},
+    {"/publish/", AT_ROOT, TAIL_KEY, "POST", request_publish, ROUTE_POSTS, 0},
+    {"/subscribe", AT_ROOT, TAIL_NONE, "GET", request_subscribe, 0, 0},
     {"/status", AT_ROOT, TAIL_NONE, READ, request_show_status, 0, 0},
     {"/status/stream", AT_ROOT, TAIL_NONE, "GET", request_follow_status, 0, 0},
     {"/metrics", AT_ROOT, TAIL_NONE, READ, request_show_metrics, 0, 0},

@@ -74,7 +74,7 @@ struct event_source {
     /* All events so far have left: it may put some more, or end them. If it does neither, it is asked again after
      * connection_wake(). NULL: it puts them as they come, and looks at request_events_waiting(). */
     void (*more)(struct request *request);
-    /* The request ends: frees events.ctx. */
+    /* The request ends: frees events.ctx. May be NULL. */
     void (*end)(struct request *request);
 };
 
@@ -389,6 +389,10 @@ void request_show_ready(struct request *request);
 void request_run_backup(struct request *request);
 void request_run_restore(struct request *request);
 void request_tell_way(struct request *request);
+
+/* server/http/channels.c */
+void request_publish(struct request *request);
+void request_subscribe(struct request *request);
 
 /* server/http/live.c */
 void request_follow_status(struct request *request);

@@ -4,6 +4,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "cluster/call/messages.h"
 #include "cluster/op/block.h"
 #include "server/ops/report_internal.h"
 
@@ -69,6 +70,7 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
     FIELD("blocked_clients", "%llu", U(block_count(&server->op)));
+    FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("http_connections", "%u", sample->http.connections);
 }
 
@@ -130,9 +132,14 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("evicted_keys", "%d", 0);
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
-    /* exporters ask for them; there is no PUBLISH, no fork and no replication of Redis's kind */
+    struct pubsub_stats pubsub = messages_stats(&server->op);
+    FIELD("pubsub_channels", "%llu", U(pubsub.topics[TOPIC_CHANNEL]));
+    FIELD("pubsub_patterns", "%llu", U(pubsub.topics[TOPIC_PATTERN]));
+    FIELD("pubsubshard_channels", "%llu", U(pubsub.topics[TOPIC_SHARD]));
+    FIELD("pubsub_messages_dropped", "%llu", U(pubsub.dropped));
+    /* exporters ask for them; there is no fork and no replication of Redis's kind */
     buffer_printf(out,
-        "pubsub_channels:0\r\npubsub_patterns:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
+        "latest_fork_usec:0\r\ntotal_forks:0\r\n"
         "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n");
     FIELD("total_error_replies", "%llu", U(counters->errors));
     FIELD("protocol_errors", "%llu", U(counters->protocol_errors));

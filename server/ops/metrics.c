@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/call/messages.h"
 #include "cluster/op/block.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
@@ -147,6 +148,15 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "slow_readers_total", "Connections dropped for not reading their replies.",
         counters->slow_readers);
     counter(out, "throttled_total", "Times a client had to wait for room.", server->op.throttled);
+    struct pubsub_stats pubsub = messages_stats(&server->op);
+    gauge(out, "subscribers", "Clients with subscriptions.", pubsub.subscribers);
+    counter(out, "messages_published_total", "Messages published on this node.", pubsub.published);
+    counter(
+        out, "messages_delivered_total", "Messages given to its subscribers.", pubsub.delivered);
+    counter(out, "messages_dropped_total", "Messages not sent to a node that is too far behind.",
+        pubsub.dropped);
+    gauge(out, "messages_queued_bytes", "Of messages that other nodes have yet to confirm.",
+        pubsub.queued_bytes);
     counter(out, "keyspace_hits_total", "Reads that found their key.", server->op.keys_found);
     counter(out, "keyspace_misses_total", "Reads of absent keys.", server->op.keys_missed);
     about(out, "jobs_total", "counter", "Programs run, by who has their keys.");

@@ -53,6 +53,7 @@ struct server_config {
     uint32_t connections_max;
     uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
     uint64_t client_memory; /* of all connections together */
+    char *notify_events; /* letters of classes, until a client sets others; NULL: none */
     uint32_t idle_timeout_s; /* 0: none */
     uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
     uint32_t slowlog_max;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "cluster/op/own.h"
@@ -20,6 +21,7 @@ void connection_reset(struct session *session)
 {
     transaction_discard(&session->client);
     own_forget_all(&session->client);
+    client_unsubscribe_all(&session->client);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
@@ -35,6 +37,10 @@ static void run_ping(struct call *call)
 {
     if (call->argc > 2) {
         reply_wrong_arity(call);
+    } else if (client_is_in_subscribed_mode(call->client)) {
+        resp_array(call->answer.out, 2);
+        answer_text(&call->answer, "pong");
+        answer_bytes(&call->answer, call->argc == 2 ? call->argv[1] : bytes_of("", 0));
     } else if (call->argc == 2) {
         resp_bulk(call->answer.out, call->argv[1]);
     } else {
@@ -295,6 +301,7 @@ static void describe_client(
     uint64_t now = server->io.clock.monotonic_ns(server->io.clock.ctx);
     char flags[8];
     size_t count = 0;
+    if (session->client.subscriptions > 0) flags[count++] = 'P';
     if (session->client.in_multi) flags[count++] = 'x';
     if (session->client.blocked) flags[count++] = 'b';
     if ((session->flags & SESSION_CLOSE_AFTER) != 0) flags[count++] = 'c';
@@ -305,8 +312,8 @@ static void describe_client(
     size_t in = session->in.size - session->in.head,
            out_size = session->out.size - session->out.head;
     buffer_printf(out,
-        "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=0 psub=0 "
-        "ssub=0 multi=%lld qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=%zu rbp=%zu "
+        "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=%zu psub=%zu "
+        "ssub=%zu multi=%lld qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=%zu rbp=%zu "
         "obl=%zu "
         "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=default redir=-1 resp=%d lib-name=%s "
         "lib-ver=%s\n",
@@ -316,7 +323,9 @@ static void describe_client(
         (unsigned long long)(session == asking || now < session->last_ns
                 ? 0
                 : (now - session->last_ns) / 1000000000u),
-        flags, bucket == NULL ? "0" : bucket,
+        flags, bucket == NULL ? "0" : bucket, client_subscriptions(&session->client, TOPIC_CHANNEL),
+        client_subscriptions(&session->client, TOPIC_PATTERN),
+        client_subscriptions(&session->client, TOPIC_SHARD),
         session->client.in_multi ? (long long)session->client.queue_count : -1, in,
         session->in.capacity - session->in.size, (unsigned long long)session->client.queue_bytes,
         session->out.capacity, session->out.capacity, out_size, session->held.count,
@@ -350,12 +359,22 @@ static void list_clients(struct call *call, uint32_t count, const struct bytes *
     reply_verbatim_and_free(call, &text);
 }
 
-/* Client types are Redis's; here every client is a normal one. */
-static bool type_argument(struct call *call, struct bytes type, bool *normal_out)
+/* Client types are Redis's; no client here is of its others. */
+enum client_type { CLIENT_ANY, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_OTHER };
+
+static bool is_of_type(const struct session *session, enum client_type type)
 {
-    *normal_out = argument_is(type, "normal");
-    if (*normal_out || argument_is(type, "master") || argument_is(type, "replica") ||
-        argument_is(type, "slave") || argument_is(type, "pubsub")) {
+    return type == CLIENT_ANY ||
+        type == (session->client.subscriptions > 0 ? CLIENT_PUBSUB : CLIENT_NORMAL);
+}
+
+static bool type_argument(struct call *call, struct bytes type, enum client_type *type_out)
+{
+    *type_out = argument_is(type, "normal") ? CLIENT_NORMAL
+        : argument_is(type, "pubsub")       ? CLIENT_PUBSUB
+                                            : CLIENT_OTHER;
+    if (*type_out != CLIENT_OTHER || argument_is(type, "master") || argument_is(type, "replica") ||
+        argument_is(type, "slave")) {
         return true;
     }
     resp_error(call->answer.out, "ERR Unknown client type '%.*s'", QUOTED(type));
@@ -365,9 +384,9 @@ static bool type_argument(struct call *call, struct bytes type, bool *normal_out
 static void run_client_list(struct call *call)
 {
     struct buffer text = {0};
-    bool normal = true;
+    enum client_type type = CLIENT_ANY;
     if (call->argc == 4 && argument_is(call->argv[2], "type")) {
-        if (!type_argument(call, call->argv[3], &normal)) return;
+        if (!type_argument(call, call->argv[3], &type)) return;
     } else if (call->argc > 3 && argument_is(call->argv[2], "id")) {
         list_clients(call, call->argc - 3, call->argv + 3);
         return;
@@ -375,10 +394,10 @@ static void run_client_list(struct call *call)
         reply_syntax_error(call);
         return;
     }
-    const struct list_link *link = normal ? call_server(call)->sessions.last : NULL;
+    const struct list_link *link = call_server(call)->sessions.last;
     for (; link != NULL; link = link->previous) {
         const struct session *session = CONTAINER_OF(link, struct session, link);
-        if ((session->flags & SESSION_CLOSING) == 0)
+        if ((session->flags & SESSION_CLOSING) == 0 && is_of_type(session, type))
             describe_client(session, call_session(call), &text);
     }
     reply_verbatim_and_free(call, &text);
@@ -436,7 +455,7 @@ static void run_client_setinfo(struct call *call)
 struct kill_filter {
     const struct bytes *address, *local_address; /* NULL: any */
     int64_t id; /* 0: any */
-    bool none; /* a type that no client here has */
+    enum client_type type;
     bool skip_me;
 };
 
@@ -461,9 +480,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
                 return false;
             }
         } else if (argument_is(option, "type")) {
-            bool normal;
-            if (!type_argument(call, argument, &normal)) return false;
-            filter->none = !normal;
+            if (!type_argument(call, argument, &filter->type)) return false;
         } else if (argument_is(option, "addr")) {
             filter->address = &call->argv[i + 1];
         } else if (argument_is(option, "laddr")) {
@@ -487,7 +504,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
 
 static bool kill_matches(const struct kill_filter *filter, const struct session *session)
 {
-    return !filter->none && (session->flags & SESSION_CLOSING) == 0 &&
+    return is_of_type(session, filter->type) && (session->flags & SESSION_CLOSING) == 0 &&
         (filter->id == 0 || filter->id == (int64_t)session->id) &&
         (filter->address == NULL ||
             bytes_equal(*filter->address, bytes_of_text(session->address))) &&
@@ -654,15 +671,15 @@ const struct command commands_connection[] = {
         CONNECTION_FAST},
     {"hello", -1, ANY_TIME | COMMAND_NO_AUTH, 0, 0, 0, run_hello, "connection", "6.0.0", "O(1)",
         "Handshake with the server", CONNECTION_FAST},
-    {"ping", -1, ANY_TIME, 0, 0, 0, run_ping, "connection", "1.0.0", "O(1)", "Ping the server",
-        CONNECTION_FAST},
-    {"quit", -1, ANY_TIME | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0, run_quit, "connection",
-        "1.0.0", "O(1)", "Close the connection", CONNECTION_FAST},
+    {"ping", -1, ANY_TIME | COMMAND_SUBSCRIBED, 0, 0, 0, run_ping, "connection", "1.0.0", "O(1)",
+        "Ping the server", CONNECTION_FAST},
+    {"quit", -1, ANY_TIME | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
+        run_quit, "connection", "1.0.0", "O(1)", "Close the connection", CONNECTION_FAST},
     {"readonly", 1, ANY_TIME, 0, 0, 0, run_readonly, "cluster", "3.0.0", "O(1)",
         "Enables read queries for a connection to a replica", CONNECTION_FAST},
     {"readwrite", 1, ANY_TIME, 0, 0, 0, run_readwrite, "cluster", "3.0.0", "O(1)",
         "Disables read queries for a connection to a replica", CONNECTION_FAST},
-    {"reset", 1, ANY_TIME | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0, run_reset, "connection",
-        "6.2.0", "O(1)", "Reset the connection", CONNECTION_FAST},
+    {"reset", 1, ANY_TIME | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
+        run_reset, "connection", "6.2.0", "O(1)", "Reset the connection", CONNECTION_FAST},
     {.name = NULL},
 };

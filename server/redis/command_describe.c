@@ -23,6 +23,7 @@ static void reply_flags(struct call *call, const struct command *command)
         {COMMAND_WRITE, "write"},
         {COMMAND_READ, "readonly"},
         {COMMAND_ADMIN, "admin"},
+        {COMMAND_PUBSUB, "pubsub"},
         {COMMAND_LOADING, "loading"},
         {COMMAND_BLOCKS, "blocking"},
         {COMMAND_FAST, "fast"},
@@ -184,6 +185,13 @@ static uint64_t count_below(const struct command *container)
 static void reply_info(struct call *call, const struct command *command)
 {
     uint64_t subcommands = count_below(command);
+    struct command shard;
+    if (command_has(command, COMMAND_SHARD)) {
+        shard = *command;
+        shard.first_key = shard.step = 1;
+        shard.last_key = command->arity > 0 ? 1 : -1;
+        command = &shard;
+    }
     resp_array(call->answer.out, 10);
     answer_text(&call->answer, command->name);
     resp_integer(call->answer.out, command->arity);

@@ -8,6 +8,8 @@
 #include <time.h>
 
 #include "base/check.h"
+#include "base/text.h"
+#include "cluster/call/messages.h"
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
 
@@ -43,9 +45,12 @@ struct parameter {
     void (*set)(struct server *server, int64_t value); /* NULL: not while running */
     int64_t least, most;
     int64_t *place; /* instead of `set`: it is nothing but this number */
+    /* Instead of both, of a text. Returns why it cannot be `value`, or NULL; and only then `sets` it. */
+    const char *(*take)(struct call *call, struct bytes value, bool sets);
+    char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 31, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 32, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -63,6 +68,84 @@ static void set_timeout(struct server *server, int64_t value)
     server->config.idle_timeout_s = (uint32_t)value;
 }
 
+static const char *take_classes(struct call *call, struct bytes value, bool sets)
+{
+    uint32_t classes;
+    if (!classes_parse(value, &classes)) return CLASSES_REFUSAL;
+    if (op_messages(call->host) == NULL) return "out of memory";
+    if (classes != 0 && node_level(call->node) < LEVEL_PROGRAMS)
+        return "events wait until all members run a version that has channels";
+    if (sets) client_set_classes(call->client, classes);
+    return NULL;
+}
+
+static struct parameter classes_parameter(const struct server *server)
+{
+    struct parameter parameter = {"notify-keyspace-events", .take = take_classes};
+    if (server->op.messages != NULL) classes_text(server->op.messages->classes, parameter.room);
+    return parameter;
+}
+
+/* Takes a word off the front; false: there is none. */
+static bool next_word(struct bytes *rest, struct bytes *word_out)
+{
+    *rest = text_trim(*rest);
+    *word_out = bytes_of(rest->at, 0);
+    while (word_out->size < rest->size && rest->at[word_out->size] != ' ')
+        word_out->size++;
+    *rest = bytes_skip(*rest, word_out->size);
+    return word_out->size > 0;
+}
+
+/* As Redis writes them: 32mb is 32 MiB, 32m is 32 millions. */
+static bool next_amount(struct bytes *rest, uint64_t *amount_out)
+{
+    static const struct {
+        const char *word;
+        uint64_t bytes;
+    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1000000}, {"mb", 1 << 20},
+        {"g", 1000000000}, {"gb", 1 << 30}};
+    struct bytes word;
+    size_t digits = 0;
+    if (!next_word(rest, &word)) return false;
+    while (digits < word.size && word.at[digits] >= '0' && word.at[digits] <= '9')
+        digits++;
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+        if (!argument_is(bytes_skip(word, digits), units[i].word)) continue;
+        if (!bytes_decimal(bytes_of(word.at, digits), INT64_MAX / units[i].bytes, amount_out))
+            break;
+        *amount_out *= units[i].bytes;
+        return true;
+    }
+    return false;
+}
+
+/* Those of other classes are taken and have no effect: their output is bounded anyway, or there are no such clients. */
+static const char *take_push_limits(struct call *call, struct bytes value, bool sets)
+{
+    for (struct bytes class; next_word(&value, &class);) {
+        struct push_limits limits;
+        bool pubsub = argument_is(class, "pubsub");
+        if (!pubsub && !argument_is(class, "normal") && !argument_is(class, "replica") &&
+            !argument_is(class, "slave"))
+            return "Invalid client class specified in buffer limit configuration.";
+        if (!next_amount(&value, &limits.hard) || !next_amount(&value, &limits.soft) ||
+            !next_amount(&value, &limits.soft_s))
+            return "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
+        if (sets && pubsub) call_server(call)->push_limits = limits;
+    }
+    return NULL;
+}
+
+static struct parameter push_limits_parameter(const struct push_limits *limits)
+{
+    struct parameter parameter = {"client-output-buffer-limit", .take = take_push_limits};
+    snprintf(parameter.room, sizeof parameter.room,
+        "normal 0 0 0 slave 0 0 0 pubsub %llu %llu %llu", (unsigned long long)limits->hard,
+        (unsigned long long)limits->soft, (unsigned long long)limits->soft_s);
+    return parameter;
+}
+
 static struct parameter parameter_at(const char *name, int64_t *place, int64_t least, int64_t most)
 {
     return (struct parameter){name, .number = *place, .least = least, .most = most, .place = place};
@@ -77,6 +160,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
     const struct parameter all[] = {
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
+        push_limits_parameter(&server->push_limits),
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"databases", .number = 16},
         {"dir", .text = config->data == NULL ? "" : config->data},
@@ -91,7 +175,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         {"maxclients", .number = config->connections_max},
         {"maxmemory", .number = 0},
         {"maxmemory-policy", .text = "noeviction"},
-        {"notify-keyspace-events", .text = ""},
+        classes_parameter(server),
         {"port", .text = colon == NULL ? "0" : colon + 1},
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
         {"replica-read-only", .text = "yes"},
@@ -121,6 +205,7 @@ static struct bytes number_text(int64_t number, char room[NUMBER_SIZE])
 
 static struct bytes parameter_text(const struct parameter *parameter, char room[NUMBER_SIZE])
 {
+    if (parameter->take != NULL) return bytes_of_text(parameter->room);
     return parameter->text != NULL ? bytes_of_text(parameter->text)
                                    : number_text(parameter->number, room);
 }
@@ -176,7 +261,7 @@ static void run_config_set(struct call *call)
 {
     /* first all are checked, then all are set: a command that fails has changed nothing */
     struct parameter parameters[PARAMETERS];
-    bool chosen[PARAMETERS] = {false};
+    uint32_t chosen[PARAMETERS] = {0}; /* the argument that has its value */
     parameters_take(call_server(call), parameters);
     if (call->argc % 2 != 0) {
         reply_syntax_error(call);
@@ -193,8 +278,9 @@ static void run_config_set(struct call *call)
                 "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
             return;
         }
-        const char *refusal = chosen[at]
-            ? "duplicate parameter"
+        const char *refusal = chosen[at] != 0 ? "duplicate parameter"
+            : parameters[at].take != NULL
+            ? parameters[at].take(call, call->argv[i + 1], false)
             : parameter_refusal(&parameters[at], call->argv[i + 1], room, sizeof room);
         if (refusal != NULL) {
             resp_error(call->answer.out,
@@ -202,12 +288,13 @@ static void run_config_set(struct call *call)
                 parameters[at].name, refusal);
             return;
         }
-        chosen[at] = true;
+        chosen[at] = i + 1;
     }
     for (size_t i = 0; i < PARAMETERS; i++) {
-        if (chosen[i] && parameters[i].place != NULL) *parameters[i].place = parameters[i].number;
-        if (chosen[i] && parameters[i].set != NULL)
-            parameters[i].set(call_server(call), parameters[i].number);
+        if (chosen[i] == 0) continue;
+        if (parameters[i].place != NULL) *parameters[i].place = parameters[i].number;
+        if (parameters[i].set != NULL) parameters[i].set(call_server(call), parameters[i].number);
+        if (parameters[i].take != NULL) (void)parameters[i].take(call, call->argv[chosen[i]], true);
     }
     reply_ok(call);
 }

@@ -379,14 +379,31 @@ void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint
     node->effects = savepoint->effects;
 }
 
+bool node_txn_follow(
+    struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx)
+{
+    if (node->before == NULL) return false;
+    node->on_end = on_end;
+    node->follower = ctx;
+    return true;
+}
+
+static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
+{
+    void (*on_end)(void *, bool, ticket_t) = node->on_end;
+    node->on_end = NULL;
+    if (on_end != NULL) on_end(node->follower, committed, ticket);
+    return ticket;
+}
+
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->before != NULL);
     free(node->before);
     node->before = NULL;
-    if (node->effects == 0) return 0;
+    if (node->effects == 0) return tell_end(node, true, 0);
     node->writes++;
-    return new_ticket(node);
+    return tell_end(node, true, new_ticket(node));
 }
 
 void node_txn_abort(struct node *node)
@@ -396,6 +413,7 @@ void node_txn_abort(struct node *node)
     free(node->before);
     node->before = NULL;
     node->aborts++;
+    (void)tell_end(node, false, 0);
 }
 
 enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,

@@ -34,6 +34,8 @@ struct node {
     uint16_t elsewhere; /* who leads what this node does not; 0: nobody that can be reached */
     uint64_t terms[FAKE_RANGES + 1];
     bool hold_tickets; /* new ones wait until the test decides */
+    void (*on_end)(void *ctx, bool committed, ticket_t ticket); /* of node_txn_follow() */
+    void *follower;
     enum ticket_state tickets[FAKE_TICKETS];
     ticket_t next_ticket;
     uint32_t writes; /* commits with effects */

@@ -22,9 +22,9 @@ COLUMNS_MAX = 120
 STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
-                       "cluster/collection/collection.h cluster/node "
+                       "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/own/own.h " \
-               "cluster/leaderless/leaderless.h "
+               "cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
@@ -39,6 +39,7 @@ FOLDERS = {
     "cluster/net": "",
     "cluster/jobs": "",
     "cluster/script": "cluster/codec",
+    "cluster/pubsub": "cluster/codec",
     "cluster/collection": "storage/effect.h storage/memtable.h",
     "cluster/rdb": "cluster/collection/collection.h",
     "cluster/directory": "",

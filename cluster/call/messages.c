@@ -1,0 +1,312 @@
+#include "cluster/call/messages.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "cluster/call/waiter.h"
+
+/* Drives cluster/pubsub, and makes subscribers of clients.
+ *
+ * A subscription holds on this node at once, and is answered at once. But nothing leaves for its client until the other
+ * nodes have confirmed it: who has read the answer may count on all nodes, and no message comes before the answer. */
+
+enum { ENCODED_KEEP = 16 << 10, PARCEL_BYTES_READY = 32 << 20 };
+
+/* Of a client that has subscriptions, or whose output is withheld. */
+struct listener {
+    struct waiter waiter;
+    struct subscriber subscriber;
+    struct list_link withheld;
+    uint64_t changes; /* that are to be confirmed */
+    uint32_t turn; /* since which it is withheld */
+};
+
+/* ---- what the core asks ---- */
+
+static uint64_t on_now(void *ctx)
+{
+    const struct op_host *host = ctx;
+    return host->turn_ns(host->ctx);
+}
+
+static uint16_t on_peers(void *ctx)
+{
+    const struct op_host *host = ctx;
+    return node_level(host->node) < LEVEL_PROGRAMS ? 0 : node_joined(host->node);
+}
+
+static enum peer_state on_peer_state(void *ctx, uint16_t number)
+{
+    const struct op_host *host = ctx;
+    if (node_reaches(host->node, number)) return PEER_REACHED;
+    return node_member_name(host->node, number) != NULL ? PEER_AWAY : PEER_NONE;
+}
+
+static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body)
+{
+    const struct op_host *host = ctx;
+    node_tell(host->node, to, head, body);
+}
+
+static void encode(struct answer *answer, const struct pubsub_message *message)
+{
+    static const char *const words[] = {
+        [TOPIC_CHANNEL] = "message", [TOPIC_PATTERN] = "pmessage", [TOPIC_SHARD] = "smessage"};
+    answer_push(answer, message->kind == TOPIC_PATTERN ? 4 : 3);
+    answer_text(answer, words[message->kind]);
+    if (message->kind == TOPIC_PATTERN) answer_bytes(answer, message->topic);
+    answer_bytes(answer, message->channel);
+    answer_bytes(answer, message->payload);
+}
+
+static void on_deliver(
+    void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
+{
+    struct op_host *host = ctx;
+    struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
+    struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
+    if (!message->again) both[0].size = both[1].size = 0;
+    if (encoded->size == 0)
+        encode(&(struct answer){.format = host->format(client->dialect), .out = encoded}, message);
+    if (!encoded->failed) {
+        client_push(client, buffer_view(encoded));
+        return;
+    }
+    /* it shall know that it has missed something */
+    buffer_deinit(encoded);
+    client->closing = true;
+    client->door->give_up(client);
+}
+
+static void on_setting(void *ctx, uint32_t setting)
+{
+    messages_take_classes(ctx, setting);
+}
+
+static void on_wake(void *ctx)
+{
+    const struct op_host *host = ctx;
+    host->wake(host->ctx);
+}
+
+/* ---- the node ---- */
+
+struct messages *op_messages(struct op_host *host)
+{
+    if (host->messages != NULL) return host->messages;
+    struct messages *messages = calloc(1, sizeof *messages);
+    if (messages == NULL) return NULL;
+    messages->pubsub = pubsub_new(&(struct pubsub_config){.ctx = host,
+        .self = node_number(host->node),
+        .start = node_starts(host->node),
+        .seed = op_hash_seed(host),
+        .now_ns = on_now,
+        .peers = on_peers,
+        .peer_state = on_peer_state,
+        .tell = on_tell,
+        .deliver = on_deliver,
+        .on_setting = on_setting,
+        .wake = on_wake});
+    if (messages->pubsub != NULL) return host->messages = messages;
+    free(messages);
+    return NULL;
+}
+
+struct messages *call_messages(struct call *call)
+{
+    if (!node_knows_level(call->node)) {
+        answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
+    } else if (node_level(call->node) < LEVEL_PROGRAMS) {
+        answer_error(&call->answer, ANSWER_WRONG, "channels wait until all members run %s or newer",
+            release_with(LEVEL_PROGRAMS));
+    } else if (op_messages(call->host) == NULL) {
+        reply_no_memory(call);
+    } else {
+        return call->host->messages;
+    }
+    return NULL;
+}
+
+struct pubsub_stats messages_stats(const struct op_host *host)
+{
+    return host->messages == NULL ? (struct pubsub_stats){0} : pubsub_stats(host->messages->pubsub);
+}
+
+bool messages_may_publish(struct op_host *host)
+{
+    struct messages *messages = host->messages;
+    return messages == NULL ||
+        (messages->parcel_bytes <= PARCEL_BYTES_READY && pubsub_is_ready(messages->pubsub));
+}
+
+static void release(struct listener *listener)
+{
+    struct op_client *client = listener->waiter.client;
+    list_remove(&listener->withheld);
+    client->withheld = false;
+    client_push(client, bytes_of("", 0));
+    if (client->subscriptions == 0) waiter_end(&listener->waiter);
+}
+
+void messages_turn(struct op_host *host)
+{
+    struct messages *messages = host->messages;
+    pubsub_turn(messages->pubsub);
+    for (int i = 0; i < 2; i++)
+        buffer_reset(&messages->encoded[i], ENCODED_KEEP);
+    if (messages->withheld.count == 0) return;
+    uint64_t confirmed = pubsub_confirmed(messages->pubsub);
+    LIST_EACH (&messages->withheld, struct listener, withheld, listener) {
+        if (listener->changes > confirmed) break;
+        release(listener);
+        host->wake(host->ctx); /* its next subscription may have waited for that */
+    }
+}
+
+void messages_close(struct op_host *host)
+{
+    struct messages *messages = host->messages;
+    buffer_deinit(&host->outbox);
+    host->notifies = 0;
+    if (messages == NULL) return;
+    ASSERT(messages->withheld.count == 0);
+    pubsub_free(messages->pubsub);
+    for (size_t i = 0; i < messages->parcels.count; i++)
+        buffer_deinit(&RING_AT(&messages->parcels, i)->records);
+    free(messages->parcels.at);
+    buffer_deinit(&messages->encoded[0]);
+    buffer_deinit(&messages->encoded[1]);
+    buffer_deinit(&messages->channel);
+    free(messages);
+    host->messages = NULL;
+}
+
+/* ---- subscribers ---- */
+
+static void recount(struct listener *listener)
+{
+    struct op_client *client = listener->waiter.client;
+    size_t count = 0;
+    for (int kind = 0; kind < TOPIC_KINDS; kind++)
+        count += listener->subscriber.subscriptions[kind].count;
+    int change = (count > 0) - (client->subscriptions > 0);
+    client->listens += (uint32_t)change;
+    client->subscriptions = (uint32_t)count;
+}
+
+static void unsubscribe_all(struct listener *listener)
+{
+    struct pubsub *pubsub = listener->waiter.host->messages->pubsub;
+    struct bytes name;
+    for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
+        while (subscriber_oldest(&listener->subscriber, kind, &name))
+            pubsub_unsubscribe(pubsub, &listener->subscriber, kind, name);
+    }
+    recount(listener);
+}
+
+static void listener_end(struct waiter *waiter)
+{
+    struct listener *listener = (struct listener *)waiter;
+    unsubscribe_all(listener);
+    list_remove(&listener->withheld);
+    waiter->client->withheld = false;
+}
+
+static size_t listener_bytes(const struct waiter *waiter)
+{
+    return sizeof(struct listener) + ((const struct listener *)waiter)->subscriber.bytes;
+}
+
+static const struct waiter_kind listens = {.end = listener_end, .bytes = listener_bytes};
+
+/* Returns the client's, or a new one; NULL: no memory. */
+static struct listener *listener_of(struct op_client *client)
+{
+    struct listener *listener = waiter_find(client, &listens);
+    ASSERT(client_takes_pushes(client) && client->host->messages != NULL);
+    return listener != NULL ? listener
+                            : waiter_new(&listens, sizeof *listener, client->host, client);
+}
+
+/* After a change. The list stays in the order of the changes. */
+static void withhold(struct listener *listener)
+{
+    struct op_client *client = listener->waiter.client;
+    struct messages *messages = client->host->messages;
+    recount(listener);
+    listener->changes = pubsub_changes(messages->pubsub);
+    if (pubsub_confirmed(messages->pubsub) == listener->changes) {
+        release(listener);
+        return;
+    }
+    if (!client->withheld) listener->turn = client->host->turn;
+    client->withheld = true;
+    list_remove(&listener->withheld);
+    list_append(&messages->withheld, &listener->withheld);
+}
+
+size_t client_subscriptions(const struct op_client *client, enum topic_kind kind)
+{
+    const struct listener *listener = waiter_find(client, &listens);
+    return listener == NULL ? 0 : listener->subscriber.subscriptions[kind].count;
+}
+
+bool client_oldest_subscription(
+    const struct op_client *client, enum topic_kind kind, struct bytes *name_out)
+{
+    const struct listener *listener = waiter_find(client, &listens);
+    return listener != NULL && subscriber_oldest(&listener->subscriber, kind, name_out);
+}
+
+bool client_subscribe(struct op_client *client, enum topic_kind kind, struct bytes name)
+{
+    struct listener *listener = listener_of(client);
+    if (listener == NULL) return false;
+    struct subscriber *subscriber = &listener->subscriber;
+    size_t bytes = subscriber->bytes;
+    bool done = !client_is_greedy(client, bytes + name.size) &&
+        pubsub_subscribe(client->host->messages->pubsub, subscriber, kind, name);
+    if (client->door->keeps != NULL) client->door->keeps(client, subscriber->bytes - bytes);
+    withhold(listener);
+    return done;
+}
+
+void client_unsubscribe(struct op_client *client, enum topic_kind kind, struct bytes name)
+{
+    struct listener *listener = waiter_find(client, &listens);
+    if (listener == NULL) return;
+    pubsub_unsubscribe(client->host->messages->pubsub, &listener->subscriber, kind, name);
+    withhold(listener);
+}
+
+void client_unsubscribe_all(struct op_client *client)
+{
+    struct listener *listener = waiter_find(client, &listens);
+    if (listener == NULL) return;
+    unsubscribe_all(listener);
+    withhold(listener);
+}
+
+bool client_awaits_confirmation(const struct op_client *client)
+{
+    const struct listener *listener = waiter_find(client, &listens);
+    return listener != NULL && client->withheld && listener->turn != client->host->turn;
+}
+
+/* ---- notify-keyspace-events ---- */
+
+void messages_take_classes(struct op_host *host, uint32_t classes)
+{
+    host->messages->classes = classes;
+    host->notifies = (classes & (NOTIFY_KEYSPACE | NOTIFY_KEYEVENT)) != 0 ? classes : 0;
+}
+
+void client_set_classes(struct op_client *client, uint32_t classes)
+{
+    struct op_host *host = client->host;
+    struct listener *listener = listener_of(client);
+    messages_take_classes(host, classes);
+    pubsub_set(host->messages->pubsub, classes, (uint64_t)node_now_ms(host->node));
+    if (listener != NULL) withhold(listener); /* else it is answered a moment too early */
+}

@@ -1,0 +1,303 @@
+#include <stdio.h>
+
+#include "base/check.h"
+#include "cluster/call/messages.h"
+#include "cluster/codec/wire.h"
+
+/* What a transaction says leaves when it is committed, and not otherwise.
+ *
+ * Messages of PUBLISH and keyspace events are staged in op_host.outbox. A command that fails takes its own back. When
+ * the transaction commits they become a parcel, which is published when its ticket is done and its client's earlier
+ * parcels have left. Tickets of one range are done in order, so the events of a key are in the order of its changes.
+ *
+ * Messages of another node's client go back to that node in front of the command's answer, and are published there:
+ *
+ *   u8 '@' | text records | answer
+ *
+ * So they are in order with all else that this client publishes. And they are remembered with the reply: if the leader
+ * dies when the transaction is committed, they come from the next one, once.
+ *
+ * A record is: u8 enum topic_kind, or EVENT | u16 bucket | text channel, or key | text payload, or event */
+
+enum { EVENT = TOPIC_KINDS, CARRIES = '@' };
+enum { STAGED_MAX = 32 << 20, OUTBOX_KEEP = 16 << 10 };
+
+struct record {
+    uint8_t what;
+    uint16_t bucket;
+    struct bytes name, text;
+};
+
+static void put_record(struct buffer *out, const struct record *record)
+{
+    forward_put_u8(out, record->what);
+    forward_put_u16(out, record->bucket);
+    forward_put_text(out, record->name);
+    forward_put_text(out, record->text);
+}
+
+static size_t record_size(const struct record *record)
+{
+    return 1 + 2 + 4 + record->name.size + 4 + record->text.size;
+}
+
+static bool next_record(struct forward_reader *reader, struct record *record_out)
+{
+    record_out->what = forward_get_u8(reader);
+    record_out->bucket = forward_get_u16(reader);
+    record_out->name = forward_get_text(reader);
+    record_out->text = forward_get_text(reader);
+    return !reader->failed;
+}
+
+/* ---- publishing ---- */
+
+static void publish_to(struct messages *messages, const char *space, const char *bucket,
+    struct bytes name, struct bytes payload)
+{
+    struct buffer *channel = &messages->channel;
+    char front[16 + NODE_BUCKET_NAME_MAX];
+    int size = snprintf(front, sizeof front, "__%s@%s__:", space, bucket);
+    buffer_reset(channel, OUTBOX_KEEP);
+    if (buffer_append(channel, front, (size_t)size) == OK &&
+        buffer_append(channel, name.at, name.size) == OK)
+        (void)pubsub_publish(messages->pubsub, TOPIC_CHANNEL, buffer_view(channel), payload);
+}
+
+static void publish_event(struct op_host *host, const struct record *event)
+{
+    const char *bucket = node_bucket_name(host->node, event->bucket);
+    if (bucket == NULL) return;
+    if ((host->notifies & NOTIFY_KEYSPACE) != 0)
+        publish_to(host->messages, "keyspace", bucket, event->name, event->text);
+    if ((host->notifies & NOTIFY_KEYEVENT) != 0)
+        publish_to(host->messages, "keyevent", bucket, event->text, event->name);
+}
+
+static void publish_records(struct op_host *host, struct bytes records)
+{
+    struct forward_reader reader = {.rest = records};
+    for (struct record record; next_record(&reader, &record);) {
+        if (record.what == EVENT) publish_event(host, &record);
+        if (record.what == TOPIC_CHANNEL || record.what == TOPIC_SHARD)
+            (void)pubsub_publish(host->messages->pubsub, record.what, record.name, record.text);
+    }
+}
+
+/* ---- parcels: numbered from 1 ---- */
+
+static bool is_waiting(const struct messages *messages, uint64_t number)
+{
+    return number > messages->parcels_gone &&
+        RING_AT(&messages->parcels, number - messages->parcels_gone - 1)->records.size > 0;
+}
+
+static enum ticket_state state_of(const struct op_host *host, ticket_t ticket)
+{
+    return ticket == 0 ? TICKET_DONE : node_ticket(host->node, ticket);
+}
+
+void outbox_tickets(struct op_host *host)
+{
+    struct messages *messages = host->messages;
+    for (size_t i = 0; i < messages->parcels.count; i++) {
+        struct parcel *parcel = RING_AT(&messages->parcels, i);
+        if (parcel->records.size == 0 || is_waiting(messages, parcel->after)) continue;
+        enum ticket_state state = state_of(host, parcel->ticket);
+        if (state == TICKET_WAITING) continue;
+        if (state == TICKET_DONE) publish_records(host, buffer_view(&parcel->records));
+        messages->parcel_bytes -= parcel->records.size;
+        buffer_deinit(&parcel->records);
+    }
+    while (messages->parcels.count > 0 && RING_FIRST(&messages->parcels)->records.size == 0) {
+        RING_DROP(&messages->parcels);
+        messages->parcels_gone++;
+    }
+}
+
+/* `client`: whose order they are to keep; may be NULL. Without memory they are lost. */
+static void post(
+    struct op_host *host, struct op_client *client, ticket_t ticket, struct bytes records)
+{
+    struct messages *messages = host->messages;
+    struct parcel parcel = {.ticket = ticket, .after = client == NULL ? 0 : client->last_parcel};
+    if (records.size == 0) return;
+    if (ticket == 0 && !is_waiting(messages, parcel.after)) {
+        publish_records(host, records);
+        return;
+    }
+    if (!RING_ROOM(&messages->parcels, 1) ||
+        buffer_append(&parcel.records, records.at, records.size) != OK)
+        return;
+    *RING_AT(&messages->parcels, messages->parcels.count++) = parcel;
+    messages->parcel_bytes += records.size;
+    if (client != NULL) client->last_parcel = messages->parcels_gone + messages->parcels.count;
+    if (state_of(host, ticket) != TICKET_WAITING) outbox_tickets(host);
+}
+
+struct bytes outbox_take(struct op_client *client, struct bytes written)
+{
+    if (written.size == 0 || written.at[0] != CARRIES) return written;
+    struct forward_reader reader = {.rest = bytes_skip(written, 1)};
+    struct bytes records = forward_get_text(&reader);
+    if (op_messages(client->host) != NULL) post(client->host, client, 0, records);
+    return reader.rest;
+}
+
+/* ---- staging ---- */
+
+static void on_end(void *ctx, bool committed, ticket_t ticket)
+{
+    struct op_host *host = ctx;
+    struct messages *messages = host->messages;
+    struct op_client *client = messages->publisher;
+    /* it has changed nothing, but may tell of what it has read */
+    if (committed && ticket == 0 && client != NULL && host->outbox.size > 0)
+        ticket = call_read_ticket(
+            &(struct call){.node = host->node, .range = messages->range}, NODE_PENDING);
+    if (committed) post(host, client, ticket, buffer_view(&host->outbox));
+    buffer_reset(&host->outbox, OUTBOX_KEEP);
+    messages->follows = false;
+    messages->publisher = NULL;
+}
+
+/* Puts a record at a place among those that are staged. False: no memory. */
+static bool stage(struct op_host *host, size_t place, const struct record *record)
+{
+    struct buffer *outbox = &host->outbox;
+    size_t size = record_size(record), end = outbox->size;
+    ASSERT(outbox->head == 0 && place <= end);
+    if (buffer_reserve(outbox, size) == NULL) return false;
+    memmove(outbox->at + place + size, outbox->at + place, end - place);
+    outbox->size = place;
+    put_record(outbox, record);
+    outbox->size = end + size;
+    if (!host->messages->follows)
+        host->messages->follows = node_txn_follow(host->node, on_end, host);
+    return true;
+}
+
+void call_publish(
+    struct call *call, enum topic_kind kind, struct bytes channel, struct bytes payload)
+{
+    struct op_host *host = call->host;
+    struct messages *messages = call_messages(call);
+    struct record record = {.what = (uint8_t)kind, .name = channel, .text = payload};
+    if (messages == NULL) return;
+    if (host->depth == 1 && call->client->door != NULL &&
+        !is_waiting(messages, call->client->last_parcel)) {
+        answer_integer(
+            &call->answer, (int64_t)pubsub_publish(messages->pubsub, kind, channel, payload));
+    } else if (host->outbox.size + record_size(&record) > STAGED_MAX) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "a transaction or script publishes no more than %d bytes", (int)STAGED_MAX);
+    } else if (!stage(host, host->outbox.size, &record)) {
+        reply_no_memory(call);
+    } else {
+        answer_integer(&call->answer, (int64_t)pubsub_audience(messages->pubsub, kind, channel));
+    }
+}
+
+/* Moves the call's messages in front of its answer. Its events stay. */
+static void send_back(struct call *call, size_t before)
+{
+    struct buffer *outbox = &call->host->outbox, front = {0};
+    struct forward_reader reader = {.rest = bytes_skip(buffer_view(outbox), call->outbox_before)};
+    outbox->size = call->outbox_before;
+    const uint8_t *at = reader.rest.at;
+    for (struct record record; next_record(&reader, &record); at = reader.rest.at) {
+        if (record.what == EVENT) {
+            memmove(outbox->at + outbox->size, at, record_size(&record));
+            outbox->size += record_size(&record);
+            continue;
+        }
+        if (front.size == 0) (void)!buffer_append(&front, (uint8_t[5]){CARRIES}, 5); /* failed */
+        put_record(&front, &record);
+    }
+    if (front.size > 0 && !front.failed) store_u32(front.at + 1, (uint32_t)(front.size - 5));
+    if (front.failed ||
+        (front.size > 0 && !answer_insert(&call->answer, before, buffer_view(&front))))
+        call->answer.out->failed = true;
+    buffer_deinit(&front);
+}
+
+void outbox_ran(struct call *call, size_t before)
+{
+    struct op_host *host = call->host;
+    struct messages *messages = host->messages;
+    struct op_client *client = call->client->door != NULL ? call->client : NULL;
+    if (call->abort || call->retry || call->answer.error != ANSWER_SOUND) {
+        host->outbox.size = call->outbox_before;
+        return;
+    }
+    if (host->depth > 0) return;
+    if (client == NULL) send_back(call, before);
+    if (messages->follows) {
+        messages->publisher = client;
+        messages->range = call->range;
+        return;
+    }
+    post(host, client, 0, buffer_view(&host->outbox));
+    buffer_reset(&host->outbox, OUTBOX_KEEP);
+}
+
+/* ---- events ---- */
+
+static bool is_wanted(const struct op_host *host, uint32_t class)
+{
+    return (host->notifies & class) != 0 && pubsub_has_audience(host->messages->pubsub);
+}
+
+/* Without memory it is lost. */
+static void stage_event(
+    struct op_host *host, size_t place, const char *event, uint16_t bucket, struct bytes key)
+{
+    (void)stage(host, place,
+        &(struct record){
+            .what = EVENT, .bucket = bucket, .name = key, .text = bytes_of_text(event)});
+}
+
+void outbox_notify(
+    struct op_host *host, uint32_t class, const char *event, uint16_t bucket, struct bytes key)
+{
+    if (is_wanted(host, class)) stage_event(host, host->outbox.size, event, bucket, key);
+}
+
+void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key)
+{
+    if (call->staged == NULL && !command_has(call->command, COMMAND_NAMES))
+        outbox_notify(call->host, class, event, call->bucket, key);
+}
+
+/* Where the call's first event of the key begins, or its last one ends; behind all if it has none. A collection is
+ * stored after its command has told what it does. */
+static size_t place_of(const struct call *call, struct bytes key, bool first)
+{
+    struct bytes staged = buffer_view(&call->host->outbox);
+    struct forward_reader reader = {.rest = bytes_skip(staged, call->outbox_before)};
+    size_t place = staged.size;
+    for (struct record record; next_record(&reader, &record);) {
+        if (record.what != EVENT || record.bucket != call->bucket || !bytes_equal(record.name, key))
+            continue;
+        place = staged.size - reader.rest.size;
+        if (first) return place - record_size(&record);
+    }
+    return place;
+}
+
+void outbox_note_put(struct call *call, struct bytes key, bool is_collection)
+{
+    struct op_host *host = call->host;
+    struct value value;
+    if (!is_wanted(host, NOTIFY_NEW) || command_has(call->command, COMMAND_NAMES) ||
+        call_look(call, key, &value) != ERR_NOT_FOUND)
+        return;
+    size_t place = is_collection ? place_of(call, key, true) : host->outbox.size;
+    stage_event(host, place, "new", call->bucket, key);
+}
+
+void outbox_note_emptied(struct call *call, struct bytes key)
+{
+    if (is_wanted(call->host, NOTIFY_GENERIC))
+        stage_event(call->host, place_of(call, key, false), "del", call->bucket, key);
+}

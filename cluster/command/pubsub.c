@@ -1,0 +1,286 @@
+#include "cluster/call/messages.h"
+#include "cluster/codec/glob.h"
+#include "cluster/command/families.h"
+
+/* Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB. Shard channels are a second space of names, and like the first
+ * belong to no range: any node takes any of them. */
+
+/* ---- subscribing ---- */
+
+/* What is said of each name is a push, which CLIENT REPLY does not hide; in a transaction it is the command's answer. */
+struct confirmations {
+    struct call *call;
+    enum topic_kind kind;
+    const char *word;
+    struct buffer push;
+};
+
+static struct answer begin_confirmation(struct confirmations *all, const struct bytes *name)
+{
+    struct answer answer = all->call->answer;
+    if (!all->call->in_exec) answer.out = &all->push;
+    answer_push(&answer, 3);
+    answer_text(&answer, all->word);
+    if (name != NULL) {
+        answer_bytes(&answer, *name);
+    } else {
+        answer_null(&answer);
+    }
+    return answer;
+}
+
+static void end_confirmation(struct confirmations *all, struct answer *answer)
+{
+    struct op_client *client = all->call->client;
+    size_t shards = client_subscriptions(client, TOPIC_SHARD);
+    answer_integer(
+        answer, (int64_t)(all->kind == TOPIC_SHARD ? shards : client->subscriptions - shards));
+    if (all->push.failed) client->out->failed = true;
+    if (all->push.size > 0 && !all->push.failed) client_push(client, buffer_view(&all->push));
+    buffer_reset(&all->push, SIZE_MAX);
+}
+
+/* False: an error is answered, or the command comes again. */
+static bool may_subscribe(struct call *call)
+{
+    if (!client_takes_pushes(call->client)) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "'%s' needs a connection that takes messages; over HTTP there is GET /subscribe",
+            call->command->name);
+        return false;
+    }
+    call->retry = !call->in_exec && client_awaits_confirmation(call->client);
+    return !call->retry && call_messages(call) != NULL;
+}
+
+static void subscribe(struct call *call, enum topic_kind kind)
+{
+    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    if (!may_subscribe(call)) return;
+    for (uint32_t i = 1; i < call->argc && !call->client->closing; i++) {
+        if (!client_subscribe(call->client, kind, call->argv[i])) {
+            struct answer refusal = call->answer;
+            if (!call->in_exec) refusal.out = &all.push; /* behind the names before it */
+            answer_error(&refusal, ANSWER_NO_ROOM, OVER_BUDGET);
+            if (all.push.size > 0) client_push(call->client, buffer_view(&all.push));
+            break;
+        }
+        struct answer answer = begin_confirmation(&all, &call->argv[i]);
+        end_confirmation(&all, &answer);
+    }
+    buffer_deinit(&all.push);
+}
+
+static void unsubscribe_one(struct confirmations *all, const struct bytes *name)
+{
+    struct answer answer = begin_confirmation(all, name);
+    if (name != NULL) client_unsubscribe(all->call->client, all->kind, *name);
+    end_confirmation(all, &answer);
+}
+
+static void unsubscribe(struct call *call, enum topic_kind kind)
+{
+    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    if (!may_subscribe(call)) return;
+    for (uint32_t i = 1; i < call->argc; i++)
+        unsubscribe_one(&all, &call->argv[i]);
+    if (call->argc == 1 && client_subscriptions(call->client, kind) == 0)
+        unsubscribe_one(&all, NULL);
+    for (struct bytes name;
+         call->argc == 1 && client_oldest_subscription(call->client, kind, &name);)
+        unsubscribe_one(&all, &name);
+    buffer_deinit(&all.push);
+}
+
+static void run_subscribe(struct call *call)
+{
+    subscribe(call, TOPIC_CHANNEL);
+}
+
+static void run_psubscribe(struct call *call)
+{
+    subscribe(call, TOPIC_PATTERN);
+}
+
+static void run_ssubscribe(struct call *call)
+{
+    if (call->in_exec) {
+        answer_error(
+            &call->answer, ANSWER_WRONG, "SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+        return;
+    }
+    subscribe(call, TOPIC_SHARD);
+}
+
+static void run_unsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_CHANNEL);
+}
+
+static void run_punsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_PATTERN);
+}
+
+static void run_sunsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_SHARD);
+}
+
+/* ---- publishing ---- */
+
+static void run_publish(struct call *call)
+{
+    call_publish(call, TOPIC_CHANNEL, call->argv[1], call->argv[2]);
+}
+
+static void run_spublish(struct call *call)
+{
+    call_publish(call, TOPIC_SHARD, call->argv[1], call->argv[2]);
+}
+
+/* ---- PUBSUB ---- */
+
+struct listing {
+    struct call *call; /* NULL: they are only counted */
+    const struct bytes *pattern; /* NULL: all */
+    size_t mark;
+    uint64_t count, work;
+};
+
+static bool list_topic(void *ctx, struct bytes name)
+{
+    enum { WORK_MAX = 16 * GLOB_WORK_MAX };
+    struct listing *listing = ctx;
+    if (listing->pattern == NULL || glob_match(*listing->pattern, name, false, &listing->work)) {
+        listing->count++;
+        if (listing->call == NULL) return true;
+        answer_bytes(&listing->call->answer, name);
+    }
+    if (listing->work <= WORK_MAX) return !call_too_long(listing->call, listing->mark);
+    answer_back(&listing->call->answer, listing->mark);
+    answer_error(&listing->call->answer, ANSWER_WRONG, "the pattern takes too long to match");
+    return false;
+}
+
+static void list_channels(struct call *call, enum topic_kind kind)
+{
+    struct listing listing = {.call = call, .mark = answer_size(&call->answer)};
+    if (call->argc > 3) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
+            (int)call->argv[1].size, (const char *)call->argv[1].at);
+        return;
+    }
+    const struct messages *messages = call_messages(call);
+    if (messages == NULL) return;
+    if (call->argc == 3) listing.pattern = &call->argv[2];
+    size_t place = answer_array_begin(&call->answer);
+    pubsub_each(messages->pubsub, kind, call->client->adds_up, list_topic, &listing);
+    if (call->answer.error == ANSWER_SOUND) answer_array_end(&call->answer, place, listing.count);
+}
+
+static void count_subscribers(struct call *call, enum topic_kind kind)
+{
+    const struct messages *messages = call_messages(call);
+    if (messages == NULL) return;
+    answer_array(&call->answer, 2 * (uint64_t)(call->argc - 2));
+    for (uint32_t i = 2; i < call->argc; i++) {
+        uint64_t count = pubsub_count(messages->pubsub, kind, call->argv[i], call->client->adds_up);
+        answer_bytes(&call->answer, call->argv[i]);
+        answer_integer(&call->answer, (int64_t)count);
+    }
+}
+
+static void run_channels(struct call *call)
+{
+    list_channels(call, TOPIC_CHANNEL);
+}
+
+static void run_shardchannels(struct call *call)
+{
+    list_channels(call, TOPIC_SHARD);
+}
+
+static void run_numsub(struct call *call)
+{
+    count_subscribers(call, TOPIC_CHANNEL);
+}
+
+static void run_shardnumsub(struct call *call)
+{
+    count_subscribers(call, TOPIC_SHARD);
+}
+
+static void run_numpat(struct call *call)
+{
+    const struct messages *messages = call_messages(call);
+    struct listing listing = {0};
+    if (messages == NULL) return;
+    pubsub_each(messages->pubsub, TOPIC_PATTERN, call->client->adds_up, list_topic, &listing);
+    answer_integer(&call->answer, (int64_t)listing.count);
+}
+
+static void run_help(struct call *call)
+{
+    static const char *const lines[] = {
+        "CHANNELS [<pattern>]",
+        "    Return the currently active channels matching a <pattern> (default: '*').",
+        "NUMPAT",
+        "    Return number of subscriptions to patterns.",
+        "NUMSUB [<channel> ...]",
+        "    Return the number of subscribers for the specified channels, excluding",
+        "    pattern subscriptions(default: no channels).",
+        "SHARDCHANNELS [<pattern>]",
+        "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+        "SHARDNUMSUB [<shardchannel> ...]",
+        "    Return the number of subscribers for the specified shard level channel(s)",
+        NULL,
+    };
+    reply_help(call, lines);
+}
+
+#define SUBSCRIBES                                                                                 \
+    (COMMAND_PUBSUB | COMMAND_SUBSCRIBED | COMMAND_NO_SCRIPT | COMMAND_MANY | COMMAND_LOADING)
+#define PUBLISHES                                                                                  \
+    (COMMAND_PUBSUB | COMMAND_PUBLISHES | COMMAND_FOLLOWS | COMMAND_FAST | COMMAND_LOADING)
+#define TELLS (COMMAND_PUBSUB | COMMAND_LOADING)
+#define SLOW "@pubsub @slow"
+#define EACH_NAME "O(N) where N is the number of names"
+#define EACH_TOPIC "O(N) where N is the number of active channels or patterns"
+
+const struct command commands_pubsub[] = {
+    {"psubscribe", -2, SUBSCRIBES, 0, 0, 0, run_psubscribe, "pubsub", "2.0.0", EACH_NAME,
+        "Listen for messages published to channels matching the given patterns", SLOW},
+    {"publish", 3, PUBLISHES, 0, 0, 0, run_publish, "pubsub", "2.0.0",
+        "O(N+M) where N is the number of subscribers and M the number of patterns",
+        "Post a message to a channel", "@pubsub @fast"},
+    {"pubsub", -2, 0, 0, 0, 0, NULL, "pubsub", "2.8.0", "Depends on subcommand.",
+        "A container for Pub/Sub commands", "@slow"},
+    {"pubsub|channels", -2, TELLS, 0, 0, 0, run_channels, "pubsub", "2.8.0", EACH_TOPIC,
+        "List active channels", SLOW},
+    {"pubsub|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "pubsub", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", "@slow"},
+    {"pubsub|numpat", 2, TELLS, 0, 0, 0, run_numpat, "pubsub", "2.8.0", EACH_TOPIC,
+        "Get the count of unique patterns that are subscribed to", SLOW},
+    {"pubsub|numsub", -2, TELLS | COMMAND_MANY, 0, 0, 0, run_numsub, "pubsub", "2.8.0", EACH_NAME,
+        "Get the count of subscribers for channels", SLOW},
+    {"pubsub|shardchannels", -2, TELLS, 0, 0, 0, run_shardchannels, "pubsub", "7.0.0", EACH_TOPIC,
+        "List active shard channels", SLOW},
+    {"pubsub|shardnumsub", -2, TELLS | COMMAND_MANY, 0, 0, 0, run_shardnumsub, "pubsub", "7.0.0",
+        EACH_NAME, "Get the count of subscribers for shard channels", SLOW},
+    {"punsubscribe", -1, SUBSCRIBES, 0, 0, 0, run_punsubscribe, "pubsub", "2.0.0", EACH_NAME,
+        "Stop listening for messages posted to channels matching the given patterns", SLOW},
+    {"spublish", 3, PUBLISHES | COMMAND_SHARD, 0, 0, 0, run_spublish, "pubsub", "7.0.0",
+        "O(N) where N is the number of subscribers", "Post a message to a shard channel",
+        "@pubsub @fast"},
+    {"ssubscribe", -2, SUBSCRIBES | COMMAND_SHARD, 0, 0, 0, run_ssubscribe, "pubsub", "7.0.0",
+        EACH_NAME, "Listen for messages published to the given shard channels", SLOW},
+    {"subscribe", -2, SUBSCRIBES, 0, 0, 0, run_subscribe, "pubsub", "2.0.0", EACH_NAME,
+        "Listen for messages published to the given channels", SLOW},
+    {"sunsubscribe", -1, SUBSCRIBES | COMMAND_SHARD, 0, 0, 0, run_sunsubscribe, "pubsub", "7.0.0",
+        EACH_NAME, "Stop listening for messages posted to the given shard channels", SLOW},
+    {"unsubscribe", -1, SUBSCRIBES, 0, 0, 0, run_unsubscribe, "pubsub", "2.0.0", EACH_NAME,
+        "Stop listening for messages posted to the given channels", SLOW},
+    {.name = NULL},
+};
