@@ -78,7 +78,7 @@ THIRD_PARTY = {
     "curl/curl.h": r"server/cli/client_http\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
-    "hiredis/": r"tests/clients/.*",
+    "hiredis/": r"tests/clients/.*|bench/peers/.*",
 }
 SYSTEM = set(
     "argp semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
