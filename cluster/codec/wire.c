@@ -7,9 +7,15 @@
 
 /* ---- writing ---- */
 
-static void put(struct buffer *out, const void *at, size_t size)
+static inline void put(struct buffer *out, const void *at, size_t size)
 {
-    if (size > 0 && buffer_append(out, at, size) != OK) out->failed = true;
+    if (size == 0) return;
+    if (size <= out->capacity - out->size) { /* a scalar is one store then */
+        memcpy(out->at + out->size, at, size);
+        out->size += size;
+    } else if (buffer_append(out, at, size) != OK) {
+        out->failed = true;
+    }
 }
 
 void forward_put_u8(struct buffer *out, uint8_t value)

@@ -4,8 +4,7 @@
 
 enum { TYPE = 0, FLAGS = 2, GROUP = 4, SIZE = 8, ZERO = 12 };
 
-/* Appends header and padding; the body is left undefined. */
-static uint8_t *reserve(struct buffer *out, uint16_t type, uint32_t group, size_t size)
+uint8_t *message_reserve(struct buffer *out, uint16_t type, uint32_t group, size_t size)
 {
     ASSERT(type != 0 && size <= UINT32_MAX);
     uint8_t *at = buffer_reserve(out, message_size(size));
@@ -22,7 +21,7 @@ static uint8_t *reserve(struct buffer *out, uint16_t type, uint32_t group, size_
 
 uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size)
 {
-    uint8_t *at = reserve(out, type, group, size);
+    uint8_t *at = message_reserve(out, type, group, size);
     if (at != NULL) memset(at, 0, size);
     return at;
 }
@@ -30,7 +29,7 @@ uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t s
 bool message_put(
     struct buffer *out, uint16_t type, uint32_t group, struct bytes head, struct bytes tail)
 {
-    uint8_t *at = reserve(out, type, group, head.size + tail.size);
+    uint8_t *at = message_reserve(out, type, group, head.size + tail.size);
     if (at == NULL) return false;
     if (head.size > 0) memcpy(at, head.at, head.size);
     if (tail.size > 0) memcpy(at + head.size, tail.at, tail.size);

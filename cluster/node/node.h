@@ -151,7 +151,6 @@ struct node_execution {
     struct node_receipt receipt;
     bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
     bool remembered; /* the node's: its receipt is written */
-    bool acts; /* may be set: it does something that is no effect, and must not do so twice */
     bool may_stay; /* node_stay() may be called, unless: */
     bool over; /* it has stayed, and is to say now that there is nothing */
     bool stays; /* the node's: that was called */
@@ -267,7 +266,7 @@ enum err node_request_adopt(struct node *node, struct node_request *request, uin
 void node_request_cancel(struct node *node, struct node_request *request);
 /* In the transaction that has the effects of a request, last before the commit, when the reply is whole: from then on
  * whoever leads answers the same request with that reply, and does not evaluate it. Nothing for a request that is not
- * `once`, or has no effects and does not `act`. */
+ * `once`, or has no effects. */
 void node_remember(struct node *node, struct node_execution *execution);
 /* Executions that await this are tried again, in the order they came. */
 void node_wake(struct node *node, uint64_t awaits);

@@ -115,7 +115,7 @@ enum { TXN_PART_HEAD = 64 }; /* bytes that a record of the log may need for each
 
 /* txn.c: the open transaction; there is one while host.drafting */
 struct node_txn {
-    /* Has the open transaction's first effect; becomes the next entry if that is the only one. */
+    /* Has the open transaction's first effect; becomes the next entry if the others fit behind it. */
     struct entry *only;
     struct scratch *scratch; /* of the others; the chunk in use is first */
     ARRAY(struct txn_effect) effects;

@@ -144,6 +144,6 @@ void receipt_write(struct node *node, struct node_execution *execution)
 
 void node_remember(struct node *node, struct node_execution *execution)
 {
-    if (execution->receipt.number == 0) return;
-    if (node_txn_effects(node) > 0 || execution->acts) receipt_write(node, execution);
+    if (execution->receipt.number != 0 && node_txn_effects(node) > 0)
+        receipt_write(node, execution);
 }

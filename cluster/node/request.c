@@ -555,8 +555,8 @@ static bool is_silent(const struct node *node, uint16_t number)
 
 bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked)
 {
-    uint16_t leader = routing_known(node, range);
-    return leader != 0 && leader != asked && is_silent(node, asked);
+    uint16_t leader = is_silent(node, asked) ? routing_known(node, range) : 0;
+    return leader != 0 && leader != asked;
 }
 
 /* No reply is waited for any longer from the one that was asked. */

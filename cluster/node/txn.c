@@ -9,6 +9,7 @@
 enum {
     SCRATCH_BYTES = 64 * 1024,
     TIME_BYTES = 8,
+    USUAL_RECEIPT = 64, /* bytes of its effect */
     SUPERSEDED_BYTES_MAX = 128 << 20,
     REFUSED_AGAIN_MS = 1000, /* refusals further apart are not of one shortage */
 };
@@ -60,13 +61,14 @@ void node_txn_begin(struct node *node)
     ASSERT(node->txn.scratch == NULL || node->txn.scratch->used == 0);
 }
 
-/* Memory for one encoded effect, or NULL. The first one lies in what becomes the entry if no other follows: most
- * transactions write one key, and its value is copied here and then into the log, no more. */
+/* Memory for one encoded effect, or NULL. The first one lies in what becomes the entry if no more than a receipt
+ * follows: most transactions write one key, and its value is copied here and then into the log, no more. */
 static uint8_t *effect_take(struct node *node, size_t size)
 {
     if (node->txn.effects.count == 0) {
         ASSERT(node->txn.only == NULL);
-        node->txn.only = entry_new(0, 0, ENTRY_EFFECTS, TIME_BYTES + size);
+        size_t behind = node->txn.spare > 0 ? USUAL_RECEIPT : 0;
+        node->txn.only = entry_new(0, 0, ENTRY_EFFECTS, TIME_BYTES + size + behind);
         return node->txn.only == NULL ? NULL : node->txn.only->data + TIME_BYTES;
     }
     struct scratch *scratch = node->txn.scratch;
@@ -372,23 +374,21 @@ static void put_time(struct group *group, struct entry *entry)
 /* the range's effects, in order, as its next entry; NULL: no memory */
 static struct entry *gather(struct node *node, struct group *group)
 {
-    if (node->txn.effects.count == 1) {
-        struct entry *only = node->txn.only;
-        node->txn.only = NULL;
-        only->term = group->raft.term;
-        put_time(group, only);
-        return only;
+    struct node_txn *txn = &node->txn;
+    size_t size = TIME_BYTES, first = txn->effects.at[0].size;
+    for (size_t i = 0; i < txn->effects.count; i++) {
+        if (txn->effects.at[i].range == group->id) size += txn->effects.at[i].size;
     }
-    size_t size = TIME_BYTES;
-    for (size_t i = 0; i < node->txn.effects.count; i++) {
-        if (node->txn.effects.at[i].range == group->id) size += node->txn.effects.at[i].size;
-    }
-    struct entry *entry = entry_new(0, group->raft.term, ENTRY_EFFECTS, size);
+    bool in_place = txn->touched_count == 1 && first > 0 && size <= txn->only->size;
+    struct entry *entry = in_place ? txn->only : entry_new(0, 0, ENTRY_EFFECTS, size);
     if (entry == NULL) return NULL;
+    if (in_place) txn->only = NULL;
+    entry->term = group->raft.term;
+    entry->size = (uint32_t)size;
     put_time(group, entry);
-    uint8_t *at = entry->data + TIME_BYTES;
-    for (size_t i = 0; i < node->txn.effects.count; i++) {
-        struct txn_effect *effect = &node->txn.effects.at[i];
+    uint8_t *at = entry->data + TIME_BYTES + (in_place ? first : 0);
+    for (size_t i = in_place ? 1 : 0; i < txn->effects.count; i++) {
+        struct txn_effect *effect = &txn->effects.at[i];
         if (effect->range != group->id) continue;
         memcpy(at, effect->at, effect->size);
         repoint(effect, at);

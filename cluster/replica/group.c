@@ -798,7 +798,7 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     store_u64(head + WIRE_RAFT_SIZE, count);
     bool fits = sizeof head + size <= APPEND_BYTES + 8192;
     uint8_t *body = fits
-        ? wire_add(host, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
+        ? wire_reserve(host, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
         : malloc(sizeof head + size);
     if (body != NULL) {
         memcpy(body, head, sizeof head);

@@ -376,6 +376,9 @@ bool wire_check(struct replica_host *host, const struct message *message, size_t
  * bodies that fit a frame. */
 uint8_t *wire_add(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, size_t size);
+/* The same, for who writes every byte of it: it is not zeroed. */
+uint8_t *wire_reserve(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, size_t size);
 /* The same, but it may wait for something that is urgent, or for a moment; control lane. */
 uint8_t *wire_add_lazy(
     struct replica_host *host, uint16_t to, enum wire_type type, uint32_t group, size_t size);

@@ -130,12 +130,20 @@ static struct buffer *frame_for(
     return &buffer->frame;
 }
 
+uint8_t *wire_reserve(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, size_t size)
+{
+    struct buffer *frame = frame_for(host, to, lane, size);
+    uint8_t *at = frame == NULL ? NULL : message_reserve(frame, (uint16_t)type, group, size);
+    if (frame != NULL && at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
+    return at;
+}
+
 uint8_t *wire_add(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
     uint32_t group, size_t size)
 {
-    struct buffer *frame = frame_for(host, to, lane, size);
-    uint8_t *at = frame == NULL ? NULL : message_add(frame, (uint16_t)type, group, size);
-    if (frame != NULL && at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
+    uint8_t *at = wire_reserve(host, to, lane, type, group, size);
+    if (at != NULL) memset(at, 0, size);
     return at;
 }
 
