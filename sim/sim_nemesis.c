@@ -75,9 +75,13 @@ static bool can_crash(const struct machine *machine)
     return machine_has_process(machine) && !machine->frozen;
 }
 
-static bool is_writing(const struct machine *machine)
+/* The others can do without it, no request waits since the last crash, and it is in the middle of something. */
+static bool is_spare_and_busy(const struct machine *machine)
 {
-    return is_running(machine) && wal_in_flight(engine_wal(node_engine(machine->node)));
+    struct sim_cluster *cluster = machine->cluster;
+    if (cluster->now_ns - cluster->nemesis.crashed_ns < NODE_DEADLINE_MS * MILLISECOND) return false;
+    return is_running(machine) && wal_in_flight(engine_wal(node_engine(machine->node))) &&
+        cluster->monitor.made && monitor_can_spare(cluster, machine);
 }
 
 /* Who plans waits until the last one that he has stopped is back, and stops none before all copies are whole. */
@@ -230,9 +234,10 @@ static void processes(struct sim_cluster *cluster)
     for (int power = 0; power <= 1; power++) {
         enum sim_fault fault = power ? SIM_FAULT_POWER : SIM_FAULT_KILL;
         if (!happens(nemesis, fault) || !is_time(cluster, true)) continue;
-        machine = any_machine(cluster, nemesis->scenario.planned ? is_writing : can_crash);
+        machine = any_machine(cluster, nemesis->scenario.planned ? is_spare_and_busy : can_crash);
         if (machine == NULL) continue;
         count(cluster, fault, NULL, machine->index);
+        nemesis->crashed_ns = cluster->now_ns;
         machine_crash(machine, power, between_ms(nemesis, 1, 4000));
     }
     if (happens(nemesis, SIM_FAULT_TORN) && (machine = any_machine(cluster, is_running)) != NULL) {
