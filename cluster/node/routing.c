@@ -84,8 +84,8 @@ static void send_output(struct node *node)
     }
 }
 
-/* What is said of a leader may be old. A write that is sent to a process that has ended, or ends while it is under way,
- * has an unknown outcome; one that waits here for the next leader has not. */
+/* What is said of a leader may be old. Of a write that is sent to a process that has ended, or ends while it is under
+ * way, only a receipt can tell the outcome; one that waits here for the next leader needs none. */
 static bool may_lead(const struct node *node, uint16_t number)
 {
     if (number == node->config.number || !has_address(node, number)) return false;
@@ -244,9 +244,12 @@ void routing_doubt(struct node *node, uint16_t range)
 void routing_denied(struct node *node, uint16_t range, uint16_t from, uint16_t newer)
 {
     if (!asks_its_way(node, range)) {
-        bool other = newer != from && newer != node->config.number;
-        if (group_of(&node->host, range) == NULL)
-            node->host.reports[range].leader = other ? newer : 0;
+        /* Who names itself was just elected, or hands over; and who names nobody, or one that is gone, may have heard
+         * less than this node. What is forgotten here is not said again until the next report. */
+        uint16_t *leader = &node->host.reports[range].leader;
+        if (group_of(&node->host, range) != NULL) return;
+        if (*leader == from) *leader = 0;
+        if (may_lead(node, newer)) *leader = newer;
         return;
     }
     struct range_hint *hint = &node->routing->hints[range];

@@ -111,6 +111,37 @@ Test(ring_routing, who_does_not_lead_names_another, .fini = end)
     cr_assert_eq(ids[0], requests[0].id);
 }
 
+/* The first request is answered so, and sent on. */
+static void deny(uint16_t from, uint16_t newer)
+{
+    uint8_t reply[HEAD] = {0};
+    store_u64(reply, requests[0].id);
+    store_u32(reply + 8, NOT_LEADER);
+    store_u16(reply + 12, newer);
+    buffer_reset(&world.sent[1], 0);
+    buffer_reset(&world.sent[OWNER], 0);
+    deliver(from, WIRE_REPLY, bytes_of(reply, sizeof reply), bytes_of(NULL, 0));
+    run(20);
+}
+
+Test(ring_routing, by_the_map_a_denial_does_not_make_a_reported_leader_forgotten, .fini = end)
+{
+    uint64_t ids[8];
+    open_ring();
+    world.node->config.chord = false;
+    struct range_report *report = &world.node->host.reports[1];
+    report->leader = 1;
+    report->heard_ns = world.node->host.now_ns;
+    start(1);
+    deny(1, 1);
+    cr_assert_eq(sent_to(1, ids), 1, "it is elected, and will serve in a moment");
+    report->leader = OWNER;
+    deny(1, 0);
+    cr_assert_eq(sent_to(OWNER, ids), 1, "the report was faster than the denial");
+    deny(OWNER, 0);
+    cr_assert_eq(sent_to(1, ids) + sent_to(OWNER, ids), 0);
+}
+
 Test(ring_routing, who_still_speaks_is_not_passed_over, .fini = end)
 {
     unknown = 0;
