@@ -79,7 +79,8 @@ static bool can_crash(const struct machine *machine)
 static bool is_spare_and_busy(const struct machine *machine)
 {
     struct sim_cluster *cluster = machine->cluster;
-    if (cluster->now_ns - cluster->nemesis.crashed_ns < NODE_DEADLINE_MS * MILLISECOND) return false;
+    if (cluster->now_ns - cluster->nemesis.crashed_ns < NODE_DEADLINE_MS * MILLISECOND)
+        return false;
     return is_running(machine) && wal_in_flight(engine_wal(node_engine(machine->node))) &&
         cluster->monitor.made && monitor_can_spare(cluster, machine);
 }

@@ -254,12 +254,14 @@ static void note_place(struct node *node, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
     range->collections = level_is_used(node, range->id);
+    uint64_t keys = image_estimate(node->backups.share->image, range->id);
+    uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);
     range->at = (struct backup_range){
         .index = group->applied,
         .term = group->applied_term,
         .hash = group->hash,
         .wall_ms = node->now_ms,
-        .entries = image_estimate(node->backups.share->image, range->id),
+        .entries = keys > receipts ? keys - receipts : 0,
     };
 }
 

@@ -261,6 +261,31 @@ Test(backup_share, a_node_alone_gives_all_it_has)
     cr_assert_gt(read_all(backup), 0);
 }
 
+static uint64_t entries_of_backup(void)
+{
+    struct node_backup *backup;
+    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    for (int i = 0; i < 100 && node_backup_state(backup) == ERR_AGAIN; i++) {
+        pass(1);
+        work();
+    }
+    cr_assert_eq(node_backup_state(backup), OK);
+    return read_all(backup);
+}
+
+Test(backup_share, receipts_are_left_out)
+{
+    begin(SELF_LEADS, false);
+    lead();
+    uint64_t before = entries_of_backup();
+    node_txn_begin(world.node);
+    for (uint16_t bucket = RECEIPT_BUCKET - 1; bucket <= RECEIPT_BUCKET + 1; bucket++)
+        *node_put_in(world.node, 1, bucket, bytes_of_text("k"), 1, 0) = 'v';
+    (void)node_txn_commit(world.node);
+    run(100); /* the first one is closed, too */
+    cr_assert_eq(entries_of_backup(), before + 2);
+}
+
 Test(backup_share, a_survivor_gives_what_it_has_when_that_is_asked_for)
 {
     begin_as_leader(false);
