@@ -40,10 +40,12 @@ layer(cluster_op
     op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
     op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
-  USES cluster_jobs cluster_call)
+    op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c
+  USES cluster_jobs cluster_script cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
     command/bitmap.c command/hyperloglog.c command/lcs.c command/pubsub.c command/dump.c
+    command/script.c command/function.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/expiry.c command/field_expiry.c command/collection_scan.c
     command/zset.c command/zset_range.c command/zset_combine.c command/geo.c command/geohash.c command/sort.c

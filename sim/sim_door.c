@@ -89,6 +89,8 @@ void door_open(struct machine *machine)
         .ctx = machine,
         .clock = jobs ? &machine->work : &machine->io.clock,
         .turn_ns = on_turn,
+        .script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS,
+        .script_memory = 1 << 20,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,
         .wake = on_wake,
         .answer_max = on_answer_max,

@@ -34,6 +34,7 @@ struct call {
     size_t effects_before; /* that its transaction had when it began to run */
     size_t outbox_before; /* likewise, bytes of op_host.outbox */
     uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
+    uint64_t *scripts_ns; /* inside EXEC: the time that its scripts have used; else NULL */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;

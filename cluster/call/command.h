@@ -56,7 +56,12 @@ enum command_flags {
     (UINT64_C(1) << 36) /* its keys are the first half of what follows STREAMS */
 
 #define COMMAND_SCRIPT (UINT64_C(1) << 40) /* runs a script, which may use further keys */
-#define COMMAND_NO_SCRIPT (UINT64_C(1) << 41) /* refused in scripts */
+#define COMMAND_NO_SCRIPT (UINT64_C(1) << 41) /* refused in scripts, although it has keys */
+#define COMMAND_IN_SCRIPT (UINT64_C(1) << 42) /* allowed there, although it has none */
+#define COMMAND_TEXT (UINT64_C(1) << 43) /* brings the text of a script */
+#define COMMAND_FUNCTION (UINT64_C(1) << 44) /* its script is a function of a library */
+#define COMMAND_CATALOG (UINT64_C(1) << 45) /* is about the data of cluster/op/catalog.h */
+enum { CATALOG_RANGE = 1 };
 
 #define COMMAND_PUBLISHES (UINT64_C(1) << 48) /* what it says leaves if its transaction commits */
 #define COMMAND_PUBSUB (UINT64_C(1) << 49) /* is about channels */
@@ -118,7 +123,8 @@ bool command_keys_fit(
     const struct command *command, uint32_t argc, const struct bytes *argv, size_t most);
 /* Its keys are names, or those of the command that it wraps are. */
 bool command_takes_names(const struct command *command, uint32_t argc, const struct bytes *argv);
-/* The one range of all its keys in this bucket; 0: there are none. False: they are in several. */
+/* The one range of all its keys in this bucket; 0: there are none. False: they are in several. A script without keys
+ * has that of a bucket that is together. */
 bool command_range(struct node *node, uint16_t bucket, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out);
 /* Asks node_admit() or node_admit_removal(), as fits the command; OK for one that does not write. */
@@ -142,6 +148,7 @@ static inline bool argument_is(struct bytes argument, const char *word)
 #define BUCKET_CLOSED_TEXT "the bucket is being put together in one range; nothing was changed"
 #define JUST_STARTED_TEXT                                                                          \
     "this node has just started, and has yet to hear of the others; nothing was changed"
+#define SCRIPTS_NEED_LEADER_TEXT "scripts need a leader: use a bucket of mode leader or directory"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
 
 #endif

@@ -11,12 +11,22 @@
 
 struct call;
 
+/* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
+#define REDIS_COMPATIBLE_VERSION "7.0.15"
+
+/* The most that script_timeout_ms may be, and that all scripts of one EXEC may take. */
+enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
+#define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
+
 struct op_host {
     struct node *node;
     uint64_t seed;
     void *ctx;
     const struct clock *clock;
     uint64_t (*turn_ns)(void *ctx); /* its monotonic time when this turn began */
+    uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
+    int64_t script_timeout_ms; /* limits of one script */
+    size_t script_memory;
     uint64_t deadline_ns; /* of what other nodes are asked for */
     uint64_t level_due_ns; /* until when long keys wait for node_knows_level(); 0: none has yet */
     void (*wake)(void *ctx); /* there is to be another turn soon */
@@ -51,6 +61,7 @@ struct op_host {
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
     struct blocks *blocks; /* cluster/op/block.c's; NULL: no command has waited for keys yet */
+    struct scripts *scripts; /* cluster/op/eval.h's; NULL: there was no command about them yet */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
     struct messages *messages; /* op_messages()'s */

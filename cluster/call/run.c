@@ -123,10 +123,11 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     call_run_limited(call);
     ASSERT_IF(call->retry, call->abort);
     if (call->retry) {
-        /* what it stores is larger than its arguments, and there is no room for that right now */
+        /* what it stores is larger than its arguments, and there is no room for that right now; or a script is to
+         * begin anew */
         node_txn_abort(node);
         answer_back(&call->answer, before);
-        call->host->throttled++;
+        call->host->throttled += !command_has(call->command, COMMAND_SCRIPT);
         return false;
     }
     ticket_t ticket = 0;

@@ -270,7 +270,12 @@ bool command_range(struct node *node, uint16_t bucket, const struct command *com
 {
     uint32_t first, last, step;
     *range_out = 0;
-    if (!command_keys(command, argc, argv, &first, &last, &step)) return true;
+    if (!command_keys(command, argc, argv, &first, &last, &step)) {
+        if (command_has(command, COMMAND_SCRIPT)) *range_out = node_bucket_range(node, bucket);
+        if (command_has(command, COMMAND_CATALOG) && node_level(node) >= LEVEL_PROGRAMS)
+            *range_out = CATALOG_RANGE;
+        return true;
+    }
     if (command_takes_names(command, argc, argv)) bucket = NODE_SPREAD;
     uint32_t skipped = first == last ? 0 : command_skipped(command, argc, argv);
     for (uint32_t i = first; i <= last; i += step) {

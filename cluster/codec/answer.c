@@ -34,6 +34,8 @@ static const struct {
     [ANSWER_BAD_OBJECT] = {.word = "INVALIDOBJ"},
     [ANSWER_KEY_EXISTS] = {.word = "BUSYKEY"},
     [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
+    [ANSWER_NO_SCRIPT] = {.word = "NOSCRIPT"},
+    [ANSWER_NOT_BUSY] = {.word = "NOTBUSY"},
     [ANSWER_NOT_KNOWN] = {.word = "NOAUTH"},
     [ANSWER_UNBLOCKED] = {.word = "UNBLOCKED"},
     [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},

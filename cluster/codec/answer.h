@@ -29,6 +29,8 @@ enum answer_error {
     ANSWER_BAD_OBJECT, /* its string only begins as one of that nature */
     ANSWER_KEY_EXISTS, /* and is not to be replaced */
     ANSWER_JOB_FAILED, /* a job has ended itself with these words; nothing was changed */
+    ANSWER_NO_SCRIPT, /* there is none with this SHA-1 */
+    ANSWER_NOT_BUSY, /* no script is running */
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
     ANSWER_UNBLOCKED, /* its wait for keys was ended; nothing was changed */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */

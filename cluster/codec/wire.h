@@ -67,7 +67,8 @@ enum forward_kind {
     FORWARD_JOB, /* cluster/op/job.h */
     FORWARD_TOGETHER,
     FORWARD_WAIT,
-    FORWARD_KIND_LAST = FORWARD_WAIT,
+    FORWARD_CATALOG, /* cluster/op/catalog.h */
+    FORWARD_KIND_LAST = FORWARD_CATALOG,
 };
 
 enum forward_batch_flags {

@@ -23,6 +23,8 @@ extern const struct command commands_own[];
 extern const struct command commands_pubsub[];
 extern const struct command commands_set[];
 extern const struct command commands_sort[];
+extern const struct command commands_script[];
+extern const struct command commands_function[];
 extern const struct command commands_string[];
 extern const struct command commands_versioned[];
 extern const struct command commands_zset[];
@@ -40,5 +42,8 @@ bool gossip_srem(struct call *call);
 bool gossip_scard(struct call *call);
 bool gossip_sismember(struct call *call);
 bool gossip_smembers(struct call *call);
+
+/* SCRIPT KILL and FUNCTION KILL: no other command runs while a script does. */
+void reply_not_busy(struct call *call);
 
 #endif

@@ -259,8 +259,9 @@ static void run_sort(struct call *call)
     if (sort.work == NULL || !read_options(&sort)) return;
     struct collection *source = call_open_among(call, call->argv[1], types);
     if (source == NULL) return;
-    /* what is stored does not depend on the order in which a set happens to be */
-    if (sort.unsorted && sort.destination != NULL && collection_type(source) == TYPE_SET) {
+    /* what is stored, or seen by a script, does not depend on the order in which a set happens to be */
+    if (sort.unsorted && (sort.destination != NULL || call->in_script) &&
+        collection_type(source) == TYPE_SET) {
         sort.unsorted = false;
         sort.alpha = true;
         sort.by.kind = PATTERN_ITSELF;

@@ -145,6 +145,7 @@ struct node_execution {
     uint16_t origin; /* where it started; 0: here */
     bool again; /* it has awaited something */
     bool copy; /* this node need not lead the range: node_request has it */
+    uint64_t came_ns; /* by the monotonic clock */
     bool late; /* its time is nearly over: it is to be answered now */
     struct bytes body; /* what node_request_start() got */
     uint32_t generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */

@@ -434,6 +434,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .origin = item->origin,
         .again = item->again,
         .copy = item->copy,
+        .came_ns = item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000,
         .late = node->host.now_ns >= late_ns(node, item),
         .body = body,
         .generation = item->generation,

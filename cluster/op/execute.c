@@ -6,6 +6,7 @@
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/block.h"
+#include "cluster/op/eval.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
@@ -25,6 +26,7 @@ struct context {
     bool disk_full; /* what a transaction may still do is remove */
     bool closed; /* a command was not run, as its bucket is closed */
     bool uncounted; /* or as keys are being counted */
+    bool unprepared; /* or as a script is not ready */
     /* the keys are of a directory bucket, and this is what is used of it */
     bool owned;
     struct own_use use;
@@ -112,7 +114,7 @@ static bool is_for_others(const struct call *call)
     const struct command *command = call->command;
     if (command_has(command, COMMAND_KEYSPACE))
         return call->in_exec && transaction_keyspace_range(call->node, call->bucket, command) != 0;
-    return command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
+    return command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_CATALOG) &&
         !command_has(command, COMMAND_IN_MULTI);
 }
 
@@ -174,6 +176,12 @@ static bool look_at_use(
         own_use_of_command(&call, &context->use, &text) == ANSWER_SOUND;
 }
 
+static enum eval_state prepare(struct call *call, struct answer_failure *failure_out)
+{
+    bool concerns = call->command != NULL && eval_concerns(call->command);
+    return concerns ? eval_prepare(call, failure_out) : EVAL_READY;
+}
+
 /* Runs the command in context->arguments. */
 static bool run_command(struct context *context, int version, uint16_t bucket, bool only_new)
 {
@@ -194,9 +202,14 @@ static bool run_command(struct context *context, int version, uint16_t bucket, b
         execution->ticket = node_read_ticket(call.node, execution->range, NODE_PENDING);
         return true;
     }
+    struct answer_failure failure;
+    enum eval_state state = prepare(&call, &failure);
+    if (state == EVAL_REFUSED) answer_error(&call.answer, failure.error, "%s", failure.text);
+    if (state != EVAL_READY) return state == EVAL_REFUSED;
     if (!enter(context, &call.answer, &done)) return done;
     if (!command_has(call.command, COMMAND_WRITE)) {
         call_run_limited(&call);
+        if (call.retry) return false;
         execution->ticket = call_read_ticket(&call, call.view);
         leave(context);
         return true;
@@ -297,7 +310,7 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
 {
     struct buffer *reply = context->execution->reply;
     uint32_t count = forward_get_u32(&context->reader);
-    uint64_t steps = 0;
+    uint64_t steps = 0, scripts_ns = 0;
     *wrote_out = false;
     for (uint32_t i = 0; i < count; i++) {
         uint16_t bucket = forward_get_u16(&context->reader);
@@ -315,6 +328,13 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
         context->uncounted = call.command != NULL && command_has(call.command, COMMAND_COUNTS) &&
             !node_counted(call.node);
         if (context->uncounted) return false;
+        struct answer_failure failure;
+        call.scripts_ns = &scripts_ns;
+        enum eval_state state = prepare(&call, &failure);
+        if (state == EVAL_REFUSED)
+            (void)execution_fail(context->execution, failure.error, failure.text);
+        context->unprepared = state == EVAL_LATER;
+        if (state != EVAL_READY) return false;
         bool stores = call.command != NULL && command_has(call.command, COMMAND_WRITE) &&
             !command_has(call.command, COMMAND_REMOVES);
         if (stores && context->disk_full) {
@@ -394,7 +414,8 @@ static bool execute_exec(struct context *context)
     } else {
         node_txn_abort(node);
     }
-    if (!keep && (context->uncounted || awaits_opening(context))) return false;
+    if (!keep && (context->uncounted || context->unprepared || awaits_opening(context)))
+        return false;
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
     leave(context);
@@ -437,6 +458,8 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
     if (writes && !batch->writes) context->reader.failed = true; /* nobody made room for it */
     bool run = call.command != NULL && !context->reader.failed && !(stores && context->disk_full);
+    struct answer_failure failure; /* it is told when it comes by itself */
+    run = run && prepare(&call, &failure) == EVAL_READY;
     ASSERT_IF(run && writes, batch->view == NODE_PENDING);
     if (run && writes) call_run(&call);
     if (run && !writes) call_run_limited(&call);
@@ -605,6 +628,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         break;
     case FORWARD_JOB:
         done = job_execute(host, &context.reader, execution);
+        break;
+    case FORWARD_CATALOG:
+        done = eval_execute(host, &context.reader, execution);
         break;
     case FORWARD_TOGETHER:
         done = together_execute(host, &context.reader, execution);

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_OP_FILL_H
 #define CLUSTER_OP_FILL_H
 
+#include "cluster/op/catalog.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/op/scatter.h"
@@ -23,11 +24,11 @@ enum fill_step {
 enum { FILL_ID_MAX = 64 };
 
 /* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what became
- * of others; and what is remembered of numbered writes. */
+ * of others; libraries of functions, but not scripts, which programs load again when they are told to; and what is remembered of numbered writes. */
 static inline bool fill_takes(uint16_t bucket)
 {
     return bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET || bucket == JOB_TEXT_BUCKET ||
-        bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET ||
+        bucket == LIBRARY_BUCKET || bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET ||
         node_is_of_collections(bucket);
 }
 

@@ -83,7 +83,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
         bytes_equal(user_key(entry), bytes_of_text(NUMBERS_GENERATION_KEY)))
         source->generations[entry->range] = load_u32(entry->value.bytes.at);
     source->parts[part_of(entry)]++;
-    if (fill_is_of_collections(bucket, entry->value.flags) || user_key(entry).size > KEY_SIZE_SHORT)
+    if (fill_is_of_collections(bucket, entry->value.flags) || bucket == LIBRARY_BUCKET ||
+        user_key(entry).size > KEY_SIZE_SHORT)
         source->collections = true;
     if (bucket >= NODE_VERTEX_BUCKETS && bucket < NODE_HOME_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;

@@ -73,7 +73,8 @@ static void forget(struct forwarded *forwarded)
 
 static bool has_keys(const struct queued_command *queued)
 {
-    return command_has(queued->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE);
+    return command_has(
+        queued->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE | COMMAND_CATALOG);
 }
 
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */

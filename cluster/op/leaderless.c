@@ -276,6 +276,8 @@ static enum answer_error refusal_of(const struct call *call, const char **text_o
         *text_out = "exactly once and fences need a leader: use a bucket of another mode";
     } else if (command_has(command, COMMAND_JOB)) {
         *text_out = "jobs need a leader: use a bucket of mode leader or directory";
+    } else if (command_has(command, COMMAND_SCRIPT)) {
+        *text_out = SCRIPTS_NEED_LEADER_TEXT;
     } else if (command_has(command, COMMAND_IN_MULTI)) {
         *text_out = "transactions need a leader: use a bucket of mode leader or directory";
     } else {

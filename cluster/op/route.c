@@ -2,6 +2,7 @@
 #include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
+#include "cluster/op/eval.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/leaderless.h"
@@ -171,9 +172,23 @@ static bool run_other(struct call *call)
     return true;
 }
 
+/* The command, or the transaction that it runs, has all that its scripts need. If not, *done_out is as of
+ * op_submit(). */
+static bool has_scripts_ready(struct call *call, bool *done_out)
+{
+    struct answer_failure failure;
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    if (exec ? call->host->scripts == NULL : !eval_concerns(call->command)) return true;
+    enum eval_state state = eval_prepare(call, &failure);
+    if (state == EVAL_REFUSED && exec) transaction_discard(call->client);
+    *done_out = state == EVAL_REFUSED && refuse(call, failure.error, failure.text);
+    return state == EVAL_READY;
+}
+
 static bool run_here(struct call *call)
 {
-    bool exec = command_has(call->command, COMMAND_EXEC);
+    bool exec = command_has(call->command, COMMAND_EXEC), done;
+    if (!has_scripts_ready(call, &done)) return done;
     bool counts = command_has(call->command, COMMAND_COUNTS) ||
         (exec && transaction_has(call->client, COMMAND_COUNTS));
     if (counts && !node_counted(call->node)) return false;
@@ -189,12 +204,16 @@ static bool run_executable(struct call *call)
 
 /* ---- with several nodes ---- */
 
-/* What this node has, however old, for a client that wants no more. */
+/* What this node has, however old, for a client that wants no more. A script that turns out to write says `retry`. */
 static bool run_stale(struct call *call)
 {
     size_t before = answer_size(&call->answer);
+    bool done;
+    if (!has_scripts_ready(call, &done)) return done;
     call->view = NODE_COMMITTED;
     call_run_limited(call);
+    if (call->retry) answer_back(&call->answer, before);
+    if (call->retry) return false;
     call->client->door->answered(call->client, before, 0);
     return true;
 }
@@ -202,7 +221,7 @@ static bool run_stale(struct call *call)
 static bool stale_wanted(const struct call *call)
 {
     const struct op_client *client = call->client;
-    if (!command_has(call->command, COMMAND_READ)) return false;
+    if (!command_has(call->command, COMMAND_READ | COMMAND_SCRIPT)) return false;
     if (!client->takes_stale) return false;
     /* what it has just written it shall see, unless there is nobody left who could show it */
     if (client->awaits_own || !node_has_bucket(call->node, call->range, call->bucket)) return false;
@@ -257,6 +276,11 @@ static bool exec_in_cluster(struct call *call)
         return refuse(call, ANSWER_DISCARDED,
             "Transaction discarded because of: KEYS, SCAN, DBSIZE, RANDOMKEY, "
             "FLUSHDB and FLUSHALL concern the ranges of several nodes");
+    if (runs && call->range == 0 && transaction_has(client, COMMAND_SCRIPT)) {
+        bool done;
+        if (!has_scripts_ready(call, &done)) return done;
+        call->range = eval_probe_transaction(client);
+    }
     if (runs && call->range != 0 && !node_serves(call->node, call->range)) {
         forward_exec(call);
         return true;
@@ -264,16 +288,41 @@ static bool exec_in_cluster(struct call *call)
     return run_here(call);
 }
 
+static bool run_at_catalog(struct call *call)
+{
+    (void)command_range(
+        call->node, call->bucket, call->command, call->argc, call->argv, &call->range);
+    if (call->range == 0 || node_serves(call->node, call->range)) return run_here(call);
+    forward_command(call, false); /* what follows it may need it, in any range */
+    return true;
+}
+
+/* The call was not done because its script has to begin anew in call->range, and it may do so at once. */
+static bool begins_anew(struct call *call)
+{
+    if (!call->retry || call->range == 0 || call->client->blocked) return false;
+    call->retry = call->abort = false;
+    call->steps = 0;
+    return true;
+}
+
 static bool run_in_cluster(struct call *call)
 {
     const struct command *command = call->command;
     if (command_has(command, COMMAND_EXEC)) return exec_in_cluster(call);
     if (command_has(command, COMMAND_KEYSPACE)) return run_scattered(call);
-    if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) return run_here(call);
+    if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS))
+        return command_has(command, COMMAND_CATALOG) ? run_at_catalog(call) : run_here(call);
     if (!command_range(call->node, call->bucket, command, call->argc, call->argv, &call->range))
         return run_spread(call);
-    if (call->range == 0) return run_here(call);
-    if (stale_wanted(call)) return run_stale(call);
+    if (call->range == 0) {
+        if (run_here(call)) return true;
+        if (!begins_anew(call)) return false;
+    }
+    if (stale_wanted(call)) {
+        if (run_stale(call)) return true;
+        if (!begins_anew(call)) return false;
+    }
     bool watch = command_has(command, COMMAND_IN_MULTI);
     bool nested = watch && call->client->in_multi; /* which is an error */
     if (nested || node_serves(call->node, call->range)) return run_here(call);
@@ -552,6 +601,11 @@ static bool join_flight(struct call *call)
         pipeline_add_error(client, failure.error, failure.text);
         return true;
     }
+    if (joins && eval_concerns(command)) {
+        bool ready = node_knows_level(call->node) && eval_receive(call, &failure) == EVAL_READY;
+        if (client->blocked) return false;
+        joins = ready; /* else it is told what is wrong in its turn */
+    }
     joins = joins && !job_is_executable(call);
     if (joins && leaderless_concerns(call->node, call->bucket)) return join_leaderless(call);
     if (joins &&
@@ -586,7 +640,8 @@ static bool overtakes(const struct call *call)
 static bool miscounts_keys(const struct call *call)
 {
     uint32_t first, last, step;
-    return command_has(call->command, COMMAND_COUNTED) && !command_has(call->command, COMMAND_JOB) &&
+    return command_has(call->command, COMMAND_COUNTED) &&
+        !command_has(call->command, COMMAND_JOB | COMMAND_SCRIPT) &&
         !command_keys(call->command, call->argc, call->argv, &first, &last, &step);
 }
 
@@ -613,6 +668,13 @@ static bool dispatch(struct call *call)
         return false;
     case JOB_SEARCH_FAILED:
         return refuse(call, failure.error, failure.text);
+    }
+    if (eval_concerns(command)) {
+        bool wraps = command_has(command, COMMAND_WRAPS);
+        if (!wraps && !node_knows_level(call->node)) return await_level(call);
+        enum eval_state state = eval_receive(call, &failure);
+        if (state != EVAL_READY)
+            return state == EVAL_REFUSED && refuse(call, failure.error, failure.text);
     }
     if (client->in_multi && !command_has(command, COMMAND_IN_MULTI)) return queue(call);
     if (overtakes(call)) return false;
@@ -684,6 +746,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     if (call.host->blocks != NULL) node_serve_stays(call.node);
     bool done = client->in_flight ? join_flight(&call) : submit(&call);
     if (done) job_search_end(client);
+    if (done && call.host->scripts != NULL) eval_end(client);
     return done;
 }
 
@@ -693,6 +756,7 @@ void op_refuse(struct op_client *client, const char *error)
     enum answer_error code = answer_error_of(bytes_of_text(error), &text);
     struct call call = client_call(client, NULL, 0, NULL);
     job_search_end(client);
+    eval_end(client);
     if (client->in_flight) {
         pipeline_add_error(client, code, (const char *)text.at);
     } else {

@@ -4,7 +4,6 @@
 
 #include "base/check.h"
 #include "cluster/call/watch.h"
-#include "cluster/collection/collection.h"
 #include "cluster/op/own.h"
 
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH.
@@ -12,9 +11,6 @@
  * Between MULTI and EXEC the dispatcher queues copies of the commands. EXEC runs them one after the other in the one
  * node transaction that the dispatcher has begun for it, so they become one log record: all or nothing, also over a
  * power cut. */
-
-/* Nothing else runs meanwhile, not even heartbeats. */
-enum { TRANSACTION_STEPS_MAX = 4 * WORK_STEPS_MAX };
 
 bool transaction_queue(struct op_client *client, const struct command *command, uint32_t argc,
     const struct bytes *argv)
@@ -193,6 +189,11 @@ enum answer_error transaction_stopped(const struct call *call, size_t mark, cons
                     "give it fewer at a time.";
         return ANSWER_DISCARDED;
     }
+    if (call->scripts_ns != NULL && *call->scripts_ns >= SCRIPTS_NS_MAX) {
+        *text_out = "Transaction discarded: its scripts are over the limit of time; "
+                    "give it fewer at a time.";
+        return ANSWER_DISCARDED;
+    }
     if (call_too_long(call, mark)) {
         *text_out = "Transaction discarded: its replies are longer than output-limit allows.";
         return ANSWER_DISCARDED;
@@ -231,7 +232,7 @@ static void run_exec(struct call *call)
     size_t mark = answer_size(&call->answer);
     uint16_t bucket = client->bucket;
     uint32_t generation = client->generation;
-    uint64_t steps = 0;
+    uint64_t steps = 0, scripts_ns = 0;
     answer_array(&call->answer, count);
     for (struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* bucket and form of answers are the client's now: SELECT and HELLO may be among them */
@@ -239,6 +240,9 @@ static void run_exec(struct call *call)
         one.view = NODE_PENDING;
         one.in_exec = true;
         one.steps = steps;
+        one.scripts_ns = &scripts_ns;
+        /* a script's keys need not be among its arguments */
+        if (command_has(one.command, COMMAND_SCRIPT)) one.range = call->range;
         call_run(&one);
         steps = one.steps;
         ASSERT(!client->blocked);

@@ -2,6 +2,10 @@
 #define CLUSTER_OP_TRANSACTION_H
 
 #include "cluster/call/call.h"
+#include "cluster/collection/collection.h"
+
+/* Of work on collections, in one EXEC or script. Nothing else runs meanwhile, not even heartbeats. */
+enum { TRANSACTION_STEPS_MAX = 4 * WORK_STEPS_MAX };
 
 /* MULTI, EXEC and WATCH. */
 

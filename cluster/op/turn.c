@@ -7,6 +7,7 @@
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/block.h"
+#include "cluster/op/eval.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/job.h"
 #include "cluster/op/op.h"
@@ -86,6 +87,7 @@ void op_close(struct op_host *host)
     leaderless_free(host->leaderless);
     host->leaderless = NULL;
     job_close(host);
+    eval_close(host);
     own_free(host->own);
     host->own = NULL;
     cursors_close(host);

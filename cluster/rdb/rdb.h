@@ -37,6 +37,15 @@ enum err rdb_read_collection(
 void rdb_write_string(struct buffer *out, struct bytes string);
 bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max);
 
+/* A payload of FUNCTION DUMP is the texts of libraries, each behind a byte that says so, and the same end. */
+void rdb_write_library(struct buffer *out, struct bytes text);
+void rdb_end_libraries(struct buffer *out);
+/* ERR_INVALID, as rdb_open(). */
+enum err rdb_open_libraries(struct bytes payload, struct bytes *rest_out) MUST_CHECK;
+/* Takes one off the front; it lasts as long as payload and work. ERR_UNSUPPORTED: it is something else. Else as
+ * rdb_read_string(). */
+enum err rdb_read_library(struct work *work, struct bytes *rest, struct bytes *text_out) MUST_CHECK;
+
 /* Jones' polynomial, reflected, beginning with 0: "123456789" gives 0xe9c6d914c4b8d9ca. */
 uint64_t rdb_crc64(struct bytes bytes);
 

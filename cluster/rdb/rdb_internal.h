@@ -26,10 +26,12 @@ enum {
     FORM_EXPIRING_LISTPACK_EARLY = 23,
     FORM_EXPIRING = 24,
     FORM_EXPIRING_LISTPACK = 25,
+    FORM_LIBRARY = 245,
 };
 
 enum {
     VERSION_COMMON = 9, /* Redis 5.0 */
+    VERSION_LIBRARIES = 10, /* 7.0 */
     VERSION_REDIS = 14, /* 8.8 */
     VERSION_VALKEY = 80, /* 9; before, it counted as Redis does */
     FOOTER_SIZE = 10,

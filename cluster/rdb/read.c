@@ -64,7 +64,7 @@ struct reading {
     uint64_t first_ms; /* of EXPIRY_FROM_FIRST */
 };
 
-enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out)
+static enum err check_footer(struct bytes bytes)
 {
     if (bytes.size < FOOTER_SIZE) return ERR_INVALID;
     size_t size = bytes.size - FOOTER_SIZE;
@@ -72,6 +72,34 @@ enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out)
     if (version == 0 || (version > VERSION_REDIS && version != VERSION_VALKEY)) return ERR_INVALID;
     if (rdb_crc64(bytes_of(bytes.at, size + 2)) != load_u64(bytes.at + size + 2))
         return ERR_INVALID;
+    return OK;
+}
+
+enum err rdb_open_libraries(struct bytes payload, struct bytes *rest_out)
+{
+    TRY(check_footer(payload));
+    *rest_out = bytes_of(payload.at, payload.size - FOOTER_SIZE);
+    return OK;
+}
+
+enum err rdb_read_library(struct work *work, struct bytes *rest, struct bytes *text_out)
+{
+    struct reader reader = {.rest = *rest};
+    struct rdb_string text;
+    if (reader_unsigned(&reader, 1) != FORM_LIBRARY) return ERR_UNSUPPORTED;
+    reader_string(&reader, work, &text);
+    TRY(reader.err);
+    if (text.bytes.at == (const uint8_t *)text.digits) return ERR_CORRUPT; /* no number is one */
+    *text_out = text.bytes;
+    *rest = reader.rest;
+    return OK;
+}
+
+enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out)
+{
+    TRY(check_footer(bytes));
+    size_t size = bytes.size - FOOTER_SIZE;
+    uint16_t version = load_u16(bytes.at + size);
     if (size == 0) return ERR_CORRUPT;
     for (const struct rdb_form *form = forms; form < forms + sizeof forms / sizeof *forms; form++) {
         if (form->code != bytes.at[0]) continue;

@@ -47,6 +47,17 @@ void rdb_write_string(struct buffer *out, struct bytes string)
     put_footer(out, VERSION_COMMON);
 }
 
+void rdb_write_library(struct buffer *out, struct bytes text)
+{
+    put_number(out, FORM_LIBRARY, 1);
+    put_string(out, text);
+}
+
+void rdb_end_libraries(struct buffer *out)
+{
+    put_footer(out, VERSION_LIBRARIES);
+}
+
 /* Those that have expired, and are not removed yet, do not count. */
 static bool has_expiring_fields(struct collection *collection)
 {

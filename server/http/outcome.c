@@ -81,6 +81,8 @@ struct outcome outcome_of_answer(
         [ANSWER_WRONG_TYPE] = {409, "wrong_type"},
         [ANSWER_BAD_OBJECT] = {409, "wrong_type"},
         [ANSWER_KEY_EXISTS] = {409, "key_exists"},
+        [ANSWER_NO_SCRIPT] = {404, "no_script"},
+        [ANSWER_NOT_BUSY] = {400, "bad_command"},
         [ANSWER_JOB_FAILED] = {409, "job_failed"},
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
         [ANSWER_UNBLOCKED] = {409, "unblocked"},

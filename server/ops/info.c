@@ -6,6 +6,7 @@
 
 #include "cluster/call/messages.h"
 #include "cluster/op/block.h"
+#include "cluster/op/eval.h"
 #include "server/ops/report_internal.h"
 
 /* INFO, as Redis has it. */
@@ -93,6 +94,12 @@ static void info_memory(struct buffer *out, struct server *server, const struct 
         "mem_fragmentation_bytes", "%lld", (long long)sample->rss - (long long)sample->used_memory);
     FIELD("mem_clients_normal", "%llu", U(sample->clients));
     FIELD("mem_allocator", "%s", "libc");
+    struct eval_figures scripts = eval_figures(&server->op);
+    bytes_field(out, "used_memory_lua", scripts.memory);
+    bytes_field(out, "used_memory_scripts", scripts.copy.script_bytes);
+    FIELD("number_of_cached_scripts", "%llu", U(scripts.copy.scripts));
+    FIELD("number_of_functions", "%llu", U(scripts.copy.functions));
+    FIELD("number_of_libraries", "%llu", U(scripts.copy.libraries));
 }
 
 static void info_persistence(struct buffer *out, struct server *server, const struct sample *sample)

@@ -4,6 +4,7 @@
 
 #include "cluster/call/messages.h"
 #include "cluster/op/block.h"
+#include "cluster/op/eval.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
 
@@ -115,6 +116,25 @@ static void metrics_process(struct buffer *out, struct server *server, const str
         out, "disk_size_bytes", "Size of the file system of the data folder.", sample->disk_total);
 }
 
+static void script_metrics(struct buffer *out, const struct op_host *host)
+{
+    struct eval_figures figures = eval_figures(host);
+    about(out, "scripts_total", "counter", "Lua scripts and functions run here, by their end.");
+    sample_of(out, "scripts_total", "end", "returned", figures.kept);
+    sample_of(out, "scripts_total", "end", "failed", figures.failed);
+    sample_of(out, "scripts_total", "end", "limit", figures.exceeded);
+    about(out, "script_seconds_total", "counter", "Processor time that they have used.");
+    buffer_printf(out, "duramen_script_seconds_total %.6f\n", (double)figures.spent_ns / 1e9);
+    counter(out, "script_rests_total", "Times one waited because others had run into the limits.",
+        figures.rested);
+    counter(out, "script_questions_total", "Requests for scripts and functions, and for leases.",
+        figures.copy.questions);
+    gauge(
+        out, "scripts_cached", "Scripts whose text this node has in memory.", figures.copy.scripts);
+    gauge(out, "script_memory_bytes", "Memory of Lua, and of those texts.",
+        figures.memory + figures.copy.script_bytes);
+}
+
 static void metrics_clients(struct buffer *out, struct server *server, const struct sample *sample)
 {
     static const char *const classes[] = {"other", "1xx", "2xx", "3xx", "4xx", "5xx"};
@@ -159,6 +179,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
         pubsub.queued_bytes);
     counter(out, "keyspace_hits_total", "Reads that found their key.", server->op.keys_found);
     counter(out, "keyspace_misses_total", "Reads of absent keys.", server->op.keys_missed);
+    script_metrics(out, &server->op);
     about(out, "jobs_total", "counter", "Programs run, by who has their keys.");
     sample_of(out, "jobs_total", "place", "leader", server->op.jobs_run);
     sample_of(out, "jobs_total", "place", "copy", server->op.jobs_run_on_copies);

@@ -18,9 +18,6 @@ struct command;
 struct peers;
 struct errands;
 
-/* The Redis release whose commands these are; clients look at it to know what they may send. */
-#define REDIS_COMPATIBLE_VERSION "7.0.15"
-
 /* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
 enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
 
@@ -55,6 +52,8 @@ struct server_config {
     uint64_t client_memory; /* of all connections together */
     char *notify_events; /* letters of classes, until a client sets others; NULL: none */
     uint32_t idle_timeout_s; /* 0: none */
+    uint32_t script_timeout_ms;
+    uint64_t script_memory;
     uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
     uint32_t slowlog_max;
     bool debug_command;

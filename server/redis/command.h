@@ -20,7 +20,7 @@ static inline struct session *call_session(const struct call *call)
 }
 static inline struct server *call_server(const struct call *call)
 {
-    return call_session(call)->server;
+    return call->host->ctx;
 }
 static inline int call_version(const struct call *call)
 {

@@ -24,17 +24,20 @@ static void reply_flags(struct call *call, const struct command *command)
         {COMMAND_READ, "readonly"},
         {COMMAND_ADMIN, "admin"},
         {COMMAND_PUBSUB, "pubsub"},
+        {COMMAND_SCRIPT | COMMAND_TEXT | COMMAND_CATALOG, "noscript"},
         {COMMAND_LOADING, "loading"},
         {COMMAND_BLOCKS, "blocking"},
         {COMMAND_FAST, "fast"},
         {COMMAND_NO_AUTH, "no_auth"},
+        {COMMAND_SCRIPT, "no_mandatory_keys"},
         {COMMAND_NO_MULTI, "no_multi"},
         {COMMAND_COUNTED | COMMAND_STORES, "movablekeys"},
     };
     const char *words[sizeof known / sizeof *known];
-    uint64_t count = 0;
+    uint64_t count = 0, flags = command->flags;
+    if (command_has(command, COMMAND_SCRIPT)) flags &= ~(uint64_t)COMMAND_WRITE; /* it may not */
     for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
-        if ((command->flags & known[i].flag) != 0) words[count++] = known[i].word;
+        if ((flags & known[i].flag) != 0) words[count++] = known[i].word;
     }
     reply_words(call, words, count);
 }
@@ -335,6 +338,10 @@ static void run_command_getkeys(struct call *call)
     }
     uint32_t first, last, step;
     if (!command_keys(command, argc, argv, &first, &last, &step)) {
+        if (command_has(command, COMMAND_SCRIPT)) {
+            resp_array(call->answer.out, 0);
+            return;
+        }
         resp_error(call->answer.out,
             command_has(command, COMMAND_COUNTED) ? "ERR Invalid arguments specified for command"
                                                   : "ERR The command has no key arguments");

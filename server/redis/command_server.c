@@ -50,7 +50,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 32, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 34, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -151,6 +151,19 @@ static struct parameter parameter_at(const char *name, int64_t *place, int64_t l
     return (struct parameter){name, .number = *place, .least = least, .most = most, .place = place};
 }
 
+/* Programs set Redis' 5 s, or 0 for no limit, as a matter of course: they get the most that is safe. */
+static void set_script_timeout(struct server *server, int64_t value)
+{
+    bool safe = value > 0 && value < SCRIPT_TIMEOUT_MAX_MS;
+    server->op.script_timeout_ms = safe ? value : SCRIPT_TIMEOUT_MAX_MS;
+}
+
+static struct parameter script_timeout(const struct server *server, const char *name)
+{
+    return (struct parameter){
+        name, .number = server->op.script_timeout_ms, .set = set_script_timeout, .most = INT64_MAX};
+}
+
 /* Fills in all parameters with their present values. */
 static void parameters_take(struct server *server, struct parameter out[PARAMETERS])
 {
@@ -160,6 +173,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
     const struct parameter all[] = {
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
+        script_timeout(server, "busy-reply-threshold"),
         push_limits_parameter(&server->push_limits),
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"databases", .number = 16},
@@ -172,6 +186,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         parameter_at("list-compress-depth", &limits->list_compress_depth, 0, INT32_MAX),
         parameter_at("list-max-listpack-size", &limits->list_size, INT32_MIN, INT32_MAX),
         parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
+        script_timeout(server, "lua-time-limit"),
         {"maxclients", .number = config->connections_max},
         {"maxmemory", .number = 0},
         {"maxmemory-policy", .text = "noeviction"},
@@ -328,7 +343,7 @@ static void run_config_help(struct call *call)
     reply_help(call, lines);
 }
 
-/* INFO, TIME, ROLE, WAIT, DEBUG, FUNCTION */
+/* INFO, TIME, ROLE, WAIT, DEBUG */
 
 static void run_info(struct call *call)
 {
@@ -397,18 +412,6 @@ static void run_debug(struct call *call)
     resp_error(call->answer.out,
         "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try DEBUG HELP.",
         QUOTED(call->argv[1]));
-}
-
-static void run_function_flush(struct call *call)
-{
-    bool valid = call->argc == 2 ||
-        (call->argc == 3 &&
-            (argument_is(call->argv[2], "sync") || argument_is(call->argv[2], "async")));
-    if (valid) {
-        reply_ok(call); /* there are none */
-    } else {
-        resp_error(call->answer.out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-    }
 }
 
 /* MEMORY */
@@ -598,12 +601,9 @@ const struct command commands_server[] = {
         "Set configuration parameters to the given values", ADMIN_SLOW},
     {"debug", -2, ADMIN, 0, 0, 0, run_debug, "server", "1.0.0", "Depends on subcommand.",
         "A container for debugging commands", ADMIN_SLOW},
-    {"function", -2, 0, 0, 0, 0, NULL, "scripting", "7.0.0", "Depends on subcommand.",
-        "A container for function commands", "@slow"},
-    {"function|flush", -2, 0, 0, 0, 0, run_function_flush, "scripting", "7.0.0", "O(1)",
-        "Deleting all functions", "@write @slow @scripting"},
-    {"info", -1, COMMAND_LOADING | COMMAND_MANY | COMMAND_COUNTS | COMMAND_FOLLOWS, 0, 0, 0,
-        run_info, "server", "1.0.0", "O(1)", "Get information and statistics about the server",
+    {"info", -1,
+        COMMAND_IN_SCRIPT | COMMAND_LOADING | COMMAND_MANY | COMMAND_COUNTS | COMMAND_FOLLOWS, 0, 0,
+        0, run_info, "server", "1.0.0", "O(1)", "Get information and statistics about the server",
         "@slow @dangerous"},
     {"memory", -2, 0, 0, 0, 0, NULL, "server", "4.0.0", "Depends on subcommand.",
         "A container for memory diagnostics commands", "@slow"},

@@ -1,0 +1,496 @@
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/logger.h"
+#include "cluster/leaderless/leaderless.h"
+#include "cluster/op/eval_internal.h"
+#include "cluster/op/own.h"
+#include "cluster/op/transaction.h"
+
+/* One run of a script, and the commands that it gives.
+ *
+ * A command that fails leaves nothing, and the script may catch its error. What would make the script something else
+ * than a transaction ends it instead, whatever it catches: a key of another range, too much work. */
+
+/* Looking for the first key of a script in EXEC may take so long. */
+#define PROBE_NS UINT64_C(10000000)
+
+/* One string may be given thousands of times, and a command is not interrupted. */
+enum { ARGUMENT_BYTES_MAX = 32 << 20 };
+
+struct run {
+    struct call *call;
+    struct stopwatch stopwatch;
+    uint16_t bucket; /* as the script has selected it */
+    bool reads_only; /* by its command or its flags */
+    bool on_copy; /* it could write, but not here: there is no transaction */
+    bool probes;
+    size_t written; /* bytes of arguments */
+    /* why it was stopped: to be begun anew, or with an error */
+    bool again;
+    struct answer_failure failure;
+};
+
+static bool stop(struct run *run, enum answer_error error, const char *text)
+{
+    run->failure = answer_failure_of(error, text);
+    return false;
+}
+
+static bool stop_for_now(struct run *run)
+{
+    run->again = true;
+    return false;
+}
+
+/* ---- where its commands run ---- */
+
+static bool is_in_directory(struct run *run, const struct call *one)
+{
+    struct own_use script, use;
+    const char *text;
+    if (run->call->place == 0 || one->bucket != run->call->bucket)
+        return stop(run, ANSWER_NOT_IN_MODE,
+            "a script uses keys of a directory bucket only if it was given one of them");
+    enum answer_error error = own_use_of_command(run->call, &script, &text);
+    if (error == ANSWER_SOUND) error = own_use_of_command(one, &use, &text);
+    if (error != ANSWER_SOUND) return stop(run, error, text);
+    return bytes_equal(use.object.tag, script.object.tag) ||
+        stop(run, ANSWER_SEVERAL_RANGES,
+            "keys that are used together in a directory bucket share a hash tag");
+}
+
+/* The script has no range yet, and this is that of its first key. */
+static bool settle_in(struct run *run, uint16_t range)
+{
+    struct call *call = run->call;
+    if (call->in_exec && !run->probes) return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    call->range = range;
+    return (!run->probes && node_serves(call->node, range)) || stop_for_now(run);
+}
+
+/* The command's keys are where the script runs. False: the script is stopped. */
+static bool is_in_reach(struct run *run, struct call *one)
+{
+    struct call *call = run->call;
+    struct node *node = call->node;
+    uint16_t range;
+    if (leaderless_concerns(node, one->bucket))
+        return stop(run, ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
+    if (node_bucket_access(node, one->bucket) != NODE_ACCESS_OPEN)
+        return stop(run, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    if (call->place != 0 || own_concerns(node, one->bucket)) return is_in_directory(run, one);
+    if (call->range == 0 && node_alone(node)) return true;
+    if (command_has(one->command, COMMAND_KEYSPACE)) {
+        range = transaction_keyspace_range(node, one->bucket, one->command);
+        if (range == 0)
+            return stop(run, ANSWER_SEVERAL_RANGES,
+                "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
+                "nodes: a script has one");
+    } else if (!command_range(node, one->bucket, one->command, one->argc, one->argv, &range)) {
+        return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    }
+    if (range == 0) return true; /* it has no keys after all, and will say so */
+    if (call->range == 0 && !settle_in(run, range)) return false;
+    if (range != call->range) return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    one->range = range;
+    return one->bucket == call->bucket || node_has_bucket(node, range, one->bucket) ||
+        stop(run, ANSWER_AGAIN, "this node has yet to hear of the bucket; nothing was changed");
+}
+
+/* ---- its commands ---- */
+
+static bool is_for_scripts(const struct command *command)
+{
+    const uint64_t never = COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_WRAPS |
+        COMMAND_NAMES | COMMAND_JOB | COMMAND_SCRIPT | COMMAND_VERSIONED;
+    /* most others are about a connection, which may be another node's */
+    const uint64_t fit =
+        COMMAND_KEYS | COMMAND_KEYSPACE | COMMAND_SELECTS | COMMAND_PUBLISHES | COMMAND_IN_SCRIPT;
+    return command_has(command, fit) && !command_has(command, never);
+}
+
+/* NULL: an error is answered, in the words that Redis has for scripts. */
+static const struct command *resolve(uint32_t argc, const struct bytes *argv, struct answer *reply)
+{
+    const struct command *command = command_resolve(argc, argv, reply);
+    const char *text = "This Redis command is not allowed from script";
+    struct bytes said;
+    if (command != NULL && is_for_scripts(command)) return command;
+    if (command == NULL) {
+        if (answer_error_in(reply->format, buffer_view(reply->out), &said) == ANSWER_SOUND ||
+            bytes_have_prefix(said, bytes_of_text("too many")))
+            return NULL;
+        text = bytes_have_prefix(said, bytes_of_text("unknown"))
+            ? "Unknown Redis command called from script"
+            : "Wrong number of args calling Redis command from script";
+    }
+    answer_back(reply, 0);
+    answer_error(reply, ANSWER_WRONG, "%s", text);
+    return NULL;
+}
+
+/* Whether the command may run. If not, an error is answered, or the script is stopped. */
+static bool admit(struct run *run, struct call *one)
+{
+    const struct command *command = one->command;
+    bool writes = command_has(command, COMMAND_WRITE | COMMAND_PUBLISHES);
+    size_t most = node_key_max(one->node);
+    int64_t number;
+    uint16_t bucket;
+    if (writes && run->reads_only) {
+        answer_error(
+            &one->answer, ANSWER_WRONG, "Write commands are not allowed from read-only scripts.");
+        return false;
+    }
+    if (writes && run->on_copy) return stop_for_now(run);
+    if (one->size > ARGUMENT_BYTES_MAX) {
+        answer_error(&one->answer, ANSWER_TOO_LARGE,
+            "the command is larger than the limit of %d bytes", (int)ARGUMENT_BYTES_MAX);
+        return false;
+    }
+    if (!command_keys_fit(command, one->argc, one->argv, most)) {
+        answer_error(&one->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
+        return false;
+    }
+    if (command_has(command, COMMAND_SELECTS) && !bytes_integer(one->argv[1], &number) &&
+        node_bucket_find(one->node, one->argv[1], &bucket) != OK) {
+        reply_not_integer(one); /* a script makes no bucket */
+        return false;
+    }
+    if (command_has(command, COMMAND_KEYS | COMMAND_KEYSPACE) && !is_in_reach(run, one))
+        return false;
+    if (command_has(command, COMMAND_COUNTS) && !node_counted(one->node)) return stop_for_now(run);
+    if (!command_has(command, COMMAND_WRITE)) return true;
+    enum err err = command_admit(one->node, command, run->written + one->size);
+    if (err == OK || err == ERR_AGAIN) return err == OK || stop_for_now(run);
+    const char *text;
+    enum answer_error error = command_refusal(err, &text);
+    answer_error(&one->answer, error, "%s", text);
+    return false;
+}
+
+/* The client lends itself to the command, and gets back what it had. */
+static void perform(struct run *run, struct call *one)
+{
+    struct op_client *client = one->client;
+    uint16_t bucket = client->bucket;
+    uint32_t generation = client->generation;
+    uint64_t ran_ns = client->ran_ns;
+    int dialect = client->dialect;
+    client->bucket = run->bucket;
+    client->dialect = one->answer.format->nests_pairs ? 3 : 2;
+    call_run_limited(one);
+    run->bucket = client->bucket;
+    client->bucket = bucket;
+    client->generation = generation;
+    client->ran_ns = ran_ns; /* the script is counted as a whole */
+    client->dialect = dialect;
+}
+
+static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)
+{
+    struct run *run = ctx;
+    struct call *call = run->call;
+    struct op_host *host = call->host;
+    struct call one = {.host = host,
+        .client = call->client,
+        .node = call->node,
+        .execution = call->execution,
+        .command = resolve(argc, argv, reply),
+        .argc = argc,
+        .argv = argv,
+        .size = arguments_size(argc, argv),
+        .answer = *reply,
+        .bucket = run->bucket,
+        .place = call->place,
+        .steps = call->steps,
+        .view = call->view,
+        .in_exec = true,
+        .in_script = true};
+    if (one.command == NULL || !admit(run, &one)) {
+        *reply = one.answer;
+        if (run->again || run->failure.error != ANSWER_SOUND) return false;
+        host->refused(host->ctx, call->client, one.command, reply->out, 0);
+        return true;
+    }
+    if (run->probes && command_has(one.command, COMMAND_PUBLISHES)) {
+        answer_integer(reply, 0);
+        return true;
+    }
+    bool writes = command_has(one.command, COMMAND_WRITE);
+    struct call_savepoint before = {0};
+    if (writes) before = call_savepoint(call);
+    perform(run, &one);
+    *reply = one.answer;
+    call->steps = one.steps;
+    if (one.retry) return stop_for_now(run);
+    if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
+    run->written += writes ? one.size : 0;
+    if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
+    if (reply->error == ANSWER_SEVERAL_RANGES)
+        return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return call->steps <= TRANSACTION_STEPS_MAX ||
+        stop(run, ANSWER_TOO_LARGE,
+            "the script's commands are over the limit of steps of work: give it fewer elements at "
+            "a time; nothing was changed");
+}
+
+static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
+{
+    (void)ctx;
+    (void)argc;
+    return command_find(argv[0]) != NULL;
+}
+
+static void on_log(void *ctx, int level, struct bytes text)
+{
+    static const enum log_level levels[] = {LOG_DEBUG, LOG_DEBUG, LOG_INFO, LOG_WARN};
+    char line[1025];
+    size_t size = text.size < sizeof line ? text.size : sizeof line - 1;
+    if (((const struct run *)ctx)->probes) return;
+    for (size_t i = 0; i < size; i++)
+        line[i] = (char)(text.at[i] < ' ' || text.at[i] == '"' ? ' ' : text.at[i]);
+    logger_line(levels[level], "a script says", "text=\"%.*s\"", (int)size, line);
+}
+
+/* ---- compiling ---- */
+
+/* A clock that stands still, as in the simulator, leaves the steps. */
+static struct script_limits limits_of(struct stopwatch *stopwatch)
+{
+    struct op_host *host = stopwatch->host;
+    uint64_t left_ns = stopwatch->allowed_ns > stopwatch->spent_ns
+        ? stopwatch->allowed_ns - stopwatch->spent_ns
+        : 1;
+    return (struct script_limits){.clock = &stopwatch->clock,
+        .time_ns = left_ns,
+        .steps = stopwatch->allowed_ns,
+        .memory = host->script_memory,
+        .answer_size = host->answer_max(host->ctx)};
+}
+
+static const struct script *compile(
+    struct call *call, struct stopwatch *stopwatch, enum script_kind kind, struct bytes text)
+{
+    struct script_limits limits = limits_of(stopwatch);
+    if (text.size <= CATALOG_TEXT_MAX)
+        return script_compile(call->host->scripts->interpreter, kind, text, &limits, &call->answer);
+    answer_error(&call->answer, ANSWER_TOO_LARGE, "the script is longer than %d bytes",
+        (int)CATALOG_TEXT_MAX);
+    return NULL;
+}
+
+/* Others have used `spent_ns` of the `most_ns` that they have together. */
+static void share(struct stopwatch *stopwatch, uint64_t most_ns, uint64_t spent_ns)
+{
+    uint64_t left_ns = most_ns > spent_ns ? most_ns - spent_ns : 0;
+    if (left_ns < stopwatch->allowed_ns) stopwatch->allowed_ns = left_ns;
+}
+
+const struct script *eval_compile(
+    struct call *call, enum script_kind kind, struct bytes text, uint64_t *spent_ns)
+{
+    struct script_time *time = &call->host->scripts->time;
+    struct stopwatch stopwatch;
+    stopwatch_begin(&stopwatch, call->host, time, eval_name(call->host, text));
+    share(&stopwatch, SCRIPTS_NS_MAX, *spent_ns);
+    const struct script *script = compile(call, &stopwatch, kind, text);
+    bool exceeded = script == NULL && stopwatch_read(&stopwatch) >= stopwatch.allowed_ns;
+    *spent_ns += stopwatch_end(&stopwatch, time, exceeded ? STOPWATCH_EXCEEDED : STOPWATCH_OTHER);
+    return script;
+}
+
+void eval_forget(struct op_host *host, enum script_kind kind)
+{
+    script_forget(host->scripts->interpreter, kind);
+    if (kind == SCRIPT_PLAIN) copy_forget_scripts(host->scripts->copy);
+}
+
+/* ---- what is to run ---- */
+
+/* Where the text is, and its SHA-1 unless the command has the text itself. */
+struct source {
+    struct bytes text;
+    struct sha sha;
+};
+
+/* False, here and below: an error is answered. */
+static bool find_function(struct call *call, struct source *source_out)
+{
+    struct catalog_copy *copy = call->host->scripts->copy;
+    enum err err = eval_reads_catalog(call) ? copy_read_libraries(copy) : OK;
+    const struct copy_function *function = err == OK ? copy_function(copy, call->argv[1]) : NULL;
+    if (err != OK) {
+        reply_unreadable(call, err);
+    } else if (function == NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "Function not found");
+    } else {
+        *source_out = (struct source){.text = function->text, .sha = function->sha};
+    }
+    return function != NULL;
+}
+
+static bool find_script(struct call *call, struct source *source_out)
+{
+    struct catalog_script stored;
+    enum err err = sha_of_argument(call->argv[1], &source_out->sha) ? OK : ERR_NOT_FOUND;
+    if (err == OK && eval_reads_catalog(call)) {
+        err = catalog_find(call->node, NODE_PENDING, &source_out->sha, &stored);
+        if (err == OK) source_out->text = stored.text;
+    } else if (err == OK &&
+        !copy_script(call->host->scripts->copy, &source_out->sha, &source_out->text)) {
+        err = ERR_NOT_FOUND;
+    }
+    if (err == ERR_NOT_FOUND) {
+        answer_error(&call->answer, ANSWER_NO_SCRIPT, "No matching script. Please use EVAL.");
+    } else if (err != OK) {
+        reply_unreadable(call, err);
+    }
+    return err == OK;
+}
+
+static bool take_keys(struct call *call, struct script_run *what)
+{
+    enum { FIRST_KEY = 3 };
+    const char *text = NULL;
+    int64_t count;
+    if (!bytes_integer(call->argv[2], &count)) {
+        text = command_has(call->command, COMMAND_FUNCTION)
+            ? "Bad number of keys provided"
+            : "value is not an integer or out of range";
+    } else if (count > (int64_t)call->argc - FIRST_KEY) {
+        text = "Number of keys can't be greater than number of args";
+    } else if (count < 0) {
+        text = "Number of keys can't be negative";
+    }
+    if (text != NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+        return false;
+    }
+    what->keys = call->argv + FIRST_KEY;
+    what->key_count = (uint32_t)count;
+    what->arguments = what->keys + count;
+    what->argument_count = call->argc - FIRST_KEY - what->key_count;
+    return true;
+}
+
+static bool take_source(struct call *call, struct script_run *what, struct source *source_out)
+{
+    if (command_has(call->command, COMMAND_FUNCTION))
+        return find_function(call, source_out) && take_keys(call, what);
+    if (!command_has(call->command, COMMAND_TEXT))
+        return call->argv[1].size == SCRIPT_SHA_SIZE
+            ? take_keys(call, what) && find_script(call, source_out)
+            : find_script(call, source_out);
+    *source_out = (struct source){.text = call->argv[1]};
+    return take_keys(call, what);
+}
+
+static bool take_script(struct run *run, const struct source *source, struct script_run *what)
+{
+    struct call *call = run->call;
+    bool of_library = command_has(call->command, COMMAND_FUNCTION);
+    bool reads = !command_has(call->command, COMMAND_WRITE);
+    enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
+    if (!command_has(call->command, COMMAND_TEXT))
+        what->script = script_find(call->host->scripts->interpreter, kind, sha_bytes(&source->sha));
+    if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
+    if (what->script == NULL) return false;
+    what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;
+    if (of_library && what->function == NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "Function not found");
+        return false;
+    }
+    unsigned flags = of_library ? what->function->flags | SCRIPT_DECLARED : what->script->flags;
+    run->reads_only = reads || (flags & SCRIPT_NO_WRITES) != 0;
+    if (!reads || (flags & (SCRIPT_DECLARED | SCRIPT_NO_WRITES)) != SCRIPT_DECLARED) return true;
+    answer_error(&call->answer, ANSWER_WRONG,
+        "Can not execute a script with write flag using *_ro command.");
+    return false;
+}
+
+/* ---- a run ---- */
+
+/* Leaves nothing of a script that does not return. */
+static enum script_outcome attempt(struct run *run)
+{
+    static const struct script_host host = {
+        .command = on_command, .is_command = is_command, .log = on_log};
+    struct call *call = run->call;
+    struct script_run what = {.host = &host, .ctx = run};
+    struct source source;
+    if (!take_source(call, &what, &source)) return SCRIPT_FAILED;
+    if (!take_script(run, &source, &what))
+        return stopwatch_read(&run->stopwatch) >= run->stopwatch.allowed_ns ? SCRIPT_EXCEEDED
+                                                                            : SCRIPT_FAILED;
+    bool writes = !run->reads_only && !run->on_copy;
+    struct call_savepoint before = {0};
+    if (writes) before = call_savepoint(call);
+    size_t mark = answer_size(&call->answer);
+    what.limits = limits_of(&run->stopwatch);
+    enum script_outcome outcome =
+        script_run(call->host->scripts->interpreter, &what, &call->answer);
+    if (outcome == SCRIPT_RETURNED) {
+        call->answer.error = ANSWER_SOUND; /* also if it is an error: the script has chosen it */
+        if (!call_too_long(call, mark)) return outcome;
+        call_refuse_long(call, mark);
+        outcome = SCRIPT_FAILED;
+    }
+    if (writes) call_rollback(call, &before);
+    return outcome;
+}
+
+static enum script_outcome run_timed(struct run *run)
+{
+    struct call *call = run->call;
+    struct scripts *scripts = call->host->scripts;
+    run->bucket = call->bucket;
+    run->on_copy = command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
+    stopwatch_begin(
+        &run->stopwatch, call->host, &scripts->time, eval_name(call->host, call->argv[1]));
+    if (call->scripts_ns != NULL)
+        share(&run->stopwatch, run->probes ? PROBE_NS : SCRIPTS_NS_MAX, *call->scripts_ns);
+    enum script_outcome outcome = attempt(run);
+    enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED
+        : outcome == SCRIPT_EXCEEDED                    ? STOPWATCH_EXCEEDED
+                                                        : STOPWATCH_OTHER;
+    uint64_t spent_ns =
+        stopwatch_end(&run->stopwatch, &scripts->time, run->probes ? STOPWATCH_OTHER : how);
+    scripts->figures.spent_ns += spent_ns;
+    if (call->scripts_ns != NULL) *call->scripts_ns += spent_ns;
+    return outcome;
+}
+
+uint16_t eval_probe(struct call *call)
+{
+    if (*call->scripts_ns < PROBE_NS) (void)run_timed(&(struct run){.call = call, .probes = true});
+    return call->range;
+}
+
+void eval_run(struct call *call)
+{
+    struct eval_figures *figures = &call->host->scripts->figures;
+    struct run run = {.call = call};
+    size_t mark = answer_size(&call->answer);
+    enum script_outcome outcome = run_timed(&run);
+    if (outcome == SCRIPT_EXCEEDED && run.stopwatch.is_short &&
+        run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
+        answer_back(&call->answer, mark);
+        run.again = call->scripts_ns == NULL && eval_rest(call);
+        if (!run.again)
+            answer_error(&call->answer, ANSWER_WRONG,
+                "the script was ended after %llu ms, short of its time limit (script-timeout), as "
+                "others have run into that lately; nothing was changed",
+                (unsigned long long)(run.stopwatch.allowed_ns / 1000000));
+    }
+    if (run.again) {
+        call_refuse_no_room(call, ERR_AGAIN);
+        return;
+    }
+    if (outcome == SCRIPT_STOPPED)
+        answer_error(&call->answer, run.failure.error, "%s", run.failure.text);
+    figures->kept += outcome == SCRIPT_RETURNED;
+    figures->exceeded += outcome == SCRIPT_EXCEEDED;
+    figures->failed += outcome == SCRIPT_FAILED || outcome == SCRIPT_STOPPED;
+}

@@ -1,0 +1,28 @@
+#ifndef CLUSTER_OP_EVAL_INTERNAL_H
+#define CLUSTER_OP_EVAL_INTERNAL_H
+
+#include "cluster/call/waiter.h"
+#include "cluster/op/eval.h"
+#include "cluster/op/eval_time.h"
+
+/* What a node keeps for scripts, from the first command about them on. */
+struct scripts {
+    struct interpreter *interpreter;
+    struct catalog_copy *copy;
+    struct catalog_leases leases;
+    struct script_time time;
+    struct list waiting; /* clients whose commands wait for a reply to the copy */
+    struct waiter alarm; /* wakes executions that wait for time to pass */
+    struct eval_figures figures;
+};
+
+/* What struct stopwatch knows a script by: its text, its SHA-1, or the name of a function. */
+uint64_t eval_name(struct op_host *host, struct bytes argument);
+/* The call reads the catalog itself: copy_is_outdated(). */
+bool eval_reads_catalog(const struct call *call);
+/* The command has used the little time that is left. True: it comes again after a rest; false: it has had that. */
+bool eval_rest(struct call *call);
+/* Runs a script up to its first key, in a transaction that is to be dropped; returns the key's range, or 0. */
+uint16_t eval_probe(struct call *call);
+
+#endif

@@ -1,0 +1,361 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "cluster/op/eval_internal.h"
+#include "cluster/op/execute.h"
+#include "cluster/op/transaction.h"
+
+/* All that a command about scripts may have to wait for: the copy of the catalog, the end of
+ * leases, and time to run in. It waits before it has done anything, and comes again as a whole: a client's door keeps
+ * it, and so does the node if another one has sent it. */
+
+/* A script that finds too little time waits so long, once; for another node until its request is late. */
+#define REST_NS UINT64_C(1000000000)
+
+/* What executions await. Nobody wakes the second. */
+#define AWAITS_CATALOG UINT64_C(0x63617461)
+#define AWAITS_REST UINT64_C(0x72657374)
+
+/* Of a client's command that could not go on at once. */
+struct held {
+    struct waiter waiter;
+    struct list_link waiting;
+    uint64_t since_ns;
+    bool rested;
+};
+
+/* ---- waiting ---- */
+
+static void held_end(struct waiter *waiter)
+{
+    list_remove(&((struct held *)waiter)->waiting);
+}
+
+static void held_wake(struct waiter *waiter)
+{
+    held_end(waiter);
+    client_unblock(waiter->client);
+}
+
+static const struct waiter_kind held_kind = {.end = held_end, .wake = held_wake};
+
+void eval_end(struct op_client *client)
+{
+    struct held *held = waiter_find(client, &held_kind);
+    if (held != NULL) waiter_end(&held->waiter);
+}
+
+static void on_alarm(struct waiter *alarm)
+{
+    node_wake(alarm->host->node, AWAITS_CATALOG);
+}
+
+static void on_answered(struct op_host *host)
+{
+    LIST_EACH (&host->scripts->waiting, struct held, waiting, held)
+        waiter_sleep(&held->waiter, 0, AWAITS_NOTHING);
+    node_wake(host->node, AWAITS_CATALOG);
+    if (host->scripts->waiting.count > 0) host->wake(host->ctx);
+}
+
+static struct copy_need need_of(const struct call *call)
+{
+    const struct node_execution *execution = call->execution;
+    const struct held *held = execution != NULL ? NULL : waiter_find(call->client, &held_kind);
+    uint64_t now_ns = op_clock_ns(call->host), since_ns = held != NULL ? held->since_ns : now_ns;
+    if (execution != NULL && execution->again) since_ns = execution->came_ns;
+    return (struct copy_need){.now_ns = now_ns, .since_ns = since_ns};
+}
+
+/* Blocks the client for so long. NULL: no memory, and it tries in each turn. */
+static struct held *hold(struct call *call, uint64_t since_ns, uint64_t for_ns)
+{
+    struct op_host *host = call->host;
+    struct held *held = waiter_find(call->client, &held_kind);
+    if (held == NULL) held = waiter_new(&held_kind, sizeof *held, host, call->client);
+    if (held == NULL) return NULL;
+    held->since_ns = since_ns;
+    waiter_sleep(&held->waiter, host->turn_ns(host->ctx) + for_ns, AWAITS_NOTHING);
+    call->client->blocked = true;
+    return held;
+}
+
+/* The command comes again after the next reply to the copy, or after so long. */
+static enum eval_state await(struct call *call, uint64_t since_ns, uint64_t for_ns)
+{
+    struct scripts *scripts = call->host->scripts;
+    if (call->execution == NULL) {
+        struct held *held = hold(call, since_ns, for_ns);
+        if (held != NULL) list_append(&scripts->waiting, &held->waiting);
+        return EVAL_LATER;
+    }
+    uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
+    if (!list_is_linked(&scripts->alarm.asleep) || due_ns < scripts->alarm.deadline_ns)
+        waiter_sleep(&scripts->alarm, due_ns, AWAITS_NOTHING);
+    call->execution->awaits = AWAITS_CATALOG;
+    return EVAL_LATER;
+}
+
+static enum eval_state follow(struct call *call, enum copy_state state,
+    const struct copy_need *need, struct answer_failure *failure_out)
+{
+    if (state == COPY_READY) return EVAL_READY;
+    if (state == COPY_FAILED) {
+        *failure_out = need->failure;
+        return EVAL_REFUSED;
+    }
+    if (call->execution != NULL && call->execution->late) {
+        *failure_out = answer_failure_of(ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
+        return EVAL_REFUSED;
+    }
+    uint64_t waited_ns = need->now_ns - need->since_ns;
+    return await(call, need->since_ns, COPY_PATIENCE_NS - waited_ns % COPY_PATIENCE_NS);
+}
+
+bool eval_rest(struct call *call)
+{
+    if (call->execution != NULL) {
+        if (call->execution->late) return false;
+        call->execution->awaits = AWAITS_REST;
+    } else {
+        struct held *held = waiter_find(call->client, &held_kind);
+        if (held != NULL && held->rested) return false;
+        held = hold(call, need_of(call).since_ns, REST_NS);
+        if (held == NULL) return false;
+        held->rested = true;
+    }
+    call->host->scripts->figures.rested++;
+    return true;
+}
+
+/* ---- the node's state ---- */
+
+static bool open_scripts(struct op_host *host)
+{
+    static const struct waiter_kind alarm_kind = {.wake = on_alarm};
+    if (host->scripts != NULL) return true;
+    struct scripts *scripts = host->scripts = calloc(1, sizeof *scripts);
+    if (scripts == NULL) return false;
+    scripts->interpreter = script_open(REDIS_COMPATIBLE_VERSION, op_random(host, UINT64_MAX));
+    scripts->copy = copy_new(host, &scripts->leases, on_answered);
+    if (scripts->interpreter == NULL || scripts->copy == NULL) {
+        eval_close(host);
+        return false;
+    }
+    waiter_add(&scripts->alarm, &alarm_kind, host, NULL);
+    return true;
+}
+
+void eval_close(struct op_host *host)
+{
+    struct scripts *scripts = host->scripts;
+    if (scripts == NULL) return;
+    if (scripts->interpreter != NULL) script_close(scripts->interpreter);
+    copy_free(scripts->copy);
+    free(scripts);
+    host->scripts = NULL;
+}
+
+struct eval_figures eval_figures(const struct op_host *host)
+{
+    const struct scripts *scripts = host->scripts;
+    if (scripts == NULL) return (struct eval_figures){0};
+    struct eval_figures figures = scripts->figures;
+    figures.copy = *copy_figures(scripts->copy);
+    figures.memory = script_memory(scripts->interpreter);
+    return figures;
+}
+
+bool eval_execute(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+{
+    if (execution->range != CATALOG_RANGE) return execution_malformed(execution);
+    if (!open_scripts(host)) return execution_refuse(execution, ERR_NOMEM);
+    return catalog_execute(host, &host->scripts->leases, reader, execution);
+}
+
+uint64_t eval_name(struct op_host *host, struct bytes argument)
+{
+    return hash64(op_hash_seed(host), argument);
+}
+
+/* ---- changes of the catalog ---- */
+
+static enum eval_state await_leases(struct call *call)
+{
+    uint64_t left_ns = catalog_revoke(call->host, &call->host->scripts->leases);
+    return left_ns == 0 ? EVAL_READY : await(call, need_of(call).since_ns, left_ns);
+}
+
+bool eval_revoke(struct call *call)
+{
+    /* EXEC cannot come again once it has begun: it has waited before */
+    if (call->scripts_ns != NULL || await_leases(call) == EVAL_READY) return true;
+    call_refuse_no_room(call, ERR_AGAIN);
+    return false;
+}
+
+void eval_outdate(struct call *call)
+{
+    call->host->scripts->leases.none_until_ns = 0;
+    copy_outdate(call->host->scripts->copy);
+}
+
+bool eval_reads_catalog(const struct call *call)
+{
+    return call->in_exec && call->view == NODE_PENDING &&
+        copy_is_outdated(call->host->scripts->copy) &&
+        (call->range == CATALOG_RANGE || node_alone(call->node));
+}
+
+/* ---- taking a command ---- */
+
+static enum eval_state refuse(
+    struct answer_failure *failure_out, enum answer_error error, const char *text)
+{
+    *failure_out = answer_failure_of(error, text);
+    return EVAL_REFUSED;
+}
+
+/* FUNCTION FLUSH has always been answered: there are no functions then. */
+static enum eval_state check_level(
+    struct call *call, const struct command *command, struct answer_failure *failure_out)
+{
+    if (node_level(call->node) >= LEVEL_PROGRAMS) return EVAL_READY;
+    if (strcmp(command->name, "function|flush") == 0) return EVAL_READY;
+    failure_out->error = ANSWER_WRONG;
+    snprintf(failure_out->text, sizeof failure_out->text,
+        "scripts and functions wait until all members run %s or newer",
+        release_with(LEVEL_PROGRAMS));
+    return EVAL_REFUSED;
+}
+
+/* What does not compile is not added; the command will say why. */
+static bool compiles(const struct call *call, struct bytes text)
+{
+    struct buffer error = {0};
+    struct call trial = *call;
+    uint64_t spent_ns = 0;
+    trial.answer.out = &error;
+    bool sound = eval_compile(&trial, SCRIPT_PLAIN, text, &spent_ns) != NULL;
+    buffer_deinit(&error);
+    return sound;
+}
+
+static enum eval_state add_text(
+    struct call *call, struct bytes text, bool loaded, struct answer_failure *failure_out)
+{
+    struct scripts *scripts = call->host->scripts;
+    struct copy_need need = need_of(call);
+    struct bytes known;
+    struct sha sha;
+    if (text.size > CATALOG_TEXT_MAX) return EVAL_READY;
+    script_sha(text, sha.digits);
+    if (!copy_script(scripts->copy, &sha, &known)) {
+        if (time_is_over(call->host, &scripts->time)) return EVAL_LATER;
+        if (!compiles(call, text)) return EVAL_READY;
+    }
+    return follow(call, copy_add(scripts->copy, &sha, text, loaded, &need), &need, failure_out);
+}
+
+/* Returns the command of scripts that these arguments are or wrap, and where its own are; NULL: none. */
+static const struct command *unwrap(
+    const struct command *command, uint32_t argc, const struct bytes **argv)
+{
+    uint32_t skipped;
+    command = command_inner(command, argc, *argv, &skipped);
+    if (command == NULL || command_has(command, COMMAND_WRAPS) || !eval_concerns(command))
+        return NULL;
+    *argv += skipped;
+    return command;
+}
+
+enum eval_state eval_receive(struct call *call, struct answer_failure *failure_out)
+{
+    const struct bytes *argv = call->argv;
+    const struct command *command = unwrap(call->command, call->argc, &argv);
+    if (command == NULL) return EVAL_READY;
+    enum eval_state state = check_level(call, command, failure_out);
+    if (state != EVAL_READY) return state;
+    if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
+    /* its memory is free at once, and not when this node next asks */
+    if (strcmp(command->name, "script|flush") == 0 && !call->client->in_multi)
+        eval_forget(call->host, SCRIPT_PLAIN);
+    if (!command_has(command, COMMAND_TEXT)) return EVAL_READY;
+    bool loaded = !command_has(command, COMMAND_SCRIPT);
+    return add_text(call, argv[loaded ? 2 : 1], loaded, failure_out);
+}
+
+/* ---- before it runs ---- */
+
+/* `call` is the command itself, or its EXEC. */
+static enum eval_state prepare(struct call *call, const struct command *command, uint32_t argc,
+    const struct bytes *argv, struct answer_failure *failure_out)
+{
+    command = unwrap(command, argc, &argv);
+    if (command == NULL) return EVAL_READY;
+    if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
+    struct scripts *scripts = call->host->scripts;
+    bool exec = call->scripts_ns != NULL || command_has(call->command, COMMAND_EXEC);
+    bool first = call->scripts_ns == NULL || *call->scripts_ns == 0;
+    if (first && time_is_over(call->host, &scripts->time)) return EVAL_LATER;
+    if (!command_has(command, COMMAND_SCRIPT)) {
+        bool changes = command_has(command, COMMAND_CATALOG) &&
+            command_has(command, COMMAND_WRITE) && call->range == CATALOG_RANGE;
+        return exec && changes ? await_leases(call) : EVAL_READY;
+    }
+    /* in EXEC it cannot be tried first and rest then */
+    if (exec && time_distrusts(call->host, &scripts->time, eval_name(call->host, argv[1])) &&
+        eval_rest(call))
+        return EVAL_LATER;
+    if (command_has(command, COMMAND_TEXT) || eval_reads_catalog(call)) return EVAL_READY;
+    struct copy_need need = need_of(call);
+    enum copy_state state = COPY_READY;
+    struct sha sha;
+    if (command_has(command, COMMAND_FUNCTION)) {
+        state = copy_need_function(scripts->copy, argv[1], &need);
+    } else if (sha_of_argument(argv[1], &sha)) {
+        state = copy_need_script(scripts->copy, &sha, &need);
+    }
+    return follow(call, state, &need, failure_out);
+}
+
+enum eval_state eval_prepare(struct call *call, struct answer_failure *failure_out)
+{
+    if (!command_has(call->command, COMMAND_EXEC))
+        return prepare(call, call->command, call->argc, call->argv, failure_out);
+    enum eval_state state = EVAL_READY;
+    const struct queued_command *queued = call->client->spoiled ? NULL : call->client->queue;
+    for (; queued != NULL && state == EVAL_READY; queued = queued->next) {
+        if (eval_concerns(queued->command))
+            state = prepare(call, queued->command, queued->argc, queued->argv, failure_out);
+    }
+    return state;
+}
+
+uint16_t eval_probe_transaction(struct op_client *client)
+{
+    struct node *node = client->host->node;
+    struct buffer unheard = {0};
+    uint16_t range = 0, bucket = client->bucket;
+    uint64_t spent_ns = 0;
+    node_txn_begin(node);
+    for (const struct queued_command *queued = client->queue; queued != NULL && range == 0;
+         queued = queued->next) {
+        if (command_has(queued->command, COMMAND_SCRIPT)) {
+            struct call call = client_call(client, queued->command, queued->argc, queued->argv);
+            call.answer.out = &unheard;
+            call.bucket = bucket;
+            call.view = NODE_PENDING;
+            call.in_exec = true;
+            call.scripts_ns = &spent_ns;
+            range = eval_probe(&call);
+            buffer_reset(&unheard, 0);
+        }
+        bucket = transaction_bucket_behind(node, queued, bucket);
+    }
+    node_txn_abort(node);
+    return range;
+}
