@@ -2,9 +2,9 @@
 #include <stdlib.h>
 
 #include "cluster/map/map.h"
-#include "cluster/map/members.h"
 #include "cluster/op/keyspace.h"
 #include "server/redis/command.h"
+#include "server/redis/endpoint.h"
 
 /* The cluster as clients of Redis Cluster want to see it: which node to ask for which hash slots.
  *
@@ -15,7 +15,7 @@
  *
  * What is said is what this node knows, and it may be old for a moment; MOVED puts clients right. */
 
-enum { ARC_NODES = 8, NODE_ID_SIZE = 40 };
+enum { ARC_NODES = 8 };
 
 /* Neighbouring ranges that the same nodes have, the same one leading. */
 struct arc {
@@ -40,47 +40,13 @@ struct topology {
 
 /* ---- where a node is ---- */
 
-struct endpoint {
-    char host[MEMBERS_ADDRESS_MAX]; /* IPv6 without brackets, as in Redis */
-    unsigned port;
-};
-
-static bool split_address(const char *address, struct endpoint *out)
-{
-    const char *colon = strrchr(address, ':');
-    if (colon == NULL) return false; /* "off", or nothing */
-    size_t size = (size_t)(colon - address);
-    bool bracket = size >= 2 && address[0] == '[';
-    if (bracket) size -= 2;
-    if (size >= sizeof out->host) return false;
-    memcpy(out->host, address + bracket, size);
-    out->host[size] = '\0';
-    out->port = (unsigned)strtoul(colon + 1, NULL, 10);
-    return true;
-}
-
-/* Where the client reaches a member that says so of itself. False: it takes no RESP clients. Who listens on all
- * addresses is found where its peers find it; if that is this machine alone, where the client has found this node. */
-static bool find_endpoint(
-    const struct session *session, const char *resp, const char *peer, struct endpoint *out)
-{
-    struct endpoint other;
-    if (!split_address(resp, out)) return false;
-    if (strcmp(out->host, "0.0.0.0") != 0 && strcmp(out->host, "::") != 0) return true;
-    bool local = !split_address(peer, &other) || strcmp(other.host, "::1") == 0 ||
-        strncmp(other.host, "127.", 4) == 0;
-    if (local && !split_address(session->local_address, &other)) return false;
-    memcpy(out->host, other.host, sizeof out->host);
-    return true;
-}
-
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX])
 {
     const char *resp, *peer;
     struct endpoint endpoint;
     if (!node_member_addresses(client->host->node, leader, &resp, &peer) ||
-        !find_endpoint(session_of_client(client), resp, peer, &endpoint))
+        !endpoint_find(session_of_client(client), resp, peer, &endpoint))
         return false;
     snprintf(text_out, CLIENT_PLACE_MAX, "%u %s:%u", map_slot(key), endpoint.host, endpoint.port);
     return true;
@@ -101,7 +67,7 @@ static bool can_be_asked(const struct topology *topology, uint32_t place)
     if (place == topology->member_count) return false;
     const struct node_member *member = &topology->members[place];
     return (place == topology->self || member->state == NODE_STATE_ALIVE) &&
-        split_address(member->resp, &endpoint);
+        endpoint_split(member->resp, &endpoint);
 }
 
 static void add_node(struct arc *arc, uint32_t place, uint64_t match)
@@ -244,23 +210,17 @@ static bool is_told_leaders(struct call *call)
     return true;
 }
 
-/* A member's number is never given to another, so this names it for ever. */
-static void node_id(const struct call *call, uint16_t number, char id_out[NODE_ID_SIZE + 1])
-{
-    snprintf(id_out, NODE_ID_SIZE + 1, "%08x%s", (unsigned)number, node_cluster_id(call->node));
-}
-
 static void reply_id(struct call *call, uint16_t number)
 {
     char id[NODE_ID_SIZE + 1];
-    node_id(call, number, id);
+    endpoint_id(call->node, number, id);
     answer_text(&call->answer, id);
 }
 
 static struct endpoint endpoint_of(struct call *call, const struct node_member *member)
 {
     struct endpoint endpoint = {0};
-    (void)find_endpoint(call_session(call), member->resp, member->peer, &endpoint);
+    (void)endpoint_find(call_session(call), member->resp, member->peer, &endpoint);
     return endpoint;
 }
 
@@ -391,9 +351,9 @@ static void describe_node(
     char id[NODE_ID_SIZE + 1], master[NODE_ID_SIZE + 1] = "-";
     struct endpoint endpoint = endpoint_of(call, member), peer = {0};
     uint64_t epoch = 0;
-    (void)split_address(member->peer, &peer);
-    node_id(call, member->number, id);
-    if (replica) node_id(call, topology->members[arc->nodes[0]].number, master);
+    (void)endpoint_split(member->peer, &peer);
+    endpoint_id(call->node, member->number, id);
+    if (replica) endpoint_id(call->node, topology->members[arc->nodes[0]].number, master);
     for (uint32_t i = 0; i < topology->arc_count; i++) {
         const struct arc *led = &topology->arcs[i];
         if (led->nodes[0] == (replica ? arc->nodes[0] : place) && led->term > epoch)
@@ -428,7 +388,7 @@ static void run_replicas(struct call *call)
     uint32_t master = 0;
     for (; master < topology.member_count; master++) {
         char id[NODE_ID_SIZE + 1];
-        node_id(call, topology.members[master].number, id);
+        endpoint_id(call->node, topology.members[master].number, id);
         if (bytes_equal(wanted, bytes_of_text(id))) break;
     }
     const struct arc *arc = master < topology.member_count ? arc_of(&topology, master) : NULL;

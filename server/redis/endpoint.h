@@ -1,0 +1,25 @@
+#ifndef SERVER_REDIS_ENDPOINT_H
+#define SERVER_REDIS_ENDPOINT_H
+
+#include "cluster/map/members.h"
+#include "server/redis/session.h"
+
+/* Members as they are named to clients of Redis Cluster and of Sentinel: where they are, and who. */
+
+enum { NODE_ID_SIZE = 40 };
+
+struct endpoint {
+    char host[MEMBERS_ADDRESS_MAX]; /* IPv6 without brackets, as in Redis */
+    unsigned port;
+};
+
+/* Of "host:port". False: it is "off", or nothing. */
+bool endpoint_split(const char *address, struct endpoint *out);
+/* Where the client reaches a member that says so of itself. False: it takes no RESP clients. Who listens on all
+ * addresses is found where its peers find it; if that is this machine alone, where the client has found this node. */
+bool endpoint_find(
+    const struct session *session, const char *resp, const char *peer, struct endpoint *out);
+/* A member's number is never given to another, so this names it for ever. */
+void endpoint_id(const struct node *node, uint16_t number, char id_out[NODE_ID_SIZE + 1]);
+
+#endif
