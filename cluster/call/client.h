@@ -71,6 +71,7 @@ struct op_client {
     bool closing; /* nobody waits for answers any more */
     bool blocked; /* its next command has to wait for client_unblock() */
     bool in_flight; /* other nodes evaluate commands for it (cluster/op/pipeline.h) */
+    bool comes_again; /* op_submit() has not taken its last command */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */

@@ -68,7 +68,7 @@ enum { CATALOG_RANGE = 1 };
 #define COMMAND_SUBSCRIBED (UINT64_C(1) << 50) /* a subscriber may give it, also in RESP 2 */
 #define COMMAND_SHARD (UINT64_C(1) << 51) /* cluster clients take its channels for keys */
 
-enum { COMMAND_NAME_MAX = 24 };
+enum { COMMAND_NAME_MAX = 33 };
 
 /* Arguments, the names among them, of a command that does not take any number of keys. Some do work for each. */
 enum { COMMAND_OPTIONS_MAX = 256 };

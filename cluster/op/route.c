@@ -744,7 +744,9 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     call.size = size;
     if (client->blocked) return false; /* not every door waits to be told */
     if (call.host->blocks != NULL) node_serve_stays(call.node);
+    if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
     bool done = client->in_flight ? join_flight(&call) : submit(&call);
+    client->comes_again = !done;
     if (done) job_search_end(client);
     if (done && call.host->scripts != NULL) eval_end(client);
     return done;
@@ -757,6 +759,7 @@ void op_refuse(struct op_client *client, const char *error)
     struct call call = client_call(client, NULL, 0, NULL);
     job_search_end(client);
     eval_end(client);
+    client->comes_again = false;
     if (client->in_flight) {
         pipeline_add_error(client, code, (const char *)text.at);
     } else {

@@ -210,6 +210,9 @@ value may stand in quotes.
 *--redis-cluster* auto|yes|no, DURAMEN_REDIS_CLUSTER, default auto
 	whether Redis clients are told which node leads a key: those that ask where slots are, all, or none
 
+*--sentinel-names* NAME[,...], DURAMEN_SENTINEL_NAMES, default mymaster,master,redis-master,redis,default,duramen
+	services that SENTINEL MASTERS lists, for clients that look for theirs there
+
 *--jobs-dir* DIR, DURAMEN_JOBS_DIR
 	folder of executables that clients may run as jobs; none if not given
 

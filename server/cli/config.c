@@ -104,6 +104,9 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "whether Redis clients are told which node leads a key: those that ask where slots are, "
         "all, or none",
         .words = "auto|yes|no"},
+    {"sentinel-names", "NAME[,...]", OPTION_HOSTS, FIELD(server.sentinel_names),
+        "mymaster,master,redis-master,redis,default,duramen",
+        "services that SENTINEL MASTERS lists, for clients that look for theirs there"},
     {"jobs-dir", "DIR", OPTION_PATH, FIELD(server.jobs_dir), "",
         "folder of executables that clients may run as jobs; none if not given"},
     {"jobs-timeout", "TIME", OPTION_SECONDS, FIELD(server.jobs_timeout_s), "10s",

@@ -109,12 +109,7 @@ static void info_persistence(struct buffer *out, struct server *server, const st
     FIELD("async_loading", "%d", 0);
     FIELD("rdb_changes_since_last_save", "%llu", U(engine->applied - engine->checkpointed));
     FIELD("rdb_bgsave_in_progress", "%d", engine->checkpoint_running);
-    /* as Redis does: the start, if nothing was saved yet */
-    uint64_t saved_ns =
-        engine->checkpoint_ended_ns != 0 ? engine->checkpoint_ended_ns : server->started_ns;
-    FIELD("rdb_last_save_time", "%lld",
-        (long long)(server->io.clock.wall_ms(server->io.clock.ctx) / 1000) -
-            (long long)((report_now_ns(server) - saved_ns) / SECOND));
+    FIELD("rdb_last_save_time", "%lld", (long long)report_saved_s(server));
     FIELD("rdb_last_bgsave_time_sec", "%.0f", (double)engine->checkpoint_ns / 1e9);
     FIELD("rdb_last_bgsave_status", "%s", engine->checkpoint_failures == 0 ? "ok" : "err");
     FIELD("aof_enabled", "%d", 1);

@@ -140,6 +140,26 @@ uint64_t report_all_keys(struct server *server)
     return keys;
 }
 
+struct memory_report report_memory(struct server *server)
+{
+    struct sample sample;
+    sample_take(server, &sample);
+    return (struct memory_report){.used = sample.used_memory,
+        .peak = server->report.memory_peak,
+        .resident = sample.rss,
+        .clients = sample.clients,
+        .keys = report_all_keys(server)};
+}
+
+int64_t report_saved_s(struct server *server)
+{
+    struct engine_stats stats;
+    engine_stats(node_engine(server->node), &stats);
+    uint64_t ended_ns = stats.checkpoint_ended_ns;
+    uint64_t after_ns = ended_ns > server->started_ns ? ended_ns - server->started_ns : 0;
+    return (server->started_wall_ms + (int64_t)(after_ns / 1000000)) / 1000;
+}
+
 const char *report_unready(struct server *server, bool for_writes)
 {
     struct engine_stats stats;

@@ -58,6 +58,7 @@ struct server_config {
     uint32_t slowlog_max;
     bool debug_command;
     uint32_t redis_cluster; /* enum redis_cluster */
+    char *sentinel_names; /* of the services in SENTINEL MASTERS, comma-separated */
     char *jobs_dir; /* folder of executables that clients may run as jobs; NULL or empty: none */
     uint32_t jobs_timeout_s; /* of each of them */
     bool scrub;
@@ -122,6 +123,17 @@ struct report_cache {
 struct error_count {
     char word[16];
     uint64_t count;
+};
+
+/* For LATENCY: the worst of each second in which something was over the threshold, and of all. */
+enum { LATENCY_EVENTS = 2, LATENCY_SAMPLES = 160 };
+struct latency_sample {
+    int64_t wall_s, ms;
+};
+struct latency_event {
+    struct latency_sample samples[LATENCY_SAMPLES]; /* the oldest first */
+    uint32_t count;
+    int64_t highest_ms;
 };
 
 /* Somebody (HTTP) waits for a ticket: on_ready runs from the loop when it waits no more. Embedded. */
@@ -189,6 +201,9 @@ struct server {
     struct error_count error_counts[ERROR_WORDS_MAX];
     struct list slowlog; /* newest first */
     uint64_t slowlog_next_id;
+    struct list monitors; /* sessions that are shown all commands */
+    int64_t latency_threshold_ms; /* 0: nothing is noted in: */
+    struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t ticks;
     bool stopping;
@@ -220,6 +235,15 @@ enum err report_metrics(struct server *server, struct buffer *out) MUST_CHECK;
 enum err report_status(struct server *server, struct buffer *out) MUST_CHECK;
 /* Why /health/ready says no; NULL: ready. */
 const char *report_unready(struct server *server, bool for_writes);
+/* In bytes, but for the keys that this node has. */
+struct memory_report {
+    uint64_t used, peak, resident;
+    uint64_t clients; /* of `used`; the rest is in memtables */
+    uint64_t keys;
+};
+struct memory_report report_memory(struct server *server);
+/* When the last checkpoint ended, in seconds since 1970; as in Redis the start, if there was none. */
+int64_t report_saved_s(struct server *server);
 /* Once a second: takes the rates that INFO shows. */
 void report_tick(struct server *server);
 /* server/ops/buckets.c. A command ran in the bucket; a client of this node was answered with an error. */

@@ -9,6 +9,11 @@
 
 extern const struct command commands_connection[];
 extern const struct command commands_server[];
+extern const struct command commands_sentinel[];
+extern const struct command commands_monitor[];
+extern const struct command commands_latency[];
+extern const struct command commands_memory[];
+extern const struct command commands_acl[];
 extern const struct command commands_describe[];
 extern const struct command commands_cluster[];
 
@@ -69,5 +74,18 @@ bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes
 /* server/redis/command_server.c: keeps a slow command in server->slowlog. */
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
 void slowlog_reset(struct server *server);
+/* An argument as the slow log and monitors may show it: never a password. */
+struct bytes argument_shown(const struct call *call, uint32_t position);
+
+/* server/redis/command_describe.c: `category` is without its @. */
+bool in_category(const struct command *command, struct bytes category);
+
+/* server/redis/command_latency.c: notes a command that was over the threshold in server->latency. */
+void latency_record(struct server *server, const struct call *call, uint64_t duration_ms);
+
+/* server/redis/command_monitor.c. Shows the call to all monitors, as that of `who`. */
+void monitor_show(struct server *server, const struct call *call, const char *who);
+/* The session is no monitor from now on, if it was one. */
+void monitor_end(struct session *session);
 
 #endif

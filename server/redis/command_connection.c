@@ -29,6 +29,7 @@ void connection_reset(struct session *session)
     session->client.bucket = 0;
     session->client.dialect = 2;
     session->name[0] = 0;
+    monitor_end(session);
 }
 
 /* PING, ECHO, QUIT, RESET, READONLY, READWRITE */
@@ -299,8 +300,9 @@ static void describe_client(
 {
     const struct server *server = session->server;
     uint64_t now = server->io.clock.monotonic_ns(server->io.clock.ctx);
-    char flags[8];
+    char flags[16];
     size_t count = 0;
+    if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';
     if (session->client.subscriptions > 0) flags[count++] = 'P';
     if (session->client.in_multi) flags[count++] = 'x';
     if (session->client.blocked) flags[count++] = 'b';

@@ -276,7 +276,7 @@ static void run_command_docs(struct call *call)
     }
 }
 
-static bool in_category(const struct command *command, struct bytes category)
+bool in_category(const struct command *command, struct bytes category)
 {
     char word[CATEGORY_SIZE];
     for (const char *at = command->categories; next_category(&at, word);) {

@@ -1,5 +1,4 @@
 #define _GNU_SOURCE
-#include "cluster/call/collections.h"
 #include "server/redis/command.h"
 
 #include <errno.h>
@@ -13,7 +12,7 @@
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
 
-/* The server itself: INFO, CONFIG, SLOWLOG, MEMORY and what little else Redis's tools ask for. */
+/* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
 
 struct slowlog_entry {
     struct list_link link;
@@ -21,7 +20,7 @@ struct slowlog_entry {
     int64_t wall_s;
     uint64_t duration_us;
     uint32_t argc;
-    char address[64], name[64];
+    char address[64], name[sizeof((struct session *)NULL)->name];
     struct bytes argv[]; /* shortened as Redis does: 32 arguments of 128 bytes */
 };
 
@@ -50,7 +49,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 34, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 36, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -183,6 +182,8 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         parameter_at("hash-max-ziplist-entries", &limits->hash_entries, 0, INT64_MAX),
         parameter_at("hash-max-ziplist-value", &limits->hash_value, 0, INT64_MAX),
         {"hll-sparse-max-bytes", .number = HLL_SPARSE_MAX},
+        parameter_at("latency-monitor-threshold", &server->latency_threshold_ms, 0, INT64_MAX),
+        {"latency-tracking", .text = "yes"},
         parameter_at("list-compress-depth", &limits->list_compress_depth, 0, INT32_MAX),
         parameter_at("list-max-listpack-size", &limits->list_size, INT32_MIN, INT32_MAX),
         parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
@@ -364,25 +365,79 @@ static void run_role(struct call *call)
     resp_array(call->answer.out, 0);
 }
 
-static void run_wait(struct call *call)
+/* The last argument of WAIT and WAITAOF, which never wait. */
+static bool timeout_is_valid(struct call *call)
 {
-    int64_t replicas, timeout;
-    if (!integer_argument(call, call->argv[1], &replicas)) return;
-    if (!bytes_integer(call->argv[2], &timeout)) {
+    int64_t timeout;
+    if (!bytes_integer(call->argv[call->argc - 1], &timeout)) {
         resp_error(call->answer.out, "ERR timeout is not an integer or out of range");
-        return;
+        return false;
     }
-    if (timeout < 0) {
-        resp_error(call->answer.out, "ERR timeout is negative");
-        return;
-    }
-    /* whatever was answered is on a majority already; without replies to wait for, so is what was sent before */
+    if (timeout < 0) resp_error(call->answer.out, "ERR timeout is negative");
+    return timeout >= 0;
+}
+
+/* Whatever was answered is durable on a majority already; without replies to wait for, so is what was sent before. Of
+ * that majority, all but the leader. */
+static int64_t durable_replicas(const struct node *node)
+{
     struct node_range range;
-    node_range_status(call->node, 1, &range);
+    node_range_status(node, 1, &range);
     uint32_t voters = 0;
     for (uint32_t i = 0; i < range.replica_count; i++)
         voters += range.replicas[i].voter;
-    resp_integer(call->answer.out, voters / 2); /* of the majority, all but the leader */
+    return voters / 2;
+}
+
+static void run_wait(struct call *call)
+{
+    int64_t replicas;
+    if (integer_argument(call, call->argv[1], &replicas) && timeout_is_valid(call))
+        resp_integer(call->answer.out, durable_replicas(call->node));
+}
+
+static void run_waitaof(struct call *call)
+{
+    int64_t local, replicas;
+    if (!bounded_argument(call, call->argv[1], 0, 1, NULL, &local) ||
+        !count_argument(call, call->argv[2], &replicas) || !timeout_is_valid(call))
+        return;
+    resp_array(call->answer.out, 2);
+    resp_integer(call->answer.out, 1);
+    resp_integer(call->answer.out, durable_replicas(call->node));
+}
+
+static void run_lastsave(struct call *call)
+{
+    resp_integer(call->answer.out, report_saved_s(call_server(call)));
+}
+
+static void run_lolwut(struct call *call)
+{
+    struct buffer text = {0};
+    int64_t version;
+    if (call->argc >= 3 && argument_is(call->argv[1], "version") &&
+        !integer_argument(call, call->argv[2], &version))
+        return;
+    /* heartwood: a ring for each member */
+    uint32_t rings = node_members(call->node, NULL, 0);
+    if (rings > 16) rings = 16;
+    for (uint32_t i = 0; i <= 2 * rings; i++)
+        buffer_printf(&text, i < rings ? "( " : i == rings ? "o" : " )");
+    buffer_printf(
+        &text, "\nDuramen %s, as Redis ver. %s\n", release_own.version, REDIS_COMPATIBLE_VERSION);
+    reply_verbatim_and_free(call, &text);
+}
+
+static void run_module_list(struct call *call)
+{
+    resp_array(call->answer.out, 0);
+}
+
+static void run_module_help(struct call *call)
+{
+    static const char *const lines[] = {"LIST", "    Return a list of loaded modules: none.", NULL};
+    reply_help(call, lines);
 }
 
 static void run_debug(struct call *call)
@@ -414,49 +469,6 @@ static void run_debug(struct call *call)
         QUOTED(call->argv[1]));
 }
 
-/* MEMORY */
-
-static void run_memory_usage(struct call *call)
-{
-    enum { OVERHEAD = 48 }; /* of an entry beside its bytes */
-    struct value value;
-    int64_t samples = 64;
-    for (uint32_t i = 3; i < call->argc; i++) {
-        if (!argument_is(call->argv[i], "samples") || i + 1 >= call->argc) {
-            reply_syntax_error(call);
-            return;
-        }
-        if (!integer_argument(call, call->argv[++i], &samples)) return;
-        if (samples < 0) {
-            reply_syntax_error(call);
-            return;
-        }
-    }
-    enum err found = call_get_any(call, call->argv[2], &value);
-    if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) {
-        answer_null(&call->answer);
-        return;
-    }
-    uint64_t size = OVERHEAD + round_up(call->argv[2].size, 8) + round_up(value.bytes.size, 8);
-    if ((value.flags & VALUE_LARGE) != 0) {
-        struct collection *collection = call_open_value(call, call->argv[2], &value);
-        if (collection == NULL) return;
-        size += collection_parts_size(collection, samples == 0 ? UINT64_MAX : (uint64_t)samples);
-    }
-    answer_integer(&call->answer, (int64_t)size);
-}
-
-static void run_memory_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "USAGE <key> [SAMPLES <count>]",
-        "    Return memory in bytes used by <key> and its value.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
-
 /* SLOWLOG */
 
 enum { SLOWLOG_ARGUMENTS = 32, SLOWLOG_ARGUMENT_SIZE = 128, SLOWLOG_ROOM = 192 };
@@ -466,27 +478,29 @@ void slowlog_reset(struct server *server)
     slowlog_trim(server, 0);
 }
 
-/* Passwords never enter the log of slow commands. */
 static bool is_secret(const struct call *call, uint32_t position)
 {
     if (strcmp(call->command->name, "auth") == 0) return position >= 1;
     if (strcmp(call->command->name, "hello") != 0) return false;
-    for (uint32_t i = 2; i < position; i++) {
-        if (argument_is(call->argv[i], "auth")) return position <= i + 2;
-    }
-    return false;
+    /* the two behind any AUTH, however wrong the rest is */
+    return (position > 1 && argument_is(call->argv[position - 1], "auth")) ||
+        (position > 2 && argument_is(call->argv[position - 2], "auth"));
+}
+
+struct bytes argument_shown(const struct call *call, uint32_t position)
+{
+    return is_secret(call, position) ? bytes_of_text("(redacted)") : call->argv[position];
 }
 
 /* One argument as it is kept, in at most SLOWLOG_ROOM bytes. */
 static size_t shorten(const struct call *call, uint32_t position, uint32_t kept, uint8_t *at)
 {
-    struct bytes argument = call->argv[position];
+    struct bytes argument = argument_shown(call, position);
     int size;
     if (kept < call->argc && position == kept - 1) {
         size = snprintf((char *)at, SLOWLOG_ROOM, "... (%u more arguments)", call->argc - kept + 1);
         return (size_t)size;
     }
-    if (is_secret(call, position)) argument = bytes_of_text("(redacted)");
     if (argument.size <= SLOWLOG_ARGUMENT_SIZE) {
         if (argument.size > 0) memcpy(at, argument.at, argument.size);
         return argument.size;
@@ -605,12 +619,16 @@ const struct command commands_server[] = {
         COMMAND_IN_SCRIPT | COMMAND_LOADING | COMMAND_MANY | COMMAND_COUNTS | COMMAND_FOLLOWS, 0, 0,
         0, run_info, "server", "1.0.0", "O(1)", "Get information and statistics about the server",
         "@slow @dangerous"},
-    {"memory", -2, 0, 0, 0, 0, NULL, "server", "4.0.0", "Depends on subcommand.",
-        "A container for memory diagnostics commands", "@slow"},
-    {"memory|help", 2, 0, 0, 0, 0, run_memory_help, "server", "4.0.0", "O(1)",
+    {"lastsave", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_lastsave, "server", "1.0.0",
+        "O(1)", "Get the time of the last checkpoint", "@admin @fast @dangerous"},
+    {"lolwut", -1, COMMAND_FAST, 0, 0, 0, run_lolwut, "server", "5.0.0", "O(1)",
+        "Display some computer art and the version", "@read @fast"},
+    {"module", -2, 0, 0, 0, 0, NULL, "server", "4.0.0", "Depends on subcommand.",
+        "A container for module commands", "@slow"},
+    {"module|help", 2, COMMAND_LOADING, 0, 0, 0, run_module_help, "server", "5.0.0", "O(1)",
         "Show helpful text about the different subcommands", "@slow"},
-    {"memory|usage", -3, COMMAND_READ | COMMAND_KEYS, 2, 2, 1, run_memory_usage, "server", "4.0.0",
-        "O(1)", "Estimate the memory usage of a key", "@read @slow"},
+    {"module|list", 2, ADMIN, 0, 0, 0, run_module_list, "server", "4.0.0", "O(1)",
+        "List all modules loaded by the server", ADMIN_SLOW},
     {"role", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_role, "server", "2.8.12", "O(1)",
         "Return the role of the instance in the context of replication", "@admin @fast @dangerous"},
     {"slowlog", -2, 0, 0, 0, 0, NULL, "server", "2.2.12", "Depends on subcommand.",
@@ -628,5 +646,7 @@ const struct command commands_server[] = {
         "Wait for the synchronous replication of all write commands sent in the context of the "
         "current connection",
         "@slow @connection"},
+    {"waitaof", 4, COMMAND_NO_SCRIPT, 0, 0, 0, run_waitaof, "generic", "7.2.0", "O(1)",
+        "Say on how many disks all writes of the current connection are", "@slow @connection"},
     {.name = NULL},
 };

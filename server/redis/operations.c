@@ -14,6 +14,11 @@ void operations_register(void)
     commands_register();
     command_table_add(commands_connection);
     command_table_add(commands_server);
+    command_table_add(commands_sentinel);
+    command_table_add(commands_monitor);
+    command_table_add(commands_latency);
+    command_table_add(commands_memory);
+    command_table_add(commands_acl);
     command_table_add(commands_describe);
     command_table_add(commands_cluster);
 }
@@ -99,6 +104,10 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
         if (stats->latency_ns != NULL) histogram_record(stats->latency_ns, spent_ns);
     }
     if (spent_ns / 1000 >= server->config.slowlog_us) slowlog_record(server, call, spent_ns / 1000);
+    if (server->latency_threshold_ms != 0 &&
+        spent_ns / 1000000 >= (uint64_t)server->latency_threshold_ms)
+        latency_record(server, call, spent_ns / 1000000);
+    if (call->in_script && server->monitors.count > 0) monitor_show(server, call, "lua");
 }
 
 static void on_refused(void *ctx, const struct op_client *client, const struct command *command,

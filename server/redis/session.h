@@ -35,6 +35,7 @@ struct session {
     struct op_client client;
     struct server *server;
     struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
+    struct list_link in_monitors;
     uint64_t id;
     uint32_t flags;
     uint32_t source; /* IPv4 address or hash of it, for limits */
@@ -51,7 +52,7 @@ struct session {
     uint64_t stalled_since_ns;
     uint64_t behind_since_ns; /* its output is over the soft limit of pushes; 0: it is not */
     RING(struct held) held;
-    char name[64];
+    char name[256];
     char lib_name[32], lib_version[32];
     char address[64], local_address[64];
     uint64_t created_ns, last_ns;

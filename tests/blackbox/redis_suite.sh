@@ -22,7 +22,7 @@ cache=$build/redis-suite
 units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:18 unit/multi:25
     unit/type/hash:70 unit/type/list:125 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:258
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
-    unit/pubsub:29 unit/pubsubshard:9"
+    unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
@@ -80,7 +80,7 @@ mkfifo "$logs/ready"
 peer=off join=()
 [ "$nodes" -eq 1 ] || peer=127.0.0.1:0
 for ((i = 1; i <= nodes; i++)); do
-    "$program" serve --data "$data/$i" --listen 127.0.0.1:0 --http off --peer "$peer" "${join[@]}" \
+    "$program" serve --data "$data/$i" --listen 127.0.0.1:0 --http off --enable-debug-command --peer "$peer" "${join[@]}" \
         >"$logs/ready" 2>"$logs/node$i" &
     started+=($!)
     if ! read -r -t 30 line <"$logs/ready"; then
@@ -135,8 +135,10 @@ for entry in $units; do
     options=()
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
     [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)
+    # its only use of DEBUG is SLEEP
+    [ "$unit" = unit/latency-monitor ] && unit_tags=${tags/-needs:debug /} || unit_tags=$tags
     (cd "$logs/tree" && timeout -k 5 900 ./runtest --host 127.0.0.1 --port "$port" "${options[@]}" --ignore-digest \
-        --baseport "$(free_port)" --clients 1 --no-latency --durable --tags "$tags" \
+        --baseport "$(free_port)" --clients 1 --no-latency --durable --tags "$unit_tags" \
         --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
     result=$?
     sed -i 's/\x1b\[[0-9;]*m//g' "$log"

@@ -17,7 +17,7 @@ Test(command_table, every_command_is_found_by_its_name_in_any_case)
     const struct command *table = command_table(&count);
     cr_assert_gt(count, 90);
     for (uint32_t i = 0; i < count; i++) {
-        char upper[32] = {0};
+        char upper[COMMAND_NAME_MAX + 1] = {0};
         size_t size = strlen(table[i].name);
         for (size_t k = 0; k < size; k++)
             upper[k] =
@@ -39,7 +39,8 @@ Test(command_table, every_family_is_in_the_table)
         commands_field_expiry, commands_collection_scan, commands_list, commands_set, commands_zset,
         commands_zset_range, commands_zset_combine, commands_geo, commands_pubsub, commands_sort,
         commands_job, commands_script, commands_function, commands_versioned, commands_connection,
-        commands_server, commands_describe, commands_cluster};
+        commands_server, commands_describe, commands_cluster, commands_sentinel, commands_monitor,
+        commands_latency, commands_memory, commands_acl};
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;

@@ -1,0 +1,104 @@
+#include <stdio.h>
+
+#include "server/redis/command.h"
+
+/* MONITOR: a line for each command that a client gives to this node, wherever it runs then, and for each that a script
+ * runs here. A command is shown when it is taken, so one of a transaction when it is queued.
+ *
+ * Lines are pushes, and a monitor that does not keep up is disconnected as any listener is. */
+
+enum { SHOWN_BYTES_MAX = 16 << 10, SHOWN_ARGUMENTS_MAX = 1024 }; /* of one command */
+
+static void append_quoted(struct buffer *line, struct bytes text)
+{
+    static const char special[] = "\\\"\n\r\t\a\b", letters[] = "\\\"nrtab",
+                      digits[] = "0123456789abcdef";
+    uint8_t *start = buffer_reserve(line, 4 * text.size), *at = start;
+    if (start == NULL) return; /* line->failed */
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t byte = text.at[i];
+        const char *found = memchr(special, byte, sizeof special - 1);
+        if (found == NULL && byte >= ' ' && byte <= '~') {
+            *at++ = byte;
+            continue;
+        }
+        *at++ = '\\';
+        *at++ = (uint8_t)(found != NULL ? letters[found - special] : 'x');
+        if (found != NULL) continue;
+        *at++ = (uint8_t)digits[byte >> 4];
+        *at++ = (uint8_t)digits[byte & 15];
+    }
+    line->size += (size_t)(at - start);
+}
+
+static void append_arguments(struct buffer *line, const struct call *call)
+{
+    size_t room = SHOWN_BYTES_MAX;
+    uint32_t i = 0;
+    for (; i < call->argc && i < SHOWN_ARGUMENTS_MAX && room > 0; i++) {
+        struct bytes argument = argument_shown(call, i);
+        size_t size = argument.size < room ? argument.size : room;
+        buffer_printf(line, " \"");
+        append_quoted(line, bytes_of(argument.at, size));
+        if (size < argument.size) buffer_printf(line, "... (%zu more bytes)", argument.size - size);
+        buffer_printf(line, "\"");
+        room -= size;
+    }
+    if (i < call->argc) buffer_printf(line, " \"... (%u more arguments)\"", call->argc - i);
+}
+
+void monitor_show(struct server *server, const struct call *call, const char *who)
+{
+    struct buffer line = {0};
+    uint64_t monotonic_ns;
+    int64_t us = node_wall_ns(server->node, &monotonic_ns) / 1000;
+    /* the bucket by its number, since libraries parse it */
+    buffer_printf(&line, "+%lld.%06lld [%u %s]", (long long)(us / 1000000),
+        (long long)(us % 1000000), (unsigned)call->bucket, who);
+    append_arguments(&line, call);
+    buffer_printf(&line, "\r\n");
+    LIST_EACH (&server->monitors, struct session, in_monitors, monitor) {
+        if (!line.failed && &monitor->client != call->client)
+            client_push(&monitor->client, buffer_view(&line));
+    }
+    buffer_deinit(&line);
+}
+
+static void on_given(void *ctx, const struct call *given)
+{
+    struct call call = *given;
+    call.command = command_resolve(call.argc, call.argv, NULL);
+    if (call.command == NULL || command_has(call.command, COMMAND_ADMIN)) return;
+    if (call.client->known || command_has(call.command, COMMAND_NO_AUTH))
+        monitor_show(ctx, &call, call.client->address);
+}
+
+void monitor_end(struct session *session)
+{
+    struct server *server = session->server;
+    if (!list_is_linked(&session->in_monitors)) return;
+    list_remove(&session->in_monitors);
+    session->client.listens--;
+    if (server->monitors.count == 0) server->op.given = NULL;
+}
+
+static void run_monitor(struct call *call)
+{
+    struct session *session = call_session(call);
+    if (call->in_exec) {
+        resp_error(call->answer.out, "ERR MONITOR isn't allowed for DENY BLOCKING client");
+        return;
+    }
+    if (!list_is_linked(&session->in_monitors)) {
+        list_append(&session->server->monitors, &session->in_monitors);
+        session->client.listens++;
+        call->host->given = on_given;
+    }
+    reply_ok(call);
+}
+
+const struct command commands_monitor[] = {
+    {"monitor", 1, COMMAND_ADMIN | COMMAND_LOADING, 0, 0, 0, run_monitor, "server", "1.0.0", "O(1)",
+        "Listen for all commands that this node is given", "@admin @slow @dangerous"},
+    {.name = NULL},
+};
