@@ -7,8 +7,10 @@ layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_directory SOURCES directory/vertex.c directory/home.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
-layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c USES base m)
-layer(cluster_rdb SOURCES rdb/crc64.c rdb/reader.c rdb/packed.c rdb/read.c rdb/write.c USES cluster_collection)
+layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c
+  collection/stream_form.c collection/stream.c collection/stream_group.c USES base m)
+layer(cluster_rdb SOURCES rdb/crc64.c rdb/reader.c rdb/packed.c rdb/read.c rdb/writer.c rdb/write.c
+  rdb/stream_read.c rdb/stream_write.c USES cluster_collection)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
@@ -49,4 +51,5 @@ layer(cluster_command
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c
     command/expiry.c command/field_expiry.c command/collection_scan.c
     command/zset.c command/zset_range.c command/zset_combine.c command/geo.c command/geohash.c command/sort.c
+    command/stream.c command/stream_write.c command/stream_read.c command/stream_group.c command/stream_pending.c command/stream_info.c
   USES cluster_rdb cluster_op)

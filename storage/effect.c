@@ -12,7 +12,7 @@ struct bytes effect_stored_key(uint8_t *at, uint16_t bucket, struct bytes key)
 const char *type_name(uint8_t flags)
 {
     static const char *const names[TYPE_COUNT] = {
-        "string", "set", "record", "hash", "list", "zset"};
+        "string", "set", "record", "hash", "list", "zset", "stream"};
     return value_type(flags) < TYPE_COUNT ? names[value_type(flags)] : "unknown";
 }
 

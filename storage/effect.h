@@ -47,7 +47,16 @@ struct effect {
 /* The flags of a value. TYPE_RECORD: only in backups; a replica's record of a key without a leader.
  * VALUE_LARGE: it is a header, and further keys have the elements (cluster/collection). It and they begin with its id,
  * and that with its hash slot, big-endian. */
-enum { TYPE_STRING, TYPE_SET, TYPE_RECORD, TYPE_HASH, TYPE_LIST, TYPE_ZSET, TYPE_COUNT };
+enum {
+    TYPE_STRING,
+    TYPE_SET,
+    TYPE_RECORD,
+    TYPE_HASH,
+    TYPE_LIST,
+    TYPE_ZSET,
+    TYPE_STREAM,
+    TYPE_COUNT
+};
 enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18 };
 
 static inline uint8_t value_type(uint8_t flags)
@@ -57,7 +66,7 @@ static inline uint8_t value_type(uint8_t flags)
 
 static inline bool type_is_collection(uint8_t type)
 {
-    return type == TYPE_SET || (type >= TYPE_HASH && type <= TYPE_ZSET);
+    return type == TYPE_SET || (type >= TYPE_HASH && type <= TYPE_STREAM);
 }
 
 /* The word for the type of a value with these flags, as Redis has it. */

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/part_store.h"
+#include "cluster/collection/stream.h"
 
 /* What a call has opened lives in the memory of its work, and ends with it. */
 
@@ -41,8 +42,8 @@ static bool has_collections(struct call *call)
 {
     if (call->staged == NULL) return true;
     answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-        "hashes, lists and sorted sets need a bucket of mode leader or directory; sets one of "
-        "these, or of mode gossip with SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
+        "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; sets "
+        "one of these, or of mode gossip with SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
     return false;
 }
 
@@ -77,8 +78,7 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
     struct opened *opened = open_value(call, key, value);
     if (opened == NULL) return NULL;
     /* a hash whose last field has expired is gone, and so is the expiry of its key */
-    if (opened->expires_ms != 0 && collection_count(opened->collection) == 0)
-        opened->expires_ms = 0;
+    if (opened->expires_ms != 0 && !collection_exists(opened->collection)) opened->expires_ms = 0;
     return opened->collection;
 }
 
@@ -187,8 +187,9 @@ static void refuse(struct call *call, enum err err)
             (int)WORK_STEPS_MAX);
     } else if (err == ERR_TOO_LARGE) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "a member, field or element exceeds maximum allowed size (%d bytes)",
-            (int)COLLECTION_STRING_MAX);
+            "a member, field or element exceeds maximum allowed size (%d bytes), or an entry of a "
+            "stream (%d bytes)",
+            (int)COLLECTION_STRING_MAX, (int)STREAM_ENTRY_MAX);
     } else if (err == ERR_UNSUPPORTED) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "a collection in a directory bucket has up to %d elements and %d bytes",

@@ -13,7 +13,14 @@ const struct encoding_limits encoding_defaults = {
     .set_value = 64,
     .zset_entries = 128,
     .zset_value = 64,
+    .stream_entries = 100,
+    .stream_bytes = 4096,
 };
+
+uint64_t stream_batch(const struct encoding_limits *limits)
+{
+    return (uint64_t)(limits->stream_entries > 0 ? limits : &encoding_defaults)->stream_entries;
+}
 
 /* Begins a walk if there are no more elements than `most`. */
 static bool walk_few(struct collection *collection, int64_t most)
@@ -77,6 +84,7 @@ static bool is_compact_list(struct collection *list, int64_t limit)
 const char *encoding_of(struct collection *collection, const struct encoding_limits *limits)
 {
     uint8_t type = collection_type(collection);
+    if (type == TYPE_STREAM) return "stream";
     if (type == TYPE_LIST)
         return is_compact_list(collection, limits->list_size) ? "listpack" : "quicklist";
     if (type == TYPE_ZSET) {

@@ -12,9 +12,14 @@ struct encoding_limits {
     int64_t list_compress_depth; /* not even that */
     int64_t set_integers, set_entries, set_value;
     int64_t zset_entries, zset_value;
+    int64_t stream_entries; /* but this: trimming with ~ takes so many at a time */
+    int64_t stream_bytes;
 };
 
 extern const struct encoding_limits encoding_defaults;
+
+/* How many entries of a stream go together. */
+uint64_t stream_batch(const struct encoding_limits *limits);
 
 struct collection; /* cluster/collection/collection.h */
 

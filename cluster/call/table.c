@@ -220,12 +220,30 @@ static uint32_t stored_key(uint32_t from, uint32_t argc, const struct bytes *arg
     return key;
 }
 
+/* The first half of what follows STREAMS, which is among the options from `from` on. */
+static bool stream_keys(
+    uint32_t from, uint32_t argc, const struct bytes *argv, uint32_t *first_out, uint32_t *last_out)
+{
+    while (from < argc && !argument_is(argv[from], "streams")) {
+        /* names may be any word; other options have none, or a number */
+        from += argument_is(argv[from], "group") ? 3 : 1;
+    }
+    if (from + 1 >= argc || (argc - from) % 2 == 0) return false;
+    *first_out = from + 1;
+    *last_out = from + (argc - from) / 2;
+    return true;
+}
+
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
     uint32_t *first_out, uint32_t *last_out, uint32_t *step_out)
 {
     uint32_t skipped;
     command = command_inner(command, argc, argv, &skipped);
     if (command == NULL || !command_has(command, COMMAND_KEYS)) return false;
+    if (command_has(command, COMMAND_STREAMS)) {
+        *step_out = 1;
+        return stream_keys(skipped + 1, argc, argv, first_out, last_out);
+    }
     if (command_has(command, COMMAND_COUNTED)) {
         *first_out = skipped + (uint32_t)command->first_key;
         *step_out = 1;

@@ -33,6 +33,8 @@ static const struct {
     [ANSWER_WRONG_TYPE] = {.word = "WRONGTYPE"},
     [ANSWER_BAD_OBJECT] = {.word = "INVALIDOBJ"},
     [ANSWER_KEY_EXISTS] = {.word = "BUSYKEY"},
+    [ANSWER_NO_GROUP] = {.word = "NOGROUP"},
+    [ANSWER_GROUP_EXISTS] = {.word = "BUSYGROUP"},
     [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
     [ANSWER_NO_SCRIPT] = {.word = "NOSCRIPT"},
     [ANSWER_NOT_BUSY] = {.word = "NOTBUSY"},

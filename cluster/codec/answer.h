@@ -28,6 +28,8 @@ enum answer_error {
     ANSWER_WRONG_TYPE, /* the key is of another nature */
     ANSWER_BAD_OBJECT, /* its string only begins as one of that nature */
     ANSWER_KEY_EXISTS, /* and is not to be replaced */
+    ANSWER_NO_GROUP, /* the key is no stream with this group */
+    ANSWER_GROUP_EXISTS,
     ANSWER_JOB_FAILED, /* a job has ended itself with these words; nothing was changed */
     ANSWER_NO_SCRIPT, /* there is none with this SHA-1 */
     ANSWER_NOT_BUSY, /* no script is running */

@@ -3,13 +3,14 @@
 #include "base/check.h"
 #include "cluster/collection/internal.h"
 
-/* The four types, of up to two trees:
+/* The types, of up to two trees:
  *
  *               BY_MEMBER                    BY_RANK
  *   set         members
  *   hash        fields, values, expiries     the fields that expire, by expiry
  *   sorted set  members and scores           the same, by score
  *   list                                     values, with no keys
+ *   stream      groups (and ranked, too)     entries: stream_form.c
  *
  * A small collection is a single leaf, of the tree that walks take: BY_RANK for lists and sorted sets, else BY_MEMBER,
  * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
@@ -24,18 +25,7 @@ enum {
     SMALL_COUNT = 128,
     SMALL_BYTES = 1500,
     SMALL_RANKED_BYTES = LEAF_BYTES,
-    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX,
-};
-
-struct collection {
-    uint8_t type;
-    bool changed;
-    struct parts parts;
-    struct tree trees[TREES];
-    struct tree *walked;
-    uint32_t walk_flags;
-    bool walk_counts; /* it began at a position, so it knows: */
-    uint64_t walk_passed; /* how many elements are behind it */
+    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX + STREAM_STATE_MAX,
 };
 
 static struct work *work_of(const struct collection *collection)
@@ -50,7 +40,8 @@ static bool is_ranked(const struct collection *collection)
 
 static struct tree *main_tree(struct collection *collection)
 {
-    return &collection->trees[is_ranked(collection) ? BY_RANK : BY_MEMBER];
+    bool by_rank = is_ranked(collection) || collection->type == TYPE_STREAM;
+    return &collection->trees[by_rank ? BY_RANK : BY_MEMBER];
 }
 
 static bool has_expired(const struct collection *collection, const struct item *item)
@@ -77,19 +68,19 @@ static bool take_shift(struct bytes *rest, int64_t *shift_out)
     return true;
 }
 
-bool header_decode(struct bytes header, struct parts *parts, struct tree trees[TREES])
+bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES])
 {
-    if (header.size < VALUE_ID_SIZE) return false;
+    if (rest->size < VALUE_ID_SIZE) return false;
     parts->large = true;
-    memcpy(parts->id, header.at, VALUE_ID_SIZE);
-    struct bytes rest = bytes_skip(header, VALUE_ID_SIZE);
-    bool sound = varint_take(&rest, &parts->last);
+    memcpy(parts->id, rest->at, VALUE_ID_SIZE);
+    *rest = bytes_skip(*rest, VALUE_ID_SIZE);
+    bool sound = varint_take(rest, &parts->last);
     for (struct tree *tree = trees; tree < trees + TREES && sound; tree++) {
-        sound = varint_take(&rest, &tree->root_part) && varint_take(&rest, &tree->count) &&
-            take_shift(&rest, &tree->shifts[FRONT]) && take_shift(&rest, &tree->shifts[BACK]) &&
+        sound = varint_take(rest, &tree->root_part) && varint_take(rest, &tree->count) &&
+            take_shift(rest, &tree->shifts[FRONT]) && take_shift(rest, &tree->shifts[BACK]) &&
             (tree->root_part == 0) == (tree->count == 0) && tree->count <= INT64_MAX;
     }
-    return sound && rest.size == 0;
+    return sound;
 }
 
 static size_t header_encode(const struct collection *collection, uint8_t at[HEADER_MAX])
@@ -102,6 +93,7 @@ static size_t header_encode(const struct collection *collection, uint8_t at[HEAD
         size += varint_put(at + size, zigzag(tree->shifts[FRONT]));
         size += varint_put(at + size, zigzag(tree->shifts[BACK]));
     }
+    if (collection->type == TYPE_STREAM) size += stream_encode_state(collection, at + size);
     return size;
 }
 
@@ -112,6 +104,17 @@ static void make_empty(
     collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts};
     collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
     collection->walked = NULL;
+    if (collection->type == TYPE_STREAM) stream_make_empty(collection);
+}
+
+static bool decode(struct collection *collection, const struct value *value)
+{
+    struct bytes rest = value->bytes;
+    bool large = (value->flags & VALUE_LARGE) != 0;
+    if (!large && rest.size == 0) return true;
+    if (large && !header_decode(&rest, &collection->parts, collection->trees)) return false;
+    if (collection->type == TYPE_STREAM) return stream_decode(collection, rest);
+    return large ? rest.size == 0 : tree_decode_small(main_tree(collection), rest);
 }
 
 struct collection *collection_open(
@@ -122,46 +125,47 @@ struct collection *collection_open(
     collection->type = value_type(value->flags);
     collection->changed = false;
     make_empty(collection, work, store);
-    bool sound = type_is_collection(collection->type);
-    if (sound && (value->flags & VALUE_LARGE) != 0) {
-        sound = header_decode(value->bytes, &collection->parts, collection->trees);
-    } else if (sound && value->bytes.size > 0) {
-        struct tree *tree = main_tree(collection);
-        tree->root = page_decode(work, value->bytes);
-        sound = tree->root != NULL && tree->root->height == 0;
-        if (sound) tree->count = tree->root->count;
-    }
-    if (sound) return collection;
+    if (type_is_collection(collection->type) && decode(collection, value)) return collection;
     work_fail(work, ERR_CORRUPT);
     return NULL;
 }
 
+static struct bytes encode_small(struct collection *collection)
+{
+    if (collection->type == TYPE_STREAM) return stream_encode_small(collection);
+    const struct page *leaf = main_tree(collection)->root;
+    size_t size = page_size(leaf);
+    uint8_t *at = work_take(work_of(collection), size);
+    if (at != NULL) page_encode(leaf, at);
+    return bytes_of(at, size);
+}
+
+static struct bytes write_large(struct collection *collection)
+{
+    uint8_t *at = work_take(work_of(collection), HEADER_MAX);
+    if (at == NULL) return bytes_of(NULL, 0);
+    tree_write(&collection->trees[BY_MEMBER]);
+    tree_write(&collection->trees[BY_RANK]);
+    parts_write_changes(&collection->parts);
+    return bytes_of(at, header_encode(collection, at));
+}
+
 bool collection_save(struct collection *collection, struct value *value_out)
 {
-    struct work *work = work_of(collection);
-    const struct page *leaf = main_tree(collection)->root;
-    /* nothing is written of an empty one: the value that goes is swept as it was stored */
-    if (collection_count(collection) == 0) return false;
+    /* nothing is written of one that is gone: the value that goes is swept as it was stored */
+    if (!collection_exists(collection)) return false;
     bool large = collection->parts.large;
-    size_t size = large ? HEADER_MAX : page_size(leaf);
-    uint8_t *at = work_take(work, size);
-    if (at == NULL) return false;
-    if (large) {
-        tree_write(&collection->trees[BY_MEMBER]);
-        tree_write(&collection->trees[BY_RANK]);
-        parts_write_changes(&collection->parts);
-        size = header_encode(collection, at);
-    } else {
-        page_encode(leaf, at);
-    }
-    value_out->bytes = bytes_of(at, size);
+    struct bytes bytes = large ? write_large(collection) : encode_small(collection);
+    if (work_of(collection)->err != OK) return false;
+    value_out->bytes = bytes;
     value_out->flags = (uint8_t)(collection->type | (large ? VALUE_LARGE : 0));
-    return work->err == OK;
+    return true;
 }
 
 void collection_clear(struct collection *collection)
 {
-    collection->changed = collection->changed || main_tree(collection)->count > 0;
+    collection->changed = collection->changed || main_tree(collection)->count > 0 ||
+        (collection->type == TYPE_STREAM && collection->stream.exists);
     make_empty(collection, work_of(collection), collection->parts.store);
 }
 
@@ -202,6 +206,12 @@ uint64_t collection_count(struct collection *collection)
     return work_of(collection)->err == OK ? count - expired : 0;
 }
 
+bool collection_exists(struct collection *collection)
+{
+    if (collection->type != TYPE_STREAM) return collection_count(collection) > 0;
+    return collection->stream.exists && work_of(collection)->err == OK;
+}
+
 /* ---- walking ---- */
 
 static bool element_of(
@@ -225,7 +235,7 @@ void collection_walk(struct collection *collection, uint64_t position, uint32_t 
 {
     struct tree *tree = main_tree(collection);
     bool back = (flags & WALK_BACK) != 0;
-    ASSERT(is_ranked(collection) || (position == 0 && !back));
+    ASSERT(is_ranked(collection) || (position == 0 && !back && collection->type != TYPE_STREAM));
     collection->walked = position < tree->count ? tree : NULL;
     collection->walk_flags = flags;
     collection->walk_counts = true;
@@ -522,6 +532,10 @@ void collection_copy(struct collection *from, struct collection *to)
 {
     struct element element;
     ASSERT(from != to && from->type == to->type);
+    if (from->type == TYPE_STREAM) {
+        stream_copy(from, to);
+        return;
+    }
     collection_walk(from, 0, 0);
     while (collection_next(from, &element)) {
         if (to->type == TYPE_LIST) {
@@ -534,13 +548,11 @@ void collection_copy(struct collection *from, struct collection *to)
 
 uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
 {
-    enum {
-        ITEM_BYTES = 8,
-        READ_MAX = 1 << 20
-    }; /* an item's sizes, and its share of a part's key */
+    enum { READ_MAX = 1 << 20 };
     uint64_t seen = 0, bytes = 0;
     struct element element;
     if (!collection->parts.large) return 0;
+    if (collection->type == TYPE_STREAM) return stream_parts_size(collection, samples);
     collection_walk(collection, 0, 0);
     while (seen < samples && bytes < READ_MAX && collection_next(collection, &element)) {
         uint64_t member = ITEM_BYTES + element.member.size;

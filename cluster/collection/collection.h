@@ -4,8 +4,8 @@
 #include "storage/effect.h"
 #include "storage/memtable.h"
 
-/* How hashes, sets, lists and sorted sets lie in a store of keys. Pure: all that is read and written goes through a
- * struct collection_store. Why so: docs/decisions/0053-collections-are-trees-of-pages.md.
+/* How hashes, sets, lists, sorted sets and streams lie in a store of keys. Pure: all that is read and written goes
+ * through a struct collection_store. Why so: docs/decisions/0053-collections-are-trees-of-pages.md.
  *
  * A small collection is one value. A large one has a header there, and its elements in *parts*: keys that begin with
  * its id. Nothing here shows which of the two it is.
@@ -81,10 +81,12 @@ struct element {
 /* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
 struct collection *collection_open(
     struct work *work, struct collection_store *store, const struct value *value);
-/* TYPE_HASH, TYPE_SET, TYPE_LIST or TYPE_ZSET. */
+/* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, or TYPE_STREAM: cluster/collection/stream.h. */
 uint8_t collection_type(const struct collection *collection);
 /* Without expired fields. */
 uint64_t collection_count(struct collection *collection);
+/* It has elements, or is a stream that was made and not cleared. */
+bool collection_exists(struct collection *collection);
 /* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
  * megabytes. */
 uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
@@ -93,7 +95,7 @@ uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
 bool collection_is_small(const struct collection *collection);
 bool collection_is_changed(const struct collection *collection);
 /* Writes the parts that have changed, and sets bytes and flags of the value that the caller then stores. It is not
- * used afterwards. False: it is empty, and its key is to be deleted; or the work has ended.
+ * used afterwards. False: it does not exist, and its key is to be deleted; or the work has ended.
  *
  * Who replaces or deletes a large value has it swept: collection_sweep(). */
 bool collection_save(struct collection *collection, struct value *value_out);

@@ -1,10 +1,10 @@
 #ifndef CLUSTER_COLLECTION_INTERNAL_H
 #define CLUSTER_COLLECTION_INTERNAL_H
 
-#include "cluster/collection/collection.h"
+#include "cluster/collection/stream.h"
 
 /* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes
- * B+trees of them; collection.c the four types of one or two trees; sweep.c takes trees apart. */
+ * B+trees of them; collection.c the types of one or two trees, stream*.c streams; sweep.c takes trees apart. */
 
 enum {
     /* A longer string is a part of its own. The page keeps the beginning of such a member, to compare with. */
@@ -16,6 +16,8 @@ enum {
     INNER_ITEMS = 32,
     INNER_BYTES = 1900,
     VARINT_MAX = 10,
+    ITEM_BYTES = 8, /* about: an item's sizes, and its share of a part's key */
+    BYTES_PER_COPY_STEP = 64,
 };
 
 /* An element in a leaf; in other pages a child, and the least key that it may have. The first child has no key. */
@@ -129,6 +131,7 @@ enum { FRONT, BACK };
 struct tree {
     struct parts *parts;
     bool ranked; /* counts are exact, and the order is by number, then member; else by member */
+    uint32_t leaf_bytes; /* in the place of LEAF_BYTES, unless 0 */
     uint64_t root_part; /* 0: it is empty, or small */
     uint64_t count;
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
@@ -139,9 +142,14 @@ struct tree {
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
 };
 
+/* Gives an empty tree of a small collection its only leaf, if there are bytes. False: they are none. */
+bool tree_decode_small(struct tree *tree, struct bytes leaf);
+
 /* These set the cursor. To the first item that is not below the key, or behind the last of its leaf; true: it is
  * equal. */
 bool tree_seek(struct tree *tree, double number, struct bytes member);
+/* The same in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
+bool tree_seek_near(struct tree *tree, struct bytes member);
 /* To a position up to the count; in a tree that is not ranked only to 0. */
 void tree_seek_position(struct tree *tree, uint64_t position);
 /* To any item of a tree that has some. */
@@ -165,7 +173,38 @@ void tree_write(struct tree *tree);
 
 enum { BY_MEMBER, BY_RANK, TREES };
 
-/* Reads a large value. False: it is none. */
-bool header_decode(struct bytes header, struct parts *parts, struct tree trees[TREES]);
+struct stream_head {
+    struct stream_state state;
+    uint64_t numbers; /* the highest of a group or a consumer so far */
+    bool exists;
+};
+
+struct collection {
+    uint8_t type;
+    bool changed;
+    struct parts parts;
+    struct tree trees[TREES];
+    struct tree *walked;
+    uint32_t walk_flags;
+    bool walk_counts; /* it began at a position, so it knows: */
+    uint64_t walk_passed; /* how many elements are behind it */
+    struct stream_head stream; /* of TYPE_STREAM */
+};
+
+/* Takes what all large values begin with off the front. False: it is not there. */
+bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
+
+/* ---- stream_form.c: what collection.c does otherwise for a stream ---- */
+
+enum { STREAM_STATE_MAX = 8 * VARINT_MAX };
+
+void stream_make_empty(struct collection *stream);
+/* Reads a small value, or what follows the header in a large one. False: it is not that. */
+bool stream_decode(struct collection *stream, struct bytes rest);
+/* Writes the latter, and returns its size. */
+size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX]);
+struct bytes stream_encode_small(const struct collection *stream);
+void stream_copy(struct collection *from, struct collection *to);
+uint64_t stream_parts_size(struct collection *stream, uint64_t samples);
 
 #endif

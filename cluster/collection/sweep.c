@@ -51,12 +51,13 @@ struct bytes collection_sweep(struct work *work, struct collection_store *store,
     struct parts parts = {.work = work, .store = store, .large = true};
     struct tree trees[TREES] = {0};
     struct stack stack = {0};
+    struct bytes header = chore->bytes;
     if (key.size < VALUE_ID_SIZE) return bytes_of(NULL, 0);
     memcpy(parts.id, key.at, VALUE_ID_SIZE);
     if ((chore->flags & VALUE_LARGE) == 0) {
         for (size_t at = 0; at + sizeof(uint64_t) <= chore->bytes.size; at += sizeof(uint64_t))
             push(work, &stack, load_u64(chore->bytes.at + at));
-    } else if (header_decode(chore->bytes, &parts, trees)) {
+    } else if (header_decode(&header, &parts, trees)) {
         push(work, &stack, trees[BY_MEMBER].root_part);
         push(work, &stack, trees[BY_RANK].root_part);
     }

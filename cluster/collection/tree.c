@@ -45,6 +45,14 @@ static void set_root(struct tree *tree, struct page *root)
     root->first = root->last = true;
 }
 
+bool tree_decode_small(struct tree *tree, struct bytes leaf)
+{
+    if (leaf.size == 0) return true;
+    tree->root = page_decode(work_of(tree), leaf);
+    if (tree->root != NULL) tree->count = tree->root->count;
+    return tree->root != NULL && tree->root->height == 0;
+}
+
 /* Between stored and true counts: `sign` is 1 for a page that was read, -1 for one to be written. */
 static void shift_counts(const struct tree *tree, struct page *page, int64_t sign)
 {
@@ -144,6 +152,15 @@ bool tree_seek(struct tree *tree, double number, struct bytes member)
     if (page->part != tree->searched) work_spend(work_of(tree), STEPS_TO_READ);
     tree->searched = page->part;
     return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
+}
+
+bool tree_seek_near(struct tree *tree, struct bytes member)
+{
+    struct page *leaf = tree->leaf;
+    if (leaf == NULL || (!leaf->first && compare(tree, &leaf->items[0], 0, member) > 0) ||
+        (!leaf->last && compare(tree, &leaf->items[leaf->count - 1], 0, member) < 0))
+        return tree_seek(tree, 0, member);
+    return search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
 }
 
 /* The leaf that has the position, by what is said of the children. *position becomes one within it. */
@@ -279,15 +296,16 @@ static uint32_t items_max(const struct page *page)
     return page->height == 0 ? LEAF_ITEMS : INNER_ITEMS;
 }
 
-static size_t bytes_max(const struct page *page)
+static size_t bytes_max(const struct tree *tree, const struct page *page)
 {
-    return page->height == 0 ? LEAF_BYTES : INNER_BYTES;
+    if (page->height > 0) return INNER_BYTES;
+    return tree->leaf_bytes != 0 ? tree->leaf_bytes : LEAF_BYTES;
 }
 
-static bool is_overfull(struct page *page)
+static bool is_overfull(const struct tree *tree, struct page *page)
 {
     return page->count > items_max(page) ||
-        (page->count > 1 && page_weight(page) > bytes_max(page));
+        (page->count > 1 && page_weight(page) > bytes_max(tree, page));
 }
 
 /* The item has the key of `from`, which has none any more. */
@@ -368,7 +386,7 @@ static void grown(struct tree *tree, int64_t more)
     tree->leaf = NULL;
     tree->count += (uint64_t)more;
     touch(tree, page);
-    if (!tree->parts->large || !is_overfull(page)) {
+    if (!tree->parts->large || !is_overfull(tree, page)) {
         note_count(tree, page, more);
         return;
     }
@@ -376,7 +394,7 @@ static void grown(struct tree *tree, int64_t more)
     do {
         if (!split(tree, page)) return;
         page = page->parent;
-    } while (is_overfull(page));
+    } while (is_overfull(tree, page));
     recount(tree, page);
 }
 
@@ -411,10 +429,10 @@ void tree_update(struct tree *tree, const struct item *item)
 
 /* ---- shrinking ---- */
 
-static bool is_sparse(const struct page *page)
+static bool is_sparse(const struct tree *tree, const struct page *page)
 {
     return page->parent != NULL && !page->first && !page->last &&
-        page->count < items_max(page) / 4 && page_size(page) < bytes_max(page) / 4;
+        page->count < items_max(page) / 4 && page_size(page) < bytes_max(tree, page) / 4;
 }
 
 static void drop_page(struct tree *tree, const struct page *page)
@@ -441,7 +459,7 @@ static void merge(struct tree *tree, struct page *parent, uint32_t index)
 {
     struct page *left = child_at(tree, parent, index), *right = child_at(tree, parent, index + 1);
     if (left == NULL || right == NULL || left->count + right->count > items_max(left) * 3 / 4 ||
-        page_size(left) + page_size(right) > bytes_max(left) * 3 / 4)
+        page_size(left) + page_size(right) > bytes_max(tree, left) * 3 / 4)
         return;
     if (right->height > 0) move_key(&right->items[0], &parent->items[index + 1]);
     memcpy(left->items + left->count, right->items, right->count * sizeof *right->items);
@@ -462,7 +480,7 @@ static void shrink(struct tree *tree, struct page *page)
         if (page->count == 0) {
             drop_page(tree, page);
             remove_child(tree, parent, parent->index);
-        } else if (parent->count > 1 && is_sparse(page)) {
+        } else if (parent->count > 1 && is_sparse(tree, page)) {
             merge(tree, parent, parent->index > 0 ? parent->index - 1 : 0);
         }
     }
@@ -484,7 +502,7 @@ static void remove_items(struct tree *tree, uint32_t count)
     page_remove(leaf, leaf->index, count);
     touch(tree, leaf);
     tree->count -= count;
-    if (leaf->count > 0 && !is_sparse(leaf)) {
+    if (leaf->count > 0 && !is_sparse(tree, leaf)) {
         note_count(tree, leaf, -(int64_t)count);
     } else if (settle(tree)) {
         shrink(tree, leaf);

@@ -6,7 +6,7 @@
 /* The memory of a piece of work is taken from chunks and freed as a whole. The first chunk is enough for nearly every
  * command, and is kept for the next, so that those allocate nothing. */
 
-enum { CHUNK_BYTES = 64 << 10, WORK_BYTES_MAX = 256 << 20, BYTES_PER_STEP = 64 };
+enum { CHUNK_BYTES = 64 << 10, WORK_BYTES_MAX = 256 << 20 };
 
 struct chunk {
     struct chunk *older;
@@ -99,7 +99,7 @@ void *work_take(struct work *work, size_t size)
 struct bytes work_copy(struct work *work, struct bytes string)
 {
     if (string.size > COLLECTION_STRING_MAX) work_fail(work, ERR_TOO_LARGE);
-    uint8_t *at = string.size > 0 && work_spend(work, string.size / BYTES_PER_STEP)
+    uint8_t *at = string.size > 0 && work_spend(work, string.size / BYTES_PER_COPY_STEP)
         ? work_take(work, string.size)
         : NULL;
     if (at == NULL) return bytes_of("", 0);

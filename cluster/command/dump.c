@@ -11,7 +11,7 @@ static void answer_dump(struct call *call, const struct value *value, struct buf
     } else {
         struct collection *collection = call_open_value(call, call->argv[1], value);
         if (collection == NULL) return;
-        if (collection_count(collection) == 0) {
+        if (!collection_exists(collection)) {
             answer_null(&call->answer); /* its last field has expired */
             return;
         }
@@ -94,7 +94,8 @@ static bool was_read(struct call *call, enum err err)
         answer_error(&call->answer, ANSWER_WRONG, "DUMP payload version or checksum are wrong");
     } else if (err == ERR_UNSUPPORTED) {
         answer_error(&call->answer, ANSWER_WRONG,
-            "Bad data format: only strings, lists, sets, hashes and sorted sets can be restored");
+            "Bad data format: only strings, lists, sets, hashes, sorted sets and streams can be "
+            "restored");
     } else if (err == ERR_TOO_LARGE) {
         (void)value_fits(call, VALUE_SIZE_MAX + 1);
     } else if (err != OK) {

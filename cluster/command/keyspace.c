@@ -114,7 +114,7 @@ static void run_keys(struct call *call)
     (call->scatters ? keyspace_keys : walk_keys)(call);
 }
 
-/* A name that is no type here, such as "stream", is TYPE_COUNT, which no key has. */
+/* A name that is no type here is TYPE_COUNT, which no key has. */
 static uint8_t type_named(struct bytes name)
 {
     uint8_t type = 0;

@@ -4,6 +4,7 @@
 #include "cluster/call/collections.h"
 #include "cluster/call/score.h"
 #include "cluster/command/families.h"
+#include "cluster/command/stream.h"
 
 /* Get, put and delete of one key on conditions about its version: the commands of doors that speak of versions, as HTTP
  * does. Only keys that stay with one leader have versions. */
@@ -89,12 +90,26 @@ static void answer_elements(struct call *call, struct collection *collection, si
     }
 }
 
+/* Likewise, as XRANGE. */
+static void answer_entries(struct call *call, struct collection *stream, size_t most)
+{
+    size_t mark = answer_size(&call->answer), array = answer_array_begin(&call->answer);
+    struct stream_span span = STREAM_ALL;
+    struct stream_entry entry;
+    uint64_t count = 0;
+    for (; answer_size(&call->answer) - mark <= most && stream_take(stream, &span, 0, &entry);
+         count++)
+        reply_entry(call, &entry);
+    answer_array_end(&call->answer, array, count);
+}
+
 static void reply_collection(
     struct call *call, const struct value *value, struct collection *collection)
 {
     size_t mark = answer_size(&call->answer), most = call->host->answer_max(call->host->ctx);
     reply(call, VERSIONED_FOUND, value);
-    answer_elements(call, collection, most);
+    (collection_type(collection) == TYPE_STREAM ? answer_entries : answer_elements)(
+        call, collection, most);
     if (answer_size(&call->answer) - mark <= most) return;
     answer_back(&call->answer, mark);
     answer_error(&call->answer, ANSWER_TOO_LARGE,
@@ -113,7 +128,7 @@ static void run_get(struct call *call)
     if (value.flags != TYPE_STRING && call->staged == NULL) {
         collection = call_open_value(call, request.key, &value);
         if (collection == NULL) return;
-        if (collection_count(collection) == 0) { /* its fields have expired */
+        if (!collection_exists(collection)) { /* its fields have expired */
             found = ERR_NOT_FOUND;
             value = (struct value){0};
         }

@@ -117,7 +117,7 @@ static enum err look(struct run *run, uint32_t key, struct value *value_out)
         if (value_out->flags == TYPE_STRING) return OK;
         slot->collection = call_open_value(run->call, run->input->keys[key], value_out);
         if (slot->collection == NULL) return ERR_CORRUPT;
-        if (collection_count(slot->collection) == 0) { /* its fields have expired */
+        if (!collection_exists(slot->collection)) { /* its fields have expired */
             call_discard(run->call, slot->collection);
             return ERR_NOT_FOUND;
         }
@@ -190,7 +190,7 @@ static enum err use_collection(
         slot->collection = call_create(
             run->call, run->input->keys[request->key], type == TYPE_STRING ? TYPE_SET : type, 0);
         if (slot->collection == NULL) return ERR_CORRUPT;
-    } else if (slot->state != SLOT_OPEN ||
+    } else if (slot->state != SLOT_OPEN || collection_type(slot->collection) == TYPE_STREAM ||
         (type != TYPE_STRING && type != collection_type(slot->collection))) {
         return ERR_MISMATCH;
     }

@@ -640,7 +640,7 @@ static bool overtakes(const struct call *call)
 static bool miscounts_keys(const struct call *call)
 {
     uint32_t first, last, step;
-    return command_has(call->command, COMMAND_COUNTED) &&
+    return command_has(call->command, COMMAND_COUNTED | COMMAND_STREAMS) &&
         !command_has(call->command, COMMAND_JOB | COMMAND_SCRIPT) &&
         !command_keys(call->command, call->argc, call->argv, &first, &last, &step);
 }

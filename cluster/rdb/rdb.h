@@ -23,7 +23,7 @@ struct rdb_payload {
  * ERR_CORRUPT: it has none. */
 enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHECK;
 /* Both: ERR_CORRUPT, also for a member that is there twice, a score that is no number and a collection without
- * elements; ERR_TOO_LARGE: a compressed string has more than VALUE_SIZE_MAX bytes.
+ * elements that is no stream; ERR_TOO_LARGE: a compressed string has more than VALUE_SIZE_MAX bytes.
  *
  * The string lasts as long as payload and work. The collection is an empty one of the payload's type. */
 enum err rdb_read_string(
@@ -33,6 +33,7 @@ enum err rdb_read_collection(
 
 /* Both write a payload to an empty buffer, which remembers if there was no memory. Every Redis since 5.0 and every
  * Valkey reads it, but for a hash with fields that expire: the two have no such form in common, and it is Valkey 9's.
+ * A stream needs Redis 7.0, or 7.2 if a consumer was seen since it was last active.
  * False: it would have more than `size_max` bytes. */
 void rdb_write_string(struct buffer *out, struct bytes string);
 bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max);

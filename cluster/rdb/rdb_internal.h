@@ -17,21 +17,28 @@ enum {
     FORM_ZSET_ZIPLIST = 12,
     FORM_HASH_ZIPLIST = 13,
     FORM_LIST_ZIPLISTS = 14,
+    FORM_STREAM = 15,
     FORM_HASH_LISTPACK = 16,
     FORM_ZSET_LISTPACK = 17,
     FORM_LIST_LISTPACKS = 18,
+    FORM_STREAM_COUNTING = 19,
     FORM_SET_LISTPACK = 20,
+    FORM_STREAM_ACTIVE = 21,
     FORM_VALKEY_EXPIRING = 22,
     FORM_EXPIRING_EARLY = 22, /* of the release candidates of Redis 7.4, as is the next */
     FORM_EXPIRING_LISTPACK_EARLY = 23,
     FORM_EXPIRING = 24,
     FORM_EXPIRING_LISTPACK = 25,
+    FORM_STREAM_IDEMPOTENT = 26,
+    FORM_STREAM_GIVEN_BACK = 27,
     FORM_LIBRARY = 245,
 };
 
 enum {
     VERSION_COMMON = 9, /* Redis 5.0 */
     VERSION_LIBRARIES = 10, /* 7.0 */
+    VERSION_STREAM_COUNTING = 10, /* 7.0 */
+    VERSION_STREAM_ACTIVE = 11, /* 7.2 */
     VERSION_REDIS = 14, /* 8.8 */
     VERSION_VALKEY = 80, /* 9; before, it counted as Redis does */
     FOOTER_SIZE = 10,
@@ -75,6 +82,15 @@ uint64_t reader_length(struct reader *reader);
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out);
 void rdb_string_of(int64_t number, struct rdb_string *string_out);
 
+/* ---- writing bytes (cluster/rdb/writer.c); the buffer remembers if there was no memory ---- */
+
+void writer_bytes(struct buffer *out, const void *at, size_t size);
+/* The lowest `size` bytes, little-endian. */
+void writer_number(struct buffer *out, uint64_t number, size_t size);
+void writer_length(struct buffer *out, uint64_t length);
+void writer_string(struct buffer *out, struct bytes string);
+void writer_footer(struct buffer *out, uint16_t version);
+
 /* ---- strings that are packed into one (cluster/rdb/packed.c) ---- */
 
 enum packing { PACKED_NOT, PACKED_ZIPMAP, PACKED_ZIPLIST, PACKED_INTSET, PACKED_LISTPACK };
@@ -89,5 +105,14 @@ struct packed {
 void packed_open(struct packed *packed, enum packing packing, struct bytes bytes);
 /* False: there is no more, or packed->reader has an error. */
 bool packed_next(struct packed *packed, struct rdb_string *entry_out);
+
+/* ---- streams (cluster/rdb/stream_read.c, stream_write.c): as rdb_read_collection() and rdb_write_collection() ---- */
+
+enum { RAW_ID_SIZE = 16 };
+enum { ENTRY_DELETED = 1, ENTRY_SAME_FIELDS = 2 }; /* its fields are those of its node */
+
+enum err rdb_read_stream(
+    struct work *work, uint8_t form, struct bytes body, struct collection *stream) MUST_CHECK;
+bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t size_max);
 
 #endif

@@ -45,10 +45,15 @@ static const struct rdb_form forms[] = {
     {FORM_EXPIRING_LISTPACK_EARLY, TYPE_HASH, PACKED_LISTPACK, EXPIRY},
     {FORM_EXPIRING, TYPE_HASH, PACKED_NOT, EXPIRY_FROM_FIRST},
     {FORM_EXPIRING_LISTPACK, TYPE_HASH, PACKED_LISTPACK, EXPIRY_FROM_FIRST},
+    {FORM_STREAM, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
+    {FORM_STREAM_COUNTING, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
+    {FORM_STREAM_ACTIVE, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
+    {FORM_STREAM_IDEMPOTENT, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
+    {FORM_STREAM_GIVEN_BACK, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
 };
 
-/* Modules, streams, and what Redis 8 has added. */
-static const uint8_t foreign_forms[] = {6, 7, 15, 19, 21, 26, 27, 28};
+/* Modules, and the arrays of Redis 8.8. */
+static const uint8_t foreign_forms[] = {6, 7, 28};
 
 #define REDIS_EXPIRY_MAX ((UINT64_C(1) << 48) - 1)
 
@@ -231,6 +236,8 @@ enum err rdb_read_collection(
     struct work *work, const struct rdb_payload *payload, struct collection *collection)
 {
     const struct rdb_form *form = payload->form;
+    if (form->type == TYPE_STREAM)
+        return rdb_read_stream(work, form->code, payload->body, collection);
     struct reading reading = {
         .reader.rest = payload->body, .work = work, .form = form, .collection = collection};
     struct reader *reader = &reading.reader;

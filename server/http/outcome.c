@@ -83,6 +83,8 @@ struct outcome outcome_of_answer(
         [ANSWER_KEY_EXISTS] = {409, "key_exists"},
         [ANSWER_NO_SCRIPT] = {404, "no_script"},
         [ANSWER_NOT_BUSY] = {400, "bad_command"},
+        [ANSWER_NO_GROUP] = {404, "no_group"},
+        [ANSWER_GROUP_EXISTS] = {409, "group_exists"},
         [ANSWER_JOB_FAILED] = {409, "job_failed"},
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
         [ANSWER_UNBLOCKED] = {409, "unblocked"},

@@ -31,7 +31,7 @@ static void reply_flags(struct call *call, const struct command *command)
         {COMMAND_NO_AUTH, "no_auth"},
         {COMMAND_SCRIPT, "no_mandatory_keys"},
         {COMMAND_NO_MULTI, "no_multi"},
-        {COMMAND_COUNTED | COMMAND_STORES, "movablekeys"},
+        {COMMAND_COUNTED | COMMAND_STORES | COMMAND_STREAMS, "movablekeys"},
     };
     const char *words[sizeof known / sizeof *known];
     uint64_t count = 0, flags = command->flags;
@@ -93,13 +93,27 @@ static void begin_key_spec_at(struct call *call, enum key_use use, int index)
     reply_integer_field(call, "index", index);
 }
 
-/* `last` is counted from the first key, unless from the end. */
-static void reply_key_range(struct call *call, int last, int step)
+/* `last` is counted from the first key, unless from the end. With a `limit` only that fraction of them are keys. */
+static void reply_key_range_limited(struct call *call, int last, int step, int limit)
 {
     begin_search(call, "find_keys", "range", 3);
     reply_integer_field(call, "lastkey", last);
     reply_integer_field(call, "keystep", step);
-    reply_integer_field(call, "limit", 0);
+    reply_integer_field(call, "limit", limit);
+}
+
+static void reply_key_range(struct call *call, int last, int step)
+{
+    reply_key_range_limited(call, last, step, 0);
+}
+
+static void begin_key_spec_behind(
+    struct call *call, enum key_use use, const char *keyword, int from)
+{
+    begin_key_spec(call, use);
+    begin_search(call, "begin_search", "keyword", 2);
+    reply_text_field(call, "keyword", keyword);
+    reply_integer_field(call, "startfrom", from);
 }
 
 static void reply_counted_specs(struct call *call, const struct command *command, enum key_use use)
@@ -127,10 +141,7 @@ static void reply_storing_specs(struct call *call, const struct command *command
     begin_key_spec_at(call, KEYS_READ, command->first_key);
     reply_key_range(call, 0, 1);
     for (size_t i = 0; by_keyword && i < sizeof keywords / sizeof *keywords; i++) {
-        begin_key_spec(call, KEYS_OVERWRITTEN);
-        begin_search(call, "begin_search", "keyword", 2);
-        reply_text_field(call, "keyword", keywords[i]);
-        reply_integer_field(call, "startfrom", command->step);
+        begin_key_spec_behind(call, KEYS_OVERWRITTEN, keywords[i], command->step);
         reply_key_range(call, 0, 1);
     }
     if (by_keyword) return;
@@ -147,6 +158,10 @@ static void reply_key_specs(struct call *call, const struct command *command)
         reply_counted_specs(call, command, use);
     } else if (command_has(command, COMMAND_STORES)) {
         reply_storing_specs(call, command);
+    } else if (command_has(command, COMMAND_STREAMS)) {
+        resp_set(call->answer.out, call_version(call), 1);
+        begin_key_spec_behind(call, use, "STREAMS", first);
+        reply_key_range_limited(call, -1, 1, 2);
     } else if (first == 0) {
         resp_set(call->answer.out, call_version(call), 0);
     } else {
@@ -201,7 +216,7 @@ static void reply_info(struct call *call, const struct command *command)
     reply_flags(call, command);
     /* keys that are not always in the same place are found by the specifications alone */
     bool stores = command_has(command, COMMAND_STORES);
-    bool moves = stores || command_has(command, COMMAND_COUNTED);
+    bool moves = stores || command_has(command, COMMAND_COUNTED | COMMAND_STREAMS);
     resp_integer(call->answer.out, moves ? stores : command->first_key);
     resp_integer(call->answer.out, moves ? stores : command->last_key);
     resp_integer(call->answer.out, moves ? stores : command->step);
@@ -343,8 +358,9 @@ static void run_command_getkeys(struct call *call)
             return;
         }
         resp_error(call->answer.out,
-            command_has(command, COMMAND_COUNTED) ? "ERR Invalid arguments specified for command"
-                                                  : "ERR The command has no key arguments");
+            command_has(command, COMMAND_COUNTED | COMMAND_STREAMS)
+                ? "ERR Invalid arguments specified for command"
+                : "ERR The command has no key arguments");
         return;
     }
     uint32_t skipped = command_skipped(command, argc, argv);

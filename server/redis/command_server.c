@@ -49,7 +49,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 36, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 38, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -204,6 +204,8 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
             .set = set_slowlog_us, .least = -1, .most = INT64_MAX},
         {"slowlog-max-len", .number = config->slowlog_max, .set = set_slowlog_max,
             .most = UINT32_MAX},
+        parameter_at("stream-node-max-bytes", &limits->stream_bytes, 0, INT64_MAX),
+        parameter_at("stream-node-max-entries", &limits->stream_entries, 0, INT64_MAX),
         {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
         parameter_at("zset-max-listpack-entries", &limits->zset_entries, 0, INT64_MAX),
         parameter_at("zset-max-listpack-value", &limits->zset_value, 0, INT64_MAX),

@@ -28,8 +28,8 @@ static bool rewrite_in(struct work *work, const struct rdb_payload *payload, str
     }
     struct collection *collection =
         collection_open(work, &store, &(struct value){.flags = payload->type});
-    return rdb_read_collection(work, payload, collection) == OK &&
-        collection_count(collection) > 0 && rdb_write_collection(out, collection, WRITTEN_MAX);
+    return rdb_read_collection(work, payload, collection) == OK && collection_exists(collection) &&
+        rdb_write_collection(out, collection, WRITTEN_MAX);
 }
 
 static bool rewrite(struct bytes bytes, struct buffer *out)

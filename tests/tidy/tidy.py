@@ -24,7 +24,7 @@ CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
                        "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/own/own.h " \
-               "cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h "
+               "cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
@@ -41,7 +41,7 @@ FOLDERS = {
     "cluster/script": "cluster/codec",
     "cluster/pubsub": "cluster/codec",
     "cluster/collection": "storage/effect.h storage/memtable.h",
-    "cluster/rdb": "cluster/collection/collection.h",
+    "cluster/rdb": "cluster/collection/collection.h cluster/collection/stream.h",
     "cluster/directory": "",
     "cluster/gossip": "",
     "cluster/quorum": "cluster/gossip/record.h",

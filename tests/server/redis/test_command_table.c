@@ -37,10 +37,12 @@ Test(command_table, every_family_is_in_the_table)
         commands_expire, commands_transaction, commands_once, commands_own, commands_bucket,
         commands_bitmap, commands_hyperloglog, commands_lcs, commands_dump, commands_hash,
         commands_field_expiry, commands_collection_scan, commands_list, commands_set, commands_zset,
-        commands_zset_range, commands_zset_combine, commands_geo, commands_pubsub, commands_sort,
-        commands_job, commands_script, commands_function, commands_versioned, commands_connection,
-        commands_server, commands_describe, commands_cluster, commands_sentinel, commands_monitor,
-        commands_latency, commands_memory, commands_acl};
+        commands_zset_range, commands_zset_combine, commands_stream, commands_stream_write,
+        commands_stream_read, commands_stream_group, commands_stream_pending, commands_stream_info,
+        commands_geo, commands_pubsub, commands_sort, commands_job, commands_script,
+        commands_function, commands_versioned, commands_connection, commands_server,
+        commands_describe, commands_cluster, commands_sentinel, commands_monitor, commands_latency,
+        commands_memory, commands_acl};
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;
