@@ -112,6 +112,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
     restore_tend(cluster);
     tenants_tend(cluster);
     collectors_tend(cluster);
+    workers_tend(cluster);
     demand_progress(cluster);
 }
 
@@ -352,6 +353,24 @@ static void demand_no_parts(struct sim_cluster *cluster)
     demand_none(cluster, NODE_CHORE_BUCKETS, "chores are left although all keys were deleted");
 }
 
+static void demand_elements(struct sim_cluster *cluster)
+{
+    static const char *const what[] = {[WORKERS_SERVE] = "serving all workers that wait",
+        [WORKERS_DRAIN] = "emptying the workers' list",
+        [WORKERS_LINE_UP] = "serving workers that have lined up"};
+    if (cluster->workers == NULL) return;
+    workload_pause(cluster->workload, true);
+    for (int stage = WORKERS_SERVE; stage <= WORKERS_LINE_UP; stage++) {
+        uint64_t ticks = 0;
+        workers_enter(cluster->workers, (enum workers_stage)stage);
+        while (going(cluster) && !workers_done(cluster->workers)) {
+            tick(cluster, &ticks);
+            if (ticks * 10 > FINISH_MS) stuck(cluster, what[stage], "it takes too long");
+        }
+    }
+    if (going(cluster)) workers_check(cluster->workers);
+}
+
 static void world_open(struct sim_cluster *cluster, const struct sim_cluster_options *options,
     struct sim_cluster_result *result)
 {
@@ -398,6 +417,7 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     if (cluster->nemesis.scenario.backups) cluster->backups = backups_new(cluster);
     if (cluster->nemesis.scenario.tenants) cluster->tenants = tenants_new(cluster);
     if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
+    if (cluster->nemesis.scenario.workers) cluster->workers = workers_new(cluster);
     set_now(cluster, cluster->now_ns);
 }
 
@@ -427,6 +447,7 @@ static void world_close(struct sim_cluster *cluster)
     merges_free(cluster->merges);
     tenants_free(cluster->tenants);
     collectors_free(cluster->collectors);
+    workers_free(cluster->workers);
     monitor_deinit(&cluster->monitor);
     sim_kv_world_free(cluster->stores);
     sim_net_destroy(cluster->net);
@@ -496,8 +517,10 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     nemesis_heal(cluster);
     demand_restore(cluster);
     if (cluster->collectors != NULL) collectors_enter(cluster->collectors, COLLECTORS_REST);
+    if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
+    demand_elements(cluster);
     demand_backup(cluster);
     demand_buckets(cluster);
     demand_merges(cluster);

@@ -124,6 +124,7 @@ struct scenario {
     bool jobs; /* clients also have programs do what they want */
     bool tenants; /* others make and drop buckets */
     bool collectors; /* others use hashes, lists, sets and sorted sets */
+    bool workers; /* others push to a list, and wait for its elements */
     bool brittle; /* connections break when they are used, with requests under way */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
@@ -168,6 +169,7 @@ struct merges; /* sim_merge.c */
 struct restore; /* sim_restore.c */
 struct tenants; /* sim_tenant.c */
 struct collectors; /* sim_collector.c */
+struct workers; /* sim_worker.c */
 
 struct sim_cluster {
     const struct sim_cluster_options *options;
@@ -196,6 +198,7 @@ struct sim_cluster {
     struct restore *restore; /* NULL: there is none */
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
     struct collectors *collectors; /* NULL: nobody uses collections */
+    struct workers *workers; /* NULL: nobody waits for keys */
 };
 
 /* Called from within a turn that is frozen: runs all other machines until then, or until the faults end. */
@@ -214,6 +217,8 @@ void sim_cluster_note(struct sim_cluster *cluster, const char *format, ...)
 /* Its process answers requests; it has a process at all. */
 bool machine_serves(const struct machine *machine);
 bool machine_has_process(const struct machine *machine);
+/* All that have joined at the begin know that the cluster has this level. */
+bool machines_have_level(const struct sim_cluster *cluster, uint16_t level);
 /* It is to have a turn soon. */
 void machine_wake(struct machine *machine);
 /* The same when so much time has passed. */
@@ -441,6 +446,26 @@ void collectors_process_ends(struct machine *machine);
 /* The stages follow each other; each but the first is done some time. */
 void collectors_enter(struct collectors *all, enum collectors_stage stage);
 bool collectors_done(const struct collectors *all);
+
+/* ---- sim_worker.c: what is pushed goes to one of those who wait ---- */
+
+/* They work; all that wait get something; the list is emptied; they wait in a known order. */
+enum workers_stage { WORKERS_WORK, WORKERS_SERVE, WORKERS_DRAIN, WORKERS_LINE_UP };
+
+/* Never NULL. */
+struct workers *workers_new(struct sim_cluster *cluster);
+void workers_free(struct workers *all);
+/* As of collectors. */
+void workers_turn(struct machine *machine);
+void workers_turn_end(struct machine *machine);
+void workers_tend(struct sim_cluster *cluster);
+void workers_process_ends(struct machine *machine);
+void workers_enter(struct workers *all, enum workers_stage stage);
+bool workers_done(const struct workers *all);
+/* A leader has run a command, to this answer. */
+void workers_evaluated(struct workers *all, const struct call *call, struct bytes answer);
+/* After the last stage. */
+void workers_check(struct workers *all);
 
 /* ---- sim_scenario.c ---- */
 

@@ -481,19 +481,11 @@ void collectors_turn_end(struct machine *machine)
     }
 }
 
-static bool all_have_level(const struct sim_cluster *cluster)
-{
-    for (unsigned i = 0; i < cluster->member_count; i++) {
-        if (cluster->machines[i].level < LEVEL_COLLECTIONS) return false;
-    }
-    return true;
-}
-
 void collectors_tend(struct sim_cluster *cluster)
 {
     struct collectors *all = cluster->collectors;
     if (all == NULL) return;
-    all->allowed = all->allowed || all_have_level(cluster);
+    all->allowed = all->allowed || machines_have_level(cluster, LEVEL_COLLECTIONS);
     for (unsigned i = 0; i < COLLECTORS; i++) {
         struct collector *collector = &all->at[i];
         if (collector->connection == NULL &&

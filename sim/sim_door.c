@@ -49,8 +49,11 @@ static uint64_t on_answer_max(void *ctx)
 static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t spent_ns)
 {
     struct machine *machine = ctx;
-    (void)before;
     (void)spent_ns;
+    if (machine->cluster->workers != NULL) {
+        workers_evaluated(
+            machine->cluster->workers, call, bytes_skip(buffer_view(call->answer.out), before));
+    }
     if (call->answer.error == ANSWER_DAMAGED && !machine->silent_damage)
         sim_cluster_violation(machine->cluster,
             "m%u answers a command with damage although none of its values was damaged",
@@ -209,6 +212,11 @@ static void on_resume(struct op_client *client)
     go_on(connection);
 }
 
+static void on_waits(struct op_client *client)
+{
+    connection_of(client)->has_waited = true;
+}
+
 static void on_give_up(struct op_client *client)
 {
     (void)client;
@@ -230,7 +238,7 @@ static bool on_crowded(struct op_client *client)
 struct connection *connection_new(struct machine *machine, uint64_t id)
 {
     static const struct op_door door = {
-        .answered = on_answered, .resume = on_resume, .give_up = on_give_up, .crowded = on_crowded};
+        .answered = on_answered, .resume = on_resume, .give_up = on_give_up, .crowded = on_crowded, .waits = on_waits};
     struct connection *connection = calloc(1, sizeof *connection);
     ASSERT(connection != NULL && machine->op.node != NULL);
     connection->machine = machine;

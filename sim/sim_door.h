@@ -27,6 +27,7 @@ struct connection {
     size_t released; /* so many of them may be told */
     struct buffer taken; /* the answer that was taken last */
     bool waits_for_room; /* its next command does */
+    bool has_waited; /* some command has, for keys */
     bool reads_late; /* it has not taken its answers yet: until the next turn */
     uint32_t asked; /* so often whether it has */
 };

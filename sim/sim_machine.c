@@ -175,6 +175,7 @@ static void process_ends(struct machine *machine, bool silent)
     restore_process_ends(machine);
     tenants_process_ends(machine);
     collectors_process_ends(machine);
+    workers_process_ends(machine);
     workload_process_ends(cluster->workload, machine->index);
     nemesis_process_ends(cluster, machine->index);
     monitor_collect(machine);
@@ -190,7 +191,7 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
-    bool early = scenario->tenants || scenario->collectors || scenario->restores ||
+    bool early = scenario->tenants || scenario->collectors || scenario->workers || scenario->restores ||
         scenario->planned || scenario->brittle || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
@@ -652,6 +653,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     restore_turn(machine);
     tenants_turn(machine);
     collectors_turn(machine);
+    workers_turn(machine);
     if (caller != NULL) workload_begin(machine, caller);
     for (uint64_t steps = prng_below(prng, 3); steps > 0; steps--)
         engine_checkpoint_step(node_engine(node));
@@ -665,6 +667,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
         restore_turn_end(machine);
         tenants_turn_end(machine);
         collectors_turn_end(machine);
+        workers_turn_end(machine);
     }
 }
 

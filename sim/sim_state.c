@@ -75,3 +75,11 @@ void machine_wake_in(struct machine *machine, uint64_t ns)
     uint64_t at_ns = machine->cluster->now_ns + ns;
     if (at_ns < machine->poll_ns) machine->poll_ns = at_ns;
 }
+
+bool machines_have_level(const struct sim_cluster *cluster, uint16_t level)
+{
+    for (unsigned i = 0; i < cluster->member_count; i++) {
+        if (cluster->machines[i].level < level) return false;
+    }
+    return true;
+}

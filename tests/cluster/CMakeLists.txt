@@ -14,6 +14,7 @@ unit_test(test_driver SOURCES test_driver.c driver_world.c USES cluster_node sim
 unit_test(test_announce SOURCES test_announce.c driver_world.c USES cluster_node sim_world SUITES announce)
 unit_test(test_numbers SOURCES test_numbers.c driver_world.c USES cluster_node sim_world SUITES numbers)
 unit_test(test_receipt SOURCES test_receipt.c driver_world.c USES cluster_node sim_world SUITES receipt)
+unit_test(test_stay SOURCES test_stay.c driver_world.c USES cluster_node sim_world SUITES stay)
 unit_test(test_carry SOURCES test_carry.c driver_world.c USES cluster_node sim_world SUITES carry)
 unit_test(test_together SOURCES test_together.c driver_world.c USES cluster_node sim_world SUITES together)
 unit_test(test_placement SOURCES test_placement.c driver_world.c USES cluster_node sim_world SUITES placement)
