@@ -166,7 +166,7 @@ struct server {
     struct list dirty; /* with something for the end of the turn: output, or to be closed */
     struct list paused; /* to be tried again */
     struct list strangers; /* have not given the password; newest first */
-    struct session *session_cursor; /* the next that sessions_tick() visits */
+    struct list visited; /* by sessions_tick(), the next one first */
     uint64_t next_session_id;
     uint64_t client_bytes; /* memory in all connections' buffers */
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */

@@ -91,6 +91,7 @@ static void account(struct session *session)
 {
     struct server *server = session->server;
     ASSERT(session->client.awaits_own == (session->held.count > 0));
+    if (!list_is_linked(&session->in_visited)) list_append(&server->visited, &session->in_visited);
     bool stranger = !session->client.known;
     uint64_t *counted_in = stranger ? &server->stranger_bytes : &server->client_bytes;
     if (counted_in != session->counted_in) {
@@ -600,10 +601,8 @@ static void describe_address(const struct sockaddr_storage *address, char *text,
 static void on_closed(struct loop_stream *stream)
 {
     struct session *session = session_of(stream);
-    struct server *server = session->server;
     session->flags |= SESSION_CLOSING;
-    if (server->session_cursor == session)
-        server->session_cursor = LIST_NEXT_OF(session, struct session, link);
+    list_remove(&session->in_visited);
     list_remove(&session->link);
     list_remove(&session->in_held);
     list_remove(&session->in_dirty);
@@ -669,7 +668,9 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
 
 static void on_resume(struct op_client *client)
 {
-    session_continue(session_of_client(client));
+    struct session *session = session_of_client(client);
+    session->last_ns = session->server->now_ns; /* it has not been idle */
+    session_continue(session);
 }
 
 static void on_waits(struct op_client *client)
@@ -869,17 +870,20 @@ static void visit(struct session *session)
         session_close(session);
         return;
     }
-    if (idle_ns > second) shrink(session);
+    if (idle_ns <= second) return;
+    shrink(session);
+    /* thousands may wait for keys, and nothing becomes of them until they are next accounted for */
+    if (session->client.blocked && output_bytes(session) == 0 && session->pushes.size == 0)
+        list_remove(&session->in_visited);
 }
 
 void sessions_tick(struct server *server)
 {
-    size_t visits = server->sessions.count / VISITS + 1;
-    for (size_t i = 0; i < visits; i++) {
-        struct session *session = server->session_cursor;
-        if (session == NULL) session = LIST_HEAD_OF(&server->sessions, struct session, link);
-        if (session == NULL) break;
-        server->session_cursor = LIST_NEXT_OF(session, struct session, link);
+    size_t visits = server->visited.count / VISITS + 1;
+    for (size_t i = 0; i < visits && server->visited.count > 0; i++) {
+        struct session *session = LIST_HEAD_OF(&server->visited, struct session, in_visited);
+        list_remove(&session->in_visited);
+        list_append(&server->visited, &session->in_visited);
         visit(session);
     }
     sessions_retry(server);

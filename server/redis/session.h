@@ -35,7 +35,7 @@ struct session {
     struct op_client client;
     struct server *server;
     struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
-    struct list_link in_monitors;
+    struct list_link in_monitors, in_visited;
     uint64_t id;
     uint32_t flags;
     uint32_t source; /* IPv4 address or hash of it, for limits */
