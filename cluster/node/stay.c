@@ -12,7 +12,10 @@
  * that there was nothing. From then on it names the request in a roll call, once a second; one that is not named for
  * LEASE_MS is taken for nobody's. */
 
-enum { LEASE_MS = 5 * ROLL_MS / 2 };
+enum {
+    LEASE_MS = 5 * ROLL_MS / 2,
+    LOOK_MS = 30000, /* between looks at all, which free the memory of those that are nobody's */
+};
 
 /* ---- requests that may stay, by origin and id ---- */
 
@@ -246,7 +249,7 @@ void stays_tick(struct node *node)
     struct node_stays *stays = &node->stays;
     if (stays->count == 0) return;
     bool all = node->host.now_ns >= stays->look_ns || node_table_version(node) != stays->table_seen;
-    if (all) stays->look_ns = node->host.now_ns + (uint64_t)LEASE_MS * 1000000;
+    if (all) stays->look_ns = node->host.now_ns + (uint64_t)LOOK_MS * 1000000;
     stays->table_seen = node_table_version(node);
     for (uint32_t range = 0; range < node->host.group_slots; range++) {
         /* those of earlier terms are first */
