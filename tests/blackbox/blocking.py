@@ -111,7 +111,7 @@ def nothing_is_popped_for_who_has_gone(nodes):
     closed, halved, killed = (waiter(nodes[-1], "BLPOP", "{q}", 0) for _ in range(3))
     closed.close()
     halved.send("SET", "{q}behind", 1)
-    halved.sock.shutdown(socket.SHUT_WR)
+    halved.socket.shutdown(socket.SHUT_WR)
     check(halved.closed_by_server())
     eventually(lambda: blocked(nodes[-1]) == 1)
     expect(client.pipeline([("CLIENT", "KILL", "ID", killed.id), ("RPUSH", "{q}", "x")]), [1, 1])
@@ -171,6 +171,8 @@ def test_who_waits_is_not_idle():
         check(node.client().closed_by_server() and node.client().closed_by_server())
         node.client().must("RPUSH", "q", "x")
         expect(one.read(), [b"q", b"x"])
+        began = time.monotonic()
+        check(one.closed_by_server() and time.monotonic() - began > 0.5, "its wait has counted as idle")
 
 
 # ---- nodes come and go

@@ -19,8 +19,8 @@ program=${DURAMEN:-$build/duramen}
 cache=$build/redis-suite
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:18 unit/multi:25
-    unit/type/hash:70 unit/type/list:125 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:258
+units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:25
+    unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
     unit/type/stream:63 unit/type/stream-cgroups:47
     unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13"
