@@ -237,8 +237,11 @@ static bool on_crowded(struct op_client *client)
 
 struct connection *connection_new(struct machine *machine, uint64_t id)
 {
-    static const struct op_door door = {
-        .answered = on_answered, .resume = on_resume, .give_up = on_give_up, .crowded = on_crowded, .waits = on_waits};
+    static const struct op_door door = {.answered = on_answered,
+        .resume = on_resume,
+        .give_up = on_give_up,
+        .crowded = on_crowded,
+        .waits = on_waits};
     struct connection *connection = calloc(1, sizeof *connection);
     ASSERT(connection != NULL && machine->op.node != NULL);
     connection->machine = machine;

@@ -191,8 +191,8 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
-    bool early = scenario->tenants || scenario->collectors || scenario->workers || scenario->restores ||
-        scenario->planned || scenario->brittle || seed % NEVER == 0;
+    bool early = scenario->tenants || scenario->collectors || scenario->workers ||
+        scenario->restores || scenario->planned || scenario->brittle || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 

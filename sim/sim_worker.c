@@ -62,7 +62,8 @@ struct workers {
     uint64_t connections, lull_ns;
     uint16_t range;
     uint64_t line_term; /* of the range, when they began to line up */
-    uint32_t lined, line_first; /* so many have asked; the first of the elements for them, 0: none yet */
+    uint32_t lined,
+        line_first; /* so many have asked; the first of the elements for them, 0: none yet */
     char list[KEY_BYTES];
     unsigned tag;
     ARRAY(struct pushed) elements; /* by number, from 1 */
@@ -242,7 +243,8 @@ static uint32_t element_in(const struct workers *all, struct bytes answer)
     struct answer_piece piece;
     uint64_t number;
     bool is = command_take(&answer, ANSWER_ARRAY, &piece) && piece.number == 2 &&
-        command_take(&answer, ANSWER_BYTES, &piece) && command_take(&answer, ANSWER_BYTES, &piece) &&
+        command_take(&answer, ANSWER_BYTES, &piece) &&
+        command_take(&answer, ANSWER_BYTES, &piece) &&
         bytes_decimal(piece.text, all->elements.count - 1, &number);
     return is ? (uint32_t)number : 0;
 }
@@ -254,7 +256,8 @@ void workers_evaluated(struct workers *all, const struct call *call, struct byte
     uint64_t ask;
     const uint8_t *end = memchr(call->argv[2].at, '{', call->argv[2].size);
     bool named = end != NULL &&
-        bytes_decimal(bytes_of(call->argv[2].at, (size_t)(end - call->argv[2].at)), UINT32_MAX, &ask);
+        bytes_decimal(
+            bytes_of(call->argv[2].at, (size_t)(end - call->argv[2].at)), UINT32_MAX, &ask);
     struct handed *handed = ARRAY_ADD(&all->handed);
     ASSERT(named && handed != NULL);
     *handed = (struct handed){.element = element, .ask = (uint32_t)ask};
@@ -309,7 +312,8 @@ static const char *take_pushed(struct workers *all, struct worker *worker, struc
     for (uint32_t i = 0; i < worker->count && error != ANSWER_UNKNOWN; i++) {
         struct pushed *element = &all->elements.at[worker->first + i];
         element->state = error == ANSWER_SOUND ? ELEMENT_PUSHED : ELEMENT_REFUSED;
-        if (element->state == ELEMENT_REFUSED && element->given) return "that was given to a worker";
+        if (element->state == ELEMENT_REFUSED && element->given)
+            return "that was given to a worker";
     }
     return error == ANSWER_SOUND || is_failure(error) ? NULL : "the command is sound";
 }
@@ -341,7 +345,8 @@ void workers_turn(struct machine *machine)
         if (worker->machine != machine->index) continue;
         if (worker->asks) connection_retry(worker->connection);
         if (cluster->now_ns < worker->next_ns) continue;
-        worker->next_ns = cluster->now_ns + prng_below(&all->prng, (uint64_t)THINK_MS * MILLISECOND);
+        worker->next_ns =
+            cluster->now_ns + prng_below(&all->prng, (uint64_t)THINK_MS * MILLISECOND);
         (worker->asks ? disturb : act)(all, worker);
     }
 }

@@ -202,7 +202,15 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
         answer_error(&answer, error, "%s", text);
     }
     if (!nothing && !request->read_only) op_client_writes(client);
-    waiter_finish(&block->waiter);
+    if (nothing || outcome != NODE_REPLIED || request->sent_to != 0) {
+        waiter_finish(&block->waiter);
+        return;
+    }
+    /* it has run here, and was counted then */
+    size_t before = block->waiter.answer_at;
+    waiter_end(&block->waiter);
+    client->door->answered(client, before, 0);
+    client_unblock(client);
 }
 
 static enum err send(const struct call *call, struct block *block)
