@@ -1,0 +1,1 @@
+unit_test(test_pubsub USES cluster_pubsub SUITES pubsub)
