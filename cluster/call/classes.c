@@ -35,6 +35,7 @@ bool classes_parse(struct bytes text, uint32_t *classes_out)
 void classes_text(uint32_t classes, char text_out[CLASSES_TEXT_SIZE])
 {
     size_t size = 0;
+    if ((classes & ALL) == ALL) classes &= ~(uint32_t)NOTIFY_NEW; /* Redis does not show it then */
     for (size_t i = 0; i < LETTERS; i++) {
         if ((classes & letters[i].classes) != letters[i].classes) continue;
         classes &= ~letters[i].classes;

@@ -44,8 +44,7 @@ static void end_confirmation(struct confirmations *all, struct answer *answer)
 static bool may_subscribe(struct call *call)
 {
     if (!client_takes_pushes(call->client)) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "'%s' needs a connection that takes messages; over HTTP there is GET /subscribe",
+        answer_error(&call->answer, ANSWER_WRONG, "'%s' needs a connection that takes messages",
             call->command->name);
         return false;
     }
@@ -244,7 +243,7 @@ static void run_help(struct call *call)
     (COMMAND_PUBSUB | COMMAND_SUBSCRIBED | COMMAND_NO_SCRIPT | COMMAND_MANY | COMMAND_LOADING)
 #define PUBLISHES                                                                                  \
     (COMMAND_PUBSUB | COMMAND_PUBLISHES | COMMAND_FOLLOWS | COMMAND_FAST | COMMAND_LOADING)
-#define TELLS (COMMAND_PUBSUB | COMMAND_LOADING)
+#define TELLS (COMMAND_PUBSUB | COMMAND_IN_SCRIPT | COMMAND_LOADING)
 #define SLOW "@pubsub @slow"
 #define EACH_NAME "O(N) where N is the number of names"
 #define EACH_TOPIC "O(N) where N is the number of active channels or patterns"

@@ -14,6 +14,9 @@ enum {
     BACKLOG_MAX = 64 << 20, /* beyond: they are dropped anyway */
 };
 
+/* Of one turn. Beyond it publishers wait until subscribers have been sent what they have. */
+enum { WORK_READY = 16 << 20 };
+
 struct pubsub *pubsub_new(const struct pubsub_config *config)
 {
     struct pubsub *pubsub = calloc(1, sizeof *pubsub);
@@ -110,6 +113,10 @@ uint64_t pubsub_confirmed(const struct pubsub *pubsub)
 
 bool pubsub_is_ready(struct pubsub *pubsub)
 {
+    if (pubsub->work > WORK_READY) {
+        pubsub->config.wake(pubsub->config.ctx);
+        return false;
+    }
     for (size_t i = 0; i < pubsub->links.count; i++) {
         const struct link *link = pubsub->links.at[i];
         if (link->peer_mark != 0 && buffer_view(&link->out).size <= BACKLOG_READY) continue;

@@ -83,7 +83,8 @@ uint64_t pubsub_confirmed(const struct pubsub *pubsub);
 
 /* ---- publishers ---- */
 
-/* False: who can wait, waits. This node has yet to hear what another subscribes to, or has much to send there. */
+/* False: who can wait, waits. This node has yet to hear what another subscribes to, has much to send there, or has
+ * delivered enough for one turn. */
 bool pubsub_is_ready(struct pubsub *pubsub);
 /* `kind` is not TOPIC_PATTERN. Both return how many subscriptions the message reaches, on all nodes that are reached. */
 uint64_t pubsub_publish(

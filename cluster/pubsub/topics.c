@@ -153,6 +153,9 @@ void topics_forget(struct pubsub *pubsub, struct link *link)
 
 /* ---- messages ---- */
 
+/* Comparisons for one message, less than costs a leader its lead. The newest patterns are left out then. */
+enum { MATCH_WORK_MAX = 16 * GLOB_WORK_MAX };
+
 void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
     void (*each)(struct pubsub *pubsub, struct topic *topic, void *ctx), void *ctx)
 {
@@ -160,10 +163,12 @@ void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes chan
     struct topic *named = topic_find(pubsub, kind, channel);
     if (named != NULL) each(pubsub, named, ctx);
     if (kind == TOPIC_SHARD) return;
+    uint64_t work = 0;
     LIST_EACH (&pubsub->topics[TOPIC_PATTERN], struct topic, of_kind, pattern) {
-        if (glob_match(topic_name(pattern), channel, false, &pubsub->work))
-            each(pubsub, pattern, ctx);
+        if (work > MATCH_WORK_MAX) break;
+        if (glob_match(topic_name(pattern), channel, false, &work)) each(pubsub, pattern, ctx);
     }
+    pubsub->work += work;
 }
 
 void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message)

@@ -198,6 +198,9 @@ value may stand in quotes.
 *--idle-timeout* TIME, DURAMEN_IDLE_TIMEOUT, default off
 	closes connections idle for longer, or off
 
+*--notify-keyspace-events* LETTERS, DURAMEN_NOTIFY_KEYSPACE_EVENTS
+	classes of keyspace events that are published, as in Redis, until CONFIG SET names others
+
 *--slowlog-us* MICROSECONDS, DURAMEN_SLOWLOG_US, default 10000
 	commands that take longer go to SLOWLOG; off for none
 

@@ -236,7 +236,8 @@ static bool submit_command(struct txn *txn)
     json_array_foreach(list, i, item) txn->argv[i] = argument_of(txn, item);
     const struct command *command =
         command_resolve((uint32_t)json_array_size(list), txn->argv, NULL);
-    if (command != NULL && !command_is_of_keys(command)) {
+    if (command != NULL && !command_is_of_keys(command) &&
+        !command_has(command, COMMAND_PUBLISHES)) {
         snprintf(txn->request->message, sizeof txn->request->message,
             "'%s' is not about keys: connections have it", command->name);
         txn->request->outcome = bad_txn(txn->request->message);

@@ -122,6 +122,10 @@ static bool next_amount(struct bytes *rest, uint64_t *amount_out)
 /* Those of other classes are taken and have no effect: their output is bounded anyway, or there are no such clients. */
 static const char *take_push_limits(struct call *call, struct bytes value, bool sets)
 {
+    size_t words = 0;
+    for (struct bytes rest = value, word; next_word(&rest, &word);)
+        words++;
+    if (words % 4 != 0) return "Wrong number of arguments in buffer limit configuration.";
     for (struct bytes class; next_word(&value, &class);) {
         struct push_limits limits;
         bool pubsub = argument_is(class, "pubsub");

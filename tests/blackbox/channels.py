@@ -71,8 +71,8 @@ def test_one_node_through_both_doors():
         for query in ("", "?name=x", "?channel=a&pattern=%zz"):
             check(node.http("GET", "/subscribe" + query)[0] == 400, "no channels", query)
         check(sorted(client.must("PUBSUB", "CHANNELS")) == [b"more", b"news"])
-        body = node.http("POST", "/txn", json.dumps([["SUBSCRIBE", "news"]]))[2]
-        check(b"GET /subscribe" in body, "/txn", body)
+        body = node.http("POST", "/txn", json.dumps({"then": [["SET", "k", "v"], ["PUBLISH", "more", "k"]]}))[2]
+        check(json.loads(body)["answers"] == ["OK", 1] and old.read() == [b"message", b"more", b"k"], "/txn", body)
 
         expiries = subscribed(node, "__keyevent@named__:expired", "__keyevent@named__:hexpired")
         client.must("SELECT", "named")
@@ -179,7 +179,7 @@ def test_nothing_is_lost_with_a_leader():
         threads = [threading.Thread(target=guarded, args=(work,), daemon=True) for work in (publish, listen)]
         for thread in threads:
             thread.start()
-        for turn in range(number("KILLS", 4)):
+        for turn in range(int(number("KILLS", 4))):
             victim = cluster[1 + turn % 2]
             eventually(lambda: cluster.leaders().get(victim.name, 0) > 0, what="the victim leads")
             victim.kill9()
@@ -208,6 +208,8 @@ def test_a_fast_publisher_and_a_slow_subscriber():
         check(cluster[1].metric("duramen_slow_readers_total") == 1 and cluster[0].metric("duramen_messages_dropped_total") > 0)
         check(frozen.read()[2] == payload)
         slow.close()
+        replies = client.pipeline([("MULTI",)] + [("PUBLISH", "nobody", b"x" * (12 << 20))] * 3 + [("EXEC",)])[-1]
+        check(replies[:2] == [0, 0] and "no more than 33554432 bytes" in str(replies[2]), "a transaction's limit", replies)
 
 
 if __name__ == "__main__":

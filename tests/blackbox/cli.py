@@ -209,7 +209,7 @@ def test_every_setting_has_flag_variable_and_key():
     samples = {"memory": "1GiB", "log-bytes": "1GiB", "output-limit": "1GiB", "client-memory": "1GiB",
                "listen": "[::1]:1234", "http": "off", "peer": "127.0.0.1:9", "join": "a:1,b:2", "name": "n1", "zone": "z1",
                "replicas": "5", "weight": "2.5", "replace-after": "5s", "forget-after": "5s", "ranges": "128", "log-io": "posix", "io": "posix", "connections": "7",
-               "idle-timeout": "5m", "slowlog-us": "off", "slowlog-len": "9", "enable-debug-command": "yes",
+               "idle-timeout": "5m", "notify-keyspace-events": "KEA", "slowlog-us": "off", "slowlog-len": "9", "enable-debug-command": "yes",
                "join-timeout": "5m", "cluster-secret-file": "/somewhere/secret", "deadline-ms": "500", "leases": "yes", "routing": "chord",
                "redis-cluster": "yes", "jobs-dir": "/somewhere", "jobs-timeout": "5m",
                "scrub": "no", "accept-loss": "77", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",

@@ -59,14 +59,16 @@ static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body
 {
     const struct member *member = ctx;
     world.told++;
-    if (on_peer_state(ctx, to) != PEER_REACHED || prng_below(&world.chance, 100) < world.lost) return;
+    if (on_peer_state(ctx, to) != PEER_REACHED || prng_below(&world.chance, 100) < world.lost)
+        return;
     struct packet *packet = ARRAY_ADD(&world.packets);
     *packet = (struct packet){.from = member->number, .to = to};
     (void)!buffer_append(&packet->bytes, head.at, head.size);
     (void)!buffer_append(&packet->bytes, body.at, body.size);
 }
 
-static void on_deliver(void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
+static void on_deliver(
+    void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
 {
     struct member *member = ctx;
     uint8_t from = message->payload.at[0];
@@ -262,7 +264,8 @@ Test(pubsub, a_node_that_has_started_hears_the_others_before_it_publishes)
     cr_assert_eq(two->setting, 7);
     cr_assert_eq(publish(two, MESSAGE_SIZE), 1);
     turns(10);
-    cr_assert_eq(publish(three, MESSAGE_SIZE), 1, "the subscriber of its last start counts no more");
+    cr_assert_eq(
+        publish(three, MESSAGE_SIZE), 1, "the subscriber of its last start counts no more");
 }
 
 Test(pubsub, a_node_that_hangs_is_waited_for_once_and_costs_bounded_memory)
