@@ -7,7 +7,7 @@
 
 /* ---- subscribing ---- */
 
-/* What is said of each name is a push, which CLIENT REPLY does not hide; in a transaction it is the command's answer. */
+/* What is said of each name is a push, which CLIENT REPLY does not hide; in a transaction it is the answer. */
 struct confirmations {
     struct call *call;
     enum topic_kind kind;

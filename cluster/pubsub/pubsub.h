@@ -86,7 +86,7 @@ uint64_t pubsub_confirmed(const struct pubsub *pubsub);
 /* False: who can wait, waits. This node has yet to hear what another subscribes to, has much to send there, or has
  * delivered enough for one turn. */
 bool pubsub_is_ready(struct pubsub *pubsub);
-/* `kind` is not TOPIC_PATTERN. Both return how many subscriptions the message reaches, on all nodes that are reached. */
+/* `kind` is not TOPIC_PATTERN. Both return how many subscriptions it matches, on all nodes that are reached. */
 uint64_t pubsub_publish(
     struct pubsub *pubsub, enum topic_kind kind, struct bytes channel, struct bytes payload);
 uint64_t pubsub_audience(struct pubsub *pubsub, enum topic_kind kind, struct bytes channel);
