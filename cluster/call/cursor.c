@@ -9,6 +9,9 @@
 
 enum { CURSORS_MAX = 16384, PLACE_HEAD = 4 };
 
+/* Programs keep a cursor in a double, as those in JavaScript and Lua do; and Lua writes 14 digits of it. */
+#define CURSOR_ID_MAX UINT64_C(99999999999999)
+
 struct cursor {
     struct table_link by_id;
     struct list_link by_use;
@@ -44,10 +47,14 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
     store_u16(cursor->place, bucket);
     store_u16(cursor->place + 2, position->range);
     memcpy(cursor->place + PLACE_HEAD, position->key, position->key_size);
-    /* 63 bits: some clients keep a cursor in a signed number */
-    uint64_t id = hash64(op_hash_seed(host), bytes_of(cursor->place, size)) >> 1;
-    if (id == 0) id = 1;
-    bool known = cursor_use(host, id) != NULL;
+    uint64_t id = hash64(op_hash_seed(host), bytes_of(cursor->place, size));
+    const struct cursor *other;
+    do { /* the number of another place is passed over */
+        id = id % CURSOR_ID_MAX + 1;
+        other = cursor_use(host, id);
+    } while (
+        other != NULL && (other->size != size || memcmp(other->place, cursor->place, size) != 0));
+    bool known = other != NULL;
     if (known || !table_insert(&host->cursors, &cursor->by_id, id)) {
         free(cursor);
         return known ? id : 0;

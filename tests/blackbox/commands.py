@@ -279,6 +279,7 @@ def test_a_cursor_can_be_used_again_and_an_unknown_one_is_refused():
         cursor, _ = client.must("SCAN", 0)
         check(client.must("SCAN", cursor) == client.must("SCAN", cursor), "a cursor is a place")
         check(client.must("SCAN", 0)[0] == cursor, "the same place has the same cursor")
+        check(b"%.14g" % float(cursor) == cursor, "it comes through a number of JavaScript or Lua", cursor)
         client.must("SELECT", 1)
         for unknown in (cursor, 12345, 18446744073709551615):
             reply = client.cmd("SCAN", unknown)
