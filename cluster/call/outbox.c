@@ -152,9 +152,10 @@ static void on_end(void *ctx, bool committed, ticket_t ticket)
     struct messages *messages = host->messages;
     struct op_client *client = messages->publisher;
     /* it has changed nothing, but may tell of what it has read */
-    if (committed && ticket == 0 && client != NULL && host->outbox.size > 0)
-        ticket = call_read_ticket(
-            &(struct call){.node = host->node, .range = messages->range}, NODE_PENDING);
+    if (committed && ticket == 0 && client != NULL && host->outbox.size > 0) {
+        struct call reader = {.node = host->node, .range = messages->range};
+        ticket = call_read_ticket(&reader, NODE_PENDING);
+    }
     if (committed) post(host, client, ticket, buffer_view(&host->outbox));
     buffer_reset(&host->outbox, OUTBOX_KEEP);
     messages->follows = false;

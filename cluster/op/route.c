@@ -604,7 +604,8 @@ static bool join_flight(struct call *call)
     if (joins && eval_concerns(command)) {
         bool ready = node_knows_level(call->node) && eval_receive(call, &failure) == EVAL_READY;
         if (client->blocked) return false;
-        joins = ready; /* else it is told what is wrong in its turn */
+        /* else it waits, or is told what is wrong, in its turn */
+        joins = ready && messages_may_publish(call->host);
     }
     joins = joins && !job_is_executable(call);
     if (joins && leaderless_concerns(call->node, call->bucket)) return join_leaderless(call);

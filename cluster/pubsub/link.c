@@ -296,9 +296,10 @@ static void flush_link(struct pubsub *pubsub, struct link *link, uint64_t now)
     }
     struct bytes out = buffer_view(&link->out);
     size_t end = out.size < WINDOW ? out.size : WINDOW;
-    for (size_t at; (at = (size_t)(link->sent - link->acked)) < end;)
-        send_packet(
-            pubsub, link, bytes_of(out.at + at, end - at < PIECE_MAX ? end - at : PIECE_MAX));
+    for (size_t at; (at = (size_t)(link->sent - link->acked)) < end;) {
+        size_t size = end - at < PIECE_MAX ? end - at : PIECE_MAX;
+        send_packet(pubsub, link, bytes_of(out.at + at, size));
+    }
     if (link->owes || link->asks) send_packet(pubsub, link, bytes_of("", 0));
 }
 

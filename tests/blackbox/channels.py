@@ -97,6 +97,15 @@ def test_through_any_node():
                 got = [subscriber.read()[2] for _ in range(97)]
                 check(got == [b"%d" % count for count in range(97)], "in the publisher's order", got)
 
+        # a script that names no key finds out where it belongs by running
+        for client in clients:
+            for range_ in (0, 1, 2, 3, 4):
+                write = "redis.call('INCR', '%s')" % key_of_range(range_, RANGES) if range_ else ""
+                script = ("EVAL", "redis.call('PUBLISH', 'news', ARGV[1]) " + write, 0)
+                client.pipeline([script + ("alone",), ("MULTI",), script + ("queued",), ("EXEC",), ("PUBLISH", "news", "end")])
+                got = [subscribers[0].read()[2] for _ in range(3)]
+                check(got == [b"alone", b"queued", b"end"], "once each", range_, got)
+
         clients[0].must("CONFIG", "SET", "notify-keyspace-events", "KA")
         check(clients[2].must("CONFIG", "GET", "notify-keyspace-events")[1] == b"AK")
         watcher = subscribed(cluster[1], "__keyspace@0__:*", verb="PSUBSCRIBE")

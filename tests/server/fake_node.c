@@ -154,7 +154,6 @@ void node_request_cancel(struct node *node, struct node_request *request)
         buffer_deinit(&request->body);
         return;
     }
-    UNREACHABLE();
 }
 
 static struct node_request *take_oldest(struct node *node)

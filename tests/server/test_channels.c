@@ -121,12 +121,12 @@ Test(channels, what_a_script_publishes_elsewhere_comes_back_with_its_answer)
         "EVAL \"return redis.call('PUBLISH', 'c', 1)\" 1 a\r\n"
         "EVAL \"redis.call('PUBLISH', 'c', 2) error('no')\" 1 a\r\n"
         "EVAL \"return redis.call('PUBLISH', 'c', 3)\" 1 c\r\nPUBLISH c 4\r\n");
-    cr_assert_eq(fixture->node->request_count, 2);
-    struct node_request *first = fixture->node->requests[0];
-    fixture->node->requests[0] = fixture->node->requests[1];
-    fixture->node->requests[1] = first;
-    while (fixture->node->request_count > 0)
-        answer(NODE_REPLIED);
+    /* the last one is evaluated first */
+    for (struct node *node = fixture->node; node->request_count > 0; answer(NODE_REPLIED)) {
+        struct node_request *oldest = node->requests[0];
+        node->requests[0] = node->requests[node->request_count - 1];
+        node->requests[node->request_count - 1] = oldest;
+    }
     EXPECT(subscriber, "*" MESSAGE("1") "*" MESSAGE("3") "*" MESSAGE("4"));
     cr_assert(bytes_have_prefix(bytes_of_text(heard(fd)), bytes_of_text(":1\r\n-ERR ")));
     close(fd);

@@ -9,7 +9,8 @@
 /* Three cores on a network that loses and reorders packets. Each node has one subscriber. A message is its publisher's
  * number and a count, padded. */
 
-enum { NODES = 3, MESSAGE_SIZE = 9 };
+#define NODES 3
+enum { MESSAGE_SIZE = 9 };
 
 struct member {
     uint16_t number;
