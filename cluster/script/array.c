@@ -39,7 +39,6 @@ static int array_remove(lua_State *lua)
 {
     struct meter *meter = meter_of(lua);
     int last = length_argument(lua), place = luaL_optint(lua, 2, last);
-    sandbox_check_writable(lua, 1);
     if (place < 1 || place > last) return 0;
     lua_rawgeti(lua, 1, place);
     for (int i = place; i < last; i++)
@@ -67,7 +66,6 @@ static int compare(lua_State *lua)
 static int array_sort(lua_State *lua)
 {
     luaL_argcheck(lua, length_argument(lua) < INT_MAX / 2, 1, "array too big");
-    sandbox_check_writable(lua, 1);
     lua_settop(lua, 2);
     if (lua_isnil(lua, 2) || lua_iscfunction(lua, 2)) lua_pushcclosure(lua, compare, 1);
     return sandbox_call_former(lua);

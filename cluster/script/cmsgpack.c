@@ -195,7 +195,7 @@ static double unpack_number(struct unpacker *unpacker, int first)
     memcpy(&single, &bits, sizeof single);
     memcpy(&number, &bits, sizeof number);
     if (first < UINT_8) return first == FLOAT_32 ? single : number;
-    if (first < INT_8) return (double)bits;
+    if (first < INT_8) return (double)(int64_t)bits; /* from 2^63 on it is negative in Redis, too */
     return (double)((int64_t)(bits << (64 - 8 * size)) >> (64 - 8 * size));
 }
 

@@ -3,6 +3,17 @@
 
 #include "cluster/script/script_internal.h"
 
+int number_call_former(lua_State *lua)
+{
+    enum { SHORT_SIZE = 64 };
+    for (int i = lua_gettop(lua); i > 0; i--) {
+        if (lua_type(lua, i) != LUA_TSTRING || lua_objlen(lua, i) <= SHORT_SIZE) continue;
+        meter_spend_call(meter_of(lua));
+        if (lua_isnumber(lua, i)) meter_spend(meter_of(lua), lua_objlen(lua, i));
+    }
+    return sandbox_call_former(lua);
+}
+
 /* ---- math ---- */
 
 /* The generator is lrand48() of POSIX, as in Redis: the same seed gives the same numbers as there. */
@@ -35,8 +46,8 @@ static int math_random(lua_State *lua)
 void math_fill(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
-        {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
-    luaL_register(lua, NULL, functions);
+        {"random", math_random}, {"randomseed", math_randomseed}, {"min", number_call_former}, {"max", number_call_former}, {NULL, NULL}};
+    sandbox_replace(lua, functions);
 }
 
 /* ---- os ---- */

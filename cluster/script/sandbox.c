@@ -2,9 +2,10 @@
  *
  * Redis has changed its Lua so that a table can be read-only. Ours is Debian's, so a script never gets a table that
  * lasts. It gets a seal instead: an empty table whose metatable reads from the real one and refuses to write. What goes
- * past metatables asks here first: the writers (rawset, setmetatable, table.insert, remove and sort) refuse a seal, and
- * the readers (next, pairs, rawget, table.foreach) look behind it. No other way leads to a metatable or an environment,
- * as there is no debug, getfenv or setfenv; and no code runs in the collector, as there is no newproxy. */
+ * past metatables asks here first: the writers (rawset, setmetatable, table.insert) refuse a seal, and the readers
+ * (next, pairs, rawget, table.foreach) look behind it. No other way leads to a metatable or an environment, as there is
+ * no debug, getfenv or setfenv (CVE-2025-46818); and no code runs in the collector, as there is no newproxy
+ * (CVE-2024-46981). */
 #include <lua5.1/lualib.h>
 
 #include "cluster/script/script_internal.h"
@@ -75,6 +76,14 @@ void sandbox_check_writable(lua_State *lua, int index)
 void sandbox_unseal(lua_State *lua, int index)
 {
     if (push_real(lua, index)) lua_replace(lua, index);
+}
+
+/* A seal that shows no other metatable seems to have none. */
+static int sandbox_getmetatable(lua_State *lua)
+{
+    int count = sandbox_call_former(lua);
+    if (!lua_toboolean(lua, -1) && push_real(lua, 1)) lua_pushnil(lua);
+    return count;
 }
 
 /* To read what the table on top does not have is an error. */
@@ -158,6 +167,7 @@ static void push_running_globals(lua_State *lua)
     int globals = lua_gettop(lua);
     for (size_t i = 0; i < sizeof taken / sizeof *taken; i++)
         copy_field(lua, LUA_GLOBALSINDEX, taken[i], globals, taken[i]);
+    sandbox_replace(lua, (const luaL_Reg[]){{"getmetatable", sandbox_getmetatable}, {NULL, NULL}});
     base_fill(lua);
     add_libraries(lua, globals);
     make_strict(lua);

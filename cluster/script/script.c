@@ -69,9 +69,15 @@ const struct script *script_find(
 
 /* ---- between runs ---- */
 
+/* Each collection only halves Lua's own buffer and its table of strings. */
 static int collect_protected(lua_State *lua)
 {
-    (void)lua_gc(lua, LUA_GCCOLLECT, 0);
+    const struct meter *meter = meter_of(lua);
+    size_t before;
+    do {
+        before = meter->used;
+        (void)lua_gc(lua, LUA_GCCOLLECT, 0);
+    } while (before > meter->used + meter->used / 4);
     return 0;
 }
 
@@ -235,9 +241,9 @@ static int describe(lua_State *lua)
         lua_pushfstring(
             lua, "ERR %s", lua_isstring(lua, 1) ? lua_tostring(lua, 1) : luaL_typename(lua, 1));
     }
-    for (int level = 1; level <= 2 && lua_getstack(lua, level, &place); level++) {
+    for (int level = 1; lua_getstack(lua, level, &place); level++) {
         (void)lua_getinfo(lua, "Sl", &place);
-        if (level == 1 && strcmp(place.what, "C") == 0) continue;
+        if (strcmp(place.what, "C") == 0) continue;
         lua_pushfstring(lua, " script: %s, on %s:%d.",
             run->function != NULL ? (const char *)run->function->name.at : run->script->sha,
             place.source, place.currentline);

@@ -130,6 +130,9 @@ extern const struct cjson_settings cjson_defaults;
 /* base.c: as luaL_loadbuffer(), but for text only, and within the limits. */
 int base_load_text(lua_State *lua, struct bytes text, const char *name);
 
+/* number.c: in place of a function of Lua that takes any count of numbers, as each may be a long string of digits. */
+int number_call_former(lua_State *lua);
+
 /* redis.c: raises {err = "ERR text"}. */
 _Noreturn void redis_raise(lua_State *lua, const char *text);
 
