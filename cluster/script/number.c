@@ -45,8 +45,8 @@ static int math_random(lua_State *lua)
 
 void math_fill(lua_State *lua)
 {
-    static const luaL_Reg functions[] = {
-        {"random", math_random}, {"randomseed", math_randomseed}, {"min", number_call_former}, {"max", number_call_former}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"random", math_random}, {"randomseed", math_randomseed},
+        {"min", number_call_former}, {"max", number_call_former}, {NULL, NULL}};
     sandbox_replace(lua, functions);
 }
 

@@ -448,6 +448,7 @@ void pattern_fill(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"find", pattern_find}, {"match", pattern_match},
         {"gmatch", pattern_gmatch}, {"gfind", pattern_gmatch}, {"gsub", pattern_gsub},
-        {"rep", pattern_rep}, {"char", number_call_former}, {"format", number_call_former}, {NULL, NULL}};
+        {"rep", pattern_rep}, {"char", number_call_former}, {"format", number_call_former},
+        {NULL, NULL}};
     sandbox_replace(lua, functions);
 }

@@ -108,7 +108,9 @@ static void tidy_up(struct interpreter *interpreter)
     interpreter->reply.failed = false;
     size_t live = interpreter->settled > interpreter->cache_size ? interpreter->settled
                                                                  : interpreter->cache_size;
-    if (interpreter->meter.used > 2 * live + GARBAGE_KEEP) collect(interpreter);
+    size_t garbage_max =
+        (live < SCRIPT_CACHE_SIZE_MAX ? live : SCRIPT_CACHE_SIZE_MAX) + GARBAGE_KEEP;
+    if (interpreter->meter.used > live + garbage_max) collect(interpreter);
 }
 
 size_t script_memory(const struct interpreter *interpreter)

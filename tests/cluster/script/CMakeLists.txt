@@ -1,0 +1,1 @@
+unit_test(test_script USES cluster_script SUITES script script_libraries script_sandbox script_limits script_functions)
