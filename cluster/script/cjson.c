@@ -1,7 +1,7 @@
 /* The library `cjson`, with the results, settings and errors of Lua CJSON 2.1.0 as Redis has it.
  *
- * Debian's build of that cannot serve: it allocates behind Lua's back, loses that memory at an error, keeps its settings
- * from run to run, and cannot be ended while it writes out a table that is 2^40 tables by reference.
+ * Debian's build of that cannot serve: it allocates behind Lua's back, loses that memory at an error, keeps its
+ * settings from run to run, and cannot be ended while it writes out a table that is 2^40 tables by reference.
  *
  * The upvalue of each function is its settings: the interpreter's, or those of one cjson.new(). */
 #include <ctype.h>

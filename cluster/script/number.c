@@ -16,7 +16,7 @@ int number_call_former(lua_State *lua)
 
 /* ---- math ---- */
 
-/* The generator is lrand48() of POSIX, as in Redis: the same seed gives the same numbers as there. */
+/* The generator is that of POSIX with 48 bits, as in Redis: the same seed gives the same numbers as there. */
 static double next_random(struct interpreter *interpreter)
 {
     interpreter->random = (interpreter->random * 0x5deece66d + 0xb) & (((uint64_t)1 << 48) - 1);

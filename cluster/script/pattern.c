@@ -1,8 +1,8 @@
 /* The patterns of Lua 5.1 (its manual, 5.4.1): string.find, match, gmatch and gsub; and string.rep.
  *
- * Lua's own matcher backtracks for as long as it takes, under no hook, and recurses as deep as the pattern is long. This
- * one finds the same matches and has the same errors, but counts its steps, and its depth has a bound. As there, a
- * pattern ends at its first NUL, and what is wrong with it is noticed only when matching gets there. */
+ * Lua's own matcher backtracks for as long as it takes, under no hook, and recurses as deep as the pattern is long.
+ * This one finds the same matches and has the same errors, but counts its steps, and its depth has a bound. As there,
+ * a pattern ends at its first NUL, and what is wrong with it is noticed only when matching gets there. */
 #define _GNU_SOURCE
 #include <ctype.h>
 

@@ -127,7 +127,7 @@ void redis_fill_loading(lua_State *lua);
 
 extern const struct cjson_settings cjson_defaults;
 
-/* base.c: as luaL_loadbuffer(), but for text only, and within the limits. */
+/* base.c: pushes the function, or an error and returns its status. Never takes bytecode. */
 int base_load_text(lua_State *lua, struct bytes text, const char *name);
 
 /* number.c: in place of a function of Lua that takes any count of numbers, as each may be a long string of digits. */

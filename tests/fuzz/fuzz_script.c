@@ -17,12 +17,6 @@ static const char *const users[] = {
 };
 enum { USERS = sizeof users / sizeof *users, AS_SCRIPT = USERS, AS_LIBRARY, CHOICES };
 
-static uint64_t no_time(void *ctx)
-{
-    (void)ctx;
-    return 0;
-}
-
 static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)
 {
     (void)ctx;
@@ -57,7 +51,7 @@ static void check_whole(struct answer *answer)
 static bool returns(
     struct interpreter *interpreter, enum script_kind kind, struct bytes text, struct bytes input)
 {
-    static const struct clock clock = {.monotonic_ns = no_time};
+    const struct clock clock = clock_real();
     static const struct script_host host = {on_command, is_command, on_log};
     const uint8_t *end = memchr(input.at, '\n', input.size);
     struct bytes key = bytes_of(input.at, end != NULL ? (size_t)(end - input.at) : 0);
@@ -68,7 +62,12 @@ static bool returns(
         .key_count = 1,
         .arguments = &argument,
         .argument_count = 1,
-        .limits = {.clock = &clock, .steps = 100000, .memory = 1 << 20, .answer_size = 1 << 16},
+        /* only time ends comparisons of long strings soon; the check afterwards has no input, and no haste */
+        .limits = {.clock = &clock,
+            .time_ns = input.size > 0 ? 500000000 : UINT64_MAX,
+            .steps = 100000,
+            .memory = 1 << 20,
+            .answer_size = 1 << 16},
         .host = &host};
     run.script = script_compile(interpreter, kind, text, &run.limits, &answer);
     if (run.script != NULL) run.function = run.script->functions;
