@@ -199,6 +199,8 @@ struct sim_cluster {
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
     struct collectors *collectors; /* NULL: nobody uses collections */
     struct workers *workers; /* NULL: nobody waits for keys */
+    /* Some machine has run a command, to this answer. NULL: nobody wants to know. */
+    void (*ran)(struct sim_cluster *cluster, const struct call *call, struct bytes answer);
 };
 
 /* Called from within a turn that is frozen: runs all other machines until then, or until the faults end. */
@@ -462,8 +464,6 @@ void workers_tend(struct sim_cluster *cluster);
 void workers_process_ends(struct machine *machine);
 void workers_enter(struct workers *all, enum workers_stage stage);
 bool workers_done(const struct workers *all);
-/* A leader has run a command, to this answer. */
-void workers_evaluated(struct workers *all, const struct call *call, struct bytes answer);
 /* After the last stage. */
 void workers_check(struct workers *all);
 

@@ -72,11 +72,14 @@ struct workers {
     struct worker at[CLIENTS];
 };
 
+static void on_ran(struct sim_cluster *cluster, const struct call *call, struct bytes answer);
+
 struct workers *workers_new(struct sim_cluster *cluster)
 {
     struct workers *all = calloc(1, sizeof *all);
     ASSERT(all != NULL);
     all->cluster = cluster;
+    cluster->ran = on_ran;
     prng_init(&all->prng, cluster->options->seed + 5);
     all->tag = (unsigned)prng_below(&all->prng, 100);
     snprintf(all->list, sizeof all->list, "list{%u}", all->tag);
@@ -249,8 +252,9 @@ static uint32_t element_in(const struct workers *all, struct bytes answer)
     return is ? (uint32_t)number : 0;
 }
 
-void workers_evaluated(struct workers *all, const struct call *call, struct bytes answer)
+static void on_ran(struct sim_cluster *cluster, const struct call *call, struct bytes answer)
 {
+    struct workers *all = cluster->workers;
     uint32_t element = strcmp(call->command->name, "blpop") == 0 ? element_in(all, answer) : 0;
     if (element == 0) return;
     uint64_t ask;
