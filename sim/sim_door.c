@@ -51,7 +51,8 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
     struct machine *machine = ctx;
     (void)spent_ns;
     if (machine->cluster->ran != NULL)
-        machine->cluster->ran(machine->cluster, call, bytes_skip(buffer_view(call->answer.out), before));
+        machine->cluster->ran(
+            machine->cluster, call, bytes_skip(buffer_view(call->answer.out), before));
     if (call->answer.error == ANSWER_DAMAGED && !machine->silent_damage)
         sim_cluster_violation(machine->cluster,
             "m%u answers a command with damage although none of its values was damaged",

@@ -285,8 +285,8 @@ struct node_stay_terms {
     uint64_t arrival; /* those of one key are evaluated in the order of this */
 };
 /* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again
- * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin is
- * told when `ticket` is done; later both are ignored, as are the terms. ERR_NOMEM. */
+ * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin
+ * is told when `ticket` is done; later both are ignored, as are the terms. ERR_NOMEM. */
 enum err node_stay(struct node *node, struct node_execution *execution,
     const struct node_stay_terms *terms) MUST_CHECK;
 /* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around

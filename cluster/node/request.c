@@ -653,8 +653,7 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
             wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
             return;
         }
-        item->generation =
-            generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
+        item->generation = generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
         item->vouched = load_u32(at + 12);
         if ((flags & REQUEST_RECEIPT) != 0) {
             item->receipt = (struct node_receipt){.id = id,

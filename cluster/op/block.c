@@ -10,8 +10,8 @@
  * each pop has a receipt, and a change of leaders is the same for all. Only a node alone first runs the command as any
  * other.
  *
- * When the time is over, the leader is asked to end the wait, and its reply is the answer: the element if it was faster,
- * else that there is nothing. A time-out never races with a pop.
+ * When the time is over, the leader is asked to end the wait, and its reply is the answer: the element if it was
+ * faster, else that there is nothing. A time-out never races with a pop.
  *
  * Times are kept in a wheel: with thousands of them some are due in every turn. */
 

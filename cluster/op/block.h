@@ -18,7 +18,7 @@ enum block_end {
     BLOCK_FAILS, /* it is the error UNBLOCKED */
     BLOCK_ABANDONED, /* there is none: the client goes */
 };
-/* Ends the client's wait; it is unblocked in a later turn. If the command has been served meanwhile, its answer is given
+/* Ends the client's wait; it is unblocked a moment later. If the command has been served meanwhile, its answer is given
  * all the same. False: it does not wait for keys. */
 bool block_end(struct op_client *client, enum block_end how);
 /* Clients of this node that wait for keys. */

@@ -108,14 +108,15 @@ def waits_end(nodes):
 
 def nothing_is_popped_for_who_has_gone(nodes):
     client = nodes[-1].client()
-    closed, halved, killed = (waiter(nodes[-1], "BLPOP", "{q}", 0) for _ in range(3))
+    killed = waiter(nodes[-1], "BLPOP", "{q}", 0)
+    expect(client.pipeline([("CLIENT", "KILL", "ID", killed.id), ("RPUSH", "{q}", "x"), ("LPOP", "{q}")]), [1, 1, b"x"])
+    closed, halved = (waiter(nodes[-1], "BLPOP", "{q}", 0) for _ in range(2))
     closed.close()
     halved.send("SET", "{q}behind", 1)
     halved.socket.shutdown(socket.SHUT_WR)
     check(halved.closed_by_server())
-    eventually(lambda: blocked(nodes[-1]) == 1)
-    expect(client.pipeline([("CLIENT", "KILL", "ID", killed.id), ("RPUSH", "{q}", "x")]), [1, 1])
-    expect([client.cmd("LPOP", "{q}"), client.cmd("EXISTS", "{q}behind")], [b"x", 0])
+    eventually(lambda: blocked(nodes[-1]) == 0)
+    expect(client.pipeline([("RPUSH", "{q}", "x"), ("LPOP", "{q}"), ("EXISTS", "{q}behind")]), [1, b"x", 0])
 
 
 def once(nodes):

@@ -427,7 +427,7 @@ Test(stay, without_a_leader_it_ends_as_not_applied_if_that_is_certain, .fini = e
     stay_at_peer();
     peer_of(world.node, 2)->up = false;
     reply(0, REPLY_NOT_LEADER, 0);
-    run(2 * NODE_DEADLINE_MS);
+    run(UINT64_C(2) * NODE_DEADLINE_MS);
     cr_assert_not(asked.done);
     node_request_end(world.node, &asked.request);
     run(10);
@@ -439,7 +439,7 @@ Test(stay, and_else_as_unknown, .fini = end)
     stay_at_peer();
     peer_of(world.node, 2)->up = false;
     requests_peer_down(world.node, 2);
-    run(2 * NODE_DEADLINE_MS);
+    run(UINT64_C(2) * NODE_DEADLINE_MS);
     cr_assert_not(asked.done);
     node_request_end(world.node, &asked.request);
     run(NODE_DEADLINE_MS + 10);
