@@ -176,6 +176,7 @@ static enum err load_slot(struct recovery *r, uint32_t number)
         segment->cover = header->base_lsn;
     }
     slot->sequence = header->sequence;
+    slot->previous = header->prev_sequence;
     slot->nonce = header->nonce;
     slot->crc = header->crc;
     slot->base = header->base_lsn;

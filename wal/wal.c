@@ -161,6 +161,7 @@ static bool segment_start(struct wal *wal, lsn_t base, uint8_t *block)
     header.nonce = hash64(wal->io.seed, bytes_of(mixed, sizeof mixed));
     segment_encode(&header, block);
     slot->sequence = header.sequence;
+    slot->previous = header.prev_sequence;
     slot->nonce = header.nonce;
     slot->crc = header.crc;
     slot->base = base;

@@ -163,6 +163,20 @@ enum err wal_reader_next(struct wal_reader *reader, struct wal_record *record_ou
 /* Owner's thread. NULL is allowed. */
 void wal_reader_close(struct wal_reader *reader);
 
+/* Before a batch of the log. */
+struct wal_place {
+    uint64_t sequence, offset; /* of the segment, and in it */
+    lsn_t lsn;
+    uint32_t previous_crc;
+};
+typedef enum err wal_record_fn(void *ctx, const struct wal_record *record);
+/* The oldest place that the log's files have: what is trimmed stays until its slot is used again. */
+struct wal_place wal_past_begin(const struct wal *wal);
+/* Shows the durable records of about `bytes` of one segment, and advances *place. ERR_NOT_FOUND: there are no more.
+ * ERR_GAP: the place is gone. ERR_CORRUPT, ERR_IO: *place is the begin of the next segment, if there is one. */
+enum err wal_past_read(const struct wal *wal, struct wal_place *place, size_t bytes,
+    wal_record_fn *each, void *ctx) MUST_CHECK;
+
 /* Checks every checksum of a stopped node's slots; calls found() with a sentence for each damage.
  * Reads only. ERR_CORRUPT if anything was found. */
 enum err wal_verify(const struct wal_config *config, void (*found)(void *ctx, const char *sentence),

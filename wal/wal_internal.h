@@ -31,8 +31,9 @@ struct slot {
     uint32_t number;
     uint64_t size;
 
-    /* The segment, if used. */
+    /* The segment, if used; of a spare one, the last that it had. */
     uint64_t sequence;
+    uint64_t previous; /* sequence of the segment that it continues; 0: none */
     uint64_t nonce;
     uint32_t crc; /* of the segment header: what the first batch chains to */
     lsn_t base;

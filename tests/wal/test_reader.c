@@ -230,3 +230,34 @@ Test(reader, a_slow_reader_keeps_half_of_the_log_and_no_more)
     cr_assert_str_empty(world.fault);
     wal_reader_close(reader);
 }
+
+static enum err take_past(void *ctx, const struct wal_record *record)
+{
+    lsn_t *last = ctx;
+    cr_assert_eq(record->lsn, *last + 1);
+    cr_assert(record->type == WAL_RECORD_MARK || world_matches(&world, record));
+    *last = record->lsn;
+    return OK;
+}
+
+Test(reader, what_is_trimmed_is_there_until_its_slot_is_used_again)
+{
+    struct wal_place first = wal_past_begin(world.wal);
+    for (int round = 0; round < 8; round++) {
+        fill(20);
+        world_checkpoint(&world);
+        if (round % 2 == 1) {
+            world_close(&world);
+            cr_assert_eq(world_open(&world), OK);
+        }
+        struct wal_place place = wal_past_begin(world.wal);
+        cr_assert_lt(place.lsn + 10, world.applied);
+        lsn_t last = place.lsn - 1;
+        enum err err;
+        while ((err = wal_past_read(world.wal, &place, 10000, take_past, &last)) == OK)
+            continue;
+        cr_assert_eq(err, ERR_NOT_FOUND);
+        cr_assert_geq(last, world.applied);
+    }
+    cr_assert_eq(wal_past_read(world.wal, &first, 1, take_past, NULL), ERR_GAP);
+}
