@@ -14,14 +14,14 @@ layer(cluster_rdb SOURCES rdb/crc64.c rdb/reader.c rdb/packed.c rdb/read.c rdb/w
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
-    replica/pending.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c
+    replica/pending.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c replica/past.c
     replica/outgoing.c replica/pace.c replica/moves.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
   SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
-    node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c
+    node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/past.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
-layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
+layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/change.c codec/position.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
 layer(cluster_script
   SOURCES script/script.c script/meter.c script/sandbox.c script/scratch.c script/shebang.c script/library.c script/sha1.c script/convert.c
     script/redis.c script/base.c script/coroutine.c script/array.c script/pattern.c script/number.c script/cjson.c script/cmsgpack.c script/struct.c
@@ -42,7 +42,7 @@ layer(cluster_op
     op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
     op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
-    op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c
+    op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c
   USES cluster_jobs cluster_script cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c

@@ -90,6 +90,8 @@ struct op_client {
     uint32_t listens; /* to so many sources of pushes: it is not idle */
     uint32_t subscriptions; /* to channels and patterns: in RESP 2 it may give few commands then */
     uint64_t last_parcel; /* of what it has published: cluster/call/outbox.c */
+    uint64_t
+        author; /* what it writes is signed with this, to be known again among changes; 0: not */
     uint64_t commands; /* run for it */
     uint64_t ran_ns; /* spent in them since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */

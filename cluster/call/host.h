@@ -76,6 +76,7 @@ struct op_host {
     uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */
     struct list clearings; /* cluster/op/clear.c's */
     uint64_t jobs_run, jobs_run_on_copies; /* where the keys are led, and elsewhere */
+    struct tail *tail; /* cluster/op/tail.c's; NULL: nobody reads changes */
     struct job_queue *jobs; /* cluster/op/job_queue.c's */
 };
 

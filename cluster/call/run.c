@@ -2,6 +2,7 @@
 #include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/wait.h"
+#include "cluster/node/past.h"
 
 /* From a command to its answer and what that waits for.
  *
@@ -53,6 +54,7 @@ void call_run(struct call *call)
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
     host->depth++;
+    if (call->client->author != 0) node_txn_sign(call->node, call->client->author);
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
     } else {

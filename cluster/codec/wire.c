@@ -50,6 +50,15 @@ void forward_put_head(struct buffer *out, enum forward_kind kind)
     forward_put_u8(out, (uint8_t)kind);
 }
 
+void forward_put_signed(struct buffer *out, uint64_t author, enum forward_kind kind)
+{
+    if (author != 0) {
+        forward_put_head(out, FORWARD_SIGNED);
+        forward_put_u64(out, author);
+    }
+    forward_put_head(out, kind);
+}
+
 void forward_put_arguments(struct buffer *out, uint32_t argc, const struct bytes *argv)
 {
     size_t size = sizeof argc + argc * sizeof(uint32_t);

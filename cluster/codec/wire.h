@@ -11,7 +11,7 @@
  *
  *   COMMAND  u8 resp, u16 bucket, arguments                     -> RESP
  *   NEW_KEY  as COMMAND, in a directory bucket, if nobody has had the right to the key; else -> nothing
- *   WAIT     u8 resp, u16 bucket, u64 arrival, u64 time-out in ms, arguments; both are 0 until it has waited
+ *   WAIT     u8 resp, u16 bucket, u64 arrival, u64 time-out in ms (both 0 until it has waited), u64 author, arguments
  *                                                               -> RESP
  *   EXEC     u8 resp, u32 n, n * {u16 bucket, u64 version, u64 token, key}, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, then RESP (an error) or n * text (RESP)
@@ -68,7 +68,9 @@ enum forward_kind {
     FORWARD_TOGETHER,
     FORWARD_WAIT,
     FORWARD_CATALOG, /* cluster/op/catalog.h */
-    FORWARD_KIND_LAST = FORWARD_CATALOG,
+    FORWARD_CHANGES, /* cluster/codec/change.h */
+    FORWARD_SIGNED, /* u64 author of what it writes, then another body */
+    FORWARD_KIND_LAST = FORWARD_SIGNED,
 };
 
 enum forward_batch_flags {
@@ -91,6 +93,8 @@ void forward_put_u32(struct buffer *out, uint32_t value);
 void forward_put_u64(struct buffer *out, uint64_t value);
 void forward_put_text(struct buffer *out, struct bytes text);
 void forward_put_head(struct buffer *out, enum forward_kind kind);
+/* The head of a body of a client's, signed unless `author` is 0. */
+void forward_put_signed(struct buffer *out, uint64_t author, enum forward_kind kind);
 void forward_put_arguments(struct buffer *out, uint32_t argc, const struct bytes *argv);
 
 enum { BUCKET_ABSENT = 0xffff };

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
+#include "cluster/replica/past.h"
 
 /* Life of a node: opening, turns, closing. */
 
@@ -48,6 +49,7 @@ static uint64_t count_keys(const struct group *group)
 
 static const struct replica_hooks hooks = {.created = on_created,
     .elected = on_elected,
+    .awaited = past_on_awaited,
     .logged = starts_logged,
     .applied = membership_applied,
     .installed = membership_installed,
@@ -147,6 +149,7 @@ static void node_free(struct node *node)
 {
     requests_free(node);
     routing_free(node);
+    past_free(&node->host);
     host_deinit(&node->host);
     peers_free(node);
     txn_deinit(node);
@@ -304,6 +307,7 @@ void node_tick(struct node *node)
         buckets_sweep(node);
         mend_tick(node);
         catchup_repair(&node->host);
+        past_tick(&node->host);
     }
     if (node->host.now_ns - node->slow_tick_ns >= UINT64_C(100000000)) {
         node->slow_tick_ns = node->host.now_ns;

@@ -121,6 +121,7 @@ struct node_txn {
     ARRAY(struct txn_effect) effects;
     size_t bytes, superseded_bytes;
     size_t spare; /* bytes that admissions and transactions leave for a receipt */
+    uint64_t author; /* node_txn_sign()'s */
     uint32_t buckets_before;
     uint32_t bucket_reused; /* its place in buckets.named + 1, and what was there; 0: none */
     struct named_bucket bucket_before;
@@ -471,5 +472,8 @@ void backup_free(struct node *node);
 /* Looks which of the values known as damaged still are, and tells the leaders of ranges that no replica has whole. */
 void mend_tick(struct node *node);
 void mend_on_message(struct group *group, uint16_t from, const struct message *message);
+
+/* past.c: replica_hooks.awaited */
+void past_on_awaited(struct group *group);
 
 #endif

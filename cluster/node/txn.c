@@ -55,6 +55,7 @@ void node_txn_begin(struct node *node)
     node->txn.touched_count = 0;
     node->txn.bytes = TIME_BYTES;
     node->txn.superseded_bytes = 0;
+    node->txn.author = 0;
     node->txn.buckets_before = node->buckets.count;
     node->txn.bucket_reused = 0;
     node->txn.generation_before = node->buckets.generation;
@@ -384,6 +385,7 @@ static struct entry *gather(struct node *node, struct group *group)
     if (entry == NULL) return NULL;
     if (in_place) txn->only = NULL;
     entry->term = group->raft.term;
+    entry->author = txn->author;
     entry->size = (uint32_t)size;
     put_time(group, entry);
     uint8_t *at = entry->data + TIME_BYTES + (in_place ? first : 0);

@@ -59,6 +59,7 @@ struct block_head block_get_head(struct forward_reader *reader)
     head.bucket = forward_get_u16(reader);
     head.arrival = forward_get_u64(reader);
     head.timeout_ms = forward_get_u64(reader);
+    head.author = forward_get_u64(reader);
     return head;
 }
 
@@ -73,6 +74,7 @@ static void put_body(struct buffer *body, const struct block_head *head, uint32_
     forward_put_u16(body, head->bucket);
     forward_put_u64(body, head->arrival);
     forward_put_u64(body, head->timeout_ms);
+    forward_put_u64(body, head->author);
     forward_put_u32(body, argc);
     for (uint32_t i = 0; i < argc; i++) {
         bool is_pinned = !reader.failed && i == pinned;
@@ -215,7 +217,8 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
 
 static enum err send(const struct call *call, struct block *block)
 {
-    struct block_head head = {.dialect = call->client->dialect, .bucket = call->bucket};
+    struct block_head head = {
+        .dialect = call->client->dialect, .bucket = call->bucket, .author = call->client->author};
     struct bytes pins = {0};
     struct buffer body = {0};
     uint16_t range = call->range;

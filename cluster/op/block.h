@@ -35,6 +35,7 @@ struct block_head {
     uint16_t bucket;
     uint64_t arrival; /* 0: it has not waited yet */
     uint64_t timeout_ms;
+    uint64_t author; /* as op_client has it */
 };
 struct block_head block_get_head(struct forward_reader *reader);
 /* The command of the execution has said that it waits: it stays, or an error is the reply. */

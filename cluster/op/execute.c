@@ -6,6 +6,7 @@
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/block.h"
+#include "cluster/op/changes.h"
 #include "cluster/op/eval.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
@@ -246,6 +247,7 @@ static bool execute_wait(struct context *context)
         .has_waited = head.arrival != 0,
         .is_over = execution->over};
     context->wait = &wait;
+    context->client.author = head.author;
     context->spans = node_alone(context->host->node);
     bool done = run_command(context, head.dialect, head.bucket, false);
     if (done && wait.waits && buffer_view(execution->reply).size == 0)
@@ -598,6 +600,10 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     context.client.name = "";
     execution->ticket = 0;
     enum forward_kind kind = forward_get_head(&context.reader);
+    if (kind == FORWARD_SIGNED) {
+        context.client.author = forward_get_u64(&context.reader);
+        kind = forward_get_head(&context.reader);
+    }
     bool done = true;
     switch (kind) {
     case FORWARD_COMMAND:
@@ -634,6 +640,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         break;
     case FORWARD_TOGETHER:
         done = together_execute(host, &context.reader, execution);
+        break;
+    case FORWARD_CHANGES:
+        done = changes_execute(host, &context.reader, execution);
         break;
     case FORWARD_COUNT:
     case FORWARD_KEYS:

@@ -4,6 +4,7 @@
 #include "cluster/codec/glob.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/bucket_request.h"
+#include "cluster/op/changes.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/own.h"
@@ -156,9 +157,13 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     uint32_t first = bucket == ALL_BUCKETS ? 0 : bucket;
     uint32_t end = bucket == ALL_BUCKETS ? NODE_BUCKETS_MAX : (uint32_t)bucket + 1;
     node_txn_begin(node);
-    bool room = bucket != ALL_BUCKETS || fill_forget(host, range);
+    bool all = bucket == ALL_BUCKETS, room = true;
+    if (node_level(node) >= LEVEL_PROGRAMS && !leaderless_concerns(node, bucket) &&
+        (all || !op_has_data(node, range, bucket)))
+        room = changes_note_flush(node, range, all ? CHANGE_ALL_BUCKETS : bucket);
+    room = room && (!all || fill_forget(host, range));
     for (uint32_t id = first; id < end && room; id++) {
-        if (bucket == ALL_BUCKETS && own_concerns(node, (uint16_t)id)) continue;
+        if (all && own_concerns(node, (uint16_t)id)) continue;
         if (op_has_data(node, range, (uint16_t)id))
             room = fill_forget(host, range) && node_clear(node, (uint16_t)id, range);
     }

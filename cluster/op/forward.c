@@ -252,7 +252,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->kind = kind;
     forwarded->epoch = call->epoch;
     forwarded->generation = node_bucket_generation(call->node);
-    forward_put_head(&forwarded->body, kind);
+    forward_put_signed(&forwarded->body, call->client->author, kind);
     return forwarded;
 }
 

@@ -559,7 +559,7 @@ static void write_request(
     if (is_next && lane->sent == 1) lane->alone = true;
     lane->batch = !lane->alone || (pending && !*writes_out);
     (void)buffer_reserve(body, HEAD_MAX + bytes);
-    forward_put_head(body, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
+    forward_put_signed(body, client->author, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
     forward_put_u8(body, (uint8_t)client->dialect);
     if (lane->batch) {
         uint8_t flags = (uint8_t)((*writes_out ? FORWARD_BATCH_WRITES : 0) |

@@ -12,6 +12,7 @@
 #include "cluster/op/job.h"
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
+#include "cluster/op/tail.h"
 
 /* The events of a node, handed to the parts of operations that wait for them. */
 
@@ -24,6 +25,7 @@ void op_turn(struct op_host *host)
     if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
     if (host->clearings.count > 0) clearings_turn(host);
     job_turn(host);
+    if (host->tail != NULL) tail_turn(host);
 }
 
 void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
@@ -54,6 +56,7 @@ void op_told(struct op_host *host, uint16_t from, struct bytes message)
 void op_tickets(struct op_host *host)
 {
     if (host->messages != NULL) outbox_tickets(host);
+    if (host->tail != NULL) tail_take_own(host);
     if (host->leaderless != NULL && leaderless_tickets(host->leaderless)) host->wake(host->ctx);
 }
 
@@ -83,6 +86,7 @@ void op_close(struct op_host *host)
     waiters_close(host);
     blocks_close(host);
     messages_close(host);
+    if (host->tail != NULL) tail_close(host);
     clearings_close(host);
     leaderless_free(host->leaderless);
     host->leaderless = NULL;

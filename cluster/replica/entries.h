@@ -12,6 +12,7 @@
 struct entry {
     uint64_t index, term;
     lsn_t lsn;
+    uint64_t author; /* as past_entry has it */
     uint32_t size;
     uint8_t kind;
     uint8_t data[];

@@ -118,6 +118,7 @@ static struct entry_record record_of(const struct group *group, const struct ent
     return (struct entry_record){.index = entry->index,
         .term = entry->term,
         .commit = group->raft.commit,
+        .term_before = entry->kind == ENTRY_NOOP ? raft_term_at(&group->raft, entry->index - 1) : 0,
         .kind = entry->kind,
         .data = bytes_of(entry->data, entry->size)};
 }
@@ -275,6 +276,10 @@ static void apply(struct group *group)
     if (group->applied == before) return;
     pending_applied(&group->pending, group->applied);
     finish_writes(group);
+    if (group->awaited) {
+        group->awaited = false;
+        host->config.hooks->awaited(group);
+    }
     if (group->whole_from != 0 && group->applied >= group->whole_from) {
         group->whole_from = 0;
         raft_set_faulty(&group->raft, false);

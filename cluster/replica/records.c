@@ -16,7 +16,7 @@ void entry_record_encode(uint8_t *at, const struct entry_record *entry)
     store_u64(at, entry->index);
     store_u64(at + 8, entry->term);
     store_u64(at + 16, entry->commit);
-    store_u64(at + 24, entry->kind);
+    store_u64(at + 24, entry->term_before << 8 | entry->kind);
 }
 
 enum err entry_record_decode(struct bytes payload, struct entry_record *entry_out)
@@ -26,6 +26,7 @@ enum err entry_record_decode(struct bytes payload, struct entry_record *entry_ou
         .index = load_u64(payload.at),
         .term = load_u64(payload.at + 8),
         .commit = load_u64(payload.at + 16),
+        .term_before = load_u64(payload.at + 24) >> 8,
         .kind = payload.at[24],
         .data = bytes_of(payload.at + ENTRY_RECORD_HEADER, payload.size - ENTRY_RECORD_HEADER),
     };

@@ -8,13 +8,14 @@
 
 /* The payloads of replication's log records (docs/formats/wal.md) and of entries on the wire. Pure codec.
  *
- *   WAL_RECORD_ENTRY:   u64 index | u64 term | u64 commit | u8 kind | 7 zero | data
+ *   WAL_RECORD_ENTRY:   u64 index | u64 term | u64 commit | u8 kind | u56 term before | data
  *   WAL_RECORD_ENTRIES: for each entry u32 group | u32 size | an ENTRY of that size | zeros to 8
  *   WAL_RECORD_HARD:    u64 term | u64 vote
  *   WAL_RECORD_START:   u64 member | u64 how many starts of its folder | u64 boot
  *
  * `commit` is the group's commit index when the entry was logged, so that a restart knows at once what was
- * committed. A later record with an index at or below an earlier one voids that and what follows it. */
+ * committed. A later record with an index at or below an earlier one voids that and what follows it. The term of the
+ * entry before is given in a leader's first, so that the log itself shows which entries follow each other; else 0. */
 
 enum entry_kind {
     ENTRY_NOOP = 1, /* a leader's first */
@@ -25,7 +26,7 @@ enum entry_kind {
 enum { ENTRY_RECORD_HEADER = 32 };
 
 struct entry_record {
-    uint64_t index, term, commit;
+    uint64_t index, term, commit, term_before;
     uint8_t kind;
     struct bytes data; /* borrows */
 };

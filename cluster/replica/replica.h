@@ -84,6 +84,7 @@ struct group {
     uint16_t id;
     bool dirty; /* in host->turn.dirty: look for appends at the end of the turn */
     bool reading; /* in host->turn.reading: start the round that this turn's reads wait for */
+    bool awaited; /* the owner is to be told when it has applied more */
     bool leading; /* as of the last group_ready() */
     enum health health; /* changed by group_set_health() only */
     /* For a snapshot the store has given up what the log on disk continues, the state at this entry. Until it has that
@@ -153,6 +154,7 @@ struct awaiting_log {
 struct replica_hooks {
     void (*created)(struct group *group); /* also in the place of one whose data was given up */
     void (*elected)(struct group *group); /* it has begun to lead */
+    void (*awaited)(struct group *group); /* it has applied more, and was `awaited` */
     /* Of META_RANGE: the data of an entry, committed or not; effects; and that all its data is new. */
     void (*logged)(struct replica_host *host, struct bytes data);
     void (*applied)(struct replica_host *host, struct bytes effects);
@@ -250,6 +252,7 @@ struct replica_host {
     struct host_tickets tickets;
     struct host_wire wire;
     struct host_catchup catchup;
+    struct past *past; /* past.c's; NULL: nobody has asked lately */
     struct node_cluster_stats stats;
 };
 

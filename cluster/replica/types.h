@@ -4,6 +4,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
+#include "base/err.h"
+
 /* Types that replicas share with the users of a node. cluster/node/node.h is the way in, and includes this. */
 
 /* Something a reply waits for; 0: nothing. Ever growing. */
@@ -15,6 +18,16 @@ enum ticket_state {
     TICKET_UNKNOWN, /* it may or may not be committed: leadership was lost, or the deadline passed */
     TICKET_REFUSED, /* certainly nothing was changed: a read that could not be confirmed */
 };
+
+/* An entry that is committed; it borrows. */
+struct past_entry {
+    uint64_t index;
+    int64_t time_ms; /* of its proposer; 0: it is of another kind, and has no effects */
+    uint64_t author; /* what it was signed with, as long as its proposer has it in memory; else 0 */
+    struct bytes effects;
+};
+/* False: no more are wanted. */
+typedef bool past_entry_fn(void *ctx, const struct past_entry *entry);
 
 struct node_replica {
     uint16_t number;

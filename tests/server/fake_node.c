@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
+#include "cluster/node/past.h"
 #include "cluster/op/execute.h"
 
 struct node *fake_node_new(void)
@@ -607,6 +608,30 @@ void node_wake(struct node *node, uint64_t awaits)
 {
     (void)node;
     (void)awaits;
+}
+
+uint64_t node_applied(const struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    return 0;
+}
+
+enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads_log,
+    past_entry_fn *each, void *ctx)
+{
+    (void)node, (void)range, (void)index, (void)reads_log, (void)each, (void)ctx;
+    return ERR_GAP;
+}
+
+uint64_t node_await_entry(struct node *node, uint16_t range)
+{
+    (void)node;
+    return range;
+}
+
+void node_txn_sign(struct node *node, uint64_t author)
+{
+    (void)node, (void)author;
 }
 
 bool node_awaited(const struct node *node, uint64_t awaits)

@@ -23,7 +23,7 @@ STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
                        "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/node "
-CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/own/own.h " \
+CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
                "cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {

@@ -1,0 +1,20 @@
+#ifndef CLUSTER_OP_CHANGES_H
+#define CLUSTER_OP_CHANGES_H
+
+#include "cluster/call/host.h"
+#include "cluster/codec/change.h"
+
+/* The changes of one range, where it has a replica: its committed entries, without what is hidden from clients. */
+
+/* Writes the reply to a request into an empty buffer: about so many bytes of changes, and at least one at hand. */
+enum { CHANGES_REPLY_BYTES = 256 << 10 };
+struct changes_reply changes_collect(struct op_host *host, uint16_t range,
+    const struct changes_request *request, struct buffer *out);
+/* As op_execute(), for FORWARD_CHANGES. */
+bool changes_execute(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+/* In the open transaction, before anything else: it is the range's part of a FLUSHDB, or with CHANGE_ALL_BUCKETS of a
+ * FLUSHALL. Ranges that have no keys log that too, so that a changefeed can wait for all. False: no room. */
+bool changes_note_flush(struct node *node, uint16_t range, uint16_t bucket);
+
+#endif
