@@ -109,6 +109,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
     nemesis_tend(cluster);
     workload_check_patience(cluster->workload);
     backups_tend(cluster);
+    watchers_tend(cluster);
     restore_tend(cluster);
     tenants_tend(cluster);
     collectors_tend(cluster);
@@ -185,6 +186,18 @@ static void demand_backup(struct sim_cluster *cluster)
         if (ticks * 10 > BACKUP_MS) stuck(cluster, "backups", "they take too long");
     }
     backups_pause(cluster->backups);
+}
+
+static void demand_changes(struct sim_cluster *cluster)
+{
+    if (cluster->watchers == NULL) return;
+    uint64_t ticks = 0;
+    char why[200];
+    watchers_rest(cluster->watchers);
+    while (going(cluster) && !watchers_done(cluster->watchers, why, sizeof why)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > QUIET_MS) stuck(cluster, "watchers do not come to the end", why);
+    }
 }
 
 /* Clients write only from its begin on: nothing is restored over data. */
@@ -415,6 +428,7 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     result->scenario = cluster->nemesis.scenario.name;
     cluster->workload = workload_new(cluster);
     if (cluster->nemesis.scenario.backups) cluster->backups = backups_new(cluster);
+    if (cluster->nemesis.scenario.watchers) cluster->watchers = watchers_new(cluster);
     if (cluster->nemesis.scenario.tenants) cluster->tenants = tenants_new(cluster);
     if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
     if (cluster->nemesis.scenario.workers) cluster->workers = workers_new(cluster);
@@ -442,6 +456,7 @@ static void world_close(struct sim_cluster *cluster)
         machine_deinit(&cluster->machines[i]);
     workload_free(cluster->workload);
     backups_free(cluster->backups);
+    watchers_free(cluster->watchers);
     restore_free(cluster->restore);
     expiry_free(cluster->expiry);
     merges_free(cluster->merges);
@@ -522,6 +537,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
     demand_elements(cluster);
     demand_backup(cluster);
+    demand_changes(cluster);
     demand_buckets(cluster);
     demand_merges(cluster);
     demand_collections(cluster);

@@ -125,6 +125,9 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(COLLECTED, "commands about collections whose answers were known")                            \
     X(LARGE, "collections that became large")                                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
+    X(CHANGES, "changes that watchers were told")                                                  \
+    X(RESUMED, "watches that were resumed")                                                        \
+    X(RESETS, "watches that were reset")                                                           \
     X(RISES, "members that went on to a new level after upgrades")
 
 #define SIM_SEEN_ENUM(name, text) SIM_SEEN_##name,

@@ -126,6 +126,7 @@ struct scenario {
     bool collectors; /* others use hashes, lists, sets and sorted sets */
     bool workers; /* others push to a list, and wait for its elements */
     bool brittle; /* connections break when they are used, with requests under way */
+    bool watchers; /* others write to a prefix, and watch it */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 
@@ -168,6 +169,7 @@ struct backups; /* sim_backup.c */
 struct merges; /* sim_merge.c */
 struct restore; /* sim_restore.c */
 struct tenants; /* sim_tenant.c */
+struct watchers; /* sim_watcher.c */
 struct collectors; /* sim_collector.c */
 struct workers; /* sim_worker.c */
 
@@ -193,6 +195,7 @@ struct sim_cluster {
     struct monitor monitor;
     struct workload *workload;
     struct expiry *expiry; /* NULL: no client writes keys that expire to read them */
+    struct watchers *watchers; /* NULL: nobody has a changefeed */
     struct backups *backups; /* NULL: nobody wants any */
     struct merges *merges; /* NULL: there is no bucket of mode gossip */
     struct restore *restore; /* NULL: there is none */
@@ -360,6 +363,20 @@ void restore_process_ends(struct machine *machine);
 uint32_t restore_numbers(void);
 /* All is there, and was found by clients. */
 bool restore_done(const struct restore *restore);
+
+/* ---- sim_watcher.c: changefeeds tell what was committed ---- */
+
+/* Never NULL. */
+struct watchers *watchers_new(struct sim_cluster *cluster);
+void watchers_free(struct watchers *all);
+/* As of backups. */
+void watchers_turn(struct machine *machine);
+void watchers_turn_end(struct machine *machine);
+void watchers_tend(struct sim_cluster *cluster);
+void watchers_process_ends(struct machine *machine);
+/* Nothing more is written, and no watcher lingers. Done: they have seen all. */
+void watchers_rest(struct watchers *all);
+bool watchers_done(const struct watchers *all, char *why, size_t why_size);
 
 /* ---- sim_merge.c: what all nodes write is the same everywhere at last ---- */
 

@@ -172,6 +172,7 @@ static void process_ends(struct machine *machine, bool silent)
     struct sim_cluster *cluster = machine->cluster;
     sim_net_down(cluster->net, machine->index, silent);
     backups_process_ends(machine);
+    watchers_process_ends(machine);
     restore_process_ends(machine);
     tenants_process_ends(machine);
     collectors_process_ends(machine);
@@ -192,7 +193,8 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
-        scenario->restores || scenario->planned || scenario->brittle || seed % NEVER == 0;
+        scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
+        seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 
@@ -222,7 +224,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .release = machine->release,
         .memory = MEMORY,
         .log_bytes_max = LOG_BYTES,
-        .slot_size = cluster->collectors != NULL ? COLLECTING_SLOT_SIZE : SLOT_SIZE,
+        .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
+                                                                              : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
         .create = !machine->made,
         .joined = !machine->founder,
@@ -650,6 +653,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     if (!machine->open) machine->open = may_open(machine);
     workload_turn(machine);
     backups_turn(machine);
+    watchers_turn(machine);
     restore_turn(machine);
     tenants_turn(machine);
     collectors_turn(machine);
@@ -664,6 +668,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     } else {
         workload_turn_end(machine);
         backups_turn_end(machine);
+        watchers_turn_end(machine);
         restore_turn_end(machine);
         tenants_turn_end(machine);
         collectors_turn_end(machine);
