@@ -8,10 +8,11 @@ layer(server_redis
   SOURCES redis/session.c redis/operations.c redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/endpoint.c redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c
           redis/command_memory.c redis/command_acl.c
+    redis/command_watch.c redis/command_tracking.c redis/tracking.c
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/request.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/backup.c http/restore.c
-  http/own.c http/live.c http/events.c http/channels.c http/news.c http/changes.c ../web/assets.c
+  http/own.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)

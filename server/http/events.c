@@ -47,9 +47,9 @@ void request_put_event(
 {
     struct buffer *out = &request->events.out;
     ASSERT(!request->events.last);
-    put_line(out, "event: ", bytes_of_text(name));
+    if (name != NULL) put_line(out, "event: ", bytes_of_text(name));
     if (id.size > 0) put_line(out, "id: ", id);
-    put_line(out, "data: ", data);
+    if (data.size > 0) put_line(out, "data: ", data);
     (void)!buffer_append(out, "\n", 1);
     request_count_bytes(request);
     connection_wake(connection_of(request));

@@ -6,7 +6,7 @@
 /* The head of a request: its route, and whether it may be served (Host, Origin, password, method). The first refusal
  * counts, and is told when the body has been read, so that the connection stays in step. */
 
-enum tail { TAIL_NONE, TAIL_KEY, TAIL_BUCKET_KEY, TAIL_ID };
+enum route_tail { TAIL_NONE, TAIL_KEY, TAIL_BUCKET_KEY, TAIL_ID };
 enum { AT_ROOT = 1, IN_BUCKET = 2, ANYWHERE = AT_ROOT | IN_BUCKET };
 #define READ "GET, HEAD"
 
@@ -15,6 +15,7 @@ static const struct route routes[] = {
         0},
     {"/kv", ANYWHERE, TAIL_NONE, READ, request_list_keys, ROUTE_COUNTED, 0},
     {"/txn", ANYWHERE, TAIL_NONE, "POST", request_run_txn, ROUTE_POSTS, 0},
+    {"/watch", ANYWHERE, TAIL_NONE, "GET", request_run_watch, 0, 0},
     {"/route/", ANYWHERE, TAIL_KEY, READ, request_tell_way, 0, 0},
     {"", IN_BUCKET, TAIL_NONE, READ ", PUT, DELETE", request_run_bucket, ROUTE_PUTS, 0},
     {"/own/", IN_BUCKET, TAIL_KEY, READ ", POST, DELETE", request_run_own, 0, 0},

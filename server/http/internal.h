@@ -131,6 +131,7 @@ struct request {
     struct node_backup *backup;
     struct news_reader *reader; /* of the status as it changes */
     struct events events;
+    struct changefeed *feed; /* server/http/watch.c's */
     stream_read_fn *read; /* of a streamed response; else NULL */
     uint8_t key[KEY_SIZE_MAX]; /* last: it is not zeroed for each request */
 };
@@ -353,7 +354,7 @@ void response_refusal(struct buffer *out, unsigned status, const char *reason);
 
 /* Answers 200. The response lasts until the source ends it, the client closes, or the server stops. */
 void request_begin_events(struct request *request, const struct event_source *source, void *ctx);
-/* `id` (may be empty) and `data` have no line ends. */
+/* `id` and `data` have no line ends. What is NULL or empty is left out: an event without data only tells its id. */
 void request_put_event(
     struct request *request, const char *name, struct bytes id, struct bytes data);
 /* The response ends behind the events that were put. */
@@ -380,7 +381,7 @@ void request_compact(struct request *request);
  * outcome is decided, or other nodes are asked and the request runs again. */
 bool request_has_bucket(struct request *request, bool *make_out);
 
-/* server/http/reports.c, backup.c, restore.c, way.c */
+/* server/http/reports.c, backup.c, restore.c, watch.c, way.c */
 void request_show_asset(struct request *request);
 void request_show_status(struct request *request);
 void request_show_metrics(struct request *request);
@@ -388,6 +389,7 @@ void request_show_live(struct request *request);
 void request_show_ready(struct request *request);
 void request_run_backup(struct request *request);
 void request_run_restore(struct request *request);
+void request_run_watch(struct request *request);
 void request_tell_way(struct request *request);
 
 /* server/http/channels.c */

@@ -177,6 +177,7 @@ static enum http_event take_field(struct http_parser *parser, struct bytes name,
     if (bytes_is_word(name, "if-none-match")) return keep(parser, HTTP_KEPT_IF_NONE_MATCH, value);
     if (bytes_is_word(name, "duramen-client")) return keep(parser, HTTP_KEPT_CLIENT, value);
     if (bytes_is_word(name, "duramen-sequence")) return keep(parser, HTTP_KEPT_SEQUENCE, value);
+    if (bytes_is_word(name, "last-event-id")) return keep(parser, HTTP_KEPT_LAST_EVENT, value);
     if (bytes_is_word(name, "connection")) {
         head->close |= http_list_has(value, bytes_of_text("close"));
         parser->keep_alive |= http_list_has(value, bytes_of_text("keep-alive"));
@@ -247,6 +248,7 @@ static enum http_event end_of_head(struct http_parser *parser)
     head->if_none_match = kept_value(parser, HTTP_KEPT_IF_NONE_MATCH);
     head->client = kept_value(parser, HTTP_KEPT_CLIENT);
     head->sequence = kept_value(parser, HTTP_KEPT_SEQUENCE);
+    head->last_event = kept_value(parser, HTTP_KEPT_LAST_EVENT);
     head->close |= head->minor == 0 && !parser->keep_alive;
     if (head->minor > 0 && head->host.at == NULL)
         return refuse(parser, 400, "an HTTP/1.1 request needs a Host");

@@ -32,7 +32,7 @@ struct http_head {
     int minor; /* HTTP/1.minor */
     struct http_target target; /* empty for OPTIONS * */
     /* Values without blanks around them; `at` is NULL if there is no such field. */
-    struct bytes host, origin, authorization, client, sequence;
+    struct bytes host, origin, authorization, client, sequence, last_event;
     struct bytes if_match, if_none_match; /* several lines are joined */
     bool repeated; /* a field that must be single came twice */
     bool partial; /* there is a Content-Range */
@@ -59,6 +59,7 @@ enum http_kept {
     HTTP_KEPT_AUTHORIZATION,
     HTTP_KEPT_CLIENT,
     HTTP_KEPT_SEQUENCE,
+    HTTP_KEPT_LAST_EVENT,
     HTTP_KEPT_IF_MATCH,
     HTTP_KEPT_IF_NONE_MATCH,
     HTTP_KEPT_COUNT,

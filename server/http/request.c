@@ -5,6 +5,7 @@
  * (request_retry()), or it has put itself off until the next turn (request_defer()). */
 
 #include "base/check.h"
+#include "cluster/op/changefeed.h"
 #include "server/http/internal.h"
 
 void request_begin(struct request *request, struct http *http, const struct http_head *head)
@@ -40,6 +41,7 @@ void request_count_bytes(struct request *request)
     const struct commands *commands = &request->commands;
     size_t bytes = request->body.capacity + request->value.capacity + txn_bytes(request->txn) +
         fill_bytes(request->fill) + commands->reply.capacity + request->events.out.capacity;
+    if (request->feed != NULL) bytes += changefeed_bytes(request->feed);
     if (commands->client.host != NULL) bytes += op_client_bytes(&commands->client);
     request->http->server->client_bytes += bytes;
     request->http->server->client_bytes -= request->counted;
@@ -148,6 +150,8 @@ void request_end(struct request *request)
     }
     request_unfollow(request);
     request_close_events(request);
+    changefeed_close(request->feed);
+    request->feed = NULL;
     list_remove(&request->link);
     buffer_deinit(&request->body);
     buffer_deinit(&request->value);

@@ -72,6 +72,7 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("client_memory", "%llu", U(sample->clients));
     FIELD("blocked_clients", "%llu", U(block_count(&server->op)));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
+    FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
     FIELD("http_connections", "%u", sample->http.connections);
 }
 
@@ -143,6 +144,9 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     buffer_printf(out,
         "latest_fork_usec:0\r\ntotal_forks:0\r\n"
         "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n");
+    FIELD("tracking_total_keys", "%llu", U(server->tracking_stats.keys));
+    FIELD("tracking_total_items", "%llu", U(server->tracking_stats.items));
+    FIELD("tracking_total_prefixes", "%llu", U(server->tracking_stats.prefixes));
     FIELD("total_error_replies", "%llu", U(counters->errors));
     FIELD("protocol_errors", "%llu", U(counters->protocol_errors));
     FIELD("auth_failures", "%llu", U(counters->auth_failures));

@@ -73,6 +73,11 @@ struct push_limits {
     uint64_t hard, soft, soft_s;
 };
 
+/* Of CLIENT TRACKING. An item is a key and a client that has read it. */
+struct tracking_stats {
+    uint64_t clients, keys, items, prefixes;
+};
+
 struct server_counters {
     uint64_t commands;
     uint64_t connections;
@@ -173,6 +178,9 @@ struct server {
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */
     struct push_limits push_limits;
+    struct tracking *tracking; /* server/redis/tracking.c's; NULL: no client is tracked */
+    struct tracking_stats tracking_stats;
+    int64_t tracking_keys_max; /* 0: only memory limits them */
     uint64_t now_ns; /* monotonic, taken once a turn */
     uint64_t active_session; /* id of the last one that sent something */
     uint64_t other_active_ns; /* when the active session last changed */

@@ -16,6 +16,8 @@ extern const struct command commands_memory[];
 extern const struct command commands_acl[];
 extern const struct command commands_describe[];
 extern const struct command commands_cluster[];
+extern const struct command commands_tracking[];
+extern const struct command commands_watch[];
 
 /* Whose command it is; only for those of this door. */
 static inline struct session *call_session(const struct call *call)
@@ -66,6 +68,9 @@ void operations_open(struct server *server);
 
 /* server/redis/command_connection.c. For closing sessions and RESET: back to how a new connection is. */
 void connection_reset(struct session *session);
+
+/* server/redis/command_watch.c: ends its DURAMEN.WATCH, if it has one. */
+void watch_stop(struct session *session);
 
 /* server/redis/command_cluster.c: as op_door.place(). */
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,

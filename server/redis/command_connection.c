@@ -8,6 +8,7 @@
 #include "cluster/op/own.h"
 #include "cluster/op/transaction.h"
 #include "server/redis/command.h"
+#include "server/redis/tracking.h"
 
 /* Connections: who is there, how it speaks, where it looks.
  *
@@ -22,6 +23,8 @@ void connection_reset(struct session *session)
     transaction_discard(&session->client);
     own_forget_all(&session->client);
     client_unsubscribe_all(&session->client);
+    tracking_stop(session);
+    watch_stop(session);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
@@ -144,14 +147,6 @@ static void conclude(struct call *call, const struct hello *hello, enum auth_res
 }
 
 /* NULL: it is gone. */
-static struct session *find_session(const struct server *server, uint64_t id)
-{
-    LIST_EACH (&server->sessions, struct session, link, session) {
-        if (session->id == id) return session;
-    }
-    return NULL;
-}
-
 struct waiting_auth {
     struct server *server;
     uint64_t session_id;
@@ -161,7 +156,7 @@ struct waiting_auth {
 static void on_auth_done(void *ctx, enum auth_result result)
 {
     struct waiting_auth *waiting = ctx;
-    struct session *session = find_session(waiting->server, waiting->session_id);
+    struct session *session = session_find(waiting->server, waiting->session_id);
     if (session != NULL && (session->flags & SESSION_CLOSING) == 0) {
         struct call call = client_call(&session->client, NULL, 0, NULL);
         size_t before = answer_size(&call.answer);
@@ -300,6 +295,7 @@ static void describe_client(
 {
     const struct server *server = session->server;
     uint64_t now = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    const struct tracker *tracker = session->tracker;
     char flags[16];
     size_t count = 0;
     if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';
@@ -308,6 +304,9 @@ static void describe_client(
     if (session->client.blocked) flags[count++] = 'b';
     if ((session->flags & SESSION_CLOSE_AFTER) != 0) flags[count++] = 'c';
     if (session->client.takes_stale) flags[count++] = 'r';
+    if (tracker != NULL) flags[count++] = 't';
+    if (tracker != NULL && (tracker->flags & TRACKER_BROKEN) != 0) flags[count++] = 'R';
+    if (tracker != NULL && (tracker->flags & TRACKER_BCAST) != 0) flags[count++] = 'B';
     if (count == 0) flags[count++] = 'N';
     flags[count] = 0;
     const char *bucket = node_bucket_name(server->node, session->client.bucket);
@@ -317,7 +316,7 @@ static void describe_client(
         "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=%zu psub=%zu "
         "ssub=%zu multi=%lld qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=%zu rbp=%zu "
         "obl=%zu "
-        "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=default redir=-1 resp=%d lib-name=%s "
+        "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=default redir=%lld resp=%d lib-name=%s "
         "lib-ver=%s\n",
         (unsigned long long)session->id, session->address, session->local_address,
         session->stream.fd, session->name,
@@ -335,7 +334,8 @@ static void describe_client(
         session->in.capacity + session->out.capacity + session->sending.capacity + sizeof *session,
         session->sending.size > session->sending.head ? "rw" : "r",
         session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
-        session->client.dialect, session->lib_name, session->lib_version);
+        tracker != NULL ? (long long)tracker->redirect : -1, session->client.dialect,
+        session->lib_name, session->lib_version);
 }
 
 /* CLIENT LIST ID: one walk for all ids, in whose order they are shown. */
@@ -549,7 +549,7 @@ static void run_client_unblock(struct call *call)
     } else if (call->argc == 4 && !fails && !argument_is(call->argv[3], "timeout")) {
         resp_error(call->answer.out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (integer_argument(call, call->argv[2], &id)) {
-        struct session *session = find_session(call_server(call), (uint64_t)id);
+        struct session *session = session_find(call_server(call), (uint64_t)id);
         resp_integer(call->answer.out,
             session != NULL && block_end(&session->client, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT));
     }
@@ -583,6 +583,10 @@ static void run_client_switch(struct call *call)
 static void run_client_help(struct call *call)
 {
     static const char *const lines[] = {
+        "CACHING (YES|NO)",
+        "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.",
+        "GETREDIR",
+        "    Return the client ID we are redirecting to when tracking is enabled.",
         "GETNAME",
         "    Return the name of the current connection.",
         "ID",
@@ -625,6 +629,11 @@ static void run_client_help(struct call *call)
         "    * LIB-VER: the client lib version.",
         "SETNAME <name>",
         "    Assign the name <name> to the current connection.",
+        "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]",
+        "         [OPTIN] [OPTOUT] [NOLOOP]",
+        "    Control server assisted client side caching.",
+        "TRACKINGINFO",
+        "    Report tracking status for the current connection.",
         NULL,
     };
     reply_help(call, lines);

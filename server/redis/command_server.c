@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include "server/redis/command.h"
+#include "server/redis/tracking.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -49,7 +50,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 38, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 39, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -149,6 +150,12 @@ static struct parameter push_limits_parameter(const struct push_limits *limits)
     return parameter;
 }
 
+static void set_tracking_keys(struct server *server, int64_t value)
+{
+    server->tracking_keys_max = value;
+    tracking_trim(server);
+}
+
 static struct parameter parameter_at(const char *name, int64_t *place, int64_t least, int64_t most)
 {
     return (struct parameter){name, .number = *place, .least = least, .most = most, .place = place};
@@ -211,6 +218,8 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         parameter_at("stream-node-max-bytes", &limits->stream_bytes, 0, INT64_MAX),
         parameter_at("stream-node-max-entries", &limits->stream_entries, 0, INT64_MAX),
         {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
+        {"tracking-table-max-keys", .number = server->tracking_keys_max, .set = set_tracking_keys,
+            .most = INT64_MAX},
         parameter_at("zset-max-listpack-entries", &limits->zset_entries, 0, INT64_MAX),
         parameter_at("zset-max-listpack-value", &limits->zset_value, 0, INT64_MAX),
         parameter_at("zset-max-ziplist-entries", &limits->zset_entries, 0, INT64_MAX),

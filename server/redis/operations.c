@@ -5,6 +5,7 @@
 #include "cluster/codec/resp_answer.h"
 #include "cluster/command/families.h"
 #include "server/redis/command.h"
+#include "server/redis/tracking.h"
 
 /* What operations ask of this server: time, limits, and to be counted. */
 
@@ -21,6 +22,8 @@ void operations_register(void)
     command_table_add(commands_acl);
     command_table_add(commands_describe);
     command_table_add(commands_cluster);
+    command_table_add(commands_tracking);
+    command_table_add(commands_watch);
 }
 
 static struct command_stats *stats_of(const struct server *server, const struct command *command)
@@ -88,6 +91,7 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
 {
     struct server *server = ctx;
     server->counters.commands++;
+    if (server->tracking != NULL) tracking_ran(server, call);
     bool failed = is_error(call->answer.out, before);
     if (failed) count_error(server, call->answer.out, before);
     /* what is wrapped is counted by itself; errors for other nodes' clients are counted there */
@@ -131,6 +135,7 @@ void operations_open(struct server *server)
 {
     operations_register();
     server->push_limits = (struct push_limits){.hard = 32 << 20, .soft = 8 << 20, .soft_s = 60};
+    server->tracking_keys_max = 1000000;
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,

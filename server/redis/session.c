@@ -12,6 +12,7 @@
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "server/redis/command.h"
+#include "server/redis/tracking.h"
 
 /* Connections of RESP clients.
  *
@@ -120,15 +121,10 @@ static bool strangers_over_budget(const struct server *server)
     return server->stranger_bytes > (budget > STRANGERS_LEAST ? budget : STRANGERS_LEAST);
 }
 
-static uint64_t output_bytes(const struct session *session)
-{
-    return session->out.size - session->out.head + session->pushes.size + session->stream.send_left;
-}
-
 /* so much output waits for the peer that no further command is run for it */
 static bool output_crowded(const struct session *session)
 {
-    uint64_t bytes = output_bytes(session);
+    uint64_t bytes = session_output_bytes(session);
     if (!session->client.known) return bytes > OUT_UNAUTHENTICATED;
     if (bytes <= CLIENT_LITTLE) return false;
     return bytes > session->server->config.output_limit / 2 || clients_over_budget(session->server);
@@ -139,7 +135,7 @@ static void drop_slow_reader(struct session *session)
     session->server->counters.slow_readers++;
     log_warn("a client that takes none of its replies was disconnected",
         "client=%s id=%llu waiting_bytes=%llu", session->address, (unsigned long long)session->id,
-        (unsigned long long)output_bytes(session));
+        (unsigned long long)session_output_bytes(session));
     session_close(session);
 }
 
@@ -374,6 +370,7 @@ static void on_sent(struct loop_stream *stream)
 void sessions_turn_end(struct server *server)
 {
     struct session *session;
+    if (server->tracking != NULL) tracking_turn_end(server);
     if (server->dirty.count == 0) return;
     uint64_t now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     while ((session = LIST_HEAD_OF(&server->dirty, struct session, in_dirty)) != NULL) {
@@ -411,6 +408,13 @@ static bool stopped(const struct session *session)
     return session->client.blocked || (session->flags & STOP) != 0;
 }
 
+static bool submit(struct session *session, uint32_t argc, const struct bytes *argv)
+{
+    size_t size = session->parser.total;
+    return session->tracker == NULL ? op_submit(&session->client, argc, argv, size)
+                                    : tracking_submit(session, argc, argv, size);
+}
+
 /* Runs the commands that are whole; returns how many bytes are done with. */
 static size_t parse(struct session *session, struct bytes input)
 {
@@ -438,7 +442,7 @@ static size_t parse(struct session *session, struct bytes input)
         case RESP_MORE:
             return used + consumed;
         case RESP_COMMAND:
-            if (argc > 0 && !op_submit(&session->client, argc, argv, session->parser.total)) {
+            if (argc > 0 && !submit(session, argc, argv)) {
                 wait_for_retry(session);
                 return used;
             }
@@ -446,6 +450,7 @@ static size_t parse(struct session *session, struct bytes input)
             break;
         case RESP_REFUSED:
             used += consumed;
+            if (session->tracker != NULL) session->tracker->taken++;
             op_refuse(&session->client, error);
             break;
         case RESP_ERROR:
@@ -609,6 +614,7 @@ static void on_closed(struct loop_stream *stream)
     list_remove(&session->in_paused);
     list_remove(&session->in_strangers);
     connection_reset(session);
+    tracking_forget(session);
     session_count(session, 0 - session->counted_bytes);
     op_client_close(&session->client);
     resp_parser_deinit(&session->parser);
@@ -662,6 +668,7 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
         session->flags = flags & ~(uint32_t)SESSION_REPLY_SKIP_NEXT;
     }
     replied(session, ticket);
+    if (session->tracker != NULL) tracking_answered(session, ticket);
     session->open_bytes =
         client->in_multi ? session->open_bytes + buffer_view(client->out).size - before : 0;
 }
@@ -709,8 +716,8 @@ static void on_push(struct op_client *client, struct bytes message)
     size_t capacity = session->pushes.capacity;
     mark_dirty(session);
     if (message.size == 0 || (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) return;
-    if (!clients_may_push(
-            session->server, output_bytes(session), message.size, session->stream.send_left > 0) ||
+    if (!clients_may_push(session->server, session_output_bytes(session), message.size,
+            session->stream.send_left > 0) ||
         buffer_append(&session->pushes, message.at, message.size) != OK)
         drop_slow_reader(session);
     session_count(session, session->pushes.capacity - capacity);
@@ -829,7 +836,7 @@ static bool stays_behind(struct session *session)
     const struct push_limits *limits = &session->server->push_limits;
     uint64_t now_ns = session->server->now_ns;
     if (session->client.listens == 0 || limits->soft == 0 ||
-        output_bytes(session) <= limits->soft) {
+        session_output_bytes(session) <= limits->soft) {
         session->behind_since_ns = 0;
         return false;
     }
@@ -873,7 +880,7 @@ static void visit(struct session *session)
     if (idle_ns <= second) return;
     shrink(session);
     /* thousands may wait for keys, and nothing becomes of them until they are next accounted for */
-    if (session->client.blocked && output_bytes(session) == 0 && session->pushes.size == 0)
+    if (session->client.blocked && session_output_bytes(session) == 0)
         list_remove(&session->in_visited);
 }
 

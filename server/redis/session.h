@@ -18,6 +18,7 @@ enum session_flags {
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_STOPPED_READING = 4096, /* loop_pause() is in force */
+    SESSION_TARGET = 1 << 16, /* invalidations of others are, or were, redirected to it */
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when
@@ -52,6 +53,7 @@ struct session {
     uint64_t stalled_since_ns;
     uint64_t behind_since_ns; /* its output is over the soft limit of pushes; 0: it is not */
     RING(struct held) held;
+    struct tracker *tracker; /* server/redis/tracking.h; NULL: it is not tracked */
     char name[256];
     char lib_name[32], lib_version[32];
     char address[64], local_address[64];
@@ -67,6 +69,21 @@ extern const struct op_door session_door;
 static inline struct session *session_of_client(const struct op_client *client)
 {
     return CONTAINER_OF(client, struct session, client);
+}
+
+/* Bytes that wait for the peer. */
+static inline uint64_t session_output_bytes(const struct session *session)
+{
+    return session->out.size - session->out.head + session->pushes.size + session->stream.send_left;
+}
+
+/* NULL: there is none with this id. */
+static inline struct session *session_find(const struct server *server, uint64_t id)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->id == id) return session;
+    }
+    return NULL;
 }
 
 void session_accept(void *server, int fd);

@@ -356,7 +356,7 @@ def test_methods_and_paths():
             check((status, headers.get("allow")) == (405, allow), method, path, status, headers)
             check(error_code(body) == "method_not_allowed")
         for path in ("/nothing", "/kvx", "/health", "/health/livex", "/bucketsx", "/buckets/", "/buckets/a", "/buckets/a/kvx",
-                     "/txn", "/watch", "/status/", "//", "/%73tatus"):
+                     "/txn", "/watch/", "/status/", "//", "/%73tatus"):
             status, _, body = node.http("GET", path)
             check(status == 404 and error_code(body) in ("not_found", "bucket_not_found"), path, status)
 

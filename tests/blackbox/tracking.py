@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""CLIENT TRACKING on one node, as far as Redis' own suite does not ask; cluster_watch.py asks the same of several."""
+
+import os
+import sys
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from lib import Node, PushReply, check, eventually, main  # noqa: E402
+
+
+def tracked(node, *options):
+    client = node.client(60)
+    client.must("HELLO", 3)
+    client.must("CLIENT", "TRACKING", "ON", *options)
+    return client
+
+
+def told(client):
+    message = client.read()
+    check(isinstance(message, PushReply) and message[0] == b"invalidate", message)
+    return message[1]
+
+
+def what_is_told(node, writer):
+    with tracked(node) as client:
+        client.pipeline([("GET", "a"), ("MULTI",), ("HLEN", "h"), ("EXEC",), ("GET", "e")])
+        for command in (("SET", "unread", 1), ("SET", "a", 1), ("SET", "a", 2), ("HSET", "h", "f", 1)):
+            writer.must(*command)
+        check(sorted([told(client), told(client)]) == [[b"a"], [b"h"]])
+        writer.must("SET", "e", 1, "PX", 300)
+        check(told(client) == [b"e"])
+        if client.cmd("GET", "e") is not None:
+            check(told(client) == [b"e"], "expiry is not told")
+        writer.must("FLUSHALL")
+        check(told(client) is None)
+
+
+def own_writes(node, writer):
+    with tracked(node, "NOLOOP") as client:
+        check(client.pipeline([("GET", "n"), ("SET", "n", 1), ("GET", "n")]) == [None, "OK", b"1"])
+        check(client.cmd("GET", "n") == b"1")
+        writer.must("SET", "n", 2)
+        check(told(client) == [b"n"], "the read behind its own write is forgotten")
+
+
+def never_stale(node, writer):
+    """A cache that heeds replies and invalidations in their order has what was written last."""
+    with tracked(node) as client:
+        for turn in range(1, 100):
+            writer.send("SET", "race", turn)
+            client.send("GET", "race")
+            while isinstance(cached := client.read(), PushReply):
+                pass
+            check(writer.read() == "OK")
+            if cached != b"%d" % turn:
+                check(told(client) == [b"race"])
+
+
+def limits(node, writer):
+    with tracked(node) as client, node.client() as operator:
+        operator.must("CONFIG", "SET", "tracking-table-max-keys", 2)
+        check(client.cmd("MGET", "{l}1", "{l}2", "{l}3") == [None] * 3)
+        check(told(client) == [b"{l}1"])
+        check(b"tracking_total_keys:2\r\n" in operator.must("INFO"))
+        writer.must("BUCKET", "CREATE", "loose", "MODE", "gossip")
+        eventually(lambda: client.cmd("SELECT", "loose") == "OK")
+        check(client.cmd("GET", "g") is None and told(client) == [b"g"], "what has no log of changes is kept")
+
+
+PARTS = (what_is_told, own_writes, never_stale, limits)
+
+
+def test_one_node():
+    with Node() as node, node.client() as writer:
+        for part in PARTS:
+            part(node, writer)
+
+
+if __name__ == "__main__":
+    main()
