@@ -227,6 +227,12 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     if (one.retry) return stop_for_now(run);
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->written += writes ? one.size : 0;
+    if (reply->error == ANSWER_WRONG_TYPE && command_has(one.command, COMMAND_BLOCKS) &&
+        !command_has(one.command, COMMAND_STREAMS)) {
+        /* Redis 7.0 refuses these in any case, and later ones name the type: both are recognised */
+        answer_back(reply, 0);
+        answer_error(reply, ANSWER_WRONG_TYPE, WRONG_TYPE_TEXT "; waiting is not allowed from script");
+    }
     if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
     if (reply->error == ANSWER_SEVERAL_RANGES)
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
@@ -301,12 +307,6 @@ const struct script *eval_compile(
     return script;
 }
 
-void eval_forget(struct op_host *host, enum script_kind kind)
-{
-    script_forget(host->scripts->interpreter, kind);
-    if (kind == SCRIPT_PLAIN) copy_forget_scripts(host->scripts->copy);
-}
-
 /* ---- what is to run ---- */
 
 /* Where the text is, and its SHA-1 unless the command has the text itself. */
@@ -318,8 +318,12 @@ struct source {
 /* False, here and below: an error is answered. */
 static bool find_function(struct call *call, struct source *source_out)
 {
-    struct catalog_copy *copy = call->host->scripts->copy;
+    struct scripts *scripts = call->host->scripts;
+    struct catalog_copy *copy = scripts->copy;
     enum err err = eval_reads_catalog(call) ? copy_read_libraries(copy) : OK;
+    uint64_t version = copy_figures(copy)->library_version;
+    if (version != scripts->library_version) script_forget(scripts->interpreter, SCRIPT_LIBRARY);
+    scripts->library_version = version;
     const struct copy_function *function = err == OK ? copy_function(copy, call->argv[1]) : NULL;
     if (err != OK) {
         reply_unreadable(call, err);

@@ -53,8 +53,6 @@ void eval_run(struct call *call);
 /* Compiles within the limits. *spent_ns: what the command has used for others; it grows. NULL: an error is answered. */
 const struct script *eval_compile(
     struct call *call, enum script_kind kind, struct bytes text, uint64_t *spent_ns);
-/* Drops what is compiled of a kind. */
-void eval_forget(struct op_host *host, enum script_kind kind);
 
 struct eval_figures {
     struct copy_figures copy;

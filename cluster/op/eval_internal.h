@@ -8,6 +8,7 @@
 /* What a node keeps for scripts, from the first command about them on. */
 struct scripts {
     struct interpreter *interpreter;
+    uint64_t library_version; /* of the libraries that it has compiled */
     struct catalog_copy *copy;
     struct catalog_leases leases;
     struct script_time time;

@@ -281,8 +281,10 @@ enum eval_state eval_receive(struct call *call, struct answer_failure *failure_o
     if (state != EVAL_READY) return state;
     if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
-    if (strcmp(command->name, "script|flush") == 0 && !call->client->in_multi)
-        eval_forget(call->host, SCRIPT_PLAIN);
+    if (strcmp(command->name, "script|flush") == 0 && !call->client->in_multi) {
+        script_forget(call->host->scripts->interpreter, SCRIPT_PLAIN);
+        copy_forget_scripts(call->host->scripts->copy);
+    }
     if (!command_has(command, COMMAND_TEXT)) return EVAL_READY;
     bool loaded = !command_has(command, COMMAND_SCRIPT);
     return add_text(call, argv[loaded ? 2 : 1], loaded, failure_out);

@@ -37,6 +37,8 @@ static uint64_t credit_for(
     uint64_t paid_ns = (now_ns - time->paid_ns) / REPAYMENT;
     time->debt_ns -= paid_ns < time->debt_ns ? paid_ns : time->debt_ns;
     time->paid_ns += paid_ns * REPAYMENT;
+    if (time->debt_ns > CREDIT_LIMITS * limit_ns(host)) /* the limit was lowered */
+        time->debt_ns = CREDIT_LIMITS * limit_ns(host);
     uint64_t most_ns = limits[standing_of(time, name)] * limit_ns(host);
     uint64_t left_ns = most_ns > time->debt_ns ? most_ns - time->debt_ns : 0;
     return left_ns < limit_ns(host) ? left_ns : limit_ns(host);

@@ -336,6 +336,7 @@ static void run_config_resetstat(struct call *call)
     uint32_t count;
     (void)command_table(&count);
     server->counters = (struct server_counters){0};
+    memset(server->error_counts, 0, sizeof server->error_counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];

@@ -231,7 +231,7 @@ def test_functions_come_through_backups():
     file, folder = os.path.join(temp_folder(), "backup"), os.path.join(temp_folder(), "restored")
     with Node(args=SMALL) as node:
         node.client().must("FUNCTION", "LOAD", library(7))
-        check(run("backup", "--node", node.http_address(), "--out", file).code == 0)
+        check(run("backup", "--node", node.http_address, "--out", file).code == 0)
     check(run("verify", file).code == 0 and run("restore", "--in", file, "--data", folder).code == 0)
     with Node(data=folder, args=SMALL) as node:
         check(node.client().must("FCALL", "lib_f", 0) == 7)
