@@ -169,6 +169,7 @@ static enum history_outcome outcome_of(
         return HISTORY_FAILED;
     case ANSWER_AGAIN:
     case ANSWER_DISCARDED:
+    case ANSWER_NO_SCRIPT:
         return HISTORY_FAILED;
     case ANSWER_OWNED:
     case ANSWER_FENCED:
@@ -181,6 +182,9 @@ static enum history_outcome outcome_of(
     /* it could not have been selected there yet */
     if (caller->bucket == MADE_BUCKET && contains(text, "the selected bucket was dropped") &&
         node_bucket_settings(cluster->machines[caller->machine].node, MADE_BUCKET) == NULL)
+        return HISTORY_FAILED;
+    /* a new cluster has yet to raise its level */
+    if (cluster->nemesis.scenario.lua && contains(text, "wait until all members"))
         return HISTORY_FAILED;
     /* the word is the same for what is wrong with a command and what is wrong here */
     if (!contains(text, "damaged") && !contains(text, "cannot be read") &&

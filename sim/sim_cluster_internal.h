@@ -122,6 +122,7 @@ struct scenario {
     bool voters_stay; /* every member has all ranges, and nobody takes its place */
     bool gossip; /* clients also use a bucket of mode gossip */
     bool jobs; /* clients also have programs do what they want */
+    bool lua; /* or scripts, some of which fail half way */
     bool tenants; /* others make and drop buckets */
     bool collectors; /* others use hashes, lists, sets and sorted sets */
     bool workers; /* others push to a list, and wait for its elements */

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/codec/resp.h"
 #include "cluster/codec/resp_answer.h"
+#include "cluster/op/catalog.h"
 
 bool operation_writes(const struct operation *operation)
 {
@@ -81,11 +82,24 @@ static void write_job(struct buffer *out, const struct operation *operation)
     write_number(out, operation->delta);
 }
 
+static void write_lua(struct buffer *out, const struct operation *operation)
+{
+    char sha[SCRIPT_SHA_SIZE + 1];
+    script_sha(bytes_of_text(INCR_LUA), sha);
+    resp_array(out, operation->sequence > 0 ? 8 : 5);
+    write_once(out, operation);
+    write_word(out, operation->form == INCR_EVAL ? "EVAL" : "EVALSHA");
+    write_word(out, operation->form == INCR_EVAL ? INCR_LUA : sha);
+    write_number(out, operation->form != INCR_UNDECLARED);
+    write_word(out, operation->keys[0]);
+    write_number(out, operation->delta);
+}
+
 void command_write(
     struct buffer *out, const struct history *history, const struct operation *operation)
 {
     if (operation->kind == HISTORY_INCR && operation->form != INCR_COMMAND) {
-        write_job(out, operation);
+        (operation->form >= INCR_EVAL ? write_lua : write_job)(out, operation);
         return;
     }
     struct words words = words_of(operation);

@@ -13,8 +13,16 @@ enum {
     OPERATION_KEYS = 4,
 };
 
-/* Forms of HISTORY_INCR: the command, and a program that does the same, now or later. */
-enum { INCR_COMMAND, INCR_RUN, INCR_SUBMIT };
+/* Forms of HISTORY_INCR: the command; a program that does the same, now or later; a script in Lua, by its text, by its
+ * SHA-1, and by that without declaring its key. */
+enum { INCR_COMMAND, INCR_RUN, INCR_SUBMIT, INCR_EVAL, INCR_EVALSHA, INCR_UNDECLARED };
+#define INCR_LUA                                                                                   \
+    "local key = KEYS[1] or ARGV[1]\n"                                                             \
+    "redis.call('incrby', key, ARGV[#ARGV] + 1000)\n"                                              \
+    "redis.pcall('lpush', key, 'x')\n"                                                             \
+    "return redis.call('decrby', key, 1000)"
+/* And one that fails in the middle. */
+#define HALF_LUA "redis.call('incrby', KEYS[1], 1000) redis.call('lpush', KEYS[1], 'x')"
 #define INCR_PROGRAM                                                                               \
     "sum = number(get(KEY[1])) + ARG[1]\n"                                                         \
     "set KEY[1], sum\n"                                                                            \

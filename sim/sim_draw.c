@@ -654,6 +654,38 @@ static void draw_job(struct caller *caller)
     }
 }
 
+static void draw_lua(struct caller *caller)
+{
+    struct workload *workload = caller->workload;
+    struct prng *prng = &workload->prng;
+    uint16_t range = draw_range(workload);
+    uint64_t what = prng_below(prng, 40);
+    struct operation *operation = new_operation(caller, HISTORY_INCR);
+    name_key(workload, 'c', (int)prng_below(prng, 2), range, operation->keys[0]);
+    draw_arguments(workload, operation);
+    operation->form = (uint8_t)(INCR_EVAL + prng_below(prng, 3));
+    if (what < 8) {
+        operation->form = INCR_EVAL;
+        number_it(caller, operation, range, 0);
+        command_write(&caller->commands, &workload->history, operation);
+        add_part(caller, PART_ONCE, 0);
+        return;
+    }
+    if (what < 24) {
+        command_write_words(&caller->commands,
+            what == 8 ? (const char *[]){"SCRIPT", "FLUSH", NULL}
+                      : (const char *[]){"EVAL", HALF_LUA, "1", operation->keys[0], NULL});
+        add_part(caller, PART_ANY, 0);
+    }
+    if (what < 32) {
+        ask(caller, 0);
+        return;
+    }
+    operation->form = INCR_EVAL; /* all of a transaction succeed, or none */
+    add_drawn(caller, 'c', range);
+    ask_at_once(caller, 0);
+}
+
 void script_draw(struct caller *caller)
 {
     const struct sim_cluster *cluster = caller->workload->cluster;
@@ -678,6 +710,10 @@ void script_draw(struct caller *caller)
     if (ordered && prng_chance(prng, 1, 4) && order_draw(caller, scenario->jobs)) return;
     if (scenario->jobs && prng_chance(prng, 2, 3)) {
         draw_job(caller);
+        return;
+    }
+    if (scenario->lua && prng_chance(prng, 2, 3)) {
+        draw_lua(caller);
         return;
     }
     bool all_vote = cluster->monitor.made || !scenario->voters_stay;

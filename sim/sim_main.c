@@ -108,8 +108,9 @@ static const struct option_spec flags[] = {
         .least = 1, .most = UINT64_MAX, .letter = 'n'},
     {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
-        "slow, expiry, ranges, keyspace, backup, restore, own, jobs, quorum, voters, doubt, "
-        "gossip, buckets, guests, watch, planned, failover, resend, blocking, collections or "
+        "slow, expiry, ranges, keyspace, backup, restore, own, jobs, scripts, quorum, voters, "
+        "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections "
+        "or "
         "mending; "
         "with one node "
         "calm, crash, cache, torn, eio, full, "

@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "cluster/op/execute.h"
 
-/* The records: docs/formats/records.md has them, too. Their keys begin with a hash tag of slot 0, which is in
+/* The records: docs/formats/store.md has them, too. Their keys begin with a hash tag of slot 0, which is in
  * CATALOG_RANGE however many ranges there are.
  *
  *   SCRIPT_BUCKET   's' SHA-1      u64 place | text

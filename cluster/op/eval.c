@@ -231,7 +231,8 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
         !command_has(one.command, COMMAND_STREAMS)) {
         /* Redis 7.0 refuses these in any case, and later ones name the type: both are recognised */
         answer_back(reply, 0);
-        answer_error(reply, ANSWER_WRONG_TYPE, WRONG_TYPE_TEXT "; waiting is not allowed from script");
+        answer_error(
+            reply, ANSWER_WRONG_TYPE, WRONG_TYPE_TEXT "; waiting is not allowed from script");
     }
     if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
     if (reply->error == ANSWER_SEVERAL_RANGES)
@@ -266,9 +267,9 @@ static void on_log(void *ctx, int level, struct bytes text)
 static struct script_limits limits_of(struct stopwatch *stopwatch)
 {
     struct op_host *host = stopwatch->host;
-    uint64_t left_ns = stopwatch->allowed_ns > stopwatch->spent_ns
-        ? stopwatch->allowed_ns - stopwatch->spent_ns
-        : 1;
+    /* compiling counts, if it is worth telling */
+    uint64_t spent_ns = stopwatch->spent_ns - stopwatch->spent_ns % TRIAL_NS;
+    uint64_t left_ns = stopwatch->allowed_ns > spent_ns ? stopwatch->allowed_ns - spent_ns : 1;
     return (struct script_limits){.clock = &stopwatch->clock,
         .time_ns = left_ns,
         .steps = stopwatch->allowed_ns,

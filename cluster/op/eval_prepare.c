@@ -69,14 +69,32 @@ static struct copy_need need_of(const struct call *call)
     return (struct copy_need){.now_ns = now_ns, .since_ns = since_ns};
 }
 
+/* Finds or makes it; NULL: no memory. */
+static struct held *held_of(const struct call *call, uint64_t since_ns)
+{
+    struct held *held = waiter_find(call->client, &held_kind);
+    if (held == NULL) held = waiter_new(&held_kind, sizeof *held, call->host, call->client);
+    if (held != NULL) held->since_ns = since_ns;
+    return held;
+}
+
+/* The command has to wait for the next turn. */
+static bool is_put_off(const struct call *call)
+{
+    enum comer comer = COMER_FORWARDED;
+    if (call->execution == NULL)
+        comer = waiter_find(call->client, &held_kind) != NULL ? COMER_PUT_OFF : COMER_NEW;
+    if (!time_is_over(call->host, &call->host->scripts->time, comer)) return false;
+    if (comer == COMER_NEW) (void)held_of(call, op_clock_ns(call->host));
+    return true;
+}
+
 /* Blocks the client for so long. NULL: no memory, and it tries in each turn. */
 static struct held *hold(struct call *call, uint64_t since_ns, uint64_t for_ns)
 {
     struct op_host *host = call->host;
-    struct held *held = waiter_find(call->client, &held_kind);
-    if (held == NULL) held = waiter_new(&held_kind, sizeof *held, host, call->client);
+    struct held *held = held_of(call, since_ns);
     if (held == NULL) return NULL;
-    held->since_ns = since_ns;
     waiter_sleep(&held->waiter, host->turn_ns(host->ctx) + for_ns, AWAITS_NOTHING);
     call->client->blocked = true;
     return held;
@@ -254,7 +272,7 @@ static enum eval_state add_text(
     if (text.size > CATALOG_TEXT_MAX) return EVAL_READY;
     script_sha(text, sha.digits);
     if (!copy_script(scripts->copy, &sha, &known)) {
-        if (time_is_over(call->host, &scripts->time)) return EVAL_LATER;
+        if (is_put_off(call)) return EVAL_LATER;
         if (!compiles(call, text)) return EVAL_READY;
     }
     return follow(call, copy_add(scripts->copy, &sha, text, loaded, &need), &need, failure_out);
@@ -302,7 +320,7 @@ static enum eval_state prepare(struct call *call, const struct command *command,
     struct scripts *scripts = call->host->scripts;
     bool exec = call->scripts_ns != NULL || command_has(call->command, COMMAND_EXEC);
     bool first = call->scripts_ns == NULL || *call->scripts_ns == 0;
-    if (first && time_is_over(call->host, &scripts->time)) return EVAL_LATER;
+    if (first && is_put_off(call)) return EVAL_LATER;
     if (!command_has(command, COMMAND_SCRIPT)) {
         bool changes = command_has(command, COMMAND_CATALOG) &&
             command_has(command, COMMAND_WRITE) && call->range == CATALOG_RANGE;

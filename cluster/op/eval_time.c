@@ -1,12 +1,14 @@
 #include "cluster/op/eval_time.h"
 
-enum { CREDIT_LIMITS = 5, REPAYMENT = 100 };
+enum { CREDIT_LIMITS = 10, REPAYMENT = 100 };
 
 /* Asking for processor time is a system call, which most scripts are spared: so long counts as it passes. */
 #define MOMENT_NS UINT64_C(250000)
 /* A leader that is silent for longer may be taken for dead, whoever had the processor. */
 #define SILENCE_NS UINT64_C(500000000)
-#define TURN_SHARE_NS UINT64_C(20000000)
+/* No script begins when those of its comers, or all, have had so much of a turn. */
+#define TURN_SHARE_NS UINT64_C(10000000)
+#define TURN_MAX_NS UINT64_C(100000000)
 
 /* The lowest bits of a standing; the others are of the name. */
 enum standing { STANDING_NEW, STANDING_SOUND, STANDING_ENDED, STANDING_BITS };
@@ -52,7 +54,9 @@ uint64_t stopwatch_read(struct stopwatch *stopwatch)
     uint64_t processor_ns = host->processor_ns();
     if (stopwatch->processor_ns == 0) stopwatch->processor_ns = processor_ns;
     uint64_t spent_ns = MOMENT_NS + processor_ns - stopwatch->processor_ns;
-    if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 4) spent_ns += limit_ns(host);
+    uint64_t over_ns = stopwatch->allowed_ns + TRIAL_NS;
+    if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 4 && spent_ns < over_ns)
+        spent_ns = over_ns;
     return stopwatch->spent_ns = spent_ns;
 }
 
@@ -73,21 +77,29 @@ void stopwatch_begin(
         .began_ns = now_ns};
 }
 
+static void follow_turn(const struct op_host *host, struct script_time *time)
+{
+    uint64_t turn_ns = host->turn_ns(host->ctx);
+    if (time->turn_ns == turn_ns) return;
+    time->turn_ns = turn_ns;
+    time->turn_spent_ns = 0;
+    memset(time->comer_spent_ns, 0, sizeof time->comer_spent_ns);
+}
+
 uint64_t stopwatch_end(
     struct stopwatch *stopwatch, struct script_time *time, enum stopwatch_end how)
 {
     struct op_host *host = stopwatch->host;
-    uint64_t turn_ns = host->turn_ns(host->ctx), name = stopwatch->name & ~(uint64_t)STANDING_BITS;
+    uint64_t name = stopwatch->name & ~(uint64_t)STANDING_BITS;
     uint64_t spent_ns = stopwatch_read(stopwatch);
-    if (time->turn_ns != turn_ns) time->turn_spent_ns = 0;
-    time->turn_ns = turn_ns;
+    follow_turn(host, time);
     time->turn_spent_ns += spent_ns;
-    if (how == STOPWATCH_EXCEEDED && spent_ns >= TRIAL_NS) {
-        /* trials are free, or enough of them would use up what is kept for sound scripts */
+    time->comer_spent_ns[time->comer] += spent_ns;
+    /* trials are free, or enough of them would use up what is kept for sound scripts */
+    if (how == STOPWATCH_EXCEEDED && spent_ns >= TRIAL_NS && stopwatch->allowed_ns > TRIAL_NS) {
         if (time->debt_ns == 0) time->paid_ns = stopwatch->began_ns;
-        if (stopwatch->allowed_ns > TRIAL_NS)
-            time->debt_ns += spent_ns < stopwatch->allowed_ns ? spent_ns : stopwatch->allowed_ns;
-        if (stopwatch->allowed_ns > TRIAL_NS) *place_of(time, name) = name | STANDING_ENDED;
+        time->debt_ns += spent_ns < stopwatch->allowed_ns ? spent_ns : stopwatch->allowed_ns;
+        *place_of(time, name) = name | STANDING_ENDED;
     } else if (how == STOPWATCH_ENDED &&
         (time->debt_ns == 0 || standing_of(time, name) != STANDING_ENDED)) {
         *place_of(time, name) = name | STANDING_SOUND;
@@ -95,9 +107,11 @@ uint64_t stopwatch_end(
     return spent_ns;
 }
 
-bool time_is_over(struct op_host *host, const struct script_time *time)
+bool time_is_over(struct op_host *host, struct script_time *time, enum comer comer)
 {
-    if (time->turn_spent_ns < TURN_SHARE_NS || time->turn_ns != host->turn_ns(host->ctx))
+    follow_turn(host, time);
+    time->comer = comer;
+    if (time->comer_spent_ns[comer] < TURN_SHARE_NS && time->turn_spent_ns < TURN_MAX_NS)
         return false;
     host->wake(host->ctx);
     return true;

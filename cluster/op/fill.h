@@ -23,8 +23,9 @@ enum fill_step {
 
 enum { FILL_ID_MAX = 64 };
 
-/* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what became
- * of others; libraries of functions, but not scripts, which programs load again when they are told to; and what is remembered of numbered writes. */
+/* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what
+ * became of others; libraries of functions, but not scripts, which programs load again when they are told to; and
+ * what is remembered of numbered writes. */
 static inline bool fill_takes(uint16_t bucket)
 {
     return bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET || bucket == JOB_TEXT_BUCKET ||

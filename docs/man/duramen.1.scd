@@ -201,6 +201,12 @@ value may stand in quotes.
 *--notify-keyspace-events* LETTERS, DURAMEN_NOTIFY_KEYSPACE_EVENTS
 	classes of keyspace events that are published, as in Redis, until CONFIG SET names others
 
+*--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 200ms
+	processor time after which a Lua script is ended, and changes nothing
+
+*--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 64MiB
+	memory that a Lua script may take
+
 *--slowlog-us* MICROSECONDS, DURAMEN_SLOWLOG_US, default 10000
 	commands that take longer go to SLOWLOG; off for none
 

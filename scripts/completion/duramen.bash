@@ -7,7 +7,7 @@ _duramen()
         words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd config completion version help --help --version'
     else
         case $command in
-        serve) words=' --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
+        serve) words=' --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
         get) words=' --node --password-file --help' ;;
         set) words=' --node --password-file --ttl --help' ;;
         status) words=' --node --password-file --json --help' ;;
@@ -25,7 +25,7 @@ _duramen()
         bench) words=' --node --password --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
-        config) words='check show list --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
+        config) words='check show list --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --config --help' ;;
         completion) words='bash zsh fish --help' ;;
         version) words=' --help' ;;
         esac

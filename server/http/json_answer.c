@@ -81,7 +81,7 @@ static enum err write_map(struct buffer *out, struct bytes *rest, int64_t pairs,
     return buffer_append(out, "]", 1);
 }
 
-/* Answers are not deep: commands make them. */
+/* Only those of scripts may be deeper. A map may be written twice, so the work doubles with each level. */
 static enum err write_value(struct buffer *out, struct bytes *rest, int depth)
 {
     enum { DEPTH_MAX = 8 };

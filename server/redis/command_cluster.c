@@ -574,7 +574,7 @@ const struct command commands_cluster[] = {
         "Show helpful text about the different subcommands", SLOW},
     {"cluster|info", 2, 0, 0, 0, 0, run_info, "cluster", "3.0.0", ALL_RANGES,
         "Provides info about Redis Cluster node state", SLOW},
-    {"cluster|keyslot", 3, 0, 0, 0, 0, run_keyslot, "cluster", "3.0.0",
+    {"cluster|keyslot", 3, COMMAND_IN_SCRIPT, 0, 0, 0, run_keyslot, "cluster", "3.0.0",
         "O(N) where N is the number of bytes in the key",
         "Returns the hash slot of the specified key", SLOW},
     {"cluster|meet", -4, CHANGES, "3.0.0", "O(1)", NOT_HERE, CHANGES_SLOW},

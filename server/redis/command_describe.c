@@ -398,8 +398,8 @@ static void run_command_help(struct call *call)
 const struct command commands_describe[] = {
     {"command", -1, ANY_TIME | COMMAND_CONTAINS, 0, 0, 0, run_command_all, "server", "2.8.13",
         "O(N) where N is the total number of commands", "Get array of command details", CONNECTION},
-    {"command|count", 2, ANY_TIME, 0, 0, 0, run_command_count, "server", "2.8.13", "O(1)",
-        "Get total number of commands", CONNECTION},
+    {"command|count", 2, ANY_TIME | COMMAND_IN_SCRIPT, 0, 0, 0, run_command_count, "server",
+        "2.8.13", "O(1)", "Get total number of commands", CONNECTION},
     {"command|docs", -2, ANY_TIME, 0, 0, 0, run_command_docs, "server", "7.0.0",
         "O(N) where N is the number of commands to look up",
         "Get array of specific command documentation", CONNECTION},

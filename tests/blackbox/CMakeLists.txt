@@ -82,6 +82,8 @@ script_test(cluster_own.py ARGS test_the_queue_is_served_in_order test_an_owner_
 script_test(cluster_own.py NAME cluster_own_all LABELS "cluster;once;long")
 script_test(cluster_quorum.py LABELS "cluster;once;long")
 script_test(cluster_gossip.py LABELS "cluster;once;long")
+script_test(scripts.py ARGS test_on_one_node test_through_every_node LABELS "cluster;once")
+script_test(scripts.py NAME scripts_all LABELS "cluster;once;long")
 script_test(cluster_jobs.py ARGS test_a_new_text_is_what_every_node_runs test_what_a_job_returns_is_its_answer
   test_mistakes_are_one_error_and_change_nothing test_jobs_go_through_every_door
   test_jobs_of_a_leader_that_is_gone_happen_once LABELS "cluster;once")

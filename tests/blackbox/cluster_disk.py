@@ -119,6 +119,9 @@ def test_a_right_without_space_for_it():
                 refusals += client.cmd("SET", "%d %d" % (size, i), os.urandom(size)) != "OK"
                 if refusals == 20:
                     break
+        # a script is refused only what it stores, although its text cannot be kept
+        check(client.must("EVAL", "return #redis.call('get', KEYS[1])", 1, "%d 0" % (1 << 20)) == 1 << 20)
+        check(client.cmd("EVAL", "return redis.call('set', 'k', ('x'):rep(2^23))", 0).word == "OOM")
         client.must("SELECT", "jobs")
         value, numbers = os.urandom(1 << 16), itertools.count()  # there may be space for a moment
 

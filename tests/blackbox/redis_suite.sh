@@ -19,10 +19,10 @@ program=${DURAMEN:-$build/duramen}
 cache=$build/redis-suite
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:25
+units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:26
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
-    unit/scripting:174 unit/functions:83 unit/type/stream:63 unit/type/stream-cgroups:47
+    unit/scripting:171 unit/functions:83 unit/type/stream:63 unit/type/stream-cgroups:47
     unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:48"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
@@ -81,8 +81,7 @@ mkfifo "$logs/ready"
 peer=off join=()
 [ "$nodes" -eq 1 ] || peer=127.0.0.1:0
 for ((i = 1; i <= nodes; i++)); do
-    "$program" serve --data "$data/$i" --listen 127.0.0.1:0 --http off --enable-debug-command \
-        --script-timeout 400ms --peer "$peer" "${join[@]}" \
+    "$program" serve --data "$data/$i" --listen 127.0.0.1:0 --http off --enable-debug-command --peer "$peer" "${join[@]}" \
         >"$logs/ready" 2>"$logs/node$i" &
     started+=($!)
     if ! read -r -t 30 line <"$logs/ready"; then

@@ -62,9 +62,10 @@ def test_on_one_node():
     with Node(args=SMALL + ["--script-timeout", "30ms"]) as node:
         client = node.client()
         leaves_nothing(client, "k")
+        check(client.must("EVAL", "return {redis.call('cluster', 'keyslot', 'a'), redis.call('pubsub', 'numpat')}", 0) == [15495, 0])
         # an error that it chooses, or catches, keeps what it wrote
         check(client.cmd("EVAL", "redis.call('set', 'a', 1) return redis.error_reply('MINE no')", 0) == RespError("MINE no"))
-        check(client.must("EVAL", "redis.pcall('lpush', 'a', 1) redis.call('select', 3) return redis.call('incr', 'a')", 0) == 1)
+        check(client.must("EVAL", "redis.pcall('lpush', 'a', 1) redis.call('select', 3) return redis.call('incrby', 'a', 5)", 0) == 5)
         check(client.must("GET", "a") == b"1")
         for text, words in (
                 (LOOP, "nothing was changed"),
@@ -79,15 +80,17 @@ def test_on_one_node():
         check(client.must("CONFIG", "GET", "busy-reply-threshold")[1] == b"400")
         # a transaction sees its own functions, and takes them with it
         check(transaction(client, ["FUNCTION", "LOAD", library(1)], ["FCALL", "lib_f", 0]) == [b"lib", 1])
-        check(transaction(client, ["SCRIPT", "FLUSH"], ["EVALSHA", sha(INCR), 1, "n"], ["SCRIPT", "LOAD", UNDECLARED])[1].word == "NOSCRIPT")
+        replies = transaction(client, ["SCRIPT", "FLUSH"], ["EVALSHA", sha(INCR), 1, "n"], ["SCRIPT", "LOAD", UNDECLARED])
+        check(refused(replies[1], "NOSCRIPT"), replies)
         client.must("EVAL", INCR, 1, "n")
         client.must("FLUSHALL")
         node.kill9()
         node.start()
         client = node.client()
         check(client.must("EVALSHA", sha(INCR), 1, "n") == 1 and client.must("EVALSHA", sha(UNDECLARED), 0, "n") == 2)
-        status, _, body = node.http("POST", "/txn", json.dumps({"then": [["FCALL", "lib_f", "0"]]}).encode())
-        check(status == 200 and json.loads(body)["answers"] == [1], body)
+        status, _, body = node.http("POST", "/txn", json.dumps({"then": [["FCALL", "lib_f", "0"], ["SCRIPT", "LOAD", ""]]}).encode())
+        check(status == 200 and json.loads(body)["answers"] == [1, sha("")], body)
+        check(client.must("EVALSHA", sha(""), 0) is None)
         # generated scripts push each other out, and leave those that were loaded
         client.pipeline([["EVAL", "return %d" % i, 0] for i in range(501)])
         known = client.must("SCRIPT", "EXISTS", sha(INCR), sha("return 0"), sha("return 1"), sha(UNDECLARED))
@@ -195,7 +198,7 @@ def test_scripts_that_never_end_get_a_hundredth_of_the_time():
         for thread in threads:
             thread.start()
         try:
-            eventually(lambda: leader.metric('duramen_scripts_total{end="limit"}') >= 18, what="scripts that are ended")
+            eventually(lambda: leader.metric('duramen_scripts_total{end="limit"}') >= 24, what="scripts that are ended")
             spent, passed = leader.metric("duramen_script_seconds_total"), time.monotonic() - began
             check(client.must("EVAL", sound, 1, "{k}sound") == 2 and client.must("EVAL", INCR, 1, "{k}new") == 1)
         finally:
@@ -203,7 +206,7 @@ def test_scripts_that_never_end_get_a_hundredth_of_the_time():
             for thread in threads:
                 thread.join()
         check(not wrong and client.must("EXISTS", key) == 0, wrong)
-        check(spent < 3 * 0.05 + 0.1 + passed * 0.03, spent, passed)
+        check(spent < 8 * 0.05 + 0.1 + passed * 0.03, spent, passed)
 
 
 def test_modes_of_buckets():

@@ -102,7 +102,7 @@ static int same_twice(uint64_t seed, const char *scenario)
 /* Some take longer: the cluster must be whole before it is harmed again, or there is more of everything. */
 static uint64_t seeds_of(const char *scenario, uint64_t seeds)
 {
-    static const char *const fewer[] = {"full", "slow", "expiry", "ranges", "mending"};
+    static const char *const fewer[] = {"full", "slow", "expiry", "ranges", "scripts", "mending"};
     if (strcmp(scenario, "folder") == 0) return (seeds + 1) / 2;
     for (size_t i = 0; i < sizeof fewer / sizeof fewer[0]; i++) {
         if (strcmp(scenario, fewer[i]) == 0) return (seeds + 2) / 3;
