@@ -114,10 +114,15 @@ static uint32_t count_asking(const struct workers *all, bool producers)
     return count;
 }
 
-static uint64_t term_of_list(struct workers *all)
+/* The highest that any machine knows. */
+static uint64_t term_of_list(const struct workers *all)
 {
-    struct node_range range;
-    return monitor_leader(all->cluster, all->range, &range) == NULL ? 0 : range.term;
+    uint64_t term = 0;
+    for (unsigned i = 0; i < all->cluster->machine_count; i++) {
+        const struct node *node = all->cluster->machines[i].node;
+        if (node != NULL && node_term(node, all->range) > term) term = node_term(node, all->range);
+    }
+    return term;
 }
 
 /* ---- what they do ---- */
