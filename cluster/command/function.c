@@ -69,9 +69,10 @@ static bool fit_together(struct call *call, struct bytes libraries)
     qsort(names, found, sizeof *names, by_name);
     while (twice < found && by_name(&names[twice - 1], &names[twice]) != 0)
         twice++;
-    if (twice < found)
+    if (twice < found) {
         answer_error(
             &call->answer, ANSWER_WRONG, "Function %.*s already exists", SHOWN(names[twice]));
+    }
     free(names);
     return twice >= found;
 }
@@ -377,9 +378,9 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define CATALOG COMMAND_CATALOG | COMMAND_NAMES
-#define READS CATALOG | COMMAND_READ
-#define WRITES CATALOG | COMMAND_WRITE
+#define CATALOG (COMMAND_CATALOG | COMMAND_NAMES)
+#define READS (CATALOG | COMMAND_READ)
+#define WRITES (CATALOG | COMMAND_WRITE)
 #define ALL "O(N) with the size of all libraries"
 #define SCRIPTING "@slow @scripting"
 

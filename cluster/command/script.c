@@ -101,10 +101,10 @@ static void run_help(struct call *call)
 }
 
 /* A full disk refuses the commands of a script that store, not the script. */
-#define RUNS COMMAND_SCRIPT | COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY
-#define WRITES RUNS | COMMAND_WRITE | COMMAND_REMOVES
-#define READS RUNS | COMMAND_READ
-#define CATALOG COMMAND_CATALOG | COMMAND_NAMES
+#define RUNS (COMMAND_SCRIPT | COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY)
+#define WRITES (RUNS | COMMAND_WRITE | COMMAND_REMOVES)
+#define READS (RUNS | COMMAND_READ)
+#define CATALOG (COMMAND_CATALOG | COMMAND_NAMES)
 #define DEPENDS "Depends on the script that is executed."
 #define SCRIPTING "@slow @scripting"
 

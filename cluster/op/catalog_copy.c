@@ -246,8 +246,8 @@ static enum taken take_script(const struct question *question, struct forward_re
     return !entry->stored || take_text(question->copy, entry, text) ? TAKEN : TAKEN_NO_MEMORY;
 }
 
-/* Ends the inquiry. Its entry is freed if it has to be asked about again. */
-static void take_reply(const struct question *question, struct bytes reply)
+/* Ends the inquiry. False: the reply has come too late to say anything. */
+static bool take_reply(const struct question *question, struct bytes reply)
 {
     struct inquiry *inquiry = inquiry_of(question);
     struct forward_reader reader = {.rest = reply};
@@ -262,8 +262,7 @@ static void take_reply(const struct question *question, struct bytes reply)
         inquiry->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
     inquiry->open = false;
     inquiry->answered_ns = op_clock_ns(question->copy->host);
-    if (taken == TAKEN_TOO_LATE && question->entry != NULL)
-        entry_free(question->copy, question->entry);
+    return taken != TAKEN_TOO_LATE;
 }
 
 static void fail(const struct question *question, enum answer_error error, const char *text)
@@ -281,8 +280,8 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     copy->unreachable = outcome != NODE_REPLIED;
     if (copy->unreachable) {
         fail(question, ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
-    } else {
-        take_reply(question, reply);
+    } else if (!take_reply(question, reply) && question->entry != NULL) {
+        entry_free(copy, question->entry); /* who needs it asks anew */
     }
     waiter_end(&question->waiter);
     copy->answered(copy->host);
@@ -321,7 +320,8 @@ static bool ask_here(struct question *question, struct bytes body)
     bool done = catalog_execute(
         copy->host, copy->leases, &reader, &(struct node_execution){.reply = &reply});
     if (done && reply.failed) fail(question, ANSWER_FAILED, "out of memory");
-    if (done && !reply.failed) take_reply(question, buffer_view(&reply));
+    if (done && !reply.failed && !take_reply(question, buffer_view(&reply)))
+        fail(question, ANSWER_DAMAGED, "the libraries of functions are damaged");
     buffer_deinit(&reply);
     return done;
 }
@@ -403,7 +403,8 @@ static enum copy_state at_best(
     struct catalog_copy *copy, enum copy_state state, const struct copy_need *need)
 {
     struct node *node = copy->host->node;
-    bool waits = state == COPY_WAITS && !copy->unreachable &&
+    bool hangs = copy->renewal.open && need->now_ns >= copy->renewal.asked_ns + COPY_PATIENCE_NS;
+    bool waits = state == COPY_WAITS && !copy->unreachable && !hangs &&
         need->now_ns < need->since_ns + COPY_PATIENCE_NS &&
         (node_serves(node, CATALOG_RANGE) || node_leader_elsewhere(node, CATALOG_RANGE) != 0);
     return waits ? COPY_WAITS : COPY_READY;

@@ -49,9 +49,10 @@ static bool is_in_directory(struct run *run, const struct call *one)
 {
     struct own_use script, use;
     const char *text;
-    if (run->call->place == 0 || one->bucket != run->call->bucket)
+    if (run->call->place == 0 || one->bucket != run->call->bucket) {
         return stop(run, ANSWER_NOT_IN_MODE,
             "a script uses keys of a directory bucket only if it was given one of them");
+    }
     enum answer_error error = own_use_of_command(run->call, &script, &text);
     if (error == ANSWER_SOUND) error = own_use_of_command(one, &use, &text);
     if (error != ANSWER_SOUND) return stop(run, error, text);
@@ -83,10 +84,11 @@ static bool is_in_reach(struct run *run, struct call *one)
     if (call->range == 0 && node_alone(node)) return true;
     if (command_has(one->command, COMMAND_KEYSPACE)) {
         range = transaction_keyspace_range(node, one->bucket, one->command);
-        if (range == 0)
+        if (range == 0) {
             return stop(run, ANSWER_SEVERAL_RANGES,
                 "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
                 "nodes: a script has one");
+        }
     } else if (!command_range(node, one->bucket, one->command, one->argc, one->argv, &range)) {
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     }
@@ -384,10 +386,11 @@ static bool take_source(struct call *call, struct script_run *what, struct sourc
 {
     if (command_has(call->command, COMMAND_FUNCTION))
         return find_function(call, source_out) && take_keys(call, what);
-    if (!command_has(call->command, COMMAND_TEXT))
+    if (!command_has(call->command, COMMAND_TEXT)) {
         return call->argv[1].size == SCRIPT_SHA_SIZE
             ? take_keys(call, what) && find_script(call, source_out)
             : find_script(call, source_out);
+    }
     *source_out = (struct source){.text = call->argv[1]};
     return take_keys(call, what);
 }
@@ -426,9 +429,10 @@ static enum script_outcome attempt(struct run *run)
     struct script_run what = {.host = &host, .ctx = run};
     struct source source;
     if (!take_source(call, &what, &source)) return SCRIPT_FAILED;
-    if (!take_script(run, &source, &what))
+    if (!take_script(run, &source, &what)) {
         return stopwatch_read(&run->stopwatch) >= run->stopwatch.allowed_ns ? SCRIPT_EXCEEDED
                                                                             : SCRIPT_FAILED;
+    }
     bool writes = !run->reads_only && !run->on_copy;
     struct call_savepoint before = {0};
     if (writes) before = call_savepoint(call);
@@ -483,11 +487,12 @@ void eval_run(struct call *call)
         run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
         answer_back(&call->answer, mark);
         run.again = call->scripts_ns == NULL && eval_rest(call);
-        if (!run.again)
+        if (!run.again) {
             answer_error(&call->answer, ANSWER_WRONG,
                 "the script was ended after %llu ms, short of its time limit (script-timeout), as "
                 "others have run into that lately; nothing was changed",
                 (unsigned long long)(run.stopwatch.allowed_ns / 1000000));
+        }
     }
     if (run.again) {
         call_refuse_no_room(call, ERR_AGAIN);
