@@ -132,6 +132,7 @@ struct tree {
     struct parts *parts;
     bool ranked; /* counts are exact, and the order is by number, then member; else by member */
     uint32_t leaf_bytes; /* in the place of LEAF_BYTES, unless 0 */
+    uint32_t leaves_kept, leaves_read; /* see descend() */
     uint64_t root_part; /* 0: it is empty, or small */
     uint64_t count;
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */

@@ -30,6 +30,11 @@ static size_t varint_size(uint64_t number)
 static inline bool take_number(struct bytes *rest, uint64_t *number_out)
 {
     uint64_t number = 0;
+    if (rest->size > 0 && rest->at[0] < 0x80) { /* nearly all are */
+        *number_out = rest->at[0];
+        *rest = bytes_skip(*rest, 1);
+        return true;
+    }
     for (size_t i = 0; i < rest->size && i < VARINT_MAX; i++) {
         number |= (uint64_t)(rest->at[i] & 0x7f) << 7 * i;
         if (rest->at[i] >= 0x80) continue;

@@ -113,6 +113,8 @@ struct stream_group {
 uint64_t stream_group_count(struct collection *stream);
 bool stream_group_find(
     struct collection *stream, struct bytes name, struct stream_group *group_out);
+/* Only that, which is cheaper; 0: there is no such group. */
+uint64_t stream_group_number(struct collection *stream, struct bytes name);
 bool stream_group_next(struct collection *stream, struct stream_group *group);
 void stream_group_put(struct collection *stream, struct stream_group *group);
 /* With all that it has; the cost does not grow with that. */

@@ -13,6 +13,7 @@ enum {
     STATE_NUMBERS = 8,
     /* A read by a group changes records in two places, and most are a few bytes. */
     GROUPS_LEAF_BYTES = LEAF_BYTES / 2,
+    GROUPS_LEAVES_KEPT = 4,
     /* A number of a key that is below this is one byte. Others are that with their size added, and then big-endian. */
     KEY_LONG = 0xf7,
 };
@@ -89,6 +90,7 @@ void stream_make_empty(struct collection *stream)
     stream->stream = (struct stream_head){0};
     stream->trees[GROUPS].ranked = true;
     stream->trees[GROUPS].leaf_bytes = GROUPS_LEAF_BYTES;
+    stream->trees[GROUPS].leaves_kept = GROUPS_LEAVES_KEPT;
 }
 
 bool stream_decode(struct collection *stream, struct bytes rest)

@@ -167,6 +167,11 @@ bool stream_group_find(struct collection *stream, struct bytes name, struct stre
     return read_progress(stream, group_out);
 }
 
+uint64_t stream_group_number(struct collection *stream, struct bytes name)
+{
+    return find_name(stream, NO_GROUP, name);
+}
+
 bool stream_group_next(struct collection *stream, struct stream_group *group)
 {
     group->number = next_name(stream, NO_GROUP, group->number, &group->name);

@@ -43,7 +43,7 @@ struct item *stream_record_take(struct collection *stream, int tree,
 /* How many have a lower key. */
 uint64_t stream_record_rank(struct collection *stream, int tree, struct bytes key);
 
-/* These act where stream_record_find() has set the cursor. The key is copied; the value must last as long as the work. */
+/* These act where finding has set the cursor. The key is copied; the value must last as long as the work. */
 void stream_record_insert(
     struct collection *stream, int tree, struct bytes key, struct bytes value);
 void stream_record_update(struct collection *stream, int tree, struct bytes value);

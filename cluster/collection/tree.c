@@ -96,11 +96,12 @@ static struct page *child_at(struct tree *tree, struct page *page, uint32_t inde
     return child;
 }
 
-/* Moves the cursor down by the page's index. Of the leaves that it only reads one is in memory at a time. */
+/* Moves the cursor down by the page's index. The first few leaves that it only reads stay in memory, as a command
+ * may come back to them; of all further ones, one at a time. */
 static struct page *descend(struct tree *tree, struct page *page)
 {
     struct item *item = &page->items[page->index], *lent = tree->lent;
-    if (page->height == 1 && item->child == NULL) {
+    if (page->height == 1 && item->child == NULL && ++tree->leaves_read > tree->leaves_kept) {
         if (lent != NULL && lent->child != NULL && !lent->child->dirty) {
             page_recycle(work_of(tree), lent->child);
             lent->child = NULL;

@@ -17,15 +17,15 @@ static struct collection *open_group(struct call *call, struct stream_group *gro
 
 static void run_xack(struct call *call)
 {
-    struct stream_group group;
     int64_t acknowledged = 0;
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
     if (stream == NULL) return;
-    if (stream_group_find(stream, call->argv[2], &group)) {
+    uint64_t group = stream_group_number(stream, call->argv[2]);
+    if (group != 0) {
         const struct stream_id *ids = id_arguments(call, 3, call->argc - 3);
         if (ids == NULL) return;
         for (uint32_t i = 0; i < call->argc - 3; i++)
-            acknowledged += stream_pending_remove(stream, group.number, ids[i]);
+            acknowledged += stream_pending_remove(stream, group, ids[i]);
     }
     answer_integer(&call->answer, acknowledged);
 }
