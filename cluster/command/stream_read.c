@@ -172,11 +172,28 @@ static bool open_sources(struct reading *reading)
     return true;
 }
 
-/* ---- entries for a group: these answer an array, and return how many it has ---- */
+/* ---- entries: these answer an array, and return how many it has ---- */
 
+/* Who reads a stream comes back for more, so a backlog that is over the limits is given in pieces, not refused. */
 static bool wants_more(const struct reading *reading, uint64_t count)
 {
-    return count < reading->most && !call_too_long(reading->call, reading->mark);
+    struct call *call = reading->call;
+    size_t size = answer_size(&call->answer) - reading->mark;
+    if (count == 0) return true;
+    return count < reading->most && work_steps(call_work(call)) < WORK_STEPS_MAX / 4 * 3 &&
+        size < call->host->answer_max(call->host->ctx) / 4 * 3;
+}
+
+static uint64_t show_new(const struct reading *reading, const struct source *source)
+{
+    struct stream_span span = stream_span_behind(source->behind);
+    struct stream_entry entry;
+    uint64_t count = 0;
+    size_t array = answer_array_begin(&reading->call->answer);
+    for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++)
+        reply_entry(reading->call, &entry);
+    answer_array_end(&reading->call->answer, array, count);
+    return count;
 }
 
 static uint64_t deliver_new(const struct reading *reading, struct source *source, uint64_t consumer)
@@ -234,9 +251,7 @@ static bool serve(const struct reading *reading, struct bytes key, struct source
     struct call *call = reading->call;
     struct collection *stream = source->stream;
     if (stream == NULL) return false;
-    if (!reading->grouped)
-        return reply_entries(call, stream, stream_span_behind(source->behind), 0, reading->most) >
-            0;
+    if (!reading->grouped) return show_new(reading, source) > 0;
     uint64_t group = source->group->number;
     struct stream_consumer consumer = consumer_arrives(call, key, stream, group, reading->names[1]);
     uint64_t count = source->history ? deliver_again(reading, source, consumer.number)
