@@ -17,8 +17,8 @@ struct node {
 static void pack(struct buffer *out, const uint8_t *head, size_t head_size, struct bytes string)
 {
     uint64_t size = head_size + string.size;
-    /* as Redis has always reckoned it, which for three sizes is a byte more than is needed */
-    size_t back = size < 1 << 7 ? 1 : size < (1 << 14) - 1 ? 2 : size < (1 << 21) - 1 ? 3 : 4;
+    /* for the last size of each width Redis 7.0 wants a byte more, which newer ones refuse */
+    size_t back = size < 1 << 7 ? 1 : size < 1 << 14 ? 2 : size < 1 << 21 ? 3 : 4;
     writer_bytes(out, head, head_size);
     writer_bytes(out, string.at, string.size);
     for (size_t i = 0; i < back; i++)

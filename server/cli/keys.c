@@ -114,7 +114,8 @@ static enum outcome resp_collection(struct operator_input *input, struct call *c
                       *const quit[] = {"QUIT", NULL};
     const char *const reads[][WORDS_MAX + 2] = {{"+hash\r", "HGETALL", key},
         {"+set\r", "SMEMBERS", key}, {"+list\r", "LRANGE", key, "0", "-1"},
-        {"+zset\r", "ZRANGE", key, "0", "-1", "WITHSCORES"}};
+        {"+zset\r", "ZRANGE", key, "0", "-1", "WITHSCORES"},
+        {"+stream\r", "XRANGE", key, "-", "+"}};
     char line[1024];
     if (!resp_send(stream, type) || fgets(line, sizeof line, stream) == NULL)
         return fail(call, OUTCOME_UNKNOWN, "did not answer: ", silence(stream));
