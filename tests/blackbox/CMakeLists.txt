@@ -28,6 +28,9 @@ script_test(channels.py NAME channels_faults ARGS test_while_nodes_die_and_hang 
   test_a_fast_publisher_and_a_slow_subscriber LABELS "cluster;long")
 script_test(keyspace_events.py LABELS long)
 script_test(payloads.py LABELS quick)
+script_test(streams.py ARGS test_on_one_node LABELS quick)
+script_test(streams.py NAME streams_all ARGS test_limits test_other_modes test_waiting_through_each_node
+  test_each_entry_is_delivered_once_while_leaders_die LABELS "cluster;long")
 script_test(recorded.py ARGS test_the_first_two_on_one_node LABELS quick)
 script_test(recorded.py NAME recorded_all ARGS test_the_others_on_one_node test_all_through_each_of_three_nodes LABELS "cluster;long")
 script_test(collection_commands.py ARGS test_picks_are_different_and_fair test_a_scan_meets_what_stays test_fields_expire

@@ -20,6 +20,7 @@ FILLING = [
     ("RPUSH", "list", "b", "a", b"\xfe"),
     ("SADD", "set", "only"),
     ("ZADD", "zset", 1.5, "a", "-inf", "b", "1e100", "c"),
+    ("XADD", "stream", "1-2", "f", "v", "f", b"\xff"),
     ("HSET", "hash:binary", "a", "1", b"\xff", "2"),
     ("HSET", "hash:large", *[word for name in NAMES for word in (name, name.upper())]),
     ("RPUSH", "list:large", *NAMES),
@@ -31,6 +32,7 @@ AS_JSON = {
     "list": ["b", "a", {"base64": "/g=="}],
     "set": ["only"],
     "zset": [["b", "-inf"], ["a", 1.5], ["c", 1e100]],
+    "stream": [["1-2", ["f", "v", "f", {"base64": "/w=="}]]],
     "hash:binary": [["a", "1"], [{"base64": "/w=="}, "2"]],
     "hash:large": {name: name.upper() for name in NAMES},
     "list:large": NAMES,
@@ -170,7 +172,7 @@ def check_job_is_whole(client):
 
 
 def check_command_line(node):
-    for key in ("hash", "list", "set", "zset", "hash:large"):
+    for key in ("hash", "list", "set", "zset", "stream", "hash:large"):
         for port in (node.resp_port, node.http_port):
             same(json.loads(run("get", key, "--node", port).out), AS_JSON[key])
 
@@ -259,12 +261,12 @@ def test_reports():
         for samples in ((), ("SAMPLES", 0), ("SAMPLES", 5)):
             check(100000 < client.must("MEMORY", "USAGE", "heavy", *samples) < 130000)
         check(50 < client.must("MEMORY", "USAGE", "hash") < 150)
-        eventually(lambda: json.loads(node.http("GET", "/status")[2])["keys"] == 11)  # they are counted once a second
+        eventually(lambda: json.loads(node.http("GET", "/status")[2])["keys"] == 12)  # they are counted once a second
         status = json.loads(node.http("GET", "/status")[2])
         check(status["collections"]["parts"] > 100 and status["collections"]["chores"] == 1, status["collections"])
-        check(b"db0:keys=11,expires=0," in client.must("INFO", "keyspace"), client.must("INFO", "keyspace"))
+        check(b"db0:keys=12,expires=0," in client.must("INFO", "keyspace"), client.must("INFO", "keyspace"))
         metrics = node.http("GET", "/metrics")[2].decode()
-        for line in ("duramen_keys 11\n", "duramen_collection_chores 1\n", 'duramen_commands_total{family="list"} 3\n'):
+        for line in ("duramen_keys 12\n", "duramen_collection_chores 1\n", 'duramen_commands_total{family="list"} 3\n'):
             check(line in metrics, line)
         for option in ("--bigkeys", "--memkeys") if shutil.which("redis-cli") else ():
             told = subprocess.run(["redis-cli", "-p", str(node.resp_port), option], capture_output=True, text=True, check=True)

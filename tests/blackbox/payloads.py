@@ -41,6 +41,11 @@ def scored(members):
 
 
 EXPIRIES = [["HPEXPIREAT", "k", LATER + 70000, "FIELDS", 2, 0, "01"], ["HPEXPIREAT", "k", LATER, "FIELDS", 1, 13]]
+ENTRIES = [["XADD", "k", "%d-%d" % (i * i * 10**12 + 1, 2**64 - 1 - i if i % 3 else i), *pairs(["f", i % 2][:1 + i % 4], [value])]
+           for i, value in enumerate(SHORT + ["c" * size for size in (125, 126, 4095, 4096, 16378)] + list(range(120)))]
+GROUPS = [["XGROUP", "CREATE", "k", 7, 0], ["XGROUP", "CREATE", "k", "unread", "$"],
+          ["XREADGROUP", "GROUP", 7, "a", "COUNT", 9, "STREAMS", "k", ">"], ["XCLAIM", "k", 7, "", 0, "1-0", "RETRYCOUNT", 70000],
+          ["XDEL", "k", "1-0", "9000000000001-3"], ["XGROUP", "CREATECONSUMER", "k", 7, 8]]
 SAMPLES = {
     **{"string%d" % i: [["SET", "k", value]] for i, value in enumerate(["", -128, 128, -32769, 2**31, "text", "abc" * 9000])},
     "noise": [["SET", "k", random.Random(1).randbytes(1100) * 2 + b"\0" * 300]],
@@ -53,6 +58,9 @@ SAMPLES = {
     "long hash": [["HSET", "k", *pairs(LONG, LONG[::-1])]],
     "zset": [scored(SHORT)],
     "long zset": [scored(LONG)],
+    "stream": ENTRIES,
+    "empty stream": [["XADD", "k", "MAXLEN", 0, 5, "f", "v"], ["XGROUP", "CREATE", "k", "g", 0]],
+    "active stream": ENTRIES[:20] + GROUPS,
     "expiring": [["HSET", "k", *pairs(SHORT, [1])], *EXPIRIES],
     "long expiring": [["HSET", "k", *pairs(LONG, [1])], *EXPIRIES],
 }
@@ -117,7 +125,32 @@ OLD = [
     (b"\x12\2\1\1a\2" + listpack(b"\x81b"), ["RPUSH", "k", "a", "b"]),
 ]
 
+
+def raw_id(ms):
+    return struct.pack(">QQ", ms, 0)
+
+
+def stream(entries=(0, 1), state=b"\2\2\0", pending=(1,), owned=((1,),), groups=1):
+    """As Redis 5.0 has it; the ids of entries are counted from 1."""
+    node = [b"\2", b"\0", b"\1", b"\x81f", b"\0"] + [word for ms in entries for word in (b"\2", bytes([ms]), b"\0", b"\x81v", b"\4")]
+    group = b"\1g\1\0" + length(len(pending)) + b"".join(raw_id(ms) + bytes(8) + b"\1" for ms in pending) + length(len(owned))
+    for name, ids in enumerate(owned):
+        group += string(b"%d" % (name % 2)) + bytes(8) + length(len(ids)) + b"".join(map(raw_id, ids))
+    return b"\x0f\1" + string(raw_id(1)) + listpack(*node) + state + length(groups) + group * groups
+
+
 NOT_VALUES = {
+    "an entry twice": stream(entries=(1, 1)),
+    "fewer entries than a node says": stream(entries=(0,), state=b"\1\2\0"),
+    "more entries than a node says": stream(entries=(0, 1, 2), state=b"\2\3\0"),
+    "a wrong length": stream(state=b"\3\2\0"),
+    "an entry behind the last id": stream(state=b"\2\1\0"),
+    "a group twice": stream(groups=2),
+    "a consumer twice": stream(owned=((1,), (), ())),
+    "pending twice": stream(pending=(1, 1)),
+    "pending for nobody": stream(owned=((),)),
+    "pending for two": stream(owned=((1,), (1,))),
+    "pending for a consumer alone": stream(owned=((1, 2),)),
     "nothing": b"",
     "no type": b"\x63\0",
     "no string": b"\0\xc4",
@@ -155,6 +188,10 @@ def content(client, expiries=False):
     if kind == "zset":
         words = client.must("ZRANGE", "k", 0, -1, "WITHSCORES")
         return kind, list(zip(words[::2], map(float, words[1::2])))
+    if kind == "stream":
+        groups = [group[:10] for group in client.must("XINFO", "GROUPS", "k")]
+        pending = [[each[:2] + each[3:] for each in client.must("XPENDING", "k", group[1], "-", "+", 99)] for group in groups]
+        return kind, client.must("XRANGE", "k", "-", "+"), client.must("XINFO", "STREAM", "k")[6:14], groups, pending
     if kind == "set":
         return kind, sorted(client.must("SMEMBERS", "k"))
     return kind, client.must("LRANGE", "k", 0, -1) if kind == "list" else client.must("GET", "k")
@@ -193,11 +230,12 @@ def test_what_redis_and_valkey_have_written_is_read():
             check(make(client, commands), name)
             expected[name], ours = content(client, True), client.must("DUMP", "k")
             check(restored(client, ours, True) == expected[name], "our own", name)
-            check(ours[-10] == (80 if "expiring" in name else 9), "the version", name)
+            version = 80 if "expiring" in name else 11 if "active" in name else 10 if "stream" in name else 9
+            check(ours[-10] == version, "the version", name)
         for server, name, payload in recorded():
             check(restored(client, payload, True) == expected[name], server, name)
             forms.add(payload[0])
-        check(forms == {0, 2, 4, 5, 11, 16, 17, 18, 20, 22, 24, 25}, forms)
+        check(forms == {0, 2, 4, 5, 11, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27}, forms)
         make(client, [["HSET", "k", "a", "b", "c", "d"], ["HPEXPIREAT", "k", LATER, "FIELDS", 1, "a"]])
         expected, when = content(client, True), struct.pack("<q", LATER)
         check(client.must("DUMP", "k") == sealed(b"\x16\2\1a\1b" + when + b"\1c\1d" + b"\xff" * 8, 80))
@@ -214,7 +252,9 @@ def test_old_forms_are_read_and_the_installed_redis_reads_ours():
             dumps.append((sealed(body, 6), content(client)))
             check(restored(client, dumps[-1][0]) == dumps[-1][1], body[:20])
         for name, commands in SAMPLES.items():
-            if "expiring" not in name and make(client, commands):
+            if "expiring" not in name and "active" not in name and make(client, commands):
+                if name == "stream":  # an entry of a listpack with 16,383 bytes: Redis 7.0 and newer ones do not read each other's
+                    client.must("XDEL", "k", *[entry[2] for entry in ENTRIES if len(str(entry[-1])) == 16378])
                 dumps.append((client.must("DUMP", "k"), content(client)))
     if shutil.which("redis-server"):
         with Redis() as redis, Client(redis.port) as client:
@@ -238,7 +278,10 @@ def test_what_is_no_payload_changes_nothing():
         unknown = [sealed(b"\0\1a", version) for version in (0, 15, 79, 81)]
         for payload in [b"", good[:-1], good[:2] + b"b" + good[3:], good[:-8] + bytes(8), *unknown]:
             check(restore(payload) == WRONG, payload)
-        check("only strings, lists" in str(restore(sealed(b"\x15\0"))), "a stream")
+        check("only strings, lists" in str(restore(sealed(b"\7\0"))), "a module's")
+        client.must("RESTORE", "whole", 0, sealed(stream()))
+        check(client.must("XPENDING", "whole", "g") == [1, b"1-0", b"1-0", [[b"0", b"1"]]] and client.must("DEL", "whole"))
+        check(all(restore(sealed(stream()[:size])) == BAD for size in range(len(stream()))), "a stream that is cut off")
         check("(16777216 bytes)" in str(restore(sealed(b"\0" + repeated(2**24 + 1)))))
         check("(8388608 bytes)" in str(restore(sealed(b"\1\2\1a" + repeated(2**23 + 1)))))
         check(client.must("GET", "k") == b"before" and client.must("DBSIZE") == 1)

@@ -22,7 +22,7 @@ cache=$build/redis-suite
 units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:26
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
-    unit/scripting:171 unit/functions:83 unit/type/stream:63 unit/type/stream-cgroups:47
+    unit/scripting:171 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:47
     unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:48"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
@@ -110,6 +110,9 @@ together() { # empties a database, and puts its keys into one range
 together 9
 
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/skips"
+# These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
+[ "$nodes" -eq 1 ] ||
+    printf '%s\n' "XADD with LIMIT consecutive calls" "XTRIM with LIMIT delete entries no more than limit" >>"$logs/skips"
 
 mkdir "$logs/tree" && cp -r "$cache/tree/runtest" "$cache/tree/tests" "$logs/tree" || exit 1
 while read -r unit _ lines; do

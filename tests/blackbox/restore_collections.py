@@ -27,7 +27,10 @@ def add(client, name, count):
             ("HSET", name + " hash", *[word for i in some for word in ("f%d" % i, i)]),
             ("SADD", name + " set", *["m%d" % i for i in some]),
             ("RPUSH", name + " list", *some),
-            ("ZADD", name + " zset", *[word for i in some for word in (i % 97, "m%d" % i)])])
+            ("ZADD", name + " zset", *[word for i in some for word in (i % 97, "m%d" % i)]),
+            *[("XADD", name + " stream", "*", "f", i) for i in some[:100]]])
+    client.cmd("XGROUP", "CREATE", name + " stream", "group", 0)
+    client.must("XREADGROUP", "GROUP", "group", "consumer", "COUNT", 150, "STREAMS", name + " stream", ">")
 
 
 def fill(client, count):
@@ -43,6 +46,8 @@ def fill(client, count):
 def elements(client, key, kind):
     if kind == "string":
         return client.must("GET", key)
+    if kind == "stream":
+        return client.must("EXISTS", key) and client.must("XINFO", "STREAM", key, "FULL", "COUNT", 0)
     if kind in ("list", "zset"):
         size, words = client.must("LLEN" if kind == "list" else "ZCARD", key), ("WITHSCORES",) * (kind == "zset")
         command = "LRANGE" if kind == "list" else "ZRANGE"
@@ -186,14 +191,14 @@ def test_collections_of_a_directory_arrive_where_clients_have_looked_for_them():
 
     def read(client):
         return [(elements(client, "small " + kind, kind), client.must("PEXPIRETIME", "small " + kind))
-                for kind in ("hash", "set", "list", "zset")]
+                for kind in ("hash", "set", "list", "zset", "stream")]
 
     with Node(args=["--ranges", "4"]) as node, Node(args=["--ranges", "8"]) as target:
         source, client = enter(node), enter(target)
         add(source, "small", 3)
         source.must("PEXPIREAT", "small set", FAR)
         check(read(client) != read(source))  # from now on the right to each is somewhere
-        check("4 keys" in restore(back_up(node)[0], target).out)
+        check("5 keys" in restore(back_up(node)[0], target).out)
         check(read(client) == read(source), read(client))
         check("unknown command" in str(client.cmd("stored|put", "k", 1, "anything", 0)))
 
@@ -205,13 +210,13 @@ def test_what_expires_meanwhile_leaves_nothing():
         add(client, "small", 3)
         end = client.must("TIME")
         end_ms = int(end[0]) * 1000 + int(end[1]) // 1000 + 1500
-        write(client, [("PEXPIREAT", "large " + kind, end_ms) for kind in ("hash", "set", "list", "zset")])
+        write(client, [("PEXPIREAT", "large " + kind, end_ms) for kind in ("hash", "set", "list", "zset", "stream")])
         client.must("HPEXPIREAT", "small hash", end_ms, "FIELDS", 3, "f0", "f1", "f2")
         file = back_up(node)[0]
     with Node(args=["--ranges", "8"]) as target:
         time.sleep(max(0, end_ms / 1000 - time.time()))
         restore(file, target)
-        eventually(lambda: target.client().cmd("DBSIZE") == 3 and back_up(target)[1] < 30, what="all of it is gone")
+        eventually(lambda: target.client().cmd("DBSIZE") == 4 and back_up(target)[1] < 30, what="all of it is gone")
 
 
 def test_a_sweep_of_the_same_collection_takes_nothing_from_it():

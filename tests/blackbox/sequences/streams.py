@@ -122,7 +122,8 @@ class Streams:
 def sequence(rng):
     draw = Streams(rng)
     kinds = [draw.add, draw.add, draw.add_many, draw.range, draw.remove, draw.read, draw.create, draw.create, draw.manage,
-             draw.acknowledge, draw.pending, draw.claim, draw.claim_any] + [draw.read_group, draw.info] * 3 + [draw.set_id] * rng.randrange(2)
+             draw.acknowledge, draw.pending, draw.claim, draw.claim_any] + [draw.read_group, draw.info] * 3
+    kinds += [draw.set_id] * rng.randrange(2)
     yield from mixed(rng, "x", 400, kinds, lambda key: ["XINFO", "STREAM", key, "FULL", "COUNT", 0])
     strings = Strings(rng)
     yield ["XADD", "ids", FUTURE, "f", "v"]

@@ -58,6 +58,7 @@ static uint8_t *put(struct collection_store *store, struct bytes key, size_t siz
     remove_part(store, key);
     *part_at(shelf, key) = bytes_of(at, size);
     shelf->part_count++;
+    shelf->bytes += size;
     return at;
 }
 
@@ -97,7 +98,7 @@ void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed)
 
 static void begin(struct shelf *shelf)
 {
-    shelf->reads = shelf->writes = 0;
+    shelf->reads = shelf->writes = shelf->bytes = 0;
     shelf->work = work_begin(shelf->now_ms, &shelf->spare);
 }
 

@@ -14,7 +14,7 @@ struct shelf {
     ARRAY(struct shelf_chore) chores;
     ARRAY(void *) old; /* memory that the open work may still point to */
     uint64_t part_count, ids;
-    uint64_t reads, writes; /* of parts, by the last work */
+    uint64_t reads, writes, bytes; /* of parts, by the last work */
     int64_t now_ms;
     struct prng random;
     struct work *work;

@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Streams: what recorded replies and Redis' suite leave open."""
+
+import os
+import sys
+import threading
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import Cluster, answered  # noqa: E402
+from collection_doors import job, refused, same  # noqa: E402
+from lib import Node, RespError, check, eventually, main  # noqa: E402
+
+
+def fields(reply):
+    return dict(zip(reply[::2], reply[1::2]))
+
+
+def id_of(text):
+    return tuple(map(int, text.split(b"-")))
+
+
+def wait_blocked(client, count):
+    eventually(lambda: b"blocked_clients:%d\r" % count in client.must("INFO", "clients"))
+
+
+def check_times(client):
+    now = int(client.must("TIME")[0]) * 1000
+    check(now <= id_of(client.must("XADD", "t", "*", "f", "v"))[0] < now + 600000, "an id has the time")
+    client.must("XGROUP", "CREATE", "t", "g", 0)
+    client.must("XGROUP", "CREATECONSUMER", "t", "g", "idle")
+    (_, ((first, _),)), = client.must("XREADGROUP", "GROUP", "g", "busy", "STREAMS", "t", ">")
+    busy, idle = map(fields, client.must("XINFO", "CONSUMERS", "t", "g"))
+    check(0 <= busy[b"inactive"] == busy[b"idle"] < 600000 and idle[b"inactive"] == -1, busy, idle)
+    client.must("XCLAIM", "t", "g", "idle", 0, first, "IDLE", 7200000)
+    check(7200000 <= client.must("XPENDING", "t", "g", "-", "+", 1)[0][2] < 7800000)
+
+
+def check_asking_in_vain(node, client):
+    client.must("XGROUP", "CREATE", "v", "g", "$", "MKSTREAM")
+    asking = [("XREADGROUP", "GROUP", "g", "c", "STREAMS", "v", ">"), ("XREADGROUP", "GROUP", "g", "c", "BLOCK", 2, "STREAMS", "v", ">"),
+              ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "v", 0), ("XAUTOCLAIM", "v", "g", "c", 0, 0), ("XACK", "v", "g", 1),
+              ("XTRIM", "v", "MAXLEN", 0), ("XDEL", "v", 1)]
+
+    def writes_nothing():  # but every ten seconds
+        client.must(*asking[0])
+        version = node.http("HEAD", "/kv/v")[1]["etag"]
+        same(client.pipeline(asking), [None, None, [[b"v", []]], [b"0-0", [], []], 0, 0, 0])
+        return node.http("HEAD", "/kv/v")[1]["etag"] == version
+
+    check(writes_nothing() or writes_nothing(), "asking in vain writes")
+    with node.client() as other:
+        other.must("WATCH", "v")
+        client.must("XADD", "v", 1, "f", "v")
+        same(other.pipeline([("MULTI",), ("XLEN", "v"), ("EXEC",)])[-1], None)
+
+
+def check_keys(client):
+    same(client.must("COMMAND", "GETKEYS", "XREAD", "COUNT", 1, "STREAMS", "a", "streams", 0, 0), [b"a", b"streams"])
+    same(client.must("COMMAND", "GETKEYS", "XREADGROUP", "GROUP", "streams", "streams", "NOACK", "STREAMS", "a", ">"), [b"a"])
+    same(client.must("COMMAND", "GETKEYS", "XINFO", "STREAM", "a"), [b"a"])
+    refused(client.cmd("COMMAND", "GETKEYS", "XREAD", "STREAMS", "a", "b", 0), "Invalid arguments")
+    client.must("XGROUP", "CREATE", "empty", "g", "$", "MKSTREAM")
+    client.must("PEXPIREAT", "empty", 4102444800000)
+    client.must("XADD", "empty", "MAXLEN", 0, 1, "f", "v")
+    client.must("COPY", "empty", "copy")
+    same(client.pipeline([("PEXPIRETIME", "copy"), ("OBJECT", "ENCODING", "copy"), ("XLEN", "copy")]), [4102444800000, b"stream", 0])
+    same(job(client, "return exists(KEY[1]), type(KEY[1])", "copy"), [1, b"stream"])
+    check(isinstance(job(client, "return element(KEY[1], 0)", "copy"), RespError))
+
+
+def check_events(node, client):
+    client.must("CONFIG", "SET", "notify-keyspace-events", "Kt")
+    with node.client() as listener:
+        listener.must("SUBSCRIBE", "__keyspace@0__:e")
+        for command in ("XADD e 1 f v", "XADD e MAXLEN 1 2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g c STREAMS e >",
+                        "XDEL e 1", "XDEL e 2", "XSETID e 3", "XGROUP SETID e g 0", "XGROUP DELCONSUMER e g c", "XGROUP DESTROY e g"):
+            client.must(*command.split())
+        wanted = b"xadd xadd xtrim xgroup-create xgroup-createconsumer xdel xsetid xgroup-setid xgroup-delconsumer".split()
+        wanted.append(b"xgroup-destroy")
+        same([listener.read()[2] for _ in wanted], wanted)
+
+
+def test_on_one_node():
+    with Node() as node, node.client() as client:
+        check_times(client)
+        check_asking_in_vain(node, client)
+        check_keys(client)
+        check_events(node, client)
+
+
+def test_limits():
+    with Node() as node, node.client() as client:
+        most = b"x" * 2**23
+        client.must("XADD", "s", 1, "f", most)
+        refused(client.cmd("XADD", "s", 2, "f", most + b"x"), "(8388608 bytes)")
+        refused(client.cmd("XADD", "s", 2, most, most), "(16777216 bytes)")
+        same(client.must("XRANGE", "s", "-", "+"), [[b"1-0", [b"f", most]]])
+        check(2**23 < client.must("MEMORY", "USAGE", "s") < 2**23 + 1000)
+        for _ in range(30):
+            client.pipeline([("MULTI",)] + [("XADD", "long", "*", "f", "v")] * 10000 + [("EXEC",)])
+        client.must("XGROUP", "CREATE", "long", "g", 0)
+        pieces = [reply[0][1] for reply in client.pipeline([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "long", ">")] * 8) if reply]
+        check(50000 < len(pieces[0]) < 300000 and sum(pieces, []) == client.must("XRANGE", "long", "-", "+"), *map(len, pieces))
+        cursor, claimed, _ = client.must("XAUTOCLAIM", "long", "g", "d", 0, 0, "COUNT", 10**9, "JUSTID")
+        check(len(claimed) == 10000 and id_of(cursor) > id_of(claimed[-1]), len(claimed), cursor)
+        same(client.must("XTRIM", "long", "MAXLEN", 0, "ACKED"), 0)
+        same(client.pipeline([("XTRIM", "long", "MAXLEN", 1), ("XGROUP", "DESTROY", "long", "g")]), [299999, 1])
+        eventually(lambda: b"\nduramen_collection_parts 3\n" in node.http("GET", "/metrics")[2], what="all else is swept")
+
+
+def test_other_modes():
+    with Cluster(3, ranges=4) as cluster:
+        for mode in ("directory", "quorum", "gossip"):
+            cluster.client().must("BUCKET", "CREATE", mode, "MODE", mode)
+        for mode in ("quorum", "gossip"):
+            client = cluster[1].enter(mode)
+            for command in ("XADD s * f v", "XLEN s", "XREAD STREAMS s 0", "XREAD BLOCK 0 STREAMS s $", "XGROUP CREATE s g 0 MKSTREAM"):
+                refused(client.cmd(*command.split()), "NOTINMODE")
+        clients = [node.enter("directory") for node in cluster]
+        clients[0].must("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+        for turn in range(1, 7):
+            clients[turn % 3].must("XADD", "s", turn, "f", "x" * 1000)
+            got = clients[turn % 2].must("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
+            same(got, [[b"s", [[b"%d-0" % turn, [b"f", b"x" * 1000]]]]])
+        refused(clients[0].cmd("XADD", "s", "*", "f", "x" * 65536), "directory bucket")
+        refused(clients[0].cmd("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), "NOTINMODE")
+
+
+def test_waiting_through_each_node():
+    with Cluster(3, ranges=4) as cluster:
+        first = cluster.client()
+        refused(first.cmd("XREAD", "STREAMS", *"abcdefgh", *[0] * 8), "CROSSSLOT")
+        for turn, node in enumerate(cluster, 1):
+            with node.client() as reader, node.client() as worker, node.client() as observer:
+                first.must("XGROUP", "CREATE", "{s}1", "g", "$", "MKSTREAM")
+                worker.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "{s}1", ">")
+                eventually(lambda: first.must("XINFO", "CONSUMERS", "{s}1", "g"))
+                reader.send("XREAD", "BLOCK", 0, "STREAMS", "{s}2", "{s}1", "$", turn - 1)
+                wait_blocked(observer, 2)
+                first.must("XADD", "{s}1", turn, "f", "v")
+                same([reader.read(), worker.read()], [[[b"{s}1", [[b"%d-0" % turn, [b"f", b"v"]]]]]] * 2)
+                worker.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "{s}1", ">")
+                wait_blocked(observer, 1)
+                first.must("XGROUP", "DESTROY", "{s}1", "g")
+                refused(worker.read(), "NOGROUP")
+
+
+def test_each_entry_is_delivered_once_while_leaders_die():
+    """Clients are on a node that lives, so what it forwards is done exactly once."""
+    with Cluster(3, ranges=4) as cluster:
+        keys = ["stream %d" % i for i in range(6)]
+        added, delivered = ({key: [] for key in keys} for _ in range(2))
+        done, failures = threading.Event(), []
+
+        def work(key):
+            try:
+                with cluster.client() as client:
+                    answered(client, "XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
+                    while not done.is_set() or len(delivered[key]) < len(added[key]):
+                        new = None if done.is_set() else client.cmd("XADD", key, "*", "f", "v" * 50)
+                        added[key] += [new] * isinstance(new, bytes)
+                        got = client.cmd("XREADGROUP", "GROUP", "g", "c", "COUNT", 2, "BLOCK", 100, "STREAMS", key, ">")
+                        check(not (got is None and done.is_set() and len(delivered[key]) < len(added[key])), "an entry is lost")
+                        for entry, _ in got[0][1] if isinstance(got, list) else []:
+                            delivered[key].append(entry)
+                            same(answered(client, "XACK", key, "g", entry), 1)
+            except Exception as error:
+                failures.append(error)
+
+        def progress():
+            before = {key: len(added[key]) for key in keys}
+            eventually(lambda: failures or all(len(added[key]) > before[key] + 60 for key in keys))
+
+        workers = [threading.Thread(target=work, args=(key,), daemon=True) for key in keys]
+        for worker in workers:
+            worker.start()
+        for victim in (cluster[1], cluster[2]):
+            progress()
+            victim.kill9()
+            progress()
+            victim.start()
+            cluster.settle()
+        done.set()
+        for worker in workers:
+            worker.join()
+        check(not failures, failures)
+        for key in keys:
+            same(delivered[key], added[key])
+            same(added[key], sorted(set(added[key]), key=id_of))
+            same([entry for entry, _ in cluster.client(1).must("XRANGE", key, "-", "+")], added[key])
+
+
+if __name__ == "__main__":
+    main()
