@@ -146,6 +146,8 @@ void call_refuse_long(struct call *call, size_t mark);
 
 /* Returns where the client's next answer goes. */
 struct answer client_answer(const struct op_client *client);
+/* Returns an answer that another node has written, without what that has put before it for this one. */
+struct bytes client_unwrap(struct op_client *client, struct bytes written);
 /* Returns a call of the client's, of which range and view are still open. `command` may be NULL. */
 struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
     const struct bytes *argv);

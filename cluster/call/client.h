@@ -79,6 +79,8 @@ struct op_client {
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
     bool awaits_own; /* what it has written is not all committed, or what it has read */
     bool withheld; /* nothing leaves for it yet; who ends that gives client_push() no bytes */
+    bool
+        read_nothing; /* it has an `author`, and the answer at hand is of a script that has read no key */
     bool in_multi; /* between MULTI and EXEC */
     bool spoiled; /* a queued command was refused: EXEC does not run them */
     struct queued_command *queue, *queue_last;

@@ -44,6 +44,32 @@ const struct command *call_fenced(const struct call *call)
     return inner != NULL ? inner : call->command;
 }
 
+/* Before the answer of a script that has read nothing, on its way to the node of a client that signs. */
+static const char reads_nothing[] = "&";
+
+/* Who signs keeps what it reads, and wants to know which changes are its own. */
+static void sign(struct call *call)
+{
+    struct op_client *client = call->client;
+    node_txn_sign(call->node, client->author);
+    if (call->host->depth == 0) client->read_nothing = command_has(call->command, COMMAND_SCRIPT);
+    if (call->in_script && command_has(call->command, COMMAND_READ)) client->read_nothing = false;
+}
+
+static void tell_reads(struct call *call, size_t before)
+{
+    if (call->client->read_nothing && call->client->door == NULL && call->host->depth == 0 &&
+        call->answer.error == ANSWER_SOUND &&
+        !answer_insert(&call->answer, before, bytes_of_text(reads_nothing)))
+        call->answer.out->failed = true;
+}
+
+struct bytes client_unwrap(struct op_client *client, struct bytes written)
+{
+    client->read_nothing = bytes_have_prefix(written, bytes_of_text(reads_nothing));
+    return outbox_take(client, client->read_nothing ? bytes_skip(written, 1) : written);
+}
+
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;
@@ -53,8 +79,9 @@ void call_run(struct call *call)
     call->answer.error = ANSWER_SOUND;
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
+    bool signs = call->client->author != 0;
+    if (signs) sign(call);
     host->depth++;
-    if (call->client->author != 0) node_txn_sign(call->node, call->client->author);
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
     } else {
@@ -68,6 +95,7 @@ void call_run(struct call *call)
     call->client->commands++;
     call->client->ran_ns += spent_ns;
     host->ran(host->ctx, call, before, spent_ns);
+    if (signs) tell_reads(call, before);
 }
 
 void call_run_limited(struct call *call)

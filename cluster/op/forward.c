@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
@@ -90,7 +89,7 @@ static void merge_exec(
     while (queue != NULL) {
         struct queued_command *next = queue->next;
         if (has_keys(queue)) {
-            forward_take_answer(answer, outbox_take(client, forward_get_text(reader)));
+            forward_take_answer(answer, client_unwrap(client, forward_get_text(reader)));
         } else {
             struct call call = client_call(client, queue->command, queue->argc, queue->argv);
             call.in_exec = true;
@@ -99,6 +98,7 @@ static void merge_exec(
         free(queue);
         queue = next;
     }
+    client->read_nothing = false; /* that is not said of a transaction */
 }
 
 static void take_exec(
@@ -143,7 +143,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
     case FORWARD_NEW_KEY:
         if (forwarded->epoch != 0 && answer_error_in(answer->format, reply, &text) == ANSWER_FENCED)
             own_note_loss(forwarded->waiter.client, forwarded->epoch);
-        forward_take_answer(answer, outbox_take(forwarded->waiter.client, reply));
+        forward_take_answer(answer, client_unwrap(forwarded->waiter.client, reply));
         break;
     case FORWARD_KEY: {
         struct versioned_answer value = versioned_v1_get_answer(reply);

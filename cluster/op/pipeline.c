@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/ring.h"
-#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/gather.h"
@@ -287,7 +286,7 @@ static void answer_first(struct pipeline *pipeline, uint32_t parts)
     if (gather == NULL) {
         struct answer answer = client_answer(pipeline->waiter.client);
         forward_take_answer(
-            &answer, outbox_take(pipeline->waiter.client, RING_FIRST(&pipeline->pieces)->reply));
+            &answer, client_unwrap(pipeline->waiter.client, RING_FIRST(&pipeline->pieces)->reply));
         return;
     }
     struct call call = client_call(pipeline->waiter.client, NULL, 0, NULL);

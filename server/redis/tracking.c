@@ -25,13 +25,13 @@ struct tracked_key {
     uint8_t name[];
 };
 
-/* A client has read a key, last with this command. */
+/* A client has read a key. */
 struct read {
     struct table_link by_both;
     struct list_link of_key, of_tracker;
     struct tracked_key *key;
     struct tracker *tracker;
-    uint64_t number;
+    uint64_t first, number; /* of the commands that did so first, and last */
 };
 
 /* An invalidation that waits for the reply to a command. */
@@ -262,6 +262,7 @@ static struct read *read_of(struct tracker *tracker, struct tracked_key *key)
         return NULL;
     }
     read->key = key;
+    read->first = tracker->taken;
     read->tracker = tracker;
     list_append(&key->reads, &read->of_key);
     list_append(&tracker->reads, &read->of_tracker);
@@ -447,10 +448,9 @@ static bool track_command(
 {
     const struct op_client *client = &tracker->session->client;
     if (!client->in_multi) {
-        bool script = is_one_of(command, argc, argv, COMMAND_SCRIPT);
-        bool reads = !script && is_one_of(command, argc, argv, COMMAND_READ);
+        bool reads = is_one_of(command, argc, argv, COMMAND_READ | COMMAND_SCRIPT);
         if (reads) track_keys(tracker, command, argc, argv);
-        return reads || script;
+        return reads;
     }
     if (!command_has(command, COMMAND_EXEC)) return false;
     for (const struct queued_command *at = client->queue; at != NULL; at = at->next) {
@@ -467,7 +467,6 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     const struct command *command = command_resolve(argc, argv, NULL);
     bool queues = client->in_multi;
     tracker->taken++;
-    tracker->script_read = false;
     bool reads = command != NULL && track_command(tracker, command, argc, argv);
     /* an old copy may lack a change that the tail has brought already */
     bool forgoes = reads && !queues && client->takes_stale;
@@ -480,10 +479,6 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
         tracker->taken--;
         return false;
     }
-    /* what a script reads on another node is not known here */
-    if (reads && !queues && is_one_of(command, argc, argv, COMMAND_SCRIPT) &&
-        (tracker->script_read || tracker->answered < tracker->taken))
-        track_keys(tracker, command, argc, argv);
     if (reads && !client_waits_long(client)) tracker->last_read = tracker->taken;
     bool keeps_word = client->in_multi ||
         (command != NULL &&
@@ -493,10 +488,27 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     return true;
 }
 
+/* Takes back the keys that only this command has declared. They are among the newest. */
+static void untrack(struct tracker *tracker, uint64_t number)
+{
+    struct read *read = CONTAINER_OR_NULL(tracker->reads.last, struct read, of_tracker);
+    while (read != NULL && read->first >= number) {
+        struct read *before = CONTAINER_OR_NULL(read->of_tracker.previous, struct read, of_tracker);
+        struct tracked_key *key = read->key;
+        if (read->first == number && read->number == number) {
+            drop_read(tracking_of(tracker), read);
+            drop_if_unread(tracking_of(tracker), key);
+        }
+        read = before;
+    }
+}
+
 void tracking_answered(struct session *session, ticket_t ticket)
 {
     struct tracker *tracker = session->tracker;
     tracker->answered++;
+    if (session->client.read_nothing) untrack(tracker, tracker->answered);
+    session->client.read_nothing = false;
     if (ticket == 0) return;
     (void)released(tracker);
     struct unreleased *added = RING_ADD(&tracker->unreleased);
@@ -519,9 +531,7 @@ void tracking_ran(struct server *server, const struct call *call)
         call->client->door != &session_door)
         return;
     struct tracker *tracker = session_of_client(call->client)->tracker;
-    if (tracker == NULL) return;
-    tracker->script_read = true;
-    track_keys(tracker, command, call->argc, call->argv);
+    if (tracker != NULL) track_keys(tracker, command, call->argc, call->argv);
 }
 
 /* ---- trackers ---- */
@@ -608,6 +618,7 @@ void tracking_stop(struct session *session)
     free(tracker);
     session->tracker = NULL;
     session->client.author = 0;
+    session->client.read_nothing = false;
     close_unused(session->server);
 }
 

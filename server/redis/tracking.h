@@ -46,7 +46,6 @@ struct tracker {
     uint64_t last_read; /* but for one that waits long */
     uint64_t all_behind; /* all is invalid, which is told behind this command; 0: it is not */
     RING(struct unreleased) unreleased;
-    bool script_read; /* a script of the command at hand has read here */
 };
 
 /* Returns the session's tracker, a new one if it has none; NULL: no memory. */

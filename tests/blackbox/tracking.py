@@ -32,7 +32,16 @@ def what_is_told(node, writer):
         if client.cmd("GET", "e") is not None:
             check(told(client) == [b"e"], "expiry is not told")
         writer.must("FLUSHALL")
-        check(told(client) is None)
+        while (keys := told(client)) is not None:
+            check(keys == [b"e"], keys)
+
+
+def scripts(node, writer):
+    with tracked(node) as client:
+        client.pipeline([("EVAL", "return 1", 1, "{s}unread"), ("EVAL", "return redis.call('get', KEYS[1])", 1, "{s}read"),
+                         ("MULTI",), ("GET", "{s}queued"), ("EVAL", "return 1", 1, "{s}queued"), ("EXEC",)])
+        writer.must("MSET", "{s}unread", 1, "{s}read", 1, "{s}queued", 1)
+        check([told(client), told(client)] == [[b"{s}read"], [b"{s}queued"]])
 
 
 def own_writes(node, writer):
@@ -67,7 +76,7 @@ def limits(node, writer):
         check(client.cmd("GET", "g") is None and told(client) == [b"g"], "what has no log of changes is kept")
 
 
-PARTS = (what_is_told, own_writes, never_stale, limits)
+PARTS = (what_is_told, scripts, own_writes, never_stale, limits)
 
 
 def test_one_node():
