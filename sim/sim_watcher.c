@@ -25,7 +25,8 @@ struct fact {
 
 struct truth {
     ARRAY(struct fact) facts;
-    uint64_t applied;
+    uint64_t applied; /* so far it is noted */
+    uint64_t committed; /* as the replica at hand has applied */
 };
 
 struct writer {
@@ -110,6 +111,7 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
     struct truth *truth = ctx;
     struct bytes rest = entry->effects;
     struct effect effect;
+    if (entry->index > truth->committed) return false;
     while (effect_next(&rest, &effect) == OK) {
         bool clears = effect.kind == EFFECT_CLEAR_BUCKET;
         if (effect.bucket != BUCKET ||
@@ -132,6 +134,7 @@ static void note_applied(struct watchers *all, struct machine *machine)
 {
     for (uint16_t range = 1; range <= all->cluster->ranges; range++) {
         struct truth *truth = &all->truths[range];
+        truth->committed = node_applied(machine->node, range);
         (void)!node_past(machine->node, range, truth->applied + 1, false, note_entry, truth);
     }
 }

@@ -47,8 +47,8 @@ def scripts(node, writer):
 def own_writes(node, writer):
     with tracked(node, "NOLOOP") as client:
         check(client.pipeline([("GET", "n"), ("SET", "n", 1), ("GET", "n")]) == [None, "OK", b"1"])
-        check(client.cmd("GET", "n") == b"1")
-        writer.must("SET", "n", 2)
+        client.must("GET", "{n}last")
+        writer.must("MSET", "n", 2, "{n}last", 2)
         check(told(client) == [b"n"], "the read behind its own write is forgotten")
 
 

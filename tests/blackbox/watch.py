@@ -5,10 +5,11 @@ import base64
 import json
 import os
 import sys
+import time
 import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from lib import Node, PushReply, check, main  # noqa: E402
+from lib import Node, PushReply, check, in_time, main  # noqa: E402
 
 
 class Watch:
@@ -48,16 +49,16 @@ class Watch:
         return dict(data, id=fields.get("id"))
 
     def next(self):
+        end = time.monotonic() + 60
         while not (event := self.block()) or event["event"] == "stalled":
-            pass
+            in_time(time.monotonic() < end, "no event comes")
         return event
 
-    def until(self, key):
-        """All events up to that of the key."""
-        events = [self.next()]
-        while events[-1].get("key") != key:
-            check(events[-1]["event"] != "reset", events[-1])
-            events.append(self.next())
+    def until_clear(self):
+        events = []
+        while (event := self.next())["event"] != "clear":
+            check(event["event"] != "reset", event)
+            events.append(event)
         return events
 
     def take(self, count):
@@ -105,12 +106,11 @@ def resuming_from_every_event(node, client):
     check([event["event"] for event in events] == ["put"] * 4 + ["clear"] + ["put"] * 2, events)
     check(max(len(event["id"]) for event in events) < 200)
     resumed = [Watch(node, "r", start, headers={"Last-Event-ID": event["id"]}) for event in events]
+    client.must("FLUSHDB")  # comes behind all changes of all ranges
     for done, watch in enumerate(resumed, 1):
-        check(same(watch.take(len(events) - done)) == same(events[done:]), done)
-    client.must("SET", "r:end", "")
-    for watch in resumed:
         with watch:
-            check(len(watch.until("r:end")) == 1, "an event came twice")
+            for wanted in (events[done:4], events[max(done, 5):]) if done < 5 else (events[done:],):
+                check(same(watch.until_clear()) == same(wanted), done)
 
 
 def refusals(node, client):

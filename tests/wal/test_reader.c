@@ -251,7 +251,7 @@ Test(reader, what_is_trimmed_is_there_until_its_slot_is_used_again)
             cr_assert_eq(world_open(&world), OK);
         }
         struct wal_place place = wal_past_begin(world.wal);
-        cr_assert_lt(place.lsn + 10, world.applied);
+        cr_assert(round == 0 || place.sequence + 2 <= wal_segment(world.wal));
         lsn_t last = place.lsn - 1;
         enum err err;
         while ((err = wal_past_read(world.wal, &place, 10000, take_past, &last)) == OK)

@@ -531,8 +531,12 @@ Test(http_txn, whatever_is_asked_and_becomes_of_it_there_is_one_answer)
         for (int steps = (int)below(60); steps > 0 && go_on();)
             steps--;
         if (below(4) > 0) {
-            while (go_on())
-                ;
+            /* who waits for a script asks again after a while */
+            for (int pauses = 0; pauses < 4; pauses++) {
+                while (go_on())
+                    ;
+                fixture->now_ns += pauses < 3 ? 600000000 : 0;
+            }
             const char *text = heard(fd);
             int status = atoi(text);
             cr_assert(status >= 200 && status <= 507, "round %d: %d", round, status);
