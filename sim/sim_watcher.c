@@ -132,7 +132,7 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
 /* From memory, where an entry stays for longer than the turn in which it is applied first. */
 static void note_applied(struct watchers *all, struct machine *machine)
 {
-    for (uint16_t range = 1; range <= all->cluster->ranges; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)all->cluster->ranges; range++) {
         struct truth *truth = &all->truths[range];
         truth->committed = node_applied(machine->node, range);
         (void)!node_past(machine->node, range, truth->applied + 1, false, note_entry, truth);
@@ -257,7 +257,7 @@ static void heed_change(struct watcher *watcher, struct node *node, const struct
             .known = true, .version = change->kind == CHANGE_PUT ? change->place.index : 0};
         return;
     }
-    for (uint16_t range = 1; range <= watcher->all->cluster->ranges; range++)
+    for (uint16_t range = 1; range <= (uint16_t)watcher->all->cluster->ranges; range++)
         check_next(watcher, range, change);
     for (unsigned i = 0; i < KEYS; i++)
         watcher->keys[i] = (struct known_key){.known = true};
@@ -292,7 +292,7 @@ static void watcher_turn(struct watcher *watcher, struct machine *machine)
     struct answer_failure failure;
     struct changefeed_event event;
     if (all->cluster->now_ns < watcher->next_ns) return;
-    if (watcher->feed == NULL)
+    if (watcher->feed == NULL) {
         watcher->feed = changefeed_open(&(struct changefeed_request){.host = &machine->op,
                                             .bucket = BUCKET,
                                             .prefix = bytes_of_text(PREFIX),
@@ -300,6 +300,7 @@ static void watcher_turn(struct watcher *watcher, struct machine *machine)
                                             .ready = on_ready,
                                             .ctx = watcher},
             &failure);
+    }
     if (watcher->feed == NULL || changefeed_failure(watcher->feed) != NULL) {
         watcher_leave(watcher, THINK_MS);
         return;
@@ -407,7 +408,7 @@ bool watchers_done(const struct watchers *all, char *why, size_t why_size)
     }
     for (unsigned i = 0; i < WATCHERS; i++) {
         const struct watcher *watcher = &all->at[i];
-        for (uint16_t range = 1; range <= all->cluster->ranges; range++) {
+        for (uint16_t range = 1; range <= (uint16_t)all->cluster->ranges; range++) {
             size_t count = all->truths[range].facts.count;
             snprintf(why, why_size, "watcher %u has seen %zu of %zu changes of range %u", i,
                 watcher->seen[range], count, range);

@@ -123,6 +123,7 @@ static bool take_now(
     struct changes_reply reply;
     reader->failed = !changes_get_reply(reader->rest, &reply);
     if (reader->failed) return true;
+    scatter->host->wake(scatter->host->ctx); /* the next range may be led here */
     if (reply.table > feed->table) feed->table = reply.table;
     struct place *place = &feed->position.places[slot->range - scatter->first];
     if (!feed->resumes) {
@@ -180,13 +181,14 @@ static void begin(struct changefeed *feed)
 {
     struct op_host *host = feed->request.host;
     struct range_run ranges = scatter_ranges(host->node, feed->request.bucket);
-    if (!feed->resumes)
+    if (!feed->resumes) {
         feed->position = (struct position){.cluster = cluster_of(host->node),
             .bucket = feed->request.bucket,
             .generation = feed->generation,
             .first = ranges.first,
             .count = (uint16_t)(ranges.last - ranges.first + 1),
             .places = feed->position.places};
+    }
     feed->scatter = (struct scatter){.host = host,
         .first = ranges.first,
         .last = ranges.last,
@@ -498,13 +500,15 @@ struct changefeed *changefeed_open(
     static const struct waiter_kind waits = {.end = on_end, .wake = on_wake};
     struct op_host *host = request->host;
     struct node *node = host->node;
-    if (own_concerns(node, request->bucket) || leaderless_concerns(node, request->bucket))
+    if (own_concerns(node, request->bucket) || leaderless_concerns(node, request->bucket)) {
         return refuse(NULL, ANSWER_NOT_IN_MODE,
             "only a bucket of mode leader has a log of its changes to watch", failure_out);
+    }
     if (!node_knows_level(node)) return refuse(NULL, ANSWER_AGAIN, JUST_STARTED_TEXT, failure_out);
-    if (node_level(node) < LEVEL_PROGRAMS)
+    if (node_level(node) < LEVEL_PROGRAMS) {
         return refuse(NULL, ANSWER_WRONG,
             "changes cannot be watched until all nodes run the new version", failure_out);
+    }
     struct changefeed *feed = calloc(1, sizeof *feed + request->prefix.size);
     if (feed == NULL) return refuse(NULL, ANSWER_FAILED, "out of memory", failure_out);
     if (request->prefix.size > 0) memcpy(feed->prefix, request->prefix.at, request->prefix.size);
@@ -520,9 +524,10 @@ struct changefeed *changefeed_open(
     if (feed->position.places == NULL || feed->ranges == NULL)
         return refuse(feed, ANSWER_FAILED, "out of memory", failure_out);
     feed->resumes = request->from.size > 0;
-    if (feed->resumes && !position_read(request->from, node_ranges(node), &feed->position))
+    if (feed->resumes && !position_read(request->from, node_ranges(node), &feed->position)) {
         return refuse(feed, ANSWER_BAD_CONDITION,
             "this is no position: give the id of an event, as it was", failure_out);
+    }
     if (!tail_join(host, &feed->reader))
         return refuse(feed, ANSWER_FAILED, "out of memory", failure_out);
     waiter_add(&feed->waiter, &waits, host, NULL);

@@ -30,7 +30,8 @@ struct tail {
     bool keeps; /* some reader reads batches */
     bool moved, missed; /* readers are to be told */
     uint64_t stall_told_ns;
-    uint32_t count, unknown; /* ranges; those of which it is not known yet where they are */
+    uint16_t count; /* of the ranges */
+    uint32_t unknown; /* of so many it is not known yet where they are */
     struct followed ranges[]; /* by range - 1 */
 };
 
@@ -242,7 +243,7 @@ bool tail_join(struct op_host *host, struct tail_reader *reader)
 {
     struct tail *tail = host->tail;
     if (tail == NULL) {
-        uint32_t count = node_ranges(host->node);
+        uint16_t count = (uint16_t)node_ranges(host->node);
         tail = calloc(1, sizeof *tail + count * sizeof *tail->ranges);
         if (tail == NULL) return false;
         *tail = (struct tail){.host = host, .count = count, .unknown = count};

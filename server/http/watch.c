@@ -45,9 +45,10 @@ static void put_event(struct request *request, const struct changefeed_event *ev
     if (event->reason != NULL)
         buffer_printf(data, "{\"event\":\"%s\",\"reason\":\"%s\"}", name, event->reason);
     room = room && !data->failed;
-    if (room)
+    if (room) {
         request_put_event(
             request, event->reason != NULL ? name : NULL, event->position, buffer_view(data));
+    }
     buffer_reset(data, AHEAD_BYTES);
     if (!room || event->kind == EVENT_END) request_end_events(request);
 }

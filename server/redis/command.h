@@ -71,6 +71,8 @@ void connection_reset(struct session *session);
 
 /* server/redis/command_watch.c: ends its DURAMEN.WATCH, if it has one. */
 void watch_stop(struct session *session);
+/* Its output has left: there is room for more events. */
+void watch_on_sent(struct session *session);
 
 /* server/redis/command_cluster.c: as op_door.place(). */
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,

@@ -68,18 +68,20 @@ static bool modes_fit(struct call *call, const struct options *options)
     uint32_t flags = options->flags, before = tracker != NULL ? tracker->flags : flags;
     if ((flags & TRACKER_BCAST) == 0 && options->count > 0)
         return fail(call, "PREFIX option requires BCAST mode to be enabled");
-    if (((flags ^ before) & TRACKER_BCAST) != 0)
+    if (((flags ^ before) & TRACKER_BCAST) != 0) {
         return fail(call,
             "You can't switch BCAST mode on/off before disabling tracking for this client, and "
             "then re-enabling it with a different mode.");
+    }
     if ((flags & TRACKER_BCAST) != 0 && (flags & OPT) != 0)
         return fail(call, "OPTIN and OPTOUT are not compatible with BCAST");
     if ((flags & OPT) == OPT)
         return fail(call, "You can't specify both OPTIN mode and OPTOUT mode");
-    if (((flags | before) & OPT) == OPT)
+    if (((flags | before) & OPT) == OPT) {
         return fail(call,
             "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and "
             "then re-enabling it with a different mode.");
+    }
     return true;
 }
 
@@ -260,7 +262,7 @@ static void run_trackinginfo(struct call *call)
         answer_bytes(answer, buffer_view(&tracker->prefixes.at[i].prefix));
 }
 
-#define OF_CONNECTION COMMAND_LOADING | COMMAND_NO_SCRIPT
+#define OF_CONNECTION (COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
 const struct command commands_tracking[] = {
     {"client|caching", 3, OF_CONNECTION, 0, 0, 0, run_caching, "connection", "6.0.0", "O(1)",

@@ -4,7 +4,7 @@
 
 /* DURAMEN.WATCH: a changefeed as pushes. They are made as the client takes them, so a slow one is not disconnected. */
 
-enum { AHEAD_BYTES = CLIENT_LITTLE, LOOK_NS = 2000000 };
+enum { AHEAD_BYTES = CLIENT_LITTLE, LOOK_NS = 20000000 };
 
 struct watcher {
     struct waiter waiter;
@@ -114,6 +114,12 @@ void watch_stop(struct session *session)
 {
     struct waiter *waiter = waiter_find(&session->client, &watches);
     if (waiter != NULL) waiter_end(waiter);
+}
+
+void watch_on_sent(struct session *session)
+{
+    struct watcher *watcher = waiter_find(&session->client, &watches);
+    if (watcher != NULL) look_in(watcher, 0);
 }
 
 static void run_watch(struct call *call)

@@ -359,6 +359,7 @@ static void on_sent(struct loop_stream *stream)
     buffer_reset(&session->sending, BUFFER_KEEP);
     account(session);
     session->stalled_left = 0;
+    if (session->client.listens > 0) watch_on_sent(session);
     if (session->out_released > session->out_given ||
         (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) {
         mark_dirty(session);

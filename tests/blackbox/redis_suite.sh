@@ -23,7 +23,7 @@ units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/ke
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
     unit/scripting:171 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:47
-    unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:48"
+    unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:50"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
