@@ -120,10 +120,11 @@ static void run_graph(struct call *call)
 
 static void describe_events(const struct server *server, struct buffer *text)
 {
-    if (server->latency_threshold_ms == 0)
+    if (server->latency_threshold_ms == 0) {
         buffer_printf(text,
             "Latency monitoring is disabled. Switch it on with CONFIG SET "
             "latency-monitor-threshold <milliseconds>.\n");
+    }
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
         const struct latency_event *event = &server->latency[i];
         if (event->count > 0) {
@@ -144,15 +145,17 @@ static void run_doctor(struct call *call)
     describe_events(call_server(call), &text);
     engine_stats(node_engine(call->node), &stats);
     const struct histogram *sync_ns = stats.wal.sync_ns;
-    if (sync_ns != NULL && sync_ns->count > 0)
+    if (sync_ns != NULL && sync_ns->count > 0) {
         buffer_printf(&text,
             "Each write waits for the log: its syncs took %.2f ms in the median, %.2f ms at the "
             "99th percentile, and %.2f ms at most.\n",
             (double)histogram_quantile(sync_ns, 0.5) / 1e6,
             (double)histogram_quantile(sync_ns, 0.99) / 1e6, (double)sync_ns->max / 1e6);
-    if (call->host->throttled > 0)
+    }
+    if (call->host->throttled > 0) {
         buffer_printf(&text, "%llu times a command had to wait for room.\n",
             (unsigned long long)call->host->throttled);
+    }
     reply_verbatim_and_free(call, &text);
 }
 

@@ -43,6 +43,9 @@ def check_monitor(node, password):
         check(got[::2] == wanted, "shown", got[2][-80:], wanted[1][-80:])
     client.pipeline([("SET", "k", "v"), ("INFO", "cpu"), ("PING",)])
     check([shown(monitor)[2] for _ in range(3)] == ['"SET" "k" "v"', '"INFO" "cpu"', '"PING"'], "what has to wait is shown once")
+    script = "return redis.call('get', KEYS[1])"
+    client.must("EVAL", script, 1, "k")
+    check([shown(monitor) for _ in range(2)] == [(3, address, '"EVAL" "%s" "1" "k"' % script), (3, "lua", '"get" "k"')])
     check(b"flags=O" in client.must("CLIENT", "LIST"))
     check("DENY BLOCKING" in str(client.pipeline([("MULTI",), ("MONITOR",), ("EXEC",)])[2][0]))
     check([shown(monitor)[2] for _ in range(2)] == ['"MULTI"', '"EXEC"'])
@@ -122,7 +125,7 @@ def test_every_node_is_sentinel_and_master():
         eventually(lambda: flags() == ["s_down,sentinel,disconnected", "sentinel"], what="the dead one is down")
         check(master_port(first) == ports[0])
         cluster[1].kill9()
-        eventually(lambda: {master_port(first) for _ in range(40)} == set(ports[1:]), what="who is cut off names the others")
+        eventually(lambda: {master_port(first) for _ in range(40)} == set(ports[1:]), 10, "who is cut off names the others")
         check(first.cmd("SENTINEL", "ckquorum", "x").word == "NOQUORUM")
 
 

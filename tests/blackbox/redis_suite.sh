@@ -35,24 +35,6 @@ skip() {
     exit 77
 }
 
-fetch() {
-    command -v apt-get >/dev/null || skip "the suite comes from Debian's redis source package, and there is no apt-get"
-    mkdir -p "$cache/apt/lists/partial" "$cache/apt/archives/partial" || exit 1
-    local release
-    release=$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")
-    cat >"$cache/apt/sources.list" <<LIST
-deb-src http://deb.debian.org/debian $release main
-deb-src http://deb.debian.org/debian-security $release-security main
-LIST
-    local options=(-o "Dir::Etc::sourcelist=$cache/apt/sources.list" -o Dir::Etc::sourceparts=-
-        -o "Dir::State::lists=$cache/apt/lists" -o "Dir::Cache=$cache/apt" -o Acquire::Retries=2)
-    (cd "$cache" && timeout 240 apt-get "${options[@]}" update && timeout 240 apt-get "${options[@]}" source --download-only redis) \
-        >"$cache/fetch.log" 2>&1 || skip "the redis source package cannot be fetched (see $cache/fetch.log)"
-    rm -rf "$cache/unpacked" "$cache/tree"
-    mkdir "$cache/unpacked" && tar -xzf "$cache"/redis_*.orig.tar.gz -C "$cache/unpacked" --strip-components 1 || exit 1
-    mv "$cache/unpacked" "$cache/tree"
-}
-
 nodes=1
 if [ "${1:-}" = --cluster ]; then
     nodes=3
@@ -61,7 +43,7 @@ fi
 
 command -v tclsh >/dev/null || skip "tclsh is not installed"
 [ -x "$program" ] || { echo "no program at $program: build it first"; exit 1; }
-[ -f "$cache/tree/runtest" ] || fetch
+why=$("$source/tests/lib/debian-source" redis "$cache") || skip "$why"
 
 data=$(mktemp -d) || exit 1
 logs=$(mktemp -d) || exit 1

@@ -78,7 +78,8 @@ THIRD_PARTY = {
     "curl/curl.h": r"server/cli/client_http\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
-    "hiredis/": r"tests/clients/.*|bench/peers/.*",
+    "event2/": r"tests/apps/.*",
+    "hiredis/": r"tests/(clients|apps)/.*|bench/peers/.*",
 }
 SYSTEM = set(
     "argp semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
@@ -135,6 +136,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     ("system", r"tests/.*"),
     ("popen", r"bench/\w+\.c|tests/.*"),
     ("atoi", r"tests/.*"),
+    ("time", r"tests/apps/.*"),
     ("strcpy", r"tests/.*"),
     ("strcat", r"tests/.*"),
 )

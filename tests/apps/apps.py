@@ -1,0 +1,104 @@
+#!/usr/bin/env python3
+"""Programs that use well-known libraries as their users do (programs/), on one node and on three, also while one is killed;
+and clients of Sentinel (sentinel/) whose node dies. The default run leaves out a few that cost much and add little."""
+
+import concurrent.futures
+import os
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
+import programs  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from lib import Node, check, eventually, in_time, main  # noqa: E402
+
+AT_A_TIME = 4
+TOGETHER = 1
+ONLY_LONG = ["redigo"]
+
+
+def chosen():
+    return [name for name in RUNNABLE if os.environ.get("DURAMEN_LONG") or name not in ONLY_LONG]
+
+
+def run_all(names, nodes, db, meanwhile=None):
+    """Each program through one of the nodes; calls meanwhile() again and again. Returns the failures by name."""
+    with concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as pool:
+        runs = {name: pool.submit(programs.run, name, nodes[i % len(nodes)].resp_port, db) for i, name in enumerate(names)}
+        while meanwhile and not all(run.done() for run in runs.values()):
+            meanwhile(runs.values())
+    failures = {name: run.result() for name, run in runs.items() if not run.result().startswith("ok")}
+    for name, line in failures.items():
+        print("%s: %s" % (name, line), flush=True)
+    return failures
+
+
+def check_all(nodes, db, meanwhile=None):
+    """Libraries have clocks of their own, for locks and windows, which a busy machine upsets: wrong is what fails alone, too."""
+    failures = run_all(chosen(), nodes, db, meanwhile)
+    again = [name for name in failures if run_all([name], nodes, db, meanwhile)]
+    check(not again, "failed twice:", again)
+    in_time(not failures, "failed once:", failures)
+    print("%d programs passed" % len(chosen()))
+
+
+def three_nodes():
+    cluster = Cluster(3, ranges=4)
+    client = cluster.client()
+    eventually(lambda: client.cmd("BUCKET", "SET", TOGETHER, "TOGETHER") == "OK", what="the bucket is together")
+    return cluster
+
+
+def test_on_one_node():
+    with Node() as node:
+        check_all([node], 0)
+
+
+def test_through_each_of_three_nodes():
+    with three_nodes() as cluster:
+        for node in cluster:
+            check_all([node], TOGETHER)
+
+
+def test_while_the_leader_is_killed_and_comes_back():
+    with three_nodes() as cluster:
+        victim, kills = cluster[2], []
+
+        def kill(runs):
+            victim.run("leader", "transfer", victim.name)
+            kills.append(cluster.leaders()[victim.name])
+            concurrent.futures.wait(runs, timeout=0.5)
+            victim.kill9()
+            concurrent.futures.wait(runs, timeout=2)
+            victim.start()
+            cluster.settle()
+
+        check_all(cluster[:2], TOGETHER, kill)
+        print("%d kills" % len(kills))
+        in_time(cluster.ranges in kills, "the node never led all ranges when it was killed", kills)
+
+
+def test_clients_of_sentinel_take_the_next_node():
+    """Each counts in a key of its own, says with which node it speaks, and does both again when it is told to."""
+    names = programs.runnable(sorted(os.listdir(os.path.join(programs.HERE, "sentinel"))))
+    with Cluster(3, ranges=4) as cluster:
+        ports = [node.resp_port for node in cluster]
+        clients = {name: programs.start("sentinel/" + name, *ports, stdin=subprocess.PIPE, stdout=subprocess.PIPE) for name in names}
+        try:
+            for name, client in clients.items():
+                line = client.stdout.readline()
+                check(line.split() == ["1", str(ports[0])], name, line)
+            cluster[0].kill9()
+            cluster.wait_writable(cluster[1])
+            for name, client in clients.items():
+                line = client.communicate("go on\n")[0]
+                check(line.split() in (["2", str(port)] for port in ports[1:]), name, line)
+        finally:
+            for client in clients.values():
+                programs.end(client)
+
+
+RUNNABLE = programs.runnable(programs.NAMES)  # first: a cluster has a network of its own, without registries
+if not RUNNABLE:
+    sys.exit(77)
+main()

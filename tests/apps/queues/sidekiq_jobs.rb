@@ -1,0 +1,17 @@
+# The job of the sidekiq producer, loaded by it and by the workers.
+require 'sidekiq'
+Redis.sadd_returns_boolean = false # else redis-rb 4.8 warns at every job
+
+sentinels = ENV['PORTS'].split.map { |port| { host: '127.0.0.1', port: port } }
+connection = { url: "redis://mymaster/#{ENV['DB']}", sentinels: sentinels, id: ENV['NAME'] }
+Sidekiq.configure_client { |config| config.redis = connection }
+Sidekiq.configure_server { |config| config.redis = connection }
+Sidekiq.logger.level = Logger::WARN
+
+class Count
+  include Sidekiq::Worker
+
+  def self.note(event, numbers) = File.write(ENV['JOURNAL'], numbers.map { |number| "#{event} #{number}\n" }.join, mode: 'a')
+
+  def perform(number) = Count.note('done', [number])
+end
