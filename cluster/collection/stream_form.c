@@ -247,7 +247,7 @@ struct item *stream_record_take(struct collection *stream, int tree,
 {
     bool back = (flags & WALK_BACK) != 0;
     struct stream_key key = *prefix;
-    struct stream_id id;
+    struct stream_id id = {0};
     if (stream_id_compare(span->first, span->last) > 0) return NULL;
     stream_key_add_id(&key, back ? span->last : span->first);
     if (seek(stream, tree, stream_key_bytes(&key)) && back) (void)tree_next(&stream->trees[tree]);

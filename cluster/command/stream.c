@@ -127,12 +127,6 @@ void reply_to_front(struct call *call, size_t mark, size_t end)
     if (!answer_insert(&call->answer, mark, bytes_of(front, written.size))) reply_no_memory(call);
 }
 
-bool complain(struct call *call, const char *text)
-{
-    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-    return false;
-}
-
 void reply_subcommand_syntax_error(struct call *call)
 {
     answer_error(&call->answer, ANSWER_WRONG,

@@ -37,10 +37,15 @@ uint64_t reply_entries(struct call *call, struct collection *stream, struct stre
     uint32_t flags, uint64_t most);
 /* Moves the few bytes that were answered since `end` to `mark`: what begins an answer may be known only at its end. */
 void reply_to_front(struct call *call, size_t mark, size_t end);
-/* Answers an error, and returns false. */
-bool complain(struct call *call, const char *text);
 /* For options of a subcommand that make no sense. */
 void reply_subcommand_syntax_error(struct call *call);
+
+/* Answers an error, and returns false. */
+static inline bool complain(struct call *call, const char *text)
+{
+    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+    return false;
+}
 
 /* ---- groups ---- */
 

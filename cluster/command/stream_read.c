@@ -14,8 +14,8 @@ struct source {
 
 struct reading {
     struct call *call;
-    bool grouped, no_ack, blocks;
-    const struct bytes *names; /* of the group and the consumer */
+    bool grouped, no_ack, blocks, has_names;
+    struct bytes group_name, consumer_name;
     uint64_t most; /* entries of each stream */
     int64_t timeout_ms;
     uint32_t first, count; /* the keys among the arguments; as many ids follow */
@@ -55,9 +55,10 @@ static bool parse_streams(struct reading *reading, uint32_t first)
     struct call *call = reading->call;
     reading->first = first;
     reading->count = (call->argc - first) / 2;
-    if ((call->argc - first) % 2 == 0)
-        return !reading->grouped || reading->names != NULL ||
+    if ((call->argc - first) % 2 == 0) {
+        return !reading->grouped || reading->has_names ||
             complain(call, "Missing GROUP option for XREADGROUP");
+    }
     answer_error(&call->answer, ANSWER_WRONG,
         "Unbalanced '%s' list of streams: for each stream key an ID or '%c' must be specified.",
         call->command->name, reading->grouped ? '>' : '$');
@@ -78,8 +79,9 @@ static bool parse(struct reading *reading)
             reading->most = most > 0 ? (uint64_t)most : UINT64_MAX;
         } else if (argument_is(option, "group") && i + 2 < call->argc) {
             if (!allows_option(reading, "GROUP")) return false;
-            reading->names = &call->argv[i + 1];
-            i += 2;
+            reading->has_names = true;
+            reading->group_name = call->argv[++i];
+            reading->consumer_name = call->argv[++i];
         } else if (argument_is(option, "noack")) {
             if (!allows_option(reading, "NOACK")) return false;
             reading->no_ack = true;
@@ -97,11 +99,12 @@ static bool parse_id(const struct reading *reading, struct bytes argument, struc
 {
     struct call *call = reading->call;
     bool newest = argument_is(argument, "+");
-    if (argument_is(argument, ">"))
+    if (argument_is(argument, ">")) {
         return reading->grouped ||
             complain(call,
                 "The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
                 "<consumer> option.");
+    }
     if (!newest && !argument_is(argument, "$")) {
         if (!id_argument(call, argument, &source->behind)) return false;
         source->history = stream_id_compare(source->behind, STREAM_ID_MAX) != 0;
@@ -139,11 +142,11 @@ static bool open_source(const struct reading *reading, struct bytes key, struct 
     source->stream = call_open(call, key, TYPE_STREAM);
     source->group = &source->own_group;
     if (source->stream == NULL) return false;
-    if (!reading->grouped || stream_group_find(source->stream, reading->names[0], source->group))
+    if (!reading->grouped || stream_group_find(source->stream, reading->group_name, source->group))
         return true;
     answer_error(&call->answer, ANSWER_NO_GROUP,
         "No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
-        NAME_SHOWN(key), NAME_SHOWN(reading->names[0]));
+        NAME_SHOWN(key), NAME_SHOWN(reading->group_name));
     return false;
 }
 
@@ -180,7 +183,8 @@ static bool wants_more(const struct reading *reading, uint64_t count)
     struct call *call = reading->call;
     size_t size = answer_size(&call->answer) - reading->mark;
     if (count == 0) return true;
-    return count < reading->most && work_steps(call_work(call)) < WORK_STEPS_MAX / 4 * 3 &&
+    return count < reading->most &&
+        work_steps(call_work(call)) < (uint64_t)WORK_STEPS_MAX / 4 * 3 &&
         size < call->host->answer_max(call->host->ctx) / 4 * 3;
 }
 
@@ -253,7 +257,8 @@ static bool serve(const struct reading *reading, struct bytes key, struct source
     if (stream == NULL) return false;
     if (!reading->grouped) return show_new(reading, source) > 0;
     uint64_t group = source->group->number;
-    struct stream_consumer consumer = consumer_arrives(call, key, stream, group, reading->names[1]);
+    struct stream_consumer consumer =
+        consumer_arrives(call, key, stream, group, reading->consumer_name);
     uint64_t count = source->history ? deliver_again(reading, source, consumer.number)
                                      : deliver_new(reading, source, consumer.number);
     consumer_leaves(

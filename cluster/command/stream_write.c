@@ -54,9 +54,10 @@ struct trim {
 /* MAXLEN or MINID at *index, which is moved to the last of its arguments. */
 static bool parse_threshold(struct call *call, uint32_t *index, struct trim *trim)
 {
-    if (trim->by != TRIM_NOT)
+    if (trim->by != TRIM_NOT) {
         return complain(
             call, "syntax error, MAXLEN and MINID options at the same time are not compatible");
+    }
     trim->by = argument_is(call->argv[*index], "maxlen") ? TRIM_BY_LENGTH : TRIM_BY_ID;
     struct bytes next = call->argv[++*index];
     if (*index + 1 < call->argc && (argument_is(next, "~") || argument_is(next, "="))) {
@@ -94,9 +95,10 @@ static bool parse_options(
 
 static bool is_sound(struct call *call, const struct trim *trim, bool needed)
 {
-    if (trim->limit != 0 && trim->by == TRIM_NOT)
+    if (trim->limit != 0 && trim->by == TRIM_NOT) {
         return complain(
             call, "syntax error, LIMIT cannot be used without specifying a trimming strategy");
+    }
     if (needed && trim->by == TRIM_NOT)
         return complain(call, "syntax error, XTRIM must be called with a trimming strategy");
     if (trim->limited && !trim->about)
@@ -219,9 +221,10 @@ static bool new_id_argument(struct call *call, struct bytes argument, struct new
 static bool choose_id(struct call *call, struct stream_id last, struct new_id *new)
 {
     struct stream_id next = last;
-    if (!stream_id_increment(&next))
+    if (!stream_id_increment(&next)) {
         return complain(
             call, "The stream has exhausted the last possible ID, unable to add more items");
+    }
     if (new->kind == ID_ANY) new->id.ms = (uint64_t)node_now_ms(call->node);
     if (stream_id_compare(new->id, last) > 0) return true;
     if (new->kind == ID_ANY ||
@@ -298,9 +301,10 @@ static bool may_set(
         return complain(call, SMALLER_THAN "current max_deleted_entry_id");
     if (stream_take(stream, &behind, WALK_NO_VALUES, &entry))
         return complain(call, SMALLER_THAN "the target stream top item");
-    if (added >= 0 && (uint64_t)added < collection_count(stream))
+    if (added >= 0 && (uint64_t)added < collection_count(stream)) {
         return complain(
             call, "The entries_added specified in XSETID is smaller than the target stream length");
+    }
     return true;
 }
 

@@ -166,7 +166,7 @@ static struct pending_list read_pending(struct reading *reading)
         at[i].deliveries = reader_length(reader);
         reader_expect(reader, i == 0 || stream_id_compare(at[i - 1].id, at[i].id) < 0);
     }
-    return (struct pending_list){at, goes_on(reading) ? count : 0};
+    return (struct pending_list){at, goes_on(reading) && at != NULL ? count : 0};
 }
 
 static int compare_pending(const void *id, const void *pending)
@@ -188,8 +188,9 @@ static void read_consumer(struct reading *reading, uint64_t group, const struct 
     if (goes_on(reading)) stream_consumer_put(reading->stream, group, &consumer);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
         struct stream_id id = read_raw_id(reader);
-        struct stream_pending *pending =
-            bsearch(&id, list->at, list->count, sizeof *list->at, compare_pending);
+        struct stream_pending *pending = list->count == 0
+            ? NULL
+            : bsearch(&id, list->at, list->count, sizeof *list->at, compare_pending);
         reader_expect(reader, pending != NULL && pending->consumer == STREAM_ANY_CONSUMER);
         if (pending != NULL) pending->consumer = consumer.number;
     }

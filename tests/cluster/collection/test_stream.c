@@ -235,9 +235,10 @@ static void play(uint64_t seed, uint32_t rounds, uint32_t batch_max, bool copies
             collection_copy(stream, shelf->collection);
             stream = shelf->collection;
         }
-        for (uint32_t changes = 1 + below(model, 3); changes > 0; changes--)
+        for (uint32_t changes = 1 + below(model, 3); changes > 0; changes--) {
             (below(model, 2) == 0 ? change_entries : change_group)(
                 model, stream, 1 + below(model, batch_max));
+        }
         if (round % 8 == 0) compare(model, stream);
         ASSERT(shelf_close(shelf) == OK);
         if (round % 16 == 0) shelf_sweep(shelf);
@@ -375,9 +376,9 @@ Test(stream_cost, a_queue_at_a_steady_rate_writes_little_and_does_not_grow)
         if (place == KEPT) parts_when_full = shelf.part_count;
     }
     cr_assert_leq(shelf.part_count, parts_when_full + 8);
-    cr_assert(adding.writes < ROUNDS * 13 / 10 && adding.bytes < ROUNDS * 700);
-    cr_assert(reading.writes < ROUNDS * 7 / 2 && reading.bytes < ROUNDS * 1000);
-    cr_assert(acknowledging.writes < ROUNDS * 7 / 2 && acknowledging.bytes < ROUNDS * 1000);
+    cr_assert(adding.writes < ROUNDS * 13ul / 10 && adding.bytes < ROUNDS * 700ul);
+    cr_assert(reading.writes < ROUNDS * 7ul / 2 && reading.bytes < ROUNDS * 1000ul);
+    cr_assert(acknowledging.writes < ROUNDS * 7ul / 2 && acknowledging.bytes < ROUNDS * 1000ul);
     shelf_deinit(&shelf);
 }
 
