@@ -45,7 +45,7 @@ static bool pop(void *ctx, struct node_execution *execution)
 
 static void begin_with(uint8_t count)
 {
-    begin_as_leader(false);
+    begin_as_leader(true); /* with a lease nothing but its entry holds a reply back */
     world.node->config.execute = pop;
     world.silent[2] = true; /* what it is sent stays there to be looked at */
     push(count);
@@ -107,7 +107,6 @@ Test(receipt, a_repeat_gets_the_first_reply, .fini = end)
 Test(receipt, a_repeat_waits_until_the_first_is_committed, .fini = end)
 {
     begin_with(9);
-    world.node->config.leases = true; /* so nothing else holds it back */
     (void)node_read_ticket(world.node, 1, NODE_COMMITTED);
     settle();
     world.silent[3] = true;
