@@ -116,6 +116,8 @@ failed=0
 for entry in $units; do
     unit=${entry%:*} least=${entry#*:}
     [ $# -eq 0 ] || [[ " $* " == *" $unit "* ]] || continue
+    # its histograms are of the commands that a node has run itself
+    [ "$nodes" -eq 1 ] || [ "$unit" != unit/latency-monitor ] || continue
     log=$logs/${unit//\//_}
     [ "$unit" != unit/multi ] || together 0
     options=()
