@@ -148,7 +148,7 @@ Test(receipt, a_long_reply_goes_with_time_and_its_request_still_does_not_run, .f
     cr_assert_eq(ask(1, 100, 1, 0).job, 9);
     struct reply reply = ask(1, 100, 1, 1);
     cr_assert(reply.job == 9 && reply.size == reply_size);
-    node_hear_time(world.node, node_now_ms(world.node) + 24 * 3600 * 1000);
+    node_hear_time(world.node, node_now_ms(world.node) + INT64_C(24) * 3600 * 1000);
     run(300);
     cr_assert_eq(ask(1, 100, 1, 2).how, FORGOTTEN);
     cr_assert(node_counted(world.node));
@@ -161,7 +161,7 @@ Test(receipt, a_reply_that_is_not_kept_is_not_taken_for_an_older_one, .fini = en
     begin_with(9);
     reply_size = 5000;
     cr_assert_eq(ask(1, 100, 1, 0).job, 9);
-    reply_size = 2 * SLOT_SIZE; /* more than a record of the log */
+    reply_size = (size_t)2 * SLOT_SIZE; /* more than a record of the log */
     cr_assert_eq(ask(1, 101, 1, 0).job, 8);
     cr_assert_eq(ask(1, 101, 1, 1).how, FORGOTTEN);
     cr_assert_eq(jobs(), 7);
@@ -230,6 +230,11 @@ static void start_and_lose_lead(struct asked *asked)
     cr_assert_not(asked->done);
 }
 
+static uint16_t attempt_of(struct bytes request)
+{
+    return request.size < RECEIPT_HEAD ? 0 : load_u16(request.at + 22);
+}
+
 static void reply_to(const struct asked *asked, uint16_t attempt, enum how how, uint8_t job)
 {
     uint8_t head[HEAD] = {0};
@@ -244,11 +249,10 @@ Test(receipt, only_the_reply_to_the_newest_attempt_counts, .fini = end)
     struct asked asked;
     start_and_lose_lead(&asked);
     struct bytes sent = take_sent(WIRE_REQUEST);
-    cr_assert_gt(sent.size, RECEIPT_HEAD);
-    cr_assert(load_u64(sent.at) == asked.request.id && load_u16(sent.at + 22) == 1);
+    cr_assert(attempt_of(sent) == 1 && load_u64(sent.at) == asked.request.id);
     requests_peer_down(world.node, 2);
     run(10);
-    cr_assert_eq(load_u16(take_sent(WIRE_REQUEST).at + 22), 2);
+    cr_assert_eq(attempt_of(take_sent(WIRE_REQUEST)), 2);
     reply_to(&asked, 1, NOT_LEADER, 0);
     reply_to(&asked, 1, DONE, 7);
     cr_assert_not(asked.done);
