@@ -74,10 +74,12 @@ static bool next_xadd(struct client *client, const redisReply *reply)
 /* Reads one entry, and acknowledges it. */
 static bool read_group(struct client *client, const redisReply *reply, int step)
 {
-    if (step == 0)
+    if (step == 0) {
         redisAppendCommand(
             client->redis, "XREADGROUP GROUP all c%d COUNT 1 STREAMS events >", client->redis->fd);
-    if (step != 1) return step == 0;
+        return true;
+    }
+    if (step > 1) return false;
     if (reply->type != REDIS_REPLY_ARRAY) fail("the stream has run out of entries");
     const redisReply *entry = reply->element[0]->element[1]->element[0];
     redisAppendCommand(client->redis, "XACK events all %s", entry->element[0]->str);
