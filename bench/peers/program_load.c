@@ -60,8 +60,8 @@ static uint64_t now_ns(void)
 static bool next_limiter(struct client *client, const redisReply *reply)
 {
     if (reply != NULL) return false;
-    redisAppendCommand(
-        client->redis, "EVALSHA %s 1 limit:%ld 1000000 60000", limiter_sha, random() % KEYS);
+    redisAppendCommand(client->redis, "EVALSHA %s 1 limit:%ld 1000000 60000", limiter_sha,
+        (long)(now_ns() % KEYS));
     return true;
 }
 
