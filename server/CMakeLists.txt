@@ -5,10 +5,10 @@ layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/
           ops/buckets.c
   USES server_loop cluster_command PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
-  SOURCES redis/session.c redis/operations.c redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
-          redis/endpoint.c redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c
-          redis/command_memory.c redis/command_acl.c
-    redis/command_watch.c redis/command_tracking.c redis/tracking.c
+  SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/tracking.c
+          redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
+          redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
+          redis/command_acl.c redis/command_watch.c redis/command_tracking.c
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/request.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/backup.c http/restore.c

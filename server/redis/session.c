@@ -1,11 +1,4 @@
-#define _GNU_SOURCE
-#include <arpa/inet.h>
-#include <errno.h>
-#include <netinet/tcp.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/logger.h"
@@ -49,7 +42,7 @@
  *
  * Strangers. Who has not given the password has a small budget of its own (stranger_bytes), so that nobody else is
  * refused anything because of them. A command that comes whole, as a login does, needs nothing of it; who sends
- * half a command when it is used up is disconnected. When all connections are taken, the oldest stranger makes room. */
+ * half a command when it is used up is disconnected. */
 
 /* A session that has used the loop for so long lets the others go first. */
 #define SLICE_NS UINT64_C(2000000)
@@ -585,25 +578,6 @@ void sessions_retry(struct server *server)
 
 /* ---- life ---- */
 
-static void describe_address(const struct sockaddr_storage *address, char *text, size_t size)
-{
-    char host[INET6_ADDRSTRLEN] = "?";
-    if (address->ss_family == AF_INET) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
-        inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
-        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
-    } else if (address->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
-        /* who listens on [::] hears IPv4 clients, too, who want to be told what they know */
-        bool four = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
-        inet_ntop(
-            four ? AF_INET : AF_INET6, in6->sin6_addr.s6_addr + (four ? 12 : 0), host, sizeof host);
-        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
-    } else {
-        snprintf(text, size, "?:0");
-    }
-}
-
 static void on_closed(struct loop_stream *stream)
 {
     struct session *session = session_of(stream);
@@ -633,27 +607,6 @@ static const struct loop_stream_ops stream_ops = {
     .on_sent = on_sent,
     .on_closed = on_closed,
 };
-
-static void reject(struct server *server, int fd, const char *text)
-{
-    server->counters.connections_rejected++;
-    /* the socket is new: there is room for a line */
-    (void)!send(fd, text, strlen(text), MSG_DONTWAIT | MSG_NOSIGNAL);
-    close(fd);
-}
-
-/* Ends the connection of whoever has not logged in for longest; false: all clients have. */
-static bool push_out_stranger(struct server *server)
-{
-    struct session *oldest = NULL;
-    LIST_EACH (&server->strangers, struct session, in_strangers, session) {
-        if ((session->flags & SESSION_CLOSING) == 0 && !session->client.blocked) oldest = session;
-    }
-    if (oldest == NULL) return false;
-    server->counters.connections_rejected++;
-    session_close(oldest);
-    return true;
-}
 
 /* ---- the door of operations ---- */
 
@@ -736,50 +689,9 @@ const struct op_door session_door = {.answered = on_answered,
 
 /* ---- beginning and end ---- */
 
-void session_accept(void *ctx, int fd)
+void session_start(struct session *session, int fd)
 {
-    struct server *server = ctx;
-    if (server->stopping) {
-        close(fd);
-        return;
-    }
-    if (server->sessions.count >= server->config.connections_max && !push_out_stranger(server)) {
-        reject(server, fd, "-ERR max number of clients reached\r\n");
-        return;
-    }
-    struct session *session = calloc(1, sizeof *session);
-    if (session == NULL) {
-        reject(server, fd, "-ERR out of memory\r\n");
-        return;
-    }
-    int one = 1;
-    (void)!setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    (void)!setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
-
-    session->server = server;
-    session->id = ++server->next_session_id;
-    session->client = (struct op_client){.host = &server->op,
-        .door = &session_door,
-        .out = &session->out,
-        .dialect = 2,
-        .id = session->id,
-        .address = session->address,
-        .name = session->name};
-    session->created_ns = session->last_ns = server->now_ns;
-    resp_parser_init(&session->parser);
-    session->client.known = !auth_required(server);
-    session->client.direct = server->config.redis_cluster == REDIS_CLUSTER_YES;
-    session->client.adds_up = session->client.direct;
-
-    struct sockaddr_storage address = {0};
-    socklen_t size = sizeof address;
-    if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
-    describe_address(&address, session->address, sizeof session->address);
-    session->source = server_source(&address);
-    size = sizeof address;
-    if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
-    describe_address(&address, session->local_address, sizeof session->local_address);
-
+    struct server *server = session->server;
     list_prepend(&server->sessions, &session->link);
     server->counters.connections++;
     account(session);

@@ -86,7 +86,10 @@ static inline struct session *session_find(const struct server *server, uint64_t
     return NULL;
 }
 
+/* server/redis/accept.c */
 void session_accept(void *server, int fd);
+/* Serves one that is filled in, and frees it when its connection has ended. */
+void session_start(struct session *session, int fd);
 /* Closes at once: output that has not left is dropped. */
 void session_close(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick. */
