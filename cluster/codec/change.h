@@ -105,7 +105,7 @@ struct position {
     struct place *places; /* borrowed */
 };
 
-enum { POSITION_RANGES_MAX = 1024 };
+enum { POSITION_RANGES_MAX = 16384 }; /* as many as a cluster may have */
 
 /* Of the text of one with so many places. */
 size_t position_size_max(uint32_t count);

@@ -5,7 +5,9 @@
 
 /* Positions as text. */
 
-static struct place written[POSITION_RANGES_MAX], found[POSITION_RANGES_MAX];
+enum { MANY = 2048 };
+
+static struct place written[MANY], found[MANY];
 
 /* Indexes from `least` on, at most `spread` apart; every `inside`th is inside its entry. */
 static struct buffer text_of(uint16_t count, uint64_t least, uint64_t spread, uint32_t inside)
@@ -29,7 +31,7 @@ static struct buffer text_of(uint16_t count, uint64_t least, uint64_t spread, ui
 
 Test(position, is_read_as_it_was_written)
 {
-    static const uint16_t counts[] = {1, 2, 64, POSITION_RANGES_MAX};
+    static const uint16_t counts[] = {1, 2, 64, MANY};
     for (uint32_t i = 0; i < 4 * 57; i++) {
         uint16_t count = counts[i % 4];
         struct buffer text = text_of(count, 1 + i % 3, UINT64_C(1) << i / 4, 2 + i % 7);
