@@ -31,11 +31,13 @@ def node_with_password(*args):
 
 def test_http_needs_the_password_everywhere_but_for_health():
     with node_with_password() as node:
-        for path in ("/", "/status", "/metrics", "/kv", "/kv/k", "/backup", "/nothing", "/dashboard.js"):
+        for path in ("/", "/status", "/metrics", "/kv", "/kv/k", "/backup", "/nothing", "/dashboard.js", "/watch",
+                     "/buckets/1/watch", "/subscribe?channel=c"):
             status, headers, _ = node.http("GET", path)
             check(status == 401 and headers["www-authenticate"].startswith("Basic "), path, status)
         check(node.http("PUT", "/kv/k", b"x")[0] == 401)
         check(node.http("DELETE", "/kv/k")[0] == 401)
+        check(node.http("POST", "/publish/c", b"x")[0] == 401)
         for path in ("/health/live", "/health/ready"):
             check(node.http("GET", path)[0] == 200, path)
         for headers in (bearer(PASSWORD), basic(PASSWORD), basic(PASSWORD, "")):
@@ -171,6 +173,13 @@ def test_resp_needs_it_too():
         check(isinstance(client.cmd("SET", "k", "v"), RespError))
         check(client.cmd("AUTH", PASSWORD) == "OK")
         check(client.cmd("SET", "k", "v") == "OK")
+        rows = [row for command in client.must("COMMAND") for row in command[9] or [command]]
+        check(client.cmd("RESET") == "RESET")
+        for name, arity, *_ in rows:
+            words = name.decode().split("|")
+            if words[0] not in ("auth", "hello", "quit", "reset"):
+                reply = client.cmd(*words, *["1"] * (abs(arity) - len(words)))
+                check(isinstance(reply, RespError) and reply.word == "NOAUTH", name, reply)
         other = Client(node.resp_port)
         check(other.cmd("AUTH", "default", PASSWORD) == "OK" and other.cmd("GET", "k") == b"v")
 
