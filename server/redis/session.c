@@ -582,6 +582,7 @@ static void on_closed(struct loop_stream *stream)
 {
     struct session *session = session_of(stream);
     session->flags |= SESSION_CLOSING;
+    session->client.closing = true; /* after an error the loop has closed it, not session_close() */
     list_remove(&session->in_visited);
     list_remove(&session->link);
     list_remove(&session->in_held);
@@ -670,8 +671,11 @@ static void on_push(struct op_client *client, struct bytes message)
     size_t capacity = session->pushes.capacity;
     mark_dirty(session);
     if (message.size == 0 || (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) return;
-    if (!clients_may_push(session->server, session_output_bytes(session), message.size,
-            session->stream.send_left > 0) ||
+    /* replies have their own bounds: who has asked for much is not behind with its pushes */
+    uint64_t output = session_output_bytes(session);
+    uint64_t waiting = session->pushed_bytes < output ? session->pushed_bytes : output;
+    session->pushed_bytes = waiting + message.size;
+    if (!clients_may_push(session->server, waiting, message.size, session->stream.send_left > 0) ||
         buffer_append(&session->pushes, message.at, message.size) != OK)
         drop_slow_reader(session);
     session_count(session, session->pushes.capacity - capacity);

@@ -49,6 +49,7 @@ struct session {
     uint64_t out_released; /* of these, what may leave */
     uint64_t out_given; /* of these, moved to sending */
     uint64_t open_bytes; /* of all, the last: replies since MULTI; 0 outside a transaction */
+    uint64_t pushed_bytes; /* of the output that waits, at most so many are pushes */
     uint64_t stalled_left; /* bytes not taken by the peer when it was last looked at */
     uint64_t stalled_since_ns;
     uint64_t behind_since_ns; /* its output is over the soft limit of pushes; 0: it is not */

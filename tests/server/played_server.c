@@ -16,7 +16,7 @@ static void on_turn_begin(void *ctx)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
-    sessions_turn_end(server);
+    if (fixture->ends_turns) sessions_turn_end(server);
     loop_stop(server->loop);
     return false;
 }
@@ -36,6 +36,7 @@ void start(void)
 {
     fixture = calloc(1, sizeof *fixture);
     struct server *server = &fixture->server;
+    fixture->ends_turns = true;
     fixture->node = server->node = fake_node_new();
     server->config = (struct server_config){.connections_max = 16,
         .output_limit = 1 << 20,

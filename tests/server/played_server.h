@@ -11,6 +11,7 @@
 extern struct fixture {
     struct server server;
     struct node *node;
+    bool ends_turns; /* false: sessions keep their output */
 } * fixture;
 
 /* Of a suite. */

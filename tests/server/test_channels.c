@@ -94,6 +94,33 @@ Test(channels, a_subscriber_that_does_not_read_is_disconnected_and_others_are_se
     close(quick);
 }
 
+/* The loop closes it, since what it was sent is not read. */
+Test(channels, a_subscriber_whose_connection_breaks_is_in_no_list)
+{
+    int fd = dial(), subscriber = dial_subscriber();
+    ASK(fd, "PUBLISH c 1\r\n", ":1\r\n");
+    close(subscriber);
+    fixture->ends_turns = false;
+    while (fixture->server.sessions.count > 1)
+        turn();
+    cr_assert_eq(fixture->server.dirty.count, 0);
+    fixture->ends_turns = true;
+    ASK(fd, "PUBLISH c 2\r\n", ":0\r\n");
+    close(fd);
+}
+
+Test(channels, replies_that_wait_do_not_make_a_subscriber_slow)
+{
+    int fd = dial(), subscriber = dial();
+    ASK(fd, "CONFIG SET client-output-buffer-limit \"pubsub 64kb 0 0\"\r\n", "+OK\r\n");
+    ASK(fd, "SETRANGE big 900000 x\r\n", ":900001\r\n");
+    say(subscriber, "HELLO 3\r\nSUBSCRIBE c\r\nGET big\r\n");
+    ASK(fd, "PUBLISH c 1\r\nPUBLISH c 2\r\n", ":1\r\n:1\r\n");
+    cr_assert_eq(fixture->server.counters.slow_readers, 0);
+    close(fd);
+    close(subscriber);
+}
+
 Test(channels, events_are_those_of_what_is_committed)
 {
     int fd = dial(), subscriber = dial();
