@@ -15,6 +15,7 @@ struct forwarded {
     struct waiter waiter;
     struct node_request request;
     enum forward_kind kind;
+    size_t kind_at; /* in the body: a signature may be before it */
     bool active;
     bool writes;
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
@@ -188,8 +189,8 @@ static enum err send(struct forwarded *forwarded, uint16_t range)
 static bool send_to_vertex(struct forwarded *forwarded)
 {
     struct buffer *body = &forwarded->body;
-    ASSERT(body->at[body->head + 1] == FORWARD_NEW_KEY);
-    body->at[body->head + 1] = FORWARD_COMMAND;
+    ASSERT(body->at[forwarded->kind_at] == FORWARD_NEW_KEY);
+    body->at[forwarded->kind_at] = FORWARD_COMMAND;
     forwarded->kind = FORWARD_COMMAND;
     return send(forwarded, forwarded->vertex) == OK;
 }
@@ -253,6 +254,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->epoch = call->epoch;
     forwarded->generation = node_bucket_generation(call->node);
     forward_put_signed(&forwarded->body, call->client->author, kind);
+    forwarded->kind_at = forwarded->body.size - 1;
     return forwarded;
 }
 
