@@ -146,7 +146,6 @@ static void conclude(struct call *call, const struct hello *hello, enum auth_res
     }
 }
 
-/* NULL: it is gone. */
 struct waiting_auth {
     struct server *server;
     uint64_t session_id;

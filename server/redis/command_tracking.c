@@ -191,7 +191,7 @@ static void run_tracking(struct call *call)
         return;
     }
     if (!modes_fit(call, &options) || !prefixes_fit(call, &options) || !is_possible(call)) return;
-    struct tracker *tracker = tracking_start(call_session(call));
+    struct tracker *tracker = tracking_start(call_session(call), call->in_exec);
     if (tracker == NULL || !add_prefixes(tracker, &options)) {
         reply_no_memory(call);
         return;

@@ -639,6 +639,7 @@ static void on_waits(struct op_client *client)
 {
     struct session *session = session_of_client(client);
     session->asked_ns = 0; /* how long it takes says nothing of this node */
+    if (session->tracker != NULL) tracking_waits(session);
     if ((session->flags & (SESSION_ENDED | SESSION_CLOSING)) != 0) abandon_wait(session);
 }
 

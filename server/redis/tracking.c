@@ -12,10 +12,12 @@
 /* A key is noted before its read is evaluated, wherever that is, and the node's tail (cluster/op/tail.h) brings every
  * change that is committed from then on. It may bring an older one: an invalidation too many is harmless, if it comes
  * behind the reply. So each waits until the reply to the read may leave, and to the write, if that is the client's own.
+ * For a command that waits for keys it waits only a moment: long enough for a pop that has just been served.
  *
  * Each range tells its own part of a flush. That is one invalidation: when all have, or a moment after the first. */
 
-enum { FLUSH_NS = 200000000, KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, MEMORY_SHARE = 4 };
+enum { FLUSH_NS = 200000000, POP_NS = 50000000 };
+enum { KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, MEMORY_SHARE = 4 };
 
 struct tracked_key {
     struct table_link by_name;
@@ -119,6 +121,8 @@ static void drop_due(struct tracker *tracker, struct due *due)
 static void tell_due(struct tracker *tracker)
 {
     uint64_t out = released(tracker);
+    uint64_t due_ns = tracker->session->server->now_ns - tracker->due_since_ns;
+    if (tracker->waiting == out + 1 && tracker->answered == out && due_ns > POP_NS) out++;
     LIST_EACH (&tracker->due, struct due, link, due) {
         if (due->behind > out) continue;
         tell(tracker, due->count, bytes_of(due->keys, due->size));
@@ -133,11 +137,17 @@ static void tell_due(struct tracker *tracker)
         list_append(&tracking_of(tracker)->due, &tracker->in_due);
 }
 
+static void mark_due(struct tracker *tracker)
+{
+    if (list_is_linked(&tracker->in_due)) return;
+    tracker->due_since_ns = tracker->session->server->now_ns;
+    list_append(&tracking_of(tracker)->due, &tracker->in_due);
+}
+
 static void invalidate_all(struct tracker *tracker, uint64_t behind)
 {
     if (behind > tracker->all_behind) tracker->all_behind = behind;
-    if (!list_is_linked(&tracker->in_due))
-        list_append(&tracking_of(tracker)->due, &tracker->in_due);
+    mark_due(tracker);
 }
 
 /* `keys` may have failed: what cannot be kept becomes an invalidation of all. */
@@ -159,8 +169,7 @@ static void invalidate(
     memcpy(due->keys, text.at, text.size);
     tracker->due_bytes += sizeof *due + text.size;
     list_append(&tracker->due, &due->link);
-    if (!list_is_linked(&tracker->in_due))
-        list_append(&tracking_of(tracker)->due, &tracker->in_due);
+    mark_due(tracker);
 }
 
 static void invalidate_key(struct tracker *tracker, uint64_t behind, struct bytes name)
@@ -442,6 +451,11 @@ static bool is_one_of(
     return inner != NULL && command_has(inner, flags);
 }
 
+static bool is_caching(const struct command *command)
+{
+    return command != NULL && strcmp(command->name, "client|caching") == 0;
+}
+
 /* Returns whether the command reads, or one of the transaction that it runs. */
 static bool track_command(
     struct tracker *tracker, const struct command *command, uint32_t argc, const struct bytes *argv)
@@ -454,6 +468,9 @@ static bool track_command(
     }
     if (!command_has(command, COMMAND_EXEC)) return false;
     for (const struct queued_command *at = client->queue; at != NULL; at = at->next) {
+        /* it will run only when the reads behind it have */
+        if (is_caching(at->command) && (tracker->flags & TRACKER_OPTIN) != 0)
+            tracker->flags |= TRACKER_CACHING;
         if (is_one_of(at->command, at->argc, at->argv, COMMAND_READ | COMMAND_SCRIPT))
             track_keys(tracker, at->command, at->argc, at->argv);
     }
@@ -466,6 +483,8 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     struct tracker *tracker = session->tracker;
     const struct command *command = command_resolve(argc, argv, NULL);
     bool queues = client->in_multi;
+    /* not earlier: a transaction that another node runs ends when it is answered */
+    if (!queues && tracker->caching != tracker->taken) tracker->flags &= ~(uint32_t)TRACKER_CACHING;
     tracker->taken++;
     bool reads = command != NULL && track_command(tracker, command, argc, argv);
     /* an old copy may lack a change that the tail has brought already */
@@ -480,10 +499,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
         return false;
     }
     if (reads && !client_waits_long(client)) tracker->last_read = tracker->taken;
-    bool keeps_word = client->in_multi ||
-        (command != NULL &&
-            bytes_equal(bytes_of_text(command->name), bytes_of_text("client|caching")));
-    if (!keeps_word) tracker->flags &= ~(uint32_t)TRACKER_CACHING;
+    if (!queues && is_caching(command)) tracker->caching = tracker->taken;
     tracking_trim(session->server);
     return true;
 }
@@ -517,6 +533,11 @@ void tracking_answered(struct session *session, ticket_t ticket)
         return;
     }
     *added = (struct unreleased){.number = tracker->answered, .ticket = ticket};
+}
+
+void tracking_waits(struct session *session)
+{
+    session->tracker->waiting = session->tracker->taken;
 }
 
 void tracking_ran(struct server *server, const struct call *call)
@@ -568,7 +589,7 @@ static bool open_tracking(struct server *server)
     return true;
 }
 
-struct tracker *tracking_start(struct session *session)
+struct tracker *tracking_start(struct session *session, bool reads_unseen)
 {
     struct server *server = session->server;
     if (session->tracker != NULL) return session->tracker;
@@ -580,6 +601,7 @@ struct tracker *tracking_start(struct session *session)
         list_append(&server->tracking->trackers, &tracker->link);
         session->tracker = tracker;
         session->client.author = 1 + op_random(&server->op, UINT64_MAX - 1);
+        if (reads_unseen) invalidate_all(tracker, tracker->taken);
     }
     close_unused(server);
     return tracker;

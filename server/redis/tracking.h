@@ -42,14 +42,18 @@ struct tracker {
     struct list_link link, in_broadcast, in_due;
     struct list reads, due;
     size_t due_bytes;
+    uint64_t due_since_ns;
     uint64_t taken, answered;
+    uint64_t caching; /* the last CLIENT CACHING outside a transaction */
+    uint64_t waiting; /* the last command that has had to wait for keys */
     uint64_t last_read; /* but for one that waits long */
     uint64_t all_behind; /* all is invalid, which is told behind this command; 0: it is not */
     RING(struct unreleased) unreleased;
 };
 
-/* Returns the session's tracker, a new one if it has none; NULL: no memory. */
-struct tracker *tracking_start(struct session *session);
+/* Returns the session's tracker, a new one if it has none; NULL: no memory. `reads_unseen`: the command at hand
+ * is a transaction, whose reads a new one has not noted. */
+struct tracker *tracking_start(struct session *session, bool reads_unseen);
 /* It has its first prefix now, or another one. False: no memory. */
 bool tracking_add_prefix(struct tracker *tracker, struct bytes prefix);
 /* Harmless for one that is not tracked. */
@@ -65,6 +69,8 @@ void tracking_trim(struct server *server);
 bool tracking_submit(struct session *session, uint32_t argc, const struct bytes *argv, size_t size);
 /* One of its commands is answered; the reply waits for the ticket. */
 void tracking_answered(struct session *session, ticket_t ticket);
+/* Its last command has begun to wait for keys. */
+void tracking_waits(struct session *session);
 
 /* ---- while server->tracking is there ---- */
 

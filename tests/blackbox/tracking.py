@@ -65,6 +65,46 @@ def never_stale(node, writer):
                 check(told(client) == [b"race"])
 
 
+def in_transactions(node, writer):
+    with tracked(node, "OPTIN") as client:
+        client.pipeline([("MULTI",), ("CLIENT", "CACHING", "YES"), ("GET", "t"), ("EXEC",)])
+        writer.must("SET", "t", 1)
+        check(told(client) == [b"t"])
+        client.must("CLIENT", "TRACKING", "OFF")
+        client.pipeline([("MULTI",), ("CLIENT", "TRACKING", "ON"), ("GET", "t"), ("EXEC",)])
+        check(told(client) is None)
+    with tracked(node, "OPTOUT") as client:
+        for key in (b"t%d" % i for i in range(8)):  # in a cluster some are led elsewhere
+            client.pipeline([("CLIENT", "CACHING", "NO"), ("MULTI",), ("GET", key), ("EXEC",), ("GET", key)])
+            writer.must("SET", key, 1)
+            check(told(client) == [key])
+
+
+def while_it_waits(node, writer):
+    with tracked(node, "BCAST", "PREFIX", "w") as client, node.client() as operator:
+        client.send("XREAD", "BLOCK", 0, "STREAMS", "never", "$")
+        eventually(lambda: b"blocked_clients:1\r\n" in operator.must("INFO"))
+        writer.must("SET", "w", 1)
+        check(told(client) == [b"w"])
+        writer.must("FLUSHALL")
+        check(told(client) is None)
+
+
+def in_a_directory_bucket(node, writer):
+    writer.must("BUCKET", "CREATE", "owned", "MODE", "directory")
+    with tracked(node) as client:
+        for each in (writer, client):
+            each.must("SELECT", "owned")
+        for key in (b"d%d" % i for i in range(8)):
+            writer.must("SET", key, 1)
+            client.send("GET", key)
+            while isinstance(client.read(), PushReply):
+                pass
+            writer.must("SET", key, 2)
+            check(told(client) == [key])
+    writer.must("SELECT", 0)
+
+
 def limits(node, writer):
     with tracked(node) as client, node.client() as operator:
         operator.must("CONFIG", "SET", "tracking-table-max-keys", 2)
@@ -76,7 +116,7 @@ def limits(node, writer):
         check(client.cmd("GET", "g") is None and told(client) == [b"g"], "what has no log of changes is kept")
 
 
-PARTS = (what_is_told, scripts, own_writes, never_stale, limits)
+PARTS = (what_is_told, scripts, own_writes, never_stale, in_transactions, in_a_directory_bucket, limits, while_it_waits)
 
 
 def test_one_node():
