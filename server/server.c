@@ -46,6 +46,8 @@ enum {
     TICK_MS = 10, /* elections, heartbeats, deadlines; the log's idle marks */
     TICKS_PER_ROUND = 10, /* everything else that is periodic */
     TICKS_PER_SECOND = 100,
+    IDLE_AFTER_MS =
+        500, /* without a request or a write: a single node leaves every other tick out */
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     ALONE_AFTER_MS = 10,
@@ -73,6 +75,7 @@ void server_complain(const char *format, ...)
 static void on_tickets(void *ctx)
 {
     struct server *server = ctx;
+    server->busy_ns = server->now_ns;
     op_tickets(&server->op);
     sessions_on_tickets(server);
     server_run_waiters(server);
@@ -180,6 +183,7 @@ static void end_process(struct server *server)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
+    if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
     http_turn(server);
     node_turn_end(server->node, is_alone(server));
     sessions_turn_end(server);
@@ -233,6 +237,17 @@ static void leave_if_removed(struct server *server)
     begin_to_stop(server);
 }
 
+/* Waking up is most of what an idle node does. Returns how many ticks the next one stands for: what is counted in
+ * ticks comes at even numbers. */
+static uint32_t set_next_tick(struct server *server)
+{
+    bool idle =
+        node_alone(server->node) && server->now_ns - server->busy_ns > IDLE_AFTER_MS * 1000000ull;
+    uint32_t ticks = idle && server->ticks % 2 == 0 ? 2 : 1;
+    loop_set_tick(server->loop, ticks * TICK_MS);
+    return ticks;
+}
+
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
@@ -242,12 +257,13 @@ static void on_tick(void *ctx)
     hand_over(server);
     if (server->ticks % TICKS_PER_SECOND == 0) report_tick(server);
     /* often: a member may be damaged in its first second, and needs them then */
-    if (++server->ticks % TICKS_PER_ROUND == 0) {
+    if (server->ticks % TICKS_PER_ROUND == 0) {
         rejoin_note_peers(server, server->folder);
         leave_if_removed(server);
         errands_collect_others(server);
         sessions_tick(server);
     }
+    server->ticks += set_next_tick(server);
 }
 
 static void end_at_once(int number)

@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include "base/check.h"
 #include "server/loop/internal.h"
 
 #include <errno.h>
@@ -196,6 +197,16 @@ static void epoll_start_stream(struct loop_stream *stream)
         loop_close_stream(stream);
 }
 
+static void epoll_set_tick(struct loop *loop)
+{
+    uint32_t tick_ms = loop->config.tick_ms;
+    struct timespec period = {
+        .tv_sec = tick_ms / 1000, .tv_nsec = (long)(tick_ms % 1000) * 1000000};
+    struct itimerspec spec = {.it_interval = period, .it_value = period};
+    int failed = timerfd_settime(epoll_of(loop)->timer_fd, 0, &spec, NULL);
+    ASSERT(failed == 0); /* only a wrong argument can */
+}
+
 static const struct loop_ops loop_epoll_ops = {
     .name = "posix",
     .close = epoll_close,
@@ -208,6 +219,7 @@ static const struct loop_ops loop_epoll_ops = {
     .resume = watch_stream,
     .send = epoll_send,
     .close_stream = list_closing,
+    .set_tick = epoll_set_tick,
 };
 
 static enum err start_timer(struct loop_epoll *self, uint32_t period_ms)
@@ -215,10 +227,7 @@ static enum err start_timer(struct loop_epoll *self, uint32_t period_ms)
     if (period_ms == 0) return OK;
     self->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
     if (self->timer_fd < 0) return err_from_errno(errno);
-    struct timespec period = {
-        .tv_sec = period_ms / 1000, .tv_nsec = (long)(period_ms % 1000) * 1000000};
-    struct itimerspec spec = {.it_interval = period, .it_value = period};
-    if (timerfd_settime(self->timer_fd, 0, &spec, NULL) != 0) return err_from_errno(errno);
+    epoll_set_tick(&self->loop);
     return control(&self->loop, EPOLL_CTL_ADD, self->timer_fd, EPOLLIN, NULL, TAG_TIMER);
 }
 

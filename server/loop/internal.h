@@ -35,6 +35,8 @@ struct loop_ops {
     void (*resume)(struct loop_stream *stream);
     bool (*send)(struct loop_stream *stream);
     void (*close_stream)(struct loop_stream *stream);
+    /* config.tick_ms has changed. */
+    void (*set_tick)(struct loop *loop);
 };
 
 enum loop_stream_flags {

@@ -106,6 +106,14 @@ static void sweep(struct loop *loop)
     }
 }
 
+void loop_set_tick(struct loop *loop, uint32_t tick_ms)
+{
+    ASSERT(loop->config.tick_ms != 0 && tick_ms != 0);
+    if (tick_ms == loop->config.tick_ms) return;
+    loop->config.tick_ms = tick_ms;
+    loop->ops->set_tick(loop);
+}
+
 void loop_run(struct loop *loop)
 {
     const struct loop_config *config = &loop->config;

@@ -388,6 +388,13 @@ static void uring_close(struct loop *loop)
     free(self);
 }
 
+static void uring_set_tick(struct loop *loop)
+{
+    uint32_t tick_ms = loop->config.tick_ms;
+    uring_of(loop)->tick = (struct __kernel_timespec){
+        .tv_sec = tick_ms / 1000, .tv_nsec = (long long)(tick_ms % 1000) * 1000000};
+}
+
 static const struct loop_ops loop_uring_ops = {
     .name = "uring",
     .close = uring_close,
@@ -400,6 +407,7 @@ static const struct loop_ops loop_uring_ops = {
     .resume = uring_resume,
     .send = uring_send,
     .close_stream = uring_close_stream,
+    .set_tick = uring_set_tick,
 };
 
 static bool open_ring(struct loop_uring *self)
@@ -486,8 +494,6 @@ enum err loop_uring_open(const struct loop_config *config, struct loop **loop_ou
     if (self == NULL) return ERR_NOMEM;
     self->loop.wake_fd = -1;
     self->listeners = epoll_create1(EPOLL_CLOEXEC);
-    self->tick = (struct __kernel_timespec){
-        .tv_sec = config->tick_ms / 1000, .tv_nsec = (long long)(config->tick_ms % 1000) * 1000000};
     enum err err = loop_init(&self->loop, config, &loop_uring_ops);
     if (err == OK &&
         !(self->listeners >= 0 && open_ring(self) && register_buffers(self) && probe(self)))
@@ -496,6 +502,7 @@ enum err loop_uring_open(const struct loop_config *config, struct loop **loop_ou
         uring_close(&self->loop);
         return err;
     }
+    uring_set_tick(&self->loop);
     arm_wake(self);
     arm_timer(self);
     arm_listeners(self);

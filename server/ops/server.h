@@ -214,6 +214,7 @@ struct server {
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t ticks;
+    uint64_t busy_ns; /* when a client last sent something, or a ticket was done */
     bool stopping;
     bool leaving; /* the cluster has removed this member */
     uint64_t peers_hash; /* of what the folder's file `peers` has */

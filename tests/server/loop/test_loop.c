@@ -523,7 +523,34 @@ static void ticking_client(struct world *world)
 
 ON_BOTH(ticks_come_and_an_idle_loop_sleeps)
 {
+    struct timespec began, ended;
+    clock_gettime(CLOCK_MONOTONIC, &began);
     run_world(new_world(ticking_client), uring, 5);
+    clock_gettime(CLOCK_MONOTONIC, &ended);
+    int64_t took_ms =
+        (ended.tv_sec - began.tv_sec) * 1000 + (ended.tv_nsec - began.tv_nsec) / 1000000;
+    cr_assert_geq(took_ms, 19 * (int64_t)5, "ticks come before their time");
+}
+
+static bool slow_down(struct world *world)
+{
+    if (atomic_load(&world->ticks) >= 3) loop_set_tick(world->loop, 3600 * 1000);
+    return false;
+}
+
+static void slowed_client(struct world *world)
+{
+    while (atomic_load(&world->ticks) < 3)
+        usleep(1000);
+    usleep(50000);
+    cr_assert_leq(atomic_load(&world->ticks), 4);
+}
+
+ON_BOTH(the_period_of_ticks_can_change)
+{
+    struct world *world = new_world(slowed_client);
+    world->on_turn_end = slow_down;
+    run_world(world, uring, 2);
 }
 
 /* Two clients whose bytes are both there when the loop looks are two streams of that turn. */
