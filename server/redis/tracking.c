@@ -451,9 +451,9 @@ static bool is_one_of(
     return inner != NULL && command_has(inner, flags);
 }
 
-static bool is_caching(const struct command *command)
+static bool name_begins(const struct command *command, const char *text)
 {
-    return command != NULL && strcmp(command->name, "client|caching") == 0;
+    return command != NULL && bytes_have_prefix(bytes_of_text(command->name), bytes_of_text(text));
 }
 
 /* Returns whether the command reads, or one of the transaction that it runs. */
@@ -469,7 +469,7 @@ static bool track_command(
     if (!command_has(command, COMMAND_EXEC)) return false;
     for (const struct queued_command *at = client->queue; at != NULL; at = at->next) {
         /* it will run only when the reads behind it have */
-        if (is_caching(at->command) && (tracker->flags & TRACKER_OPTIN) != 0)
+        if (name_begins(at->command, "client|caching") && (tracker->flags & TRACKER_OPTIN) != 0)
             tracker->flags |= TRACKER_CACHING;
         if (is_one_of(at->command, at->argc, at->argv, COMMAND_READ | COMMAND_SCRIPT))
             track_keys(tracker, at->command, at->argc, at->argv);
@@ -499,7 +499,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
         return false;
     }
     if (reads && !client_waits_long(client)) tracker->last_read = tracker->taken;
-    if (!queues && is_caching(command)) tracker->caching = tracker->taken;
+    if (!queues && name_begins(command, "client|")) tracker->caching = tracker->taken;
     tracking_trim(session->server);
     return true;
 }

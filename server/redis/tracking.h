@@ -44,7 +44,7 @@ struct tracker {
     size_t due_bytes;
     uint64_t due_since_ns;
     uint64_t taken, answered;
-    uint64_t caching; /* the last CLIENT CACHING outside a transaction */
+    uint64_t caching; /* the last CLIENT outside a transaction: TRACKER_CACHING outlasts these */
     uint64_t waiting; /* the last command that has had to wait for keys */
     uint64_t last_read; /* but for one that waits long */
     uint64_t all_behind; /* all is invalid, which is told behind this command; 0: it is not */
