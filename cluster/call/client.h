@@ -72,6 +72,7 @@ struct op_client {
     bool blocked; /* its next command has to wait for client_unblock() */
     bool in_flight; /* other nodes evaluate commands for it (cluster/op/pipeline.h) */
     bool comes_again; /* op_submit() has not taken its last command */
+    bool bucket_checked; /* for that command: together_check() */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */

@@ -19,13 +19,22 @@ static void fail_bucket(struct bucket_request *bucket, enum answer_error error, 
     bucket->done(bucket, &failure, 0);
 }
 
+/* As this node knows it. */
+static uint16_t id_of(const struct bucket_request *bucket)
+{
+    uint16_t id;
+    enum err err = node_bucket_find(bucket->host->node, bytes_of_text(bucket->name), &id);
+    return err == OK ? id : BUCKET_ABSENT;
+}
+
 /* This node knows what range 0 has said. */
 static bool is_known(const struct bucket_request *bucket, uint16_t id, bool late)
 {
     const struct node *node = bucket->host->node;
     if (bucket->all_made) return buckets_made(node) >= bucket->made;
     if (bucket->version == 0) return (id != BUCKET_ABSENT) == (bucket->what != BUCKET_DROP);
-    bool found = id != BUCKET_ABSENT && !bucket->all;
+    bool found = id != BUCKET_ABSENT && !bucket->all &&
+        (!bucket->together || node_bucket_range(node, id) != 0);
     return id == bucket->told && (found || late || node_table_version(node) >= bucket->version);
 }
 
@@ -33,10 +42,9 @@ static void on_news(struct waiter *waiter)
 {
     struct bucket_request *bucket = (struct bucket_request *)waiter;
     struct op_host *host = waiter->host;
-    uint16_t id = BUCKET_ABSENT;
+    uint16_t id = id_of(bucket);
     bool late = host->turn_ns(host->ctx) >= bucket->until_ns;
     ASSERT(!bucket->asking);
-    if (node_bucket_find(host->node, bytes_of_text(bucket->name), &id) != OK) id = BUCKET_ABSENT;
     bool known = is_known(bucket, id, late);
     if (!known && !late) {
         waiter_sleep(waiter, bucket->until_ns, AWAITS_TABLE);
@@ -69,6 +77,7 @@ static bool take_told(struct bucket_request *bucket, struct forward_reader *read
     bucket->told = forward_get_u16(reader);
     bucket->version = forward_at_end(reader) ? 0 : forward_get_u64(reader);
     bucket->made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
+    bucket->together = !forward_at_end(reader) && forward_get_u8(reader) != 0;
     return true;
 }
 
@@ -123,7 +132,7 @@ static void on_bucket(struct node_request *request, enum node_outcome outcome, s
     } else if (!take_told(bucket, &reader)) {
         (void)forward_get_failure(&reader, &failure);
         bucket->done(bucket, &failure, 0);
-    } else if (bucket->all_made && buckets_made(bucket->host->node) >= bucket->made) {
+    } else if (bucket->what == BUCKET_FIND && is_known(bucket, id_of(bucket), false)) {
         bucket->done(bucket, NULL, bucket->told);
     } else if (bucket->told == BUCKET_ABSENT && bucket->version == 0) {
         bucket->done(bucket, NULL, BUCKET_ABSENT);

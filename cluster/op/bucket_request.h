@@ -35,6 +35,7 @@ struct bucket_request {
     uint64_t
         version; /* as of which version of the table; 0: a node of before, which does not say it */
     uint64_t made; /* buckets_made() there; 0 likewise */
+    bool together; /* it is so there */
     uint64_t until_ns;
 };
 /* The caller fills in name, what, host and done. */

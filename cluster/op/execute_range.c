@@ -301,6 +301,7 @@ static bool answer_bucket(
         forward_put_u16(execution->reply, err == OK ? bucket : BUCKET_ABSENT);
         forward_put_u64(execution->reply, node_table_version(node));
         forward_put_u64(execution->reply, buckets_made(node));
+        forward_put_u8(execution->reply, err == OK && node_bucket_range(node, bucket) != 0);
         return true;
     }
     err = (what == BUCKET_DROP ? node_admit_removal : node_admit)(node, RECORD_SIZE);

@@ -9,6 +9,7 @@
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
+#include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
 
 /* From a client's command to its answer.
@@ -253,12 +254,16 @@ static bool is_complete(const struct call *call)
         (call->argc - first) % step == 0;
 }
 
+static bool refuse_spread(struct call *call)
+{
+    return together_check(call) && refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+}
+
 /* A command whose keys are in several ranges. */
 static bool run_spread(struct call *call)
 {
     ASSERT(!node_alone(call->node));
-    if (!command_has(call->command, COMMAND_SPREADS))
-        return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    if (!command_has(call->command, COMMAND_SPREADS)) return refuse_spread(call);
     call->range = 0;
     return is_complete(call) ? pipeline_add(call) : run_here(call); /* which says so */
 }
@@ -269,6 +274,7 @@ static bool exec_in_cluster(struct call *call)
     bool runs = client->in_multi && !client->spoiled;
     enum transaction_place place = TRANSACTION_SOMEWHERE;
     if (runs) place = transaction_range(call->node, client, &call->range);
+    if (place != TRANSACTION_SOMEWHERE && !together_check(call)) return false;
     if (place != TRANSACTION_SOMEWHERE) transaction_discard(client);
     if (place == TRANSACTION_SPREAD)
         return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
@@ -376,7 +382,7 @@ static bool run_blocking(struct call *call)
     }
     if (node_alone(node)) return run_blocking_alone(call);
     if (!command_range(node, call->bucket, call->command, call->argc, call->argv, &call->range))
-        return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+        return refuse_spread(call);
     if (call->range == 0) return run_here(call); /* which says what is wrong with its keys */
     if (is_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
     block_start(call);
@@ -748,6 +754,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
     bool done = client->in_flight ? join_flight(&call) : submit(&call);
     client->comes_again = !done;
+    if (done) client->bucket_checked = false;
     if (done) job_search_end(client);
     if (done && call.host->scripts != NULL) eval_end(client);
     return done;

@@ -1,6 +1,9 @@
 #include "cluster/op/together.h"
 
+#include <stdio.h>
+
 #include "base/check.h"
+#include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
 
 enum { META_RANGE = 0 };
@@ -83,6 +86,48 @@ enum err together_start(struct together *together)
     ASSERT(together->step == 0 && together->bucket < NODE_BUCKETS_MAX);
     together->generation = node_bucket_generation(together->host->node);
     return run(together, TOGETHER_LOOK);
+}
+
+/* ---- who may not have heard ---- */
+
+struct check {
+    struct waiter waiter;
+    struct bucket_request request;
+};
+
+static void check_end(struct waiter *waiter)
+{
+    bucket_request_cancel(&((struct check *)waiter)->request);
+}
+
+/* After a failure the command goes by what is known here. */
+static void on_checked(
+    struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
+{
+    struct check *check = CONTAINER_OF(request, struct check, request);
+    struct op_client *client = check->waiter.client;
+    (void)failure;
+    (void)id;
+    waiter_end(&check->waiter);
+    client->bucket_checked = true;
+    client_unblock(client);
+}
+
+bool together_check(struct call *call)
+{
+    static const struct waiter_kind waits = {.end = check_end};
+    const char *name = node_bucket_name(call->node, call->bucket);
+    if (call->client->bucket_checked || name == NULL ||
+        node_bucket_range(call->node, call->bucket) != 0)
+        return true;
+    struct check *check = waiter_new(&waits, sizeof *check, call->host, call->client);
+    if (check == NULL) return true;
+    check->request =
+        (struct bucket_request){.host = call->host, .what = BUCKET_FIND, .done = on_checked};
+    snprintf(check->request.name, sizeof check->request.name, "%s", name);
+    call->client->blocked = bucket_request_start(&check->request) == OK;
+    if (!call->client->blocked) waiter_end(&check->waiter);
+    return !call->client->blocked;
 }
 
 /* ---- the leaders ---- */

@@ -39,6 +39,10 @@ struct together {
 /* done() comes later, never from within. ERR_NOMEM. */
 enum err together_start(struct together *together) MUST_CHECK;
 
+/* Before a command is refused for having keys in several ranges: this node may not have heard yet that their bucket is
+ * together. False: range 0 is asked, and the client is blocked until its command may come again. */
+bool together_check(struct call *call);
+
 /* What another node asks for with FORWARD_TOGETHER; as op_execute(). */
 bool together_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution);

@@ -214,6 +214,27 @@ def test_a_node_that_has_slept_through_the_change_loses_nothing():
                 check(answered(reader, "EXISTS", key) == (reply == "OK"), key, reply)
 
 
+def test_a_node_that_has_not_heard_refuses_no_keys():
+    with Cluster(3, ranges=8, args=("--deadline-ms", "20000")) as cluster:
+        late = cluster[2]
+        single, queued, waiting = (late.enter(1) for _ in range(3))
+        queued.pipeline([("MULTI",), ("SET", "c", 1), ("SET", "d", 1)])
+        late.freeze()
+        single.send("MSETNX", "a", 1, "b", 1)
+        queued.send("EXEC")
+        waiting.send("BLPOP", "e", "f", 0.01)
+        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
+        late.thaw()
+        replies = [client.read() for client in (single, queued, waiting)]
+        check(replies == [1, ["OK", "OK"], None], replies)
+
+        late.kill9()
+        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 2, "TOGETHER") == "OK")
+        late.start()
+        replies = late.client().pipeline([("SELECT", 2), ("MSETNX", "a", 1, "b", 1)])
+        check(replies == ["OK", 1], replies)
+
+
 def test_members_without_range_0_hear_of_it_and_leads_are_spread():
     with Cluster(1, ranges=32) as cluster:
         for bucket in range(7):

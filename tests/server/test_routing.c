@@ -135,21 +135,27 @@ Test(routing, a_node_alone_asks_nobody_and_waits_for_nothing_to_read)
     close(fd);
 }
 
+/* Range 0 is asked first whether the bucket is together. */
+static void expect_spread(int fd, const char *commands)
+{
+    ASK(fd, commands, "");
+    cr_assert_eq(fixture->node->request_count, 1);
+    answer(NODE_REPLIED);
+    EXPECT(fd, "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
+}
+
 Test(routing, what_is_all_or_nothing_has_its_keys_in_one_range)
 {
     int fd = dial();
     fixture->node->alone = false;
-    const char *crossslot = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
-    ASK(fd, "MSETNX a 1 b 2\r\n", crossslot);
-    ASK(fd, "RENAME a b\r\n", crossslot);
+    expect_spread(fd, "MSETNX a 1 b 2\r\n");
+    expect_spread(fd, "RENAME a b\r\n");
     ASK(fd, "MSETNX {t}a 1 {t}b 2\r\n", ":1\r\n");
-    ASK(fd, "MULTI\r\nSET a 1\r\nSET b 2\r\nEXEC\r\n",
-        "+OK\r\n+QUEUED\r\n+QUEUED\r\n-CROSSSLOT "
-        "Keys in request don't hash to the same "
-        "slot\r\n");
-    ASK(fd, "WATCH a\r\nMULTI\r\nSET b 2\r\nEXEC\r\n",
-        "+OK\r\n+OK\r\n+QUEUED\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n");
-    ASK(fd, "DURAMEN.ONCE me 1 MSET a 1 b 2\r\n", crossslot);
+    ASK(fd, "MULTI\r\nSET a 1\r\nSET b 2\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
+    expect_spread(fd, "EXEC\r\n");
+    ASK(fd, "WATCH a\r\nMULTI\r\nSET b 2\r\n", "+OK\r\n+OK\r\n+QUEUED\r\n");
+    expect_spread(fd, "EXEC\r\n");
+    expect_spread(fd, "DURAMEN.ONCE me 1 MSET a 1 b 2\r\n");
     cr_assert_eq(fixture->node->writes, 1);
     close(fd);
 }
@@ -347,10 +353,9 @@ Test(routing, a_transaction_is_sent_elsewhere_at_its_first_key_or_not_at_all)
     fixture->node->serves[4] = true;
     fixture->node->serves[1] = fixture->node->serves[2] = fixture->node->serves[3] = false;
     /* a is of range 4, k of range 2 */
-    ASK(fd, "MULTI\r\nSET a 1\r\nSET k 1\r\nEXEC\r\n",
-        "+OK\r\n+QUEUED\r\n+QUEUED\r\n"
-        "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
-    cr_assert_eq(fixture->node->started, 0);
+    ASK(fd, "MULTI\r\nSET a 1\r\nSET k 1\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
+    expect_spread(fd, "EXEC\r\n");
+    cr_assert_eq(fixture->node->started, 1);
     close(fd);
 }
 

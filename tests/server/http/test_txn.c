@@ -216,8 +216,9 @@ Test(http_txn, a_transaction_is_run_where_its_keys_are_led)
     while (fixture->node->request_count > 0)
         answer(NODE_REPLIED);
     expect(fd, "200 {\"succeeded\":true,\"answers\":[[\"0\",[]]]}\n");
-    ASK("{\"then\":[[\"SET\",\"a\",1],[\"SET\",\"b\",2]]}",
-        "409 {\"error\":{\"code\":\"several_ranges\"");
+    fd = post("{\"then\":[[\"SET\",\"a\",1],[\"SET\",\"b\",2]]}");
+    answer(NODE_REPLIED); /* the bucket is not together */
+    expect(fd, "409 {\"error\":{\"code\":\"several_ranges\"");
 }
 
 Test(http_txn, what_is_not_known_is_504_and_what_did_not_happen_503)
