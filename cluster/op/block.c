@@ -260,10 +260,16 @@ void block_start(struct call *call)
     client_relay(client, before);
 }
 
+bool block_waits(const struct op_client *client)
+{
+    const struct block *block = waiter_find(client, &waits);
+    return block != NULL && block->waits;
+}
+
 bool block_end(struct op_client *client, enum block_end how)
 {
+    if (!block_waits(client)) return false;
     struct block *block = waiter_find(client, &waits);
-    if (block == NULL || !block->waits) return false;
     stop_waiting(block);
     block->ended = true;
     block->how = how;

@@ -21,6 +21,7 @@ enum block_end {
 /* Ends the client's wait; it is unblocked a moment later. If the command has been served meanwhile, its answer is given
  * all the same. False: it does not wait for keys. */
 bool block_end(struct op_client *client, enum block_end how);
+bool block_waits(const struct op_client *client);
 /* Clients of this node that wait for keys. */
 uint64_t block_count(const struct op_host *host);
 /* Ends the waits whose time is over. */

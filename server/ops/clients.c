@@ -57,6 +57,11 @@ uint64_t clients_room(const struct server *server)
                                                        : CLIENT_LITTLE;
 }
 
+bool clients_have_plenty(const struct server *server)
+{
+    return server->client_bytes < server->config.client_memory / 4;
+}
+
 /* Those that do not read go first, while there is still memory for those that do. */
 bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck)
 {

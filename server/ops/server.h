@@ -235,6 +235,8 @@ enum { CLIENT_LITTLE = 64 << 10 };
 uint64_t clients_room(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
 bool clients_over_budget(const struct server *server);
+/* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
+bool clients_have_plenty(const struct server *server);
 
 /* A client for which `waiting` bytes are kept may be pushed `more`; `stuck`: it has not taken what it was last sent. */
 bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck);

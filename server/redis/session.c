@@ -505,6 +505,8 @@ static void settle(struct session *session)
 {
     op_client_flush(&session->client);
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
+    /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
+    if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
     if (waits && session->in.size - session->in.head > IN_PAUSED_MAX &&
         (session->flags & SESSION_STOPPED_READING) == 0) {
         session->flags |= SESSION_STOPPED_READING;
@@ -641,6 +643,7 @@ static void on_waits(struct op_client *client)
     session->asked_ns = 0; /* how long it takes says nothing of this node */
     if (session->tracker != NULL) tracking_waits(session);
     if ((session->flags & (SESSION_ENDED | SESSION_CLOSING)) != 0) abandon_wait(session);
+    if ((session->flags & SESSION_STOPPED_READING) != 0) settle(session);
 }
 
 static void on_give_up(struct op_client *client)
