@@ -330,7 +330,7 @@ static int start_listening(struct server *server)
  * metrics) have some left when clients have taken all of theirs. Exit code. */
 static int share_descriptors(struct server *server)
 {
-    enum { LEAST = 64, OWN = 96, HTTP_LEAST = 4, HTTP_PART = 32 };
+    enum { LEAST = 64, OWN = 96, HTTP_LEAST = 4, HTTP_PART = 32, SPARE_PART = 10 };
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < files.rlim_max) {
         files.rlim_cur = files.rlim_max;
@@ -354,6 +354,9 @@ static int share_descriptors(struct server *server)
             "connections=%u http_connections=%u files=%llu", server->config.connections_max,
             server->http_connections_max, (unsigned long long)files.rlim_cur);
     }
+    uint64_t spare = left - http - server->config.connections_max;
+    server->connections_spare =
+        (uint32_t)(spare < wanted / SPARE_PART ? spare : wanted / SPARE_PART);
     return 0;
 }
 

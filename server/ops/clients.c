@@ -1,6 +1,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "cluster/op/block.h"
 #include "server/ops/server.h"
 
 /* What the doors share: tickets that somebody waits for, the memory of clients, and who counts as one. */
@@ -40,6 +41,16 @@ void server_unwait(struct server *server, struct ticket_waiter *waiter)
     while (*at != NULL && *at != waiter)
         at = &(*at)->next;
     if (*at != NULL) *at = waiter->next;
+}
+
+/* ---- connections ---- */
+
+/* As many workers as there are connections would keep out the client that brings them work. */
+bool clients_are_full(const struct server *server)
+{
+    uint64_t waiting = block_count(&server->op), spare = server->connections_spare;
+    return server->sessions.count >=
+        server->config.connections_max + (waiting < spare ? waiting : spare);
 }
 
 /* ---- memory ---- */

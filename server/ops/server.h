@@ -202,6 +202,7 @@ struct server {
     void (*http_stats)(
         const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
     uint32_t http_connections_max; /* as descriptors allow */
+    uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
     struct errands *errands; /* server/jobs/errand.c's */
     void *auth; /* server/ops/auth.c's */
     struct report_cache report;
@@ -237,6 +238,9 @@ uint64_t clients_room(const struct server *server);
 bool clients_over_budget(const struct server *server);
 /* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
 bool clients_have_plenty(const struct server *server);
+
+/* No further client of RESP is let in. */
+bool clients_are_full(const struct server *server);
 
 /* A client for which `waiting` bytes are kept may be pushed `more`; `stuck`: it has not taken what it was last sent. */
 bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck);

@@ -58,7 +58,7 @@ void session_accept(void *ctx, int fd)
         close(fd);
         return;
     }
-    if (server->sessions.count >= server->config.connections_max && !push_out_stranger(server)) {
+    if (clients_are_full(server) && !push_out_stranger(server)) {
         reject(server, fd, "-ERR max number of clients reached\r\n");
         return;
     }

@@ -71,7 +71,7 @@ script_test(cluster_routing.py ARGS test_every_command_works_through_every_node 
 script_test(cluster_routing.py NAME cluster_routing_all LABELS "cluster;long")
 script_test(cluster_watch.py LABELS "cluster;long")
 script_test(cluster_resend.py LABELS "cluster;long")
-script_test(blocking.py ARGS test_on_one_node LABELS "quick;epoll")
+script_test(blocking.py ARGS test_on_one_node test_who_waits_leaves_room LABELS "quick;epoll")
 script_test(blocking.py NAME blocking_all LABELS "cluster;long")
 script_test(cluster_clients.py LABELS "cluster;once;long")
 script_test(cluster_basics.py LABELS "cluster;long")

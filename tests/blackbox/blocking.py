@@ -149,6 +149,20 @@ EVERYWHERE = (in_the_order_of_their_coming, however_the_key_comes, other_types_a
               waits_end, nothing_is_popped_for_who_has_gone, once, buckets)
 
 
+def test_who_waits_leaves_room():
+    with Node(args=("--connections", "20")) as node:
+        watcher = node.client()
+        line = [node.client() for _ in range(19)]
+        expect([client.cmd("PING") for client in line], ["PONG"] * 19)
+        is_error(node.client().read(), "max number of clients")
+        for client in line:
+            client.send("BLPOP", "q", 0)
+        eventually(lambda: b"blocked_clients:19" in watcher.cmd("INFO", "clients"))
+        more = [node.client() for _ in range(2)]
+        expect([client.cmd("PING") for client in more], ["PONG"] * 2)
+        is_error(node.client().read(), "max number of clients")
+
+
 def test_on_one_node():
     with Node() as node:
         for each in EVERYWHERE:
@@ -278,7 +292,7 @@ def test_thousands_cost_no_time():
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     count = min(count, most // 2)
-    with Cluster(3, ranges=4, args=PATIENT + ("--connections", count + 100)) as cluster:
+    with Cluster(3, ranges=4, args=PATIENT + ("--connections", count)) as cluster:
         def shares():
             before = [node.processor_seconds() for node in cluster]
             time.sleep(seconds)
