@@ -95,6 +95,8 @@ sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/ski
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
 [ "$nodes" -eq 1 ] ||
     printf '%s\n' "XADD with LIMIT consecutive calls" "XTRIM with LIMIT delete entries no more than limit" >>"$logs/skips"
+# This one looks for the command in the statistics of that node, too.
+[ "$nodes" -eq 1 ] || echo "XGROUP DESTROY should unblock XREADGROUP with -NOGROUP" >>"$logs/skips"
 
 mkdir "$logs/tree" && cp -r "$cache/tree/runtest" "$cache/tree/tests" "$logs/tree" || exit 1
 while read -r unit _ lines; do
