@@ -229,6 +229,8 @@ bool machines_have_level(const struct sim_cluster *cluster, uint16_t level);
 void machine_wake(struct machine *machine);
 /* The same when so much time has passed. */
 void machine_wake_in(struct machine *machine, uint64_t ns);
+/* A node that leads the group as far as it knows; NULL: none. */
+struct machine *cluster_leader(struct sim_cluster *cluster, uint16_t group, struct node_range *out);
 
 /* ---- sim_machine.c: one machine ---- */
 
@@ -421,8 +423,6 @@ void monitor_collect(struct machine *machine);
 void monitor_deinit(struct monitor *monitor);
 /* The machine that the others' member table knows by this number; NULL: none. */
 struct machine *monitor_machine_of(struct sim_cluster *cluster, uint16_t number);
-/* A node that leads the group as far as it knows; NULL: none. */
-struct machine *monitor_leader(struct sim_cluster *cluster, uint16_t group, struct node_range *out);
 
 /* ---- sim_tenant.c: buckets come and go ---- */
 

@@ -236,7 +236,7 @@ static bool all_know_replicas(const struct caller *caller)
     struct node_range status;
     char name[NAME_SIZE];
     uint16_t range = map_range(name_of(caller->merge.key, name), cluster->ranges);
-    if (monitor_leader(cluster, range, &status) == NULL) return false;
+    if (cluster_leader(cluster, range, &status) == NULL) return false;
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
         struct node_voters voters;
@@ -649,7 +649,7 @@ static bool look_everywhere(
     uint16_t range = map_range(name_of(key, name), cluster->ranges);
     bool any = false;
     snprintf(why, why_size, "%s: range %u has no leader", name, range);
-    if (monitor_leader(cluster, range, &status) == NULL) return false;
+    if (cluster_leader(cluster, range, &status) == NULL) return false;
     const struct machine *outside = keeper(cluster, &status, range, key);
     if (outside != NULL) {
         snprintf(why, why_size, "%s: m%u has no vote, and knows more than who has", name,
@@ -699,7 +699,7 @@ static bool is_everywhere(const struct caller *caller)
     struct node_range status;
     char name[NAME_SIZE];
     uint16_t range = map_range(name_of(key, name), cluster->ranges);
-    if (monitor_leader(cluster, range, &status) == NULL) return false;
+    if (cluster_leader(cluster, range, &status) == NULL) return false;
     for (uint32_t i = 0; i < status.replica_count; i++) {
         if (!has_something(monitor_machine_of(cluster, status.replicas[i].number), range, key))
             return false;

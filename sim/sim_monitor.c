@@ -169,22 +169,6 @@ struct machine *monitor_machine_of(struct sim_cluster *cluster, uint16_t number)
     return NULL;
 }
 
-struct machine *monitor_leader(struct sim_cluster *cluster, uint16_t group, struct node_range *out)
-{
-    struct machine *leader = NULL;
-    for (unsigned i = 0; i < cluster->machine_count; i++) {
-        struct machine *machine = &cluster->machines[i];
-        struct node_range range;
-        if (machine->node == NULL || !node_has(machine->node, group)) continue;
-        node_range_status(machine->node, group, &range);
-        if (range.leader != machine->number) continue;
-        if (leader != NULL && range.term < out->term) continue;
-        leader = machine;
-        *out = range;
-    }
-    return leader;
-}
-
 static uint32_t wanted_voters(const struct sim_cluster *cluster, uint16_t group)
 {
     uint32_t members = 0, wanted = group == 0 ? META_VOTERS : cluster->replicas;
@@ -223,7 +207,7 @@ static bool replica_whole(struct sim_cluster *cluster, uint16_t group,
 static bool group_whole(struct sim_cluster *cluster, uint16_t group, char *why, size_t why_size)
 {
     struct node_range range;
-    if (monitor_leader(cluster, group, &range) == NULL) {
+    if (cluster_leader(cluster, group, &range) == NULL) {
         snprintf(why, why_size, "range %u has no leader", group);
         return false;
     }
@@ -267,7 +251,7 @@ bool monitor_can_spare(struct sim_cluster *cluster, const struct machine *withou
         char why[200];
         uint32_t voters = 0, whole = 0;
         /* what is proposed already cannot be taken back, and the next voters may be those that are damaged */
-        if (monitor_leader(cluster, group, &range) == NULL || range.changing) return false;
+        if (cluster_leader(cluster, group, &range) == NULL || range.changing) return false;
         for (uint32_t i = 0; i < range.replica_count; i++) {
             const struct node_replica *replica = &range.replicas[i];
             const struct machine *machine = monitor_machine_of(cluster, replica->number);
@@ -305,7 +289,7 @@ bool monitor_quiet(struct sim_cluster *cluster, char *why, size_t why_size)
     for (uint16_t group = 0; group <= cluster->ranges; group++) {
         struct node_range range;
         snprintf(why, why_size, "range %u has no leader", group);
-        if (monitor_leader(cluster, group, &range) == NULL) return false;
+        if (cluster_leader(cluster, group, &range) == NULL) return false;
         for (uint32_t i = 0; i < range.replica_count; i++) {
             uint16_t number = range.replicas[i].number;
             const struct machine *machine = monitor_machine_of(cluster, number);
@@ -436,7 +420,7 @@ static void compare_group(struct sim_cluster *cluster, uint16_t group)
 {
     struct image images[MACHINES_MAX] = {0};
     struct node_range range;
-    struct machine *leader = monitor_leader(cluster, group, &range);
+    struct machine *leader = cluster_leader(cluster, group, &range);
     struct machine *reference = NULL;
     for (uint32_t i = 0; leader != NULL && i < range.replica_count; i++) {
         struct machine *machine = monitor_machine_of(cluster, range.replicas[i].number);
@@ -480,7 +464,7 @@ bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why
     for (uint16_t group = 1; group <= cluster->ranges; group++) {
         struct node_range range;
         snprintf(why, why_size, "range %u has no leader", group);
-        if (monitor_leader(cluster, group, &range) == NULL) return true;
+        if (cluster_leader(cluster, group, &range) == NULL) return true;
         for (uint32_t i = 0; i < range.replica_count; i++) {
             const struct machine *machine = monitor_machine_of(cluster, range.replicas[i].number);
             uint16_t bucket = 0;

@@ -640,7 +640,7 @@ static void membership(struct sim_cluster *cluster)
 static struct machine *newest_leader(
     struct sim_cluster *cluster, uint16_t group, struct node_range *out)
 {
-    struct machine *leader = monitor_leader(cluster, group, out);
+    struct machine *leader = cluster_leader(cluster, group, out);
     for (unsigned i = 0; leader != NULL && i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
         struct node_range range;

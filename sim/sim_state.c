@@ -83,3 +83,19 @@ bool machines_have_level(const struct sim_cluster *cluster, uint16_t level)
     }
     return true;
 }
+
+struct machine *cluster_leader(struct sim_cluster *cluster, uint16_t group, struct node_range *out)
+{
+    struct machine *leader = NULL;
+    for (unsigned i = 0; i < cluster->machine_count; i++) {
+        struct machine *machine = &cluster->machines[i];
+        struct node_range range;
+        if (machine->node == NULL || !node_has(machine->node, group)) continue;
+        node_range_status(machine->node, group, &range);
+        if (range.leader != machine->number) continue;
+        if (leader != NULL && range.term < out->term) continue;
+        leader = machine;
+        *out = range;
+    }
+    return leader;
+}

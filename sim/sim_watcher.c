@@ -392,7 +392,7 @@ static bool knows_keys(const struct watcher *watcher)
         struct bytes key = key_of(i, text);
         struct node_range status;
         struct value value = {0};
-        struct machine *leader = monitor_leader(cluster, node_range_of(node, BUCKET, key), &status);
+        struct machine *leader = cluster_leader(cluster, node_range_of(node, BUCKET, key), &status);
         if (leader == NULL) return false;
         if (node_get(leader->node, NODE_COMMITTED, BUCKET, key, &value) != OK) value.version = 0;
         if (watcher->keys[i].known && watcher->keys[i].version != value.version) return false;
