@@ -125,7 +125,7 @@ static const struct work works[] = {
     {"group", next_group, 0, 0},
     {"stream", next_stream, 0, 0},
     {"publish", next_publish, LISTENERS_MAX, 0},
-    {"queue", next_push, 0, 8},
+    {"queue", next_push, 0, CLIENTS},
     {"sorted", next_sorted, 0, 0},
 };
 
