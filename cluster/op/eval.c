@@ -15,6 +15,9 @@
 /* Looking for the first key of a script in EXEC may take so long. */
 #define PROBE_NS UINT64_C(10000000)
 
+/* Compiling may take so long for each byte, beside a trial: some ten times of what it takes. */
+#define COMPILE_NS UINT64_C(256)
+
 /* One string may be given thousands of times, and a command is not interrupted. */
 enum { ARGUMENT_BYTES_MAX = 32 << 20 };
 
@@ -26,6 +29,7 @@ struct run {
     bool on_copy; /* it could write, but not here: there is no transaction */
     bool probes;
     size_t written; /* bytes of arguments */
+    bool overflowed; /* it has asked for more than a transaction may have */
     /* why it was stopped: to be begun anew, or with an error */
     bool again;
     struct answer_failure failure;
@@ -212,6 +216,7 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
         .in_script = true};
     if (one.command == NULL || !admit(run, &one)) {
         *reply = one.answer;
+        run->overflowed |= reply->error == ANSWER_TOO_LARGE;
         if (run->again || run->failure.error != ANSWER_SOUND) return false;
         host->refused(host->ctx, call->client, one.command, reply->out, 0);
         return true;
@@ -227,6 +232,8 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     *reply = one.answer;
     call->steps = one.steps;
     if (one.retry) return stop_for_now(run);
+    run->overflowed |=
+        one.abort || reply->error == ANSWER_TOO_LARGE || call->steps > TRANSACTION_STEPS_MAX;
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->written += writes ? one.size : 0;
     if (reply->error == ANSWER_WRONG_TYPE && command_has(one.command, COMMAND_BLOCKS) &&
@@ -282,19 +289,29 @@ static struct script_limits limits_of(struct stopwatch *stopwatch)
 static const struct script *compile(
     struct call *call, struct stopwatch *stopwatch, enum script_kind kind, struct bytes text)
 {
+    if (text.size > CATALOG_TEXT_MAX) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE, "the script is longer than %d bytes",
+            (int)CATALOG_TEXT_MAX);
+        return NULL;
+    }
+    stopwatch_extend(stopwatch, text.size * COMPILE_NS);
     struct script_limits limits = limits_of(stopwatch);
-    if (text.size <= CATALOG_TEXT_MAX)
-        return script_compile(call->host->scripts->interpreter, kind, text, &limits, &call->answer);
-    answer_error(&call->answer, ANSWER_TOO_LARGE, "the script is longer than %d bytes",
-        (int)CATALOG_TEXT_MAX);
-    return NULL;
+    const struct script *script =
+        script_compile(call->host->scripts->interpreter, kind, text, &limits, &call->answer);
+    if (script != NULL) stopwatch_extend(stopwatch, stopwatch_read(stopwatch));
+    return script;
 }
 
-/* Others have used `spent_ns` of the `most_ns` that they have together. */
-static void share(struct stopwatch *stopwatch, uint64_t most_ns, uint64_t spent_ns)
+static struct script_use use_of(const struct call *call, struct bytes called)
 {
-    uint64_t left_ns = most_ns > spent_ns ? most_ns - spent_ns : 0;
-    if (left_ns < stopwatch->allowed_ns) stopwatch->allowed_ns = left_ns;
+    return (struct script_use){.called = called, .argc = call->argc, .argv = call->argv};
+}
+
+/* A trial was not enough, and the command comes again. Not in EXEC, which has waited before it began. */
+static bool rests(struct call *call, const struct stopwatch *stopwatch)
+{
+    return stopwatch_fell_short(stopwatch) && call->scripts_ns == NULL &&
+        eval_rest(call, stopwatch->use);
 }
 
 const struct script *eval_compile(
@@ -302,11 +319,16 @@ const struct script *eval_compile(
 {
     struct script_time *time = &call->host->scripts->time;
     struct stopwatch stopwatch;
-    stopwatch_begin(&stopwatch, call->host, time, eval_name(call->host, text));
-    share(&stopwatch, SCRIPTS_NS_MAX, *spent_ns);
+    size_t mark = answer_size(&call->answer);
+    stopwatch_begin(&stopwatch, call->host, time, use_of(call, text));
+    stopwatch_share(&stopwatch, SCRIPTS_NS_MAX, *spent_ns);
     const struct script *script = compile(call, &stopwatch, kind, text);
     bool exceeded = script == NULL && stopwatch_read(&stopwatch) >= stopwatch.allowed_ns;
     *spent_ns += stopwatch_end(&stopwatch, time, exceeded ? STOPWATCH_EXCEEDED : STOPWATCH_OTHER);
+    if (exceeded && kind == SCRIPT_LIBRARY && rests(call, &stopwatch)) {
+        answer_back(&call->answer, mark);
+        call_refuse_no_room(call, ERR_AGAIN);
+    }
     return script;
 }
 
@@ -456,13 +478,14 @@ static enum script_outcome run_timed(struct run *run)
     struct scripts *scripts = call->host->scripts;
     run->bucket = call->bucket;
     run->on_copy = command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
-    stopwatch_begin(
-        &run->stopwatch, call->host, &scripts->time, eval_name(call->host, call->argv[1]));
+    stopwatch_begin(&run->stopwatch, call->host, &scripts->time, use_of(call, call->argv[1]));
     if (call->scripts_ns != NULL)
-        share(&run->stopwatch, run->probes ? PROBE_NS : SCRIPTS_NS_MAX, *call->scripts_ns);
+        stopwatch_share(
+            &run->stopwatch, run->probes ? PROBE_NS : SCRIPTS_NS_MAX, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
+    bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && !run->again);
     enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED
-        : outcome == SCRIPT_EXCEEDED                    ? STOPWATCH_EXCEEDED
+        : exceeded                                      ? STOPWATCH_EXCEEDED
                                                         : STOPWATCH_OTHER;
     uint64_t spent_ns =
         stopwatch_end(&run->stopwatch, &scripts->time, run->probes ? STOPWATCH_OTHER : how);
@@ -483,15 +506,13 @@ void eval_run(struct call *call)
     struct run run = {.call = call};
     size_t mark = answer_size(&call->answer);
     enum script_outcome outcome = run_timed(&run);
-    if (outcome == SCRIPT_EXCEEDED && run.stopwatch.is_short &&
-        run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
+    if (outcome == SCRIPT_EXCEEDED && stopwatch_fell_short(&run.stopwatch)) {
         answer_back(&call->answer, mark);
-        run.again = call->scripts_ns == NULL && eval_rest(call);
+        run.again = rests(call, &run.stopwatch);
         if (!run.again) {
             answer_error(&call->answer, ANSWER_WRONG,
-                "the script was ended after %llu ms, short of its time limit (script-timeout), as "
-                "others have run into that lately; nothing was changed",
-                (unsigned long long)(run.stopwatch.allowed_ns / 1000000));
+                "Script exceeded the limit of 1 ms of execution time, which holds for a while as "
+                "it or another one has run into a limit of time or memory; nothing was changed");
         }
     }
     if (run.again) {

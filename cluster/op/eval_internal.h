@@ -13,16 +13,14 @@ struct scripts {
     struct catalog_leases leases;
     struct script_time time;
     struct list waiting; /* clients whose commands wait for a reply to the copy */
-    struct waiter alarm; /* wakes executions that wait for time to pass */
+    struct waiter catalog_alarm, rest_alarm; /* wake executions that wait for time to pass */
     struct eval_figures figures;
 };
 
-/* What struct stopwatch knows a script by: its text, its SHA-1, or the name of a function. */
-uint64_t eval_name(struct op_host *host, struct bytes argument);
 /* The call reads the catalog itself: copy_is_outdated(). */
 bool eval_reads_catalog(const struct call *call);
-/* The command has used the little time that is left. True: it comes again after a rest; false: it has had that. */
-bool eval_rest(struct call *call);
+/* A trial is not enough for the command. True: it comes again after a rest; false: it has waited for long enough. */
+bool eval_rest(struct call *call, struct script_use use);
 /* Runs a script up to its first key, in a transaction that is to be dropped; returns the key's range, or 0. */
 uint16_t eval_probe(struct call *call);
 

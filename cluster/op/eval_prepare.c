@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "cluster/op/eval_internal.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/transaction.h"
@@ -11,10 +10,10 @@
  * leases, and time to run in. It waits before it has done anything, and comes again as a whole: a client's door keeps
  * it, and so does the node if another one has sent it. */
 
-/* A script that finds too little time waits so long, once; for another node until its request is late. */
-#define REST_NS UINT64_C(1000000000)
+/* A script waits so long for more than a trial; for another node only until its request is late. */
+#define PATIENCE_NS (3 * REST_NS)
 
-/* What executions await. Nobody wakes the second. */
+/* What executions await. */
 #define AWAITS_CATALOG UINT64_C(0x63617461)
 #define AWAITS_REST UINT64_C(0x72657374)
 
@@ -23,7 +22,6 @@ struct held {
     struct waiter waiter;
     struct list_link waiting;
     uint64_t since_ns;
-    bool rested;
 };
 
 /* ---- waiting ---- */
@@ -49,7 +47,14 @@ void eval_end(struct op_client *client)
 
 static void on_alarm(struct waiter *alarm)
 {
-    node_wake(alarm->host->node, AWAITS_CATALOG);
+    bool rest = alarm == &alarm->host->scripts->rest_alarm;
+    node_wake(alarm->host->node, rest ? AWAITS_REST : AWAITS_CATALOG);
+}
+
+static void set_alarm(struct waiter *alarm, uint64_t due_ns)
+{
+    if (!list_is_linked(&alarm->asleep) || due_ns < alarm->deadline_ns)
+        waiter_sleep(alarm, due_ns, AWAITS_NOTHING);
 }
 
 static void on_answered(struct op_host *host)
@@ -89,13 +94,12 @@ static bool is_put_off(const struct call *call)
     return true;
 }
 
-/* Blocks the client for so long. NULL: no memory, and it tries in each turn. */
-static struct held *hold(struct call *call, uint64_t since_ns, uint64_t for_ns)
+/* Blocks the client until then. NULL: no memory, and it tries in each turn. */
+static struct held *hold(struct call *call, uint64_t since_ns, uint64_t due_ns)
 {
-    struct op_host *host = call->host;
     struct held *held = held_of(call, since_ns);
     if (held == NULL) return NULL;
-    waiter_sleep(&held->waiter, host->turn_ns(host->ctx) + for_ns, AWAITS_NOTHING);
+    waiter_sleep(&held->waiter, due_ns, AWAITS_NOTHING);
     call->client->blocked = true;
     return held;
 }
@@ -104,14 +108,13 @@ static struct held *hold(struct call *call, uint64_t since_ns, uint64_t for_ns)
 static enum eval_state await(struct call *call, uint64_t since_ns, uint64_t for_ns)
 {
     struct scripts *scripts = call->host->scripts;
+    uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
     if (call->execution == NULL) {
-        struct held *held = hold(call, since_ns, for_ns);
+        struct held *held = hold(call, since_ns, due_ns);
         if (held != NULL) list_append(&scripts->waiting, &held->waiting);
         return EVAL_LATER;
     }
-    uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
-    if (!list_is_linked(&scripts->alarm.asleep) || due_ns < scripts->alarm.deadline_ns)
-        waiter_sleep(&scripts->alarm, due_ns, AWAITS_NOTHING);
+    set_alarm(&scripts->catalog_alarm, due_ns);
     call->execution->awaits = AWAITS_CATALOG;
     return EVAL_LATER;
 }
@@ -132,19 +135,25 @@ static enum eval_state follow(struct call *call, enum copy_state state,
     return await(call, need->since_ns, COPY_PATIENCE_NS - waited_ns % COPY_PATIENCE_NS);
 }
 
-bool eval_rest(struct call *call)
+bool eval_rest(struct call *call, struct script_use use)
 {
+    struct scripts *scripts = call->host->scripts;
+    struct copy_need need = need_of(call);
+    uint64_t due_ns = need.now_ns + time_to_wait(call->host, &scripts->time, use);
+    if (due_ns > need.since_ns + PATIENCE_NS) {
+        /* It waits in vain; but told at once, its client would send it again at once. The alarm wakes all, so they
+         * are due together. */
+        due_ns = (need.since_ns + REST_NS * 3 / 2) / REST_NS * REST_NS;
+        if (need.now_ns >= due_ns) return false;
+    }
     if (call->execution != NULL) {
         if (call->execution->late) return false;
+        set_alarm(&scripts->rest_alarm, due_ns);
         call->execution->awaits = AWAITS_REST;
-    } else {
-        struct held *held = waiter_find(call->client, &held_kind);
-        if (held != NULL && held->rested) return false;
-        held = hold(call, need_of(call).since_ns, REST_NS);
-        if (held == NULL) return false;
-        held->rested = true;
+    } else if (hold(call, need.since_ns, due_ns) == NULL) {
+        return false;
     }
-    call->host->scripts->figures.rested++;
+    scripts->figures.rested++;
     return true;
 }
 
@@ -162,7 +171,8 @@ static bool open_scripts(struct op_host *host)
         eval_close(host);
         return false;
     }
-    waiter_add(&scripts->alarm, &alarm_kind, host, NULL);
+    waiter_add(&scripts->catalog_alarm, &alarm_kind, host, NULL);
+    waiter_add(&scripts->rest_alarm, &alarm_kind, host, NULL);
     return true;
 }
 
@@ -192,11 +202,6 @@ bool eval_execute(
     if (execution->range != CATALOG_RANGE) return execution_malformed(execution);
     if (!open_scripts(host)) return execution_refuse(execution, ERR_NOMEM);
     return catalog_execute(host, &host->scripts->leases, reader, execution);
-}
-
-uint64_t eval_name(struct op_host *host, struct bytes argument)
-{
-    return hash64(op_hash_seed(host), argument);
 }
 
 /* ---- changes of the catalog ---- */
@@ -280,12 +285,13 @@ static enum eval_state add_text(
 
 /* Returns the command of scripts that these arguments are or wrap, and where its own are; NULL: none. */
 static const struct command *unwrap(
-    const struct command *command, uint32_t argc, const struct bytes **argv)
+    const struct command *command, uint32_t *argc, const struct bytes **argv)
 {
     uint32_t skipped;
-    command = command_inner(command, argc, *argv, &skipped);
+    command = command_inner(command, *argc, *argv, &skipped);
     if (command == NULL || command_has(command, COMMAND_WRAPS) || !eval_concerns(command))
         return NULL;
+    *argc -= skipped;
     *argv += skipped;
     return command;
 }
@@ -293,7 +299,8 @@ static const struct command *unwrap(
 enum eval_state eval_receive(struct call *call, struct answer_failure *failure_out)
 {
     const struct bytes *argv = call->argv;
-    const struct command *command = unwrap(call->command, call->argc, &argv);
+    uint32_t argc = call->argc;
+    const struct command *command = unwrap(call->command, &argc, &argv);
     if (command == NULL) return EVAL_READY;
     enum eval_state state = check_level(call, command, failure_out);
     if (state != EVAL_READY) return state;
@@ -314,7 +321,7 @@ enum eval_state eval_receive(struct call *call, struct answer_failure *failure_o
 static enum eval_state prepare(struct call *call, const struct command *command, uint32_t argc,
     const struct bytes *argv, struct answer_failure *failure_out)
 {
-    command = unwrap(command, argc, &argv);
+    command = unwrap(command, &argc, &argv);
     if (command == NULL) return EVAL_READY;
     if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
     struct scripts *scripts = call->host->scripts;
@@ -327,8 +334,8 @@ static enum eval_state prepare(struct call *call, const struct command *command,
         return exec && changes ? await_leases(call) : EVAL_READY;
     }
     /* in EXEC it cannot be tried first and rest then */
-    if (exec && time_distrusts(call->host, &scripts->time, eval_name(call->host, argv[1])) &&
-        eval_rest(call))
+    struct script_use use = {.called = argv[1], .argc = argc, .argv = argv};
+    if (exec && time_to_wait(call->host, &scripts->time, use) > 0 && eval_rest(call, use))
         return EVAL_LATER;
     if (command_has(command, COMMAND_TEXT) || eval_reads_catalog(call)) return EVAL_READY;
     struct copy_need need = need_of(call);

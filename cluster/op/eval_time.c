@@ -1,6 +1,9 @@
 #include "cluster/op/eval_time.h"
 
-enum { CREDIT_LIMITS = 10, REPAYMENT = 100 };
+#include "base/hash.h"
+
+/* Rests add up. A script that has returned here does not notice so many. */
+enum { RESTS_UNNOTICED = 2 };
 
 /* Asking for processor time is a system call, which most scripts are spared: so long counts as it passes. */
 #define MOMENT_NS UINT64_C(250000)
@@ -29,21 +32,32 @@ static enum standing standing_of(struct script_time *time, uint64_t name)
     return (noted ^ name) <= STANDING_BITS ? (enum standing)(noted & STANDING_BITS) : STANDING_NEW;
 }
 
-/* Up to the limit; may be less than a trial. */
-static uint64_t credit_for(
-    const struct op_host *host, struct script_time *time, uint64_t name, uint64_t now_ns)
+/* Under another limit it is another command. */
+static uint64_t command_of(struct op_host *host, struct script_use use)
 {
-    static const uint8_t limits[] = {
-        [STANDING_NEW] = CREDIT_LIMITS - 2, [STANDING_SOUND] = CREDIT_LIMITS, [STANDING_ENDED] = 1};
-    if (time->debt_ns == 0) return limit_ns(host);
-    uint64_t paid_ns = (now_ns - time->paid_ns) / REPAYMENT;
-    time->debt_ns -= paid_ns < time->debt_ns ? paid_ns : time->debt_ns;
-    time->paid_ns += paid_ns * REPAYMENT;
-    if (time->debt_ns > CREDIT_LIMITS * limit_ns(host)) /* the limit was lowered */
-        time->debt_ns = CREDIT_LIMITS * limit_ns(host);
-    uint64_t most_ns = limits[standing_of(time, name)] * limit_ns(host);
-    uint64_t left_ns = most_ns > time->debt_ns ? most_ns - time->debt_ns : 0;
-    return left_ns < limit_ns(host) ? left_ns : limit_ns(host);
+    uint64_t hash = op_hash_seed(host) + limit_ns(host);
+    for (uint32_t i = 1; i < use.argc; i++)
+        hash = hash64(hash, use.argv[i]);
+    return hash;
+}
+
+static uint64_t wait_of(struct op_host *host, struct script_time *time, struct script_use use,
+    uint64_t name, uint64_t now_ns)
+{
+    uint64_t end_ns = time->rest_end_ns;
+    if (now_ns < end_ns && standing_of(time, name) == STANDING_SOUND)
+        end_ns = end_ns > RESTS_UNNOTICED * REST_NS ? end_ns - RESTS_UNNOTICED * REST_NS : 0;
+    if (now_ns < time->bars_end_ns) {
+        uint64_t command = command_of(host, use);
+        const struct bar *bar = &time->bars[command % BARS];
+        if (bar->command == command && bar->end_ns > end_ns) end_ns = bar->end_ns;
+    }
+    return end_ns > now_ns ? end_ns - now_ns : 0;
+}
+
+uint64_t time_to_wait(struct op_host *host, struct script_time *time, struct script_use use)
+{
+    return wait_of(host, time, use, hash64(op_hash_seed(host), use.called), op_clock_ns(host));
 }
 
 uint64_t stopwatch_read(struct stopwatch *stopwatch)
@@ -65,16 +79,48 @@ static uint64_t on_clock(void *ctx)
     return stopwatch_read(ctx);
 }
 
-void stopwatch_begin(
-    struct stopwatch *stopwatch, struct op_host *host, struct script_time *time, uint64_t name)
+void stopwatch_begin(struct stopwatch *stopwatch, struct op_host *host, struct script_time *time,
+    struct script_use use)
 {
-    uint64_t now_ns = op_clock_ns(host), credit_ns = credit_for(host, time, name, now_ns);
+    uint64_t now_ns = op_clock_ns(host), name = hash64(op_hash_seed(host), use.called);
     *stopwatch = (struct stopwatch){.clock = {.ctx = stopwatch, .monotonic_ns = on_clock},
         .host = host,
+        .use = use,
         .name = name,
-        .allowed_ns = credit_ns > TRIAL_NS ? credit_ns : TRIAL_NS,
-        .is_short = credit_ns < limit_ns(host),
+        .allowed_ns = wait_of(host, time, use, name, now_ns) > 0 ? TRIAL_NS : limit_ns(host),
+        .whole_ns = limit_ns(host),
         .began_ns = now_ns};
+}
+
+void stopwatch_share(struct stopwatch *stopwatch, uint64_t most_ns, uint64_t spent_ns)
+{
+    uint64_t left_ns = most_ns > spent_ns ? most_ns - spent_ns : 0;
+    if (left_ns < stopwatch->whole_ns) stopwatch->whole_ns = left_ns;
+    if (left_ns < stopwatch->allowed_ns) stopwatch->allowed_ns = left_ns;
+}
+
+void stopwatch_extend(struct stopwatch *stopwatch, uint64_t more_ns)
+{
+    if (stopwatch->allowed_ns == stopwatch->whole_ns) return;
+    uint64_t allowed_ns = TRIAL_NS + more_ns;
+    stopwatch->allowed_ns = allowed_ns < stopwatch->whole_ns ? allowed_ns : stopwatch->whole_ns - 1;
+}
+
+bool stopwatch_fell_short(const struct stopwatch *stopwatch)
+{
+    return stopwatch->allowed_ns < stopwatch->whole_ns &&
+        stopwatch->spent_ns >= stopwatch->allowed_ns;
+}
+
+static void begin_rest(const struct stopwatch *stopwatch, struct script_time *time)
+{
+    struct op_host *host = stopwatch->host;
+    uint64_t now_ns = op_clock_ns(host);
+    time->rest_end_ns = (time->rest_end_ns > now_ns ? time->rest_end_ns : now_ns) + REST_NS;
+    if (stopwatch->spent_ns < limit_ns(host)) return;
+    uint64_t command = command_of(host, stopwatch->use);
+    time->bars_end_ns = now_ns + BARRED_NS;
+    time->bars[command % BARS] = (struct bar){.command = command, .end_ns = time->bars_end_ns};
 }
 
 static void follow_turn(const struct op_host *host, struct script_time *time)
@@ -95,13 +141,13 @@ uint64_t stopwatch_end(
     follow_turn(host, time);
     time->turn_spent_ns += spent_ns;
     time->comer_spent_ns[time->comer] += spent_ns;
-    /* trials are free, or enough of them would use up what is kept for sound scripts */
-    if (how == STOPWATCH_EXCEEDED && spent_ns >= TRIAL_NS && stopwatch->allowed_ns > TRIAL_NS) {
-        if (time->debt_ns == 0) time->paid_ns = stopwatch->began_ns;
-        time->debt_ns += spent_ns < stopwatch->allowed_ns ? spent_ns : stopwatch->allowed_ns;
+    /* a trial says nothing against a script, and must not keep those waiting who have to */
+    if (how == STOPWATCH_EXCEEDED && spent_ns >= TRIAL_NS &&
+        stopwatch->allowed_ns == stopwatch->whole_ns) {
+        begin_rest(stopwatch, time);
         *place_of(time, name) = name | STANDING_ENDED;
     } else if (how == STOPWATCH_ENDED &&
-        (time->debt_ns == 0 || standing_of(time, name) != STANDING_ENDED)) {
+        (stopwatch->began_ns >= time->rest_end_ns || standing_of(time, name) != STANDING_ENDED)) {
         *place_of(time, name) = name | STANDING_SOUND;
     }
     return spent_ns;
@@ -115,10 +161,4 @@ bool time_is_over(struct op_host *host, struct script_time *time, enum comer com
         return false;
     host->wake(host->ctx);
     return true;
-}
-
-bool time_distrusts(struct op_host *host, struct script_time *time, uint64_t name)
-{
-    return time->debt_ns > 0 && standing_of(time, name) == STANDING_ENDED &&
-        credit_for(host, time, name, op_clock_ns(host)) < limit_ns(host);
 }

@@ -343,6 +343,9 @@ enum script_outcome script_run(
     } else if (!lua_isnil(lua, -1)) {
         outcome = SCRIPT_FAILED;
         convert_error(answer, bytes_at(lua, -1));
+        /* a limit of Lua's own, which tells it only so */
+        if (strstr(lua_tostring(lua, -1), ": stack overflow script: ") != NULL)
+            outcome = SCRIPT_EXCEEDED;
     }
     tidy_up(interpreter);
     /* nothing else outlasts a run, so it is libraries that keep so much */

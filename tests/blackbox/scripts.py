@@ -2,7 +2,9 @@
 """Lua scripts and functions, on one node and through every node of several: each is a transaction, any node knows any,
 and one that never ends harms nobody."""
 
+import contextlib
 import hashlib
+import itertools
 import json
 import os
 import sys
@@ -10,7 +12,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, answered, key_of_range, range_of  # noqa: E402
+from cluster import Cluster, answered, key_of_range  # noqa: E402
 from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
 
 RANGES = 4
@@ -176,37 +178,77 @@ def test_readers_use_the_copy_and_what_is_known_needs_no_catalog():
         check(refused(client.cmd("FCALL", "lib_f", 0), "CLUSTERDOWN"))
 
 
-def test_scripts_that_never_end_get_a_hundredth_of_the_time():
-    with Cluster(3, ranges=RANGES, args=SMALL + ["--script-timeout", "50ms"]) as cluster:
-        key, wrong, stop = "k", [], threading.Event()
-        leader = cluster.node(cluster.status()["ranges"][range_of(key, RANGES) - 1]["leader"])
-        sound = "for i = 1, 3e5 do end return redis.call('incr', KEYS[1])"
-        client = leader.client()
-        client.must("EVAL", sound, 1, "{k}sound")
+@contextlib.contextmanager
+def sent_again_and_again(nodes, command_of):
+    """By one connection to each of the nodes; each must be ended."""
+    wrong, stop, turns = [], threading.Event(), itertools.count()
 
-        def loop(node, generated):
-            turn = 0
+    def loop(node):
+        with node.client() as client:
             while not stop.is_set():
-                turn += generated
-                with node.client() as own:
-                    reply = own.cmd("EVAL", "%s --%s %d" % (LOOP, node.name, turn), 1, key)
-                if not refused(reply, "nothing was changed"):
-                    wrong.append(reply)
+                commands = command_of(next(turns))
+                reply = client.pipeline(commands)[-1]
+                reply = reply[0] if isinstance(reply, list) else reply
+                if not refused(reply, "nothing was changed") and not refused(reply, "stack overflow"):
+                    wrong.append((commands, reply))
 
-        threads = [threading.Thread(target=loop, args=(node, generated)) for node in cluster for generated in (0, 1)]
-        began = time.monotonic()
+    threads = [threading.Thread(target=loop, args=(node,)) for node in nodes]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
         for thread in threads:
-            thread.start()
-        try:
-            eventually(lambda: leader.metric('duramen_scripts_total{end="limit"}') >= 24, what="scripts that are ended")
-            spent, passed = leader.metric("duramen_script_seconds_total"), time.monotonic() - began
-            check(client.must("EVAL", sound, 1, "{k}sound") == 2 and client.must("EVAL", INCR, 1, "{k}new") == 1)
-        finally:
-            stop.set()
-            for thread in threads:
-                thread.join()
-        check(not wrong and client.must("EXISTS", key) == 0, wrong)
-        check(spent < 8 * 0.05 + 0.1 + passed * 0.03, spent, passed)
+            thread.join()
+    check(not wrong, wrong[:3])
+
+
+def test_scripts_that_never_end_hold_up_few_requests_of_others():
+    """Each run holds up one request of another client, who makes a thousand a second. Runs are counted, as the times of
+    requests would be those of the machine."""
+    hog = "redis.call('set', KEYS[1], 1) local t = {} while true do t[#t + 1] = ('x'):rep(1e5) .. #t end"
+    writer = "local v = ('x'):rep(1e5) for i = 1, 1e9 do redis.call('set', KEYS[1] .. i, v) end"
+    ways = {
+        "the same": lambda turn: [["EVAL", LOOP, 1, "{k}"]],
+        "new texts": lambda turn: [["EVAL", "%s --%d" % (LOOP, turn), 1, "{k}"]],
+        "in transactions": lambda turn: [["MULTI"], ["EVAL", "%s ---%d" % (LOOP, turn), 1, "{k}"], ["EXEC"]],
+        "memory": lambda turn: [["EVAL", hog, 1, "{k}", turn]],
+        "recursion": lambda turn: [["EVAL", "local function f() return 1 + f() end f()", 1, "{k}"]],
+        "writes": lambda turn: [["EVAL", writer, 1, "{k}", turn]]}
+    with Cluster(3, ranges=1, args=["--script-timeout", "200ms"]) as cluster:  # one range: its leader stays
+        leader = cluster.node(cluster.status()["ranges"][0]["leader"])
+        client = leader.client()
+        sound = ["EVAL", "for i = 1, 1e6 do end return 1", 1, "{k}"]
+        client.must(*sound)
+        for way, command_of in ways.items():
+            began, spent = time.monotonic(), leader.metric("duramen_script_seconds_total")
+            runs = leader.metric("duramen_script_rests_total") + leader.metric("duramen_scripts_total")
+            with sent_again_and_again(2 * list(cluster), command_of):
+                eventually(lambda: time.monotonic() > began + 3 and leader.metric("duramen_script_rests_total") > 0, what=way)
+                check(client.must(*sound) == 1 and client.must("EVAL", "return 2 --" + way, 1, "{k}") == 2, way)
+            passed = time.monotonic() - began
+            spent = leader.metric("duramen_script_seconds_total") - spent
+            runs = leader.metric("duramen_script_rests_total") + leader.metric("duramen_scripts_total") - runs
+            check(runs < 6 * 6 * (passed + 1), way, runs, passed)
+            check(spent < 0.3 + (0.05 if way == "the same" else 0.25) * passed, way, spent, passed)
+            check(client.must("DBSIZE") == 0, way)
+
+
+def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
+    slow = "local began = os.clock() while os.clock() < began + 0.02 do end return 1 --%s"
+    with Cluster(3, ranges=RANGES, args=SMALL + ["--script-timeout", "200ms"]) as cluster:
+        for turn, node in enumerate(cluster):
+            client = node.client()
+            for how, ask in (
+                    ("alone", lambda text: client.cmd("EVAL", text, 1, "k")),
+                    ("transaction", lambda text: transaction(client, ["EVAL", text, 1, "k"])[0]),
+                    ("pipeline", lambda text: client.pipeline([["GET", "k"], ["EVAL", text, 1, "k"]])[1])):
+                name = "%s %d" % (how, turn)
+                check(refused(ask(LOOP + " --" + name), "limit of 200 ms", "nothing was changed"), name)
+                text = "local n = 0 %s return n --%s" % ("n = n + 1 " * 20000, name)
+                check(client.must("SCRIPT", "LOAD", text) == sha(text).encode(), name)
+                check(ask(slow % name) == 1, name)
 
 
 def test_modes_of_buckets():

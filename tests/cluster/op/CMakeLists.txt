@@ -5,3 +5,4 @@ unit_test(test_keyspace SOURCES test_keyspace.c ../../server/fake_node.c USES cl
   SUITES keyspace)
 unit_test(test_versioned SOURCES test_versioned.c ../../server/fake_node.c USES cluster_command -Wl,--wrap=node_level
   SUITES versioned)
+unit_test(test_eval_time USES cluster_op SUITES eval_time)

@@ -406,7 +406,7 @@ Test(script_sandbox, the_holes_of_lua_are_closed)
     /* CVE-2025-46819 */
     limits.memory = 64 << 20;
     is("loadstring(('='):rep(2^24 + 1), 'x')", "nil,the text is longer than 16777216 bytes");
-    fails("local function f() return 1 + f() end f()", "stack overflow");
+    exceeds("local function f() return 1 + f() end f()", "stack overflow");
     fails("local function f() ('a'):gsub('a', f) end f()", "C stack overflow");
     fails("local function f() coroutine.wrap(f)() end f()", "C stack overflow");
 }
