@@ -5,7 +5,8 @@
 /* Rests add up. A script that has returned here does not notice so many. */
 enum { RESTS_UNNOTICED = 2 };
 
-/* Asking for processor time is a system call, which most scripts are spared: so long counts as it passes. */
+/* Asking for processor time is a system call, which most scripts are spared, and others make only so often: in
+ * between, time counts as it passes. */
 #define MOMENT_NS UINT64_C(250000)
 /* A leader that is silent for longer may be taken for dead, whoever had the processor. */
 #define SILENCE_NS UINT64_C(500000000)
@@ -64,10 +65,15 @@ uint64_t stopwatch_read(struct stopwatch *stopwatch)
 {
     const struct op_host *host = stopwatch->host;
     uint64_t passed_ns = op_clock_ns(host) - stopwatch->began_ns;
-    if (passed_ns < MOMENT_NS || host->processor_ns == NULL) return stopwatch->spent_ns = passed_ns;
-    uint64_t processor_ns = host->processor_ns();
-    if (stopwatch->processor_ns == 0) stopwatch->processor_ns = processor_ns;
-    uint64_t spent_ns = MOMENT_NS + processor_ns - stopwatch->processor_ns;
+    if (host->processor_ns == NULL) return stopwatch->spent_ns = passed_ns;
+    if (passed_ns - stopwatch->asked_ns >= MOMENT_NS) {
+        uint64_t processor_ns = host->processor_ns();
+        if (stopwatch->asked_ns == 0) stopwatch->processor_ns = processor_ns;
+        stopwatch->asked_ns = passed_ns;
+        stopwatch->told_ns = MOMENT_NS + processor_ns - stopwatch->processor_ns;
+    }
+    uint64_t spent_ns = stopwatch->told_ns + passed_ns - stopwatch->asked_ns;
+    if (spent_ns < stopwatch->spent_ns) spent_ns = stopwatch->spent_ns;
     uint64_t over_ns = stopwatch->allowed_ns + TRIAL_NS;
     if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 4 && spent_ns < over_ns)
         spent_ns = over_ns;

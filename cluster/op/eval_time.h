@@ -47,7 +47,9 @@ struct stopwatch {
     struct script_use use;
     uint64_t name; /* a hash of use.called */
     uint64_t allowed_ns, whole_ns; /* the former is less in a trial */
-    uint64_t began_ns, processor_ns; /* the latter when it had run for a moment; 0: not yet */
+    uint64_t began_ns, processor_ns; /* the latter when it had run for a moment */
+    uint64_t asked_ns,
+        told_ns; /* how long after its beginning the host was last asked, and what it had used then */
     uint64_t spent_ns;
 };
 

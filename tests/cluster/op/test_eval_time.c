@@ -63,3 +63,25 @@ Test(eval_time, scripts_that_have_returned_cannot_be_endless_one_after_the_other
         spent_ns += run(name, "", ENDLESS);
     cr_assert_eq(spent_ns, 3 * 200 * MS + 23 * TRIAL_NS);
 }
+
+static unsigned questions;
+
+/* Others have half of it. */
+static uint64_t on_processor(void)
+{
+    questions++;
+    return now_ns / 2;
+}
+
+Test(eval_time, processor_time_counts_and_is_seldom_asked_for)
+{
+    struct stopwatch stopwatch;
+    uint64_t spent_ns = 0;
+    host.processor_ns = on_processor;
+    stopwatch_begin(&stopwatch, &host, &times, (struct script_use){.called = bytes_of_text("a")});
+    for (uint64_t end_ns = now_ns + 100 * MS; now_ns < end_ns; now_ns += 1000) {
+        cr_assert_geq(stopwatch_read(&stopwatch), spent_ns);
+        spent_ns = stopwatch.spent_ns;
+    }
+    cr_assert(spent_ns >= 50 * MS && spent_ns < 51 * MS && questions <= 400);
+}
