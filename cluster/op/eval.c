@@ -307,10 +307,10 @@ static struct script_use use_of(const struct call *call, struct bytes called)
     return (struct script_use){.called = called, .argc = call->argc, .argv = call->argv};
 }
 
-/* A trial was not enough, and the command comes again. Not in EXEC, which has waited before it began. */
+/* It has run into a limit in a trial, and the command comes again. Not in EXEC, which has waited before it began. */
 static bool rests(struct call *call, const struct stopwatch *stopwatch)
 {
-    return stopwatch_fell_short(stopwatch) && call->scripts_ns == NULL &&
+    return stopwatch_was_tried(stopwatch) && call->scripts_ns == NULL &&
         eval_rest(call, stopwatch->use);
 }
 
@@ -506,14 +506,15 @@ void eval_run(struct call *call)
     struct run run = {.call = call};
     size_t mark = answer_size(&call->answer);
     enum script_outcome outcome = run_timed(&run);
-    if (outcome == SCRIPT_EXCEEDED && stopwatch_fell_short(&run.stopwatch)) {
+    if (outcome == SCRIPT_EXCEEDED && rests(call, &run.stopwatch)) {
         answer_back(&call->answer, mark);
-        run.again = rests(call, &run.stopwatch);
-        if (!run.again) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                "Script exceeded the limit of 1 ms of execution time, which holds for a while as "
-                "it or another one has run into a limit of time or memory; nothing was changed");
-        }
+        run.again = true;
+    } else if (outcome == SCRIPT_EXCEEDED && stopwatch_was_tried(&run.stopwatch) &&
+        run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
+        answer_back(&call->answer, mark);
+        answer_error(&call->answer, ANSWER_WRONG,
+            "Script exceeded the limit of 1 ms of execution time, which holds for a while as it or "
+            "another one has run into a limit of time or memory; nothing was changed");
     }
     if (run.again) {
         call_refuse_no_room(call, ERR_AGAIN);

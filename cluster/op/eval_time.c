@@ -112,10 +112,9 @@ void stopwatch_extend(struct stopwatch *stopwatch, uint64_t more_ns)
     stopwatch->allowed_ns = allowed_ns < stopwatch->whole_ns ? allowed_ns : stopwatch->whole_ns - 1;
 }
 
-bool stopwatch_fell_short(const struct stopwatch *stopwatch)
+bool stopwatch_was_tried(const struct stopwatch *stopwatch)
 {
-    return stopwatch->allowed_ns < stopwatch->whole_ns &&
-        stopwatch->spent_ns >= stopwatch->allowed_ns;
+    return stopwatch->allowed_ns < stopwatch->whole_ns && stopwatch->spent_ns >= MOMENT_NS;
 }
 
 static void begin_rest(const struct stopwatch *stopwatch, struct script_time *time)
@@ -148,7 +147,7 @@ uint64_t stopwatch_end(
     time->turn_spent_ns += spent_ns;
     time->comer_spent_ns[time->comer] += spent_ns;
     /* a trial says nothing against a script, and must not keep those waiting who have to */
-    if (how == STOPWATCH_EXCEEDED && spent_ns >= TRIAL_NS &&
+    if (how == STOPWATCH_EXCEEDED && spent_ns >= MOMENT_NS &&
         stopwatch->allowed_ns == stopwatch->whole_ns) {
         begin_rest(stopwatch, time);
         *place_of(time, name) = name | STANDING_ENDED;

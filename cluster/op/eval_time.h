@@ -59,8 +59,8 @@ void stopwatch_begin(struct stopwatch *stopwatch, struct op_host *host, struct s
 void stopwatch_share(struct stopwatch *stopwatch, uint64_t most_ns, uint64_t spent_ns);
 /* A trial lasts so much longer than TRIAL_NS. */
 void stopwatch_extend(struct stopwatch *stopwatch, uint64_t more_ns);
-/* It was a trial, and that was not enough. */
-bool stopwatch_fell_short(const struct stopwatch *stopwatch);
+/* It was a trial, and took more than a moment. */
+bool stopwatch_was_tried(const struct stopwatch *stopwatch);
 uint64_t stopwatch_read(struct stopwatch *stopwatch);
 enum stopwatch_end { STOPWATCH_ENDED, STOPWATCH_EXCEEDED, STOPWATCH_OTHER };
 /* Returns what it has used. */
