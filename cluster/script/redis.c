@@ -164,7 +164,7 @@ static int redis_log(lua_State *lua)
     if (lua_gettop(lua) < 2) redis_raise(lua, "redis.log() requires two arguments or more.");
     if (!lua_isnumber(lua, 1)) redis_raise(lua, "First argument must be a number (log level).");
     int64_t level = integer_of(lua_tonumber(lua, 1));
-    if (level < 0 || level > LOG_WARNING) redis_raise(lua, "Invalid debug level.");
+    if (level < 0 || level > LOG_WARNING) redis_raise(lua, "Invalid log level.");
     for (int i = 2; i <= lua_gettop(lua) && size < sizeof line; i++) {
         struct bytes word = bytes_at(lua, i);
         if (word.at == NULL) continue;

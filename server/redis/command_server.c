@@ -638,7 +638,7 @@ const struct command commands_server[] = {
     {"lastsave", 1, COMMAND_IN_SCRIPT | COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_lastsave,
         "server", "1.0.0", "O(1)", "Get the time of the last checkpoint",
         "@admin @fast @dangerous"},
-    {"lolwut", -1, COMMAND_FAST, 0, 0, 0, run_lolwut, "server", "5.0.0", "O(1)",
+    {"lolwut", -1, COMMAND_FAST | COMMAND_IN_SCRIPT, 0, 0, 0, run_lolwut, "server", "5.0.0", "O(1)",
         "Display some computer art and the version", "@read @fast"},
     {"module", -2, 0, 0, 0, 0, NULL, "server", "4.0.0", "Depends on subcommand.",
         "A container for module commands", "@slow"},
@@ -659,7 +659,7 @@ const struct command commands_server[] = {
     {"slowlog|reset", 2, ADMIN, 0, 0, 0, run_slowlog_reset, "server", "2.2.12",
         "O(N) where N is the number of entries in the slowlog",
         "Clear all entries from the slow log", ADMIN_SLOW},
-    {"wait", 3, 0, 0, 0, 0, run_wait, "generic", "3.0.0", "O(1)",
+    {"wait", 3, COMMAND_IN_SCRIPT, 0, 0, 0, run_wait, "generic", "3.0.0", "O(1)",
         "Wait for the synchronous replication of all write commands sent in the context of the "
         "current connection",
         "@slow @connection"},

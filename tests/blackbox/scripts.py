@@ -65,6 +65,8 @@ def test_on_one_node():
         client = node.client()
         leaves_nothing(client, "k")
         check(client.must("EVAL", "return {redis.call('cluster', 'keyslot', 'a'), redis.call('pubsub', 'numpat')}", 0) == [15495, 0])
+        check(client.must("EVAL", "return redis.call('wait', 0, 0)", 0) == 0)
+        check(refused(client.cmd("EVAL", "redis.log(9, 'a')", 0), "Invalid log level."))
         # an error that it chooses, or catches, keeps what it wrote
         check(client.cmd("EVAL", "redis.call('set', 'a', 1) return redis.error_reply('MINE no')", 0) == RespError("MINE no"))
         check(client.must("EVAL", "redis.pcall('lpush', 'a', 1) redis.call('select', 3) return redis.call('incrby', 'a', 5)", 0) == 5)
