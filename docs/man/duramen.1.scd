@@ -201,7 +201,7 @@ value may stand in quotes.
 *--notify-keyspace-events* LETTERS, DURAMEN_NOTIFY_KEYSPACE_EVENTS
 	classes of keyspace events that are published, as in Redis, until CONFIG SET names others
 
-*--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 200ms
+*--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 300ms
 	processor time after which a Lua script is ended, and changes nothing
 
 *--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 64MiB

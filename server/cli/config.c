@@ -89,7 +89,7 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"notify-keyspace-events", "LETTERS", OPTION_LETTERS, FIELD(server.notify_events), "",
         "classes of keyspace events that are published, as in Redis, until CONFIG SET names others",
         .words = "Ag$lshzxeKEtmdn"},
-    {"script-timeout", "TIME", OPTION_MILLIS, FIELD(server.script_timeout_ms), "200ms",
+    {"script-timeout", "TIME", OPTION_MILLIS, FIELD(server.script_timeout_ms), "300ms",
         "processor time after which a Lua script is ended, and changes nothing", .least = 1,
         .most = SCRIPT_TIMEOUT_MAX_MS},
     {"script-memory", "SIZE", OPTION_SIZE, FIELD(server.script_memory), "64MiB",
