@@ -10,7 +10,7 @@
  * leases, and time to run in. It waits before it has done anything, and comes again as a whole: a client's door keeps
  * it, and so does the node if another one has sent it. */
 
-/* A script waits so long for more than a trial; for another node only until its request is late. */
+/* A script waits so long for more than a trial; for another node only if its run will end in time. */
 #define PATIENCE_NS (3 * REST_NS)
 
 /* What executions await. */
@@ -140,10 +140,12 @@ bool eval_rest(struct call *call, struct script_use use)
     struct scripts *scripts = call->host->scripts;
     struct copy_need need = need_of(call);
     uint64_t due_ns = need.now_ns + time_to_wait(call->host, &scripts->time, use);
-    if (due_ns > need.since_ns + PATIENCE_NS) {
+    uint64_t patience_ns = PATIENCE_NS, in_time_ns = call->host->deadline_ns / 8 * 5;
+    if (call->execution != NULL && in_time_ns < patience_ns) patience_ns = in_time_ns;
+    if (due_ns > need.since_ns + patience_ns) {
         /* It waits in vain; but told at once, its client would send it again at once. The alarm wakes all, so they
          * are due together. */
-        due_ns = (need.since_ns + REST_NS * 3 / 2) / REST_NS * REST_NS;
+        due_ns = (need.since_ns / REST_NS + 1) * REST_NS;
         if (need.now_ns >= due_ns) return false;
     }
     if (call->execution != NULL) {

@@ -17,6 +17,7 @@ from lib import Node, RespError, check, eventually, main, run, temp_folder  # no
 
 RANGES = 4
 SMALL = ["--memory", "64MiB"]
+PATIENT = ["--script-timeout", "200ms", "--deadline-ms", 5000]
 INCR = "return redis.call('incr', KEYS[1])"
 LOOP = "redis.call('set', KEYS[1], 'half') while true do end"
 HALF = """redis.call('set', KEYS[1], 'half') redis.call('rpush', KEYS[1] .. ':list', 'half')
@@ -218,7 +219,7 @@ def test_scripts_that_never_end_hold_up_few_requests_of_others():
         "memory": lambda turn: [["EVAL", hog, 1, "{k}", turn]],
         "recursion": lambda turn: [["EVAL", "local function f() return 1 + f() end f()", 1, "{k}"]],
         "writes": lambda turn: [["EVAL", writer, 1, "{k}", turn]]}
-    with Cluster(3, ranges=1, args=["--script-timeout", "200ms"]) as cluster:  # one range: its leader stays
+    with Cluster(3, ranges=1, args=PATIENT) as cluster:  # one range: its leader stays
         leader = cluster.node(cluster.status()["ranges"][0]["leader"])
         client = leader.client()
         sound = ["EVAL", "for i = 1, 1e6 do end return 1", 1, "{k}"]
@@ -239,7 +240,7 @@ def test_scripts_that_never_end_hold_up_few_requests_of_others():
 
 def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
     slow = "local began = os.clock() while os.clock() < began + 0.02 do end return 1 --%s"
-    with Cluster(3, ranges=RANGES, args=SMALL + ["--script-timeout", "200ms"]) as cluster:
+    with Cluster(3, ranges=RANGES, args=SMALL + PATIENT) as cluster:
         for turn, node in enumerate(cluster):
             client = node.client()
             for how, ask in (
