@@ -11,7 +11,7 @@
 /* The bottom of the main thread's stack. */
 enum { PLACE_DESCRIBE = 1, PLACE_RUN, PLACE_COMPILE, PLACE_COLLECT, PLACE_LAST = PLACE_COLLECT };
 
-enum { BUFFER_KEEP = 64 << 10, GARBAGE_KEEP = 4 << 20 };
+enum { BUFFER_KEEP = 64 << 10 };
 
 /* ---- the cache ---- */
 
@@ -99,7 +99,7 @@ void script_forget(struct interpreter *interpreter, enum script_kind kind)
     collect(interpreter);
 }
 
-/* Lua collects in small steps while it allocates, which is enough for all but a run that has left much behind. */
+/* Lua collects in small steps while it allocates, and lags behind. Between runs there is no more garbage than what lives. */
 static void tidy_up(struct interpreter *interpreter)
 {
     lua_settop(interpreter->meter.main, PLACE_LAST);
@@ -108,8 +108,7 @@ static void tidy_up(struct interpreter *interpreter)
     interpreter->reply.failed = false;
     size_t live = interpreter->settled > interpreter->cache_size ? interpreter->settled
                                                                  : interpreter->cache_size;
-    size_t garbage_max =
-        (live < SCRIPT_CACHE_SIZE_MAX ? live : SCRIPT_CACHE_SIZE_MAX) + GARBAGE_KEEP;
+    size_t garbage_max = live < SCRIPT_CACHE_SIZE_MAX ? live : SCRIPT_CACHE_SIZE_MAX;
     if (interpreter->meter.used > live + garbage_max) collect(interpreter);
 }
 

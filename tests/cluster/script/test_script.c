@@ -565,3 +565,12 @@ Test(script_functions, libraries_that_hoard_are_dropped)
         cr_assert_leq(script_memory(interpreter), 3 * SCRIPT_CACHE_SIZE_MAX + (4 << 20));
     }
 }
+
+Test(script_limits, between_runs_there_is_no_more_garbage_than_what_lives)
+{
+    size_t fresh = script_memory(interpreter);
+    for (int i = 0; i < 2000; i++) {
+        gives("return #{{}, {}}", ":2");
+        cr_assert_leq(script_memory(interpreter), 2 * fresh + 4096);
+    }
+}
