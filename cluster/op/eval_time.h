@@ -8,8 +8,8 @@
  * It is processor time, so a machine that is busy or paused fails no script. Who sends scripts that never end cannot be
  * told by his connection or his node, so it is the node that rests after a run that was ended at a limit. Meanwhile
  * scripts get only a trial, which is more than most need, unless they have returned here before. And the very command
- * that has used all its time is barred from more for longer. There is nothing between a trial and the whole limit: a part of it
- * would be used up by each new try of a script that needs a little more. */
+ * that has used all its time is barred from more for longer. There is nothing between a trial and the whole limit: a
+ * part of it would be used up by each new try of a script that needs a little more. */
 
 #define TRIAL_NS UINT64_C(1000000)
 #define REST_NS UINT64_C(1000000000)

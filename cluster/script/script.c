@@ -99,7 +99,7 @@ void script_forget(struct interpreter *interpreter, enum script_kind kind)
     collect(interpreter);
 }
 
-/* Lua collects in small steps while it allocates, and lags behind. Between runs there is no more garbage than what lives. */
+/* Lua collects in small steps, and lags behind. Between runs there is no more garbage than what lives. */
 static void tidy_up(struct interpreter *interpreter)
 {
     lua_settop(interpreter->meter.main, PLACE_LAST);

@@ -252,6 +252,8 @@ def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
                 text = "local n = 0 %s return n --%s" % ("n = n + 1 " * 20000, name)
                 check(client.must("SCRIPT", "LOAD", text) == sha(text).encode(), name)
                 check(ask(slow % name) == 1, name)
+            check(refused(client.cmd("FUNCTION", "LOAD", library(turn) + " while true do end"), "timeout"))
+            check(client.must("FUNCTION", "LOAD", "REPLACE", library(turn) + " for i = 1, 2e6 do end") == b"lib")
 
 
 def test_modes_of_buckets():
