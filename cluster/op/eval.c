@@ -479,9 +479,8 @@ static enum script_outcome run_timed(struct run *run)
     run->bucket = call->bucket;
     run->on_copy = command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
     stopwatch_begin(&run->stopwatch, call->host, &scripts->time, use_of(call, call->argv[1]));
-    if (call->scripts_ns != NULL)
-        stopwatch_share(
-            &run->stopwatch, run->probes ? PROBE_NS : SCRIPTS_NS_MAX, *call->scripts_ns);
+    uint64_t most_ns = run->probes ? PROBE_NS : SCRIPTS_NS_MAX;
+    if (call->scripts_ns != NULL) stopwatch_share(&run->stopwatch, most_ns, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
     bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && !run->again);
     enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED

@@ -61,7 +61,7 @@ Test(eval_time, scripts_that_have_returned_cannot_be_endless_one_after_the_other
         (void)run(name, "", 1);
     for (char name[] = "a"; name[0] <= 'z'; name[0]++)
         spent_ns += run(name, "", ENDLESS);
-    cr_assert_eq(spent_ns, 3 * 200 * MS + 23 * TRIAL_NS);
+    cr_assert_eq(spent_ns, 3 * (200 * MS) + 23 * TRIAL_NS);
 }
 
 static unsigned questions;
