@@ -85,3 +85,14 @@ Test(eval_time, processor_time_counts_and_is_seldom_asked_for)
     }
     cr_assert(spent_ns >= 50 * MS && spent_ns < 51 * MS && questions <= 400);
 }
+
+Test(eval_time, a_busy_machine_does_not_prolong_a_run_until_an_election)
+{
+    struct stopwatch stopwatch;
+    host.processor_ns = on_processor;
+    host.script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS;
+    stopwatch_begin(&stopwatch, &host, &times, (struct script_use){.called = bytes_of_text("a")});
+    while (stopwatch_read(&stopwatch) <= stopwatch.allowed_ns)
+        now_ns += MS;
+    cr_assert_eq(now_ns - stopwatch.began_ns, 401 * MS);
+}
