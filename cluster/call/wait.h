@@ -16,6 +16,8 @@ struct wait_terms {
     uint32_t first, count; /* its keys, among the arguments */
     uint8_t type; /* it is run again when one is written, and has this type afterwards */
     bool notices_loss; /* and when one is deleted, has expired, or has another type */
+    /* Of arguments; may be empty. When one of a group waits on, others of it that wait for the same key are not run. */
+    struct bytes group;
     int64_t timeout_ms; /* 0: for ever */
 };
 

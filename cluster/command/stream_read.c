@@ -305,6 +305,7 @@ static bool wait_for_entries(const struct reading *reading)
             .count = reading->count,
             .type = TYPE_STREAM,
             .notices_loss = reading->grouped,
+            .group = reading->group_name,
             .timeout_ms = reading->timeout_ms});
 }
 

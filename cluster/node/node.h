@@ -282,6 +282,8 @@ struct node_stay_terms {
     uint32_t key_count;
     uint8_t type; /* that a key has when it is worth another evaluation; */
     bool notices_loss; /* or any change is, also one that leaves no such key */
+    struct bytes
+        group; /* if there is nothing for one of it, there is nothing for the others; empty: none */
     uint64_t arrival; /* those of one key are evaluated in the order of this */
 };
 /* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again

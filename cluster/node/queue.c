@@ -12,6 +12,10 @@
  * Places are taken at the end. After a change of leaders they come from all nodes at once, in any order: the queue is
  * sorted when it is next passed through. */
 
+enum {
+    GROUP_MAX = 128
+}; /* bytes of a name that each queue keeps; with a longer one all have their turn */
+
 struct key_queue {
     struct table_link by_key;
     struct list_link ready, of_loss;
@@ -23,13 +27,20 @@ struct key_queue {
     bool notices_loss;
     uint8_t type;
     uint16_t bucket;
-    size_t key_size;
-    uint8_t key[];
+    size_t key_size, group_size;
+    uint8_t key[]; /* and the group's name */
 };
 
 static struct bytes key_of(const struct key_queue *queue)
 {
     return bytes_of(queue->key, queue->key_size);
+}
+
+static bool is_for(
+    const struct key_queue *queue, const struct node_stay_terms *terms, struct bytes group)
+{
+    return queue->type == terms->type && queue->notices_loss == terms->notices_loss &&
+        bytes_equal(bytes_of(queue->key + queue->key_size, queue->group_size), group);
 }
 
 static struct queue_place *place_of(struct list_link *link)
@@ -52,17 +63,20 @@ static struct key_queue *queue_of(
     struct key_queues *queues, const struct node_stay_terms *terms, struct bytes key)
 {
     uint64_t hash = hash64(queues->seed + terms->bucket, key);
+    struct bytes group = terms->group.size <= GROUP_MAX ? terms->group : bytes_of(NULL, 0);
     struct key_queue *queue = find_from(table_find(&queues->by_key, hash), terms->bucket, key);
     for (; queue != NULL; queue = find_from(table_next(&queue->by_key), terms->bucket, key)) {
-        if (queue->type == terms->type && queue->notices_loss == terms->notices_loss) return queue;
+        if (is_for(queue, terms, group)) return queue;
     }
-    queue = malloc(sizeof *queue + key.size);
+    queue = malloc(sizeof *queue + key.size + group.size);
     if (queue == NULL) return NULL;
     *queue = (struct key_queue){.notices_loss = terms->notices_loss,
         .type = terms->type,
         .bucket = terms->bucket,
-        .key_size = key.size};
+        .key_size = key.size,
+        .group_size = group.size};
     if (key.size > 0) memcpy(queue->key, key.at, key.size);
+    if (group.size > 0) memcpy(queue->key + key.size, group.at, group.size);
     if (!table_insert(&queues->by_key, &queue->by_key, hash)) {
         free(queue);
         return NULL;
@@ -176,5 +190,5 @@ struct queue_place *queues_next(struct key_queues *queues, struct node *node)
 void queue_pass(struct queue_place *place)
 {
     ASSERT(place->queue->next == &place->link);
-    place->queue->next = place->link.next;
+    place->queue->next = place->queue->group_size > 0 ? NULL : place->link.next;
 }

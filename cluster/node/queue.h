@@ -39,7 +39,7 @@ void queues_note_clear(struct key_queues *queues);
 /* Returns whose turn it is, as the pending view has the keys: the same one until it leaves, or passes. NULL: nobody's.
  */
 struct queue_place *queues_next(struct key_queues *queues, struct node *node);
-/* It has had its turn, and waits on. */
+/* It has had its turn, and waits on; so do the others of its group. */
 void queue_pass(struct queue_place *place);
 
 #endif

@@ -105,6 +105,7 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
         .key_count = wait->terms.count,
         .type = wait->terms.type,
         .notices_loss = wait->terms.notices_loss,
+        .group = wait->terms.group,
         .arrival = head.arrival};
     if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
     buffer_deinit(reply);

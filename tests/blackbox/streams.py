@@ -80,12 +80,28 @@ def check_events(node, client):
         same([listener.read()[2] for _ in wanted], wanted)
 
 
+def check_each_group_is_served(node, client):
+    """One consumer of each, in their order, although the first of another group gets nothing."""
+    groups = ("ahead", "g", "g", "h", "h", "", "long" * 40)
+    for group in set(groups):
+        client.must("XGROUP", "CREATE", "fan", group, 9 if group == "ahead" else 0, "MKSTREAM")
+    line = [node.client() for _ in groups]
+    for i, group in enumerate(groups):
+        line[i].send("XREADGROUP", "GROUP", group, i, "BLOCK", 0, "STREAMS", "fan", ">")
+        wait_blocked(client, i + 1)
+    for number, served in ((1, (1, 3, 5, 6)), (2, (2, 4)), (10, (0,))):
+        client.must("XADD", "fan", number, "f", "v")
+        same(sum(group[5] for group in client.must("XINFO", "GROUPS", "fan")), {1: 4, 2: 6, 10: 7}[number])
+        same([line[i].read()[0][1][0][0] for i in served], [b"%d-0" % number] * len(served))
+
+
 def test_on_one_node():
     with Node() as node, node.client() as client:
         check_times(client)
         check_asking_in_vain(node, client)
         check_keys(client)
         check_events(node, client)
+        check_each_group_is_served(node, client)
 
 
 def test_limits():
