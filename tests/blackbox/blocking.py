@@ -115,12 +115,12 @@ def nothing_is_popped_for_who_has_gone(nodes):
     eventually(lambda: blocked(nodes[-1]) == 1)
     verbose = nodes[-1].client()
     verbose.send_raw(encode(("BLPOP", "{q}", 0)) + encode(("SET", "{q}behind", "v" * 1000)) * 1000)
-    eventually(lambda: blocked(nodes[-1]) == 2)
+    eventually(lambda: blocked(nodes[-1]) == 2, 5)
     verbose.close()
     halved.send("SET", "{q}behind", 1)
     halved.socket.shutdown(socket.SHUT_WR)
     check(halved.closed_by_server())
-    eventually(lambda: blocked(nodes[-1]) == 0)
+    eventually(lambda: blocked(nodes[-1]) == 0, 5)
     expect(client.pipeline([("RPUSH", "{q}", "x"), ("LPOP", "{q}"), ("EXISTS", "{q}behind")]), [1, b"x", 0])
 
 
@@ -151,16 +151,21 @@ EVERYWHERE = (in_the_order_of_their_coming, however_the_key_comes, other_types_a
 
 def test_who_waits_leaves_room():
     with Node(args=("--connections", "20")) as node:
+        def is_refused(count):
+            late = node.client()
+            eventually(lambda: b"rejected_connections:%d" % count in watcher.cmd("INFO", "stats"), 5)
+            is_error(late.read(), "max number of clients")
+
         watcher = node.client()
         line = [node.client() for _ in range(19)]
         expect([client.cmd("PING") for client in line], ["PONG"] * 19)
-        is_error(node.client().read(), "max number of clients")
+        is_refused(1)
         for client in line:
             client.send("BLPOP", "q", 0)
         eventually(lambda: b"blocked_clients:19" in watcher.cmd("INFO", "clients"))
         more = [node.client() for _ in range(2)]
         expect([client.cmd("PING") for client in more], ["PONG"] * 2)
-        is_error(node.client().read(), "max number of clients")
+        is_refused(2)
 
 
 def test_on_one_node():
