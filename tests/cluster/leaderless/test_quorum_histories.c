@@ -14,7 +14,7 @@
 #ifdef __SANITIZE_ADDRESS__
 enum { HISTORIES = 300 }; /* each takes many times as long */
 #else
-enum { HISTORIES = 1200 };
+enum { HISTORIES = 4000 };
 #endif
 enum { BUCKET = 16, CALLS = 6, STEPS = 400, HEALED_MS = 4000 };
 
@@ -298,28 +298,23 @@ static void run(bool moves, bool loses)
     history_deinit(&history);
 }
 
-static uint64_t histories(void)
-{
-    return getenv("DURAMEN_LONG") != NULL ? 4 * HISTORIES : HISTORIES;
-}
-
 Test(quorum_histories, a_key_is_linearizable, .timeout = 600)
 {
-    for (seed = 1; seed <= histories(); seed++)
+    for (seed = 1; seed <= HISTORIES; seed++)
         run(false, false);
     cr_assert_gt(answered, HISTORIES);
 }
 
 Test(quorum_histories, a_key_is_linearizable_while_its_voters_change, .timeout = 600)
 {
-    for (seed = 1; seed <= histories(); seed++)
+    for (seed = 1; seed <= HISTORIES; seed++)
         run(true, false);
     cr_assert_gt(reconfigured, HISTORIES / 2);
 }
 
 Test(quorum_histories, a_replica_that_lost_its_records_makes_nobody_forget, .timeout = 600)
 {
-    for (seed = 1; seed <= histories(); seed++)
+    for (seed = 1; seed <= HISTORIES; seed++)
         run(false, true);
     cr_assert_gt(answered, HISTORIES);
 }
