@@ -19,6 +19,7 @@ from tidy import listed
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 SKIPPED = 77
+AT_ONCE = 25  # files: starting a linter takes longer than most files do
 ANALYZER = "" if sys.argv[1:] == ["--analyze"] else ",-clang-analyzer-*"
 
 
@@ -44,25 +45,32 @@ LINTERS = (
     (is_shell, ["shellcheck"]),
     (is_python, ["flake8", "--config", os.path.join(SOURCE, ".flake8")]),
     (lambda root, path: is_python(root, path) and not path.startswith("tests/"),
-     ["mypy", "--strict", "--ignore-missing-imports", "--cache-dir=/dev/null"]),
+     ["mypy", "--strict", "--ignore-missing-imports", "--scripts-are-modules", "--cache-dir=/dev/null"]),
 )
 
 
-def lint(root, path):
-    """What the linters say of a file: (name of the linter, its words)."""
-    found = []
-    for is_meant, command in LINTERS:
-        if is_meant(root, path):
-            end = ["--"] if command[0] == "clang-tidy-14" else []
-            done = subprocess.run(command + [path] + end, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-            if done.returncode != 0:
-                found.append((command[0], done.stdout.decode("utf-8", "replace")))
-    return found
+def lint(root, command, paths):
+    """What a linter says of some files: (path, its words). It is asked about each only if it objects to all together."""
+    end = ["--"] if command[0] == "clang-tidy-14" else []
+    done = subprocess.run(command + paths + end, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    if done.returncode == 0:
+        return []
+    if len(paths) == 1:
+        return [(paths[0], done.stdout.decode("utf-8", "replace"))]
+    return [words for path in paths for words in lint(root, command, [path])]
 
 
 def lint_all(root, paths):
+    """For each file: (name of a linter, its words)."""
+    found, runs = {path: [] for path in paths}, []
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        return dict(zip(paths, pool.map(lambda path: lint(root, path), paths)))
+        for is_meant, command in LINTERS:
+            meant = [path for path in paths if is_meant(root, path)]
+            runs += [(command[0], pool.submit(lint, root, command, meant[i:i + AT_ONCE])) for i in range(0, len(meant), AT_ONCE)]
+    for name, run in runs:
+        for path, words in run.result():
+            found[path].append((name, words))
+    return found
 
 
 def fix(root, path):
