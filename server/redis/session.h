@@ -88,7 +88,7 @@ static inline struct session *session_find(const struct server *server, uint64_t
 }
 
 /* server/redis/accept.c */
-void session_accept(void *server, int fd);
+void session_accept(void *ctx, int fd);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd);
 /* Closes at once: output that has not left is dropped. */

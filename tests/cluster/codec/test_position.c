@@ -15,9 +15,10 @@ static struct buffer text_of(uint16_t count, uint64_t least, uint64_t spread, ui
     struct prng prng;
     struct buffer text = {0};
     prng_init(&prng, least + count);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         written[i] = (struct place){.index = least + prng_below(&prng, spread),
             .effect = i % inside == 1 ? (uint32_t)prng_below(&prng, 1 << 20) : 0};
+    }
     position_write(&text,
         &(struct position){.cluster = 0xfedcba98,
             .bucket = 1023,
