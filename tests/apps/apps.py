@@ -14,7 +14,8 @@ from lib import Node, check, eventually, in_time, main  # noqa: E402
 
 AT_A_TIME = 4
 TOGETHER = 1
-ONLY_LONG = ["redigo"]
+ONLY_LONG = ["bottleneck", "celery", "django-redis", "graphql-redis-subscriptions", "redigo", "redis-semaphore",
+             "socket.io-redis-streams-adapter"]
 
 
 def chosen():

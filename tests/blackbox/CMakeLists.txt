@@ -1,6 +1,7 @@
 script_test(cli.py LABELS quick)
 script_test(get_set.py LABELS quick)
-script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits LABELS quick)
+script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits
+  test_they_expire_in_memory_and_in_the_store LABELS quick)
 script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
 script_test(typed.py LABELS quick)
 script_test(collection_doors.py LABELS "cluster;once")
@@ -50,7 +51,7 @@ script_test(restore_whole.py LABELS long)
 script_test(compact.py LABELS long)
 script_test(parts.py LABELS long)
 script_test(corruption.py ARGS --trials 5 LABELS long)
-script_test(front.py LABELS quick)
+script_test(front.py LABELS long)
 script_test(bounds.py LABELS "quick;epoll")
 script_test(machines.py LABELS "cluster;once")
 script_test(own_http.py LABELS "quick;cluster")
@@ -66,7 +67,6 @@ script_test(own_cli.py LABELS cluster)
 script_test(cluster_routing.py ARGS test_every_command_works_through_every_node test_several_keys_may_be_anywhere
   test_a_pipeline_keeps_its_order_while_leaders_die test_transactions_within_a_hash_tag_go_through_every_node
   test_a_connection_sees_its_own_writes test_http_goes_through_every_node
-  test_a_write_with_a_number_is_run_once_through_any_node test_without_a_majority_everything_says_so_in_time
   LABELS "quick;cluster;once")
 script_test(cluster_routing.py NAME cluster_routing_all LABELS "cluster;long")
 script_test(cluster_watch.py LABELS "cluster;long")
@@ -75,21 +75,20 @@ script_test(blocking.py ARGS test_on_one_node test_who_waits_leaves_room LABELS 
 script_test(blocking.py NAME blocking_all LABELS "cluster;long")
 script_test(cluster_clients.py LABELS "cluster;once;long")
 script_test(cluster_basics.py LABELS "cluster;long")
-script_test(cluster_leaving.py LABELS "cluster;once")
+script_test(cluster_leaving.py LABELS "cluster;once;long")
 script_test(cluster_many.py LABELS "cluster;once;long")
 script_test(cluster_placement.py LABELS "cluster;once;long")
 script_test(cluster_chord.py LABELS "cluster;once;long")
 script_test(cluster_linear.py LABELS cluster)
-script_test(cluster_own.py ARGS test_the_queue_is_served_in_order test_an_owner_that_is_gone test_exclusive_sections
+script_test(cluster_own.py ARGS test_the_queue_is_served_in_order test_a_waiter_that_is_gone test_exclusive_sections
   LABELS "cluster;once")
 script_test(cluster_own.py NAME cluster_own_all LABELS "cluster;once;long")
 script_test(cluster_quorum.py LABELS "cluster;once;long")
 script_test(cluster_gossip.py LABELS "cluster;once;long")
 script_test(scripts.py ARGS test_on_one_node test_through_every_node LABELS "cluster;once")
 script_test(scripts.py NAME scripts_all LABELS "cluster;once;long")
-script_test(cluster_jobs.py ARGS test_a_new_text_is_what_every_node_runs test_what_a_job_returns_is_its_answer
-  test_mistakes_are_one_error_and_change_nothing test_jobs_go_through_every_door
-  test_jobs_of_a_leader_that_is_gone_happen_once LABELS "cluster;once")
+script_test(cluster_jobs.py ARGS test_a_new_text_is_what_every_node_runs test_a_key_that_is_given_twice_is_one_key
+  test_mistakes_are_one_error_and_change_nothing test_jobs_of_a_leader_that_is_gone_happen_once LABELS "cluster;once")
 script_test(cluster_jobs.py NAME cluster_jobs_all LABELS "cluster;once;long")
 script_test(jobs_dir.py LABELS "cluster;once;long")
 script_test(cluster_upgrade.py ARGS test_one_by_one LABELS "cluster;once")
@@ -105,10 +104,11 @@ script_test(cluster_backup.py LABELS "cluster;long")
 script_test(cluster_collections.py LABELS "cluster;long")
 script_test(cluster_records.py LABELS "cluster;once;long")
 script_test(cluster_moves.py LABELS "cluster;once;long")
-script_test(cluster_fill.py ARGS test_three_nodes_get_all_of_a_single_one test_nothing_is_restored_over_data
+script_test(cluster_fill.py ARGS test_steps_are_refused_out_of_turn test_what_was_cleared_in_part_comes_again
+  test_what_was_done_after_the_backup_is_not_done_after_the_restore test_a_restore_that_goes_on_forgets_no_numbered_write
   LABELS "cluster;once")
 script_test(cluster_fill.py NAME cluster_fill_all LABELS "cluster;once;long")
-script_test(restore_collections.py ARGS test_into_a_folder_and_into_other_ranges
+script_test(restore_collections.py ARGS test_into_a_folder_and_into_other_ranges test_what_expires_meanwhile_leaves_nothing
   test_only_a_backup_that_older_programs_would_misread_has_the_new_format LABELS once)
 script_test(restore_collections.py NAME restore_collections_all LABELS "cluster;once;long")
 script_test(cluster_moment.py ARGS test_five_nodes_under_load_become_one_and_three LABELS "cluster;once")

@@ -25,7 +25,7 @@ def kill_all(cluster):
 
 
 def test_all_killed_at_once():
-    rounds = int(number("CLUSTER_ROUNDS", 6))
+    rounds = int(number("CLUSTER_ROUNDS", 6 if os.environ.get("DURAMEN_LONG") else 3))
     seed = take_seed("CLUSTER_SEED")
     dice = random.Random(seed)
     total, slowest = 0, 0.0

@@ -17,21 +17,24 @@ import run  # noqa: E402
 LEAST_PERCENT = 85
 
 
-def runs_check(name, check):
-    """Whether the test of this name does what a bug's check does, and perhaps more."""
+def runs_check(name, functions, check):
+    """Whether the test of this name does what a bug's check does, and perhaps more. Without `functions` it runs all."""
     kind, program, *words = check.split()
     program = os.path.splitext(os.path.basename(program))[0]
     if kind == "unit":
         return name == "%s.%s" % (program, words[0].split("/")[0]) if words else name.startswith(program + ".")
+    if kind == "blackbox" and functions and words and words[0] not in functions:
+        return False
     # a number is how many seeds are searched: the default run has fewer
     return kind != "sim" and name == program and not (kind == "run" and words and words[0].isdigit())
 
 
 def main():
     build = run.Part(os.path.basename(os.environ.get("BUILD", "release")), "")
-    names = {test.name for test in run.in_default(run.listed(build))}
+    tests = {test.name: [word for word in test.command or [] if word.startswith("test_")]
+             for test in run.in_default(run.listed(build))}
     bugs = planted.read_bugs(os.path.join(SOURCE, "tests", "bugs"))
-    missing = [bug for bug in bugs.values() if not any(runs_check(name, bug.check) for name in names)]
+    missing = [bug for bug in bugs.values() if not any(runs_check(*test, bug.check) for test in tests.items())]
     if "--missing" in sys.argv:
         for bug in missing:
             print("%d: %s\n      by %s" % (bug.number, bug.what, bug.check))
