@@ -6,12 +6,13 @@
  *      into in steps that are compared; bodies of messages may grow at their end; a node that stops says so
  *   3  0.4.0: versioned get, put and delete are forwarded as commands
  *   4  0.5.0: hashes, lists, sets and sorted sets; longer keys; buckets in one range
+ *   5  0.6.0: users with rights; quotas of buckets
  * A program with another table is linked in place of this file: tests/next. */
 
-const struct release release_own = {.lowest = 1, .highest = 4, .version = DURAMEN_VERSION};
+const struct release release_own = {.lowest = 1, .highest = 5, .version = DURAMEN_VERSION};
 
 const char *release_with(uint16_t protocol)
 {
-    static const char *const versions[] = {"0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"};
-    return versions[protocol < 4 ? protocol : 4];
+    static const char *const versions[] = {"0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"};
+    return versions[protocol < 5 ? protocol : 5];
 }

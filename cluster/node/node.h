@@ -374,6 +374,7 @@ enum {
     LEVEL_COLLECTIONS = 4, /* values of other types than string */
     LEVEL_PROGRAMS =
         4, /* scripts, waiting for keys, messages, changes; writes that are sent again */
+    LEVEL_USERS = 5, /* users with rights; quotas of buckets */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);
