@@ -4,18 +4,20 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/acl/acl.h"
 
 /* Each family is a constant table in its own source. Here they become one table and one open hash over it, at the
  * start of the program: both are functions of constants alone, so they are the same for every node of a process and
  * never change. Names are hashed as folded to lower case; the table is at most a quarter full, so most look-ups compare
  * one name. */
 
-enum { COMMANDS_MAX = 512, SLOTS = 2048 };
+enum { COMMANDS_MAX = ACL_COMMANDS_MAX, SLOTS = 2048 };
 
 struct command_index {
     struct command commands[COMMANDS_MAX];
     uint32_t count;
     uint16_t slots[SLOTS]; /* position in commands + 1 */
+    struct acl_table for_rules;
 };
 
 static struct command_index command_index;
@@ -51,6 +53,7 @@ void command_table_add(const struct command *family)
             slot = (slot + 1) % SLOTS;
         command_index.commands[command_index.count++] = *family;
         command_index.slots[slot] = (uint16_t)command_index.count;
+        acl_table_add(&command_index.for_rules, family->name, family->categories);
     }
 }
 
@@ -58,6 +61,17 @@ const struct command *command_table(uint32_t *count_out)
 {
     *count_out = command_index.count;
     return command_index.commands;
+}
+
+const struct acl_table *command_acl_table(void)
+{
+    return &command_index.for_rules;
+}
+
+uint32_t command_place(const struct command *command)
+{
+    ASSERT(command >= command_index.commands && command < command_index.commands + COMMANDS_MAX);
+    return (uint32_t)(command - command_index.commands);
 }
 
 static const struct command *find_folded(const char *name, size_t size)

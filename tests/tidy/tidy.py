@@ -22,9 +22,9 @@ COLUMNS_MAX = 120
 STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
-                       "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/node "
+                       "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/acl/acl.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
-               "cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h "
+               "cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h cluster/acl/acl.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
@@ -40,6 +40,7 @@ FOLDERS = {
     "cluster/jobs": "",
     "cluster/script": "cluster/codec",
     "cluster/pubsub": "cluster/codec",
+    "cluster/acl": "cluster/codec/glob.h",
     "cluster/collection": "storage/effect.h storage/memtable.h",
     "cluster/rdb": "cluster/collection/collection.h cluster/collection/stream.h",
     "cluster/directory": "",
@@ -69,7 +70,7 @@ THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/\w*lmdb\w*\.c|tests/.*",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
     "jansson.h": r"server/(http/(txn|own)|ops/report|cli/(operator|move|route|bucket|own|directory|client_http))\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/net/\w+\.[ch]",
+    "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/acl/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"cluster/script/\w+\.[ch]",

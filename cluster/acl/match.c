@@ -1,0 +1,114 @@
+#include "cluster/acl/acl_internal.h"
+
+#include "base/check.h"
+#include "cluster/codec/glob.h"
+
+/* What a selector allows. This runs for every key of every command of a user with patterns, and most patterns are a
+ * prefix and a star. So one word of a pattern's literal beginning is compared first: the last one, because the patterns
+ * of one user tend to begin alike. Only what passes is compared in full. */
+
+enum { PROBE_SIZE = sizeof(uint64_t) };
+
+static uint64_t first_word(struct bytes text)
+{
+    if (text.size >= PROBE_SIZE) return load_u64(text.at);
+    uint64_t word = 0;
+    for (size_t i = 0; i < text.size; i++)
+        word |= (uint64_t)text.at[i] << 8 * i;
+    return word;
+}
+
+static bool is_special(uint8_t byte)
+{
+    return byte == '*' || byte == '?' || byte == '[' || byte == '\\';
+}
+
+struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access)
+{
+    uint32_t size = 0;
+    while (size < text.size && !is_special(text.at[size]))
+        size++;
+    struct acl_pattern pattern = {
+        .text = text, .literal_size = size, .access = (uint8_t)access, .form = ACL_GLOB};
+    if (size == text.size) pattern.form = ACL_EXACT;
+    if (size + 1 == text.size && text.at[size] == '*') pattern.form = ACL_PREFIX;
+    if (size >= PROBE_SIZE) {
+        pattern.probe = load_u64(text.at + size - PROBE_SIZE);
+        pattern.probe_mask = UINT64_MAX;
+    } else {
+        pattern.probe = first_word(bytes_of(text.at, size));
+        pattern.probe_mask = (UINT64_C(1) << 8 * size) - 1;
+    }
+    return pattern;
+}
+
+/* For a name that has passed the probe. */
+static bool matches(const struct acl_pattern *pattern, struct bytes name)
+{
+    size_t size = pattern->literal_size;
+    if (size > PROBE_SIZE && memcmp(name.at, pattern->text.at, size - PROBE_SIZE) != 0)
+        return false;
+    if (pattern->form == ACL_PREFIX) return true;
+    if (pattern->form == ACL_EXACT) return name.size == size;
+    uint64_t work = 0;
+    return glob_match(pattern->text, name, false, &work);
+}
+
+static bool any_matches(
+    const struct acl_patterns *patterns, struct bytes name, enum acl_access access)
+{
+    uint64_t first = first_word(name);
+    for (size_t i = 0; i < patterns->list.count; i++) {
+        const struct acl_pattern *pattern = &patterns->list.at[i];
+        size_t size = pattern->literal_size;
+        if (name.size < size) continue;
+        uint64_t word =
+            size > PROBE_SIZE ? load_u64(name.at + size - PROBE_SIZE) : first & pattern->probe_mask;
+        if (word != pattern->probe || (pattern->access & access) != access) continue;
+        if (matches(pattern, name)) return true;
+    }
+    return false;
+}
+
+bool acl_may_run(const struct acl_selector *selector, uint32_t place, const struct bytes *first)
+{
+    ASSERT(place < ACL_COMMANDS_MAX);
+    if (selector->commands[place / 64] >> place % 64 & 1) return true;
+    for (size_t i = 0; first != NULL && i < selector->firsts.count; i++) {
+        const struct acl_first *allowed = &selector->firsts.at[i];
+        if (allowed->place == place && bytes_equal_nocase(allowed->argument, *first)) return true;
+    }
+    return false;
+}
+
+bool acl_may_use_key(const struct acl_selector *selector, struct bytes key, enum acl_access access)
+{
+    return any_matches(&selector->keys, key, access);
+}
+
+bool acl_may_use_prefix(
+    const struct acl_selector *selector, struct bytes prefix, enum acl_access access)
+{
+    for (size_t i = 0; i < selector->keys.list.count; i++) {
+        const struct acl_pattern *pattern = &selector->keys.list.at[i];
+        if (pattern->form == ACL_PREFIX && (pattern->access & access) == access &&
+            bytes_have_prefix(prefix, bytes_of(pattern->text.at, pattern->literal_size)))
+            return true;
+    }
+    return false;
+}
+
+bool acl_may_use_channel(const struct acl_selector *selector, struct bytes channel, bool pattern)
+{
+    if (acl_has_all_channels(selector)) return true;
+    if (!pattern) return any_matches(&selector->channels, channel, ACL_ANY);
+    for (size_t i = 0; i < selector->channels.list.count; i++) {
+        if (bytes_equal(selector->channels.list.at[i].text, channel)) return true;
+    }
+    return false;
+}
+
+bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name)
+{
+    return acl_has_all_buckets(selector) || any_matches(&selector->buckets, name, ACL_ANY);
+}
