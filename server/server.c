@@ -252,6 +252,7 @@ static void on_tick(void *ctx)
 {
     struct server *server = ctx;
     poll_node(server);
+    auth_poll(server);
     node_tick(server->node);
     node_idle(server->node);
     hand_over(server);

@@ -275,6 +275,7 @@ static void on_end(struct loop_stream *stream)
 {
     struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
     connection->ended = true;
+    auth_hurry(connection->http->server, &connection->auth);
     if (connection->phase == PHASE_LINGER) connection_close(connection);
     connection_advance(connection);
 }
@@ -290,6 +291,7 @@ static void on_closed(struct loop_stream *stream)
 {
     struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
     connection_close(connection);
+    auth_cancel(&connection->auth);
     request_end(&connection->request);
     list_remove(&connection->link);
     list_remove(&connection->ready);
@@ -297,16 +299,13 @@ static void on_closed(struct loop_stream *stream)
     buffer_deinit(&connection->in);
     buffer_deinit(&connection->out);
     count_memory(connection);
-    if (connection->request.auth != AUTH_WAIT) free(connection); /* else with the verdict */
+    free(connection);
 }
 
 void connection_on_verdict(void *ctx, enum auth_result result)
 {
     struct connection *connection = ctx;
-    if (!list_is_linked(&connection->link)) {
-        free(connection);
-        return;
-    }
+    if (connection->phase == PHASE_CLOSED) return;
     /* any other fault of the request is told only to those who have the password */
     if (result != AUTH_OK) connection->request.outcome = (struct outcome){0};
     request_take_auth(&connection->request, result);
@@ -320,7 +319,7 @@ static bool evict(struct http *http, const uint32_t *source)
 {
     struct connection *oldest = NULL;
     LIST_EACH (&http->connections, struct connection, link, connection) {
-        if (source != NULL && connection->source != *source) continue;
+        if (source != NULL && connection->auth.source != *source) continue;
         if (connection_is_busy(connection) || connection->phase == PHASE_CLOSED) continue;
         if (connection->since_ns < (oldest == NULL ? http->server->now_ns : oldest->since_ns))
             oldest = connection;
@@ -337,7 +336,7 @@ static bool has_place(struct http *http, uint32_t source)
     if (http->stats.connections >= most && !evict(http, NULL)) return false;
     if (http->stats.connections < most / 2) return true;
     LIST_EACH (&http->connections, struct connection, link, connection) {
-        same += connection->source == source && connection->phase != PHASE_CLOSED;
+        same += connection->auth.source == source && connection->phase != PHASE_CLOSED;
     }
     return same < most / 2 || evict(http, &source);
 }
@@ -372,7 +371,7 @@ void connection_accept(void *ctx, int fd)
     size = sizeof connection->local;
     (void)getsockname(fd, (struct sockaddr *)&connection->local, &size); /* else AF_UNSPEC */
     connection->http = http;
-    connection->source = source;
+    connection->auth.source = source;
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);

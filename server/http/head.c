@@ -253,9 +253,10 @@ static void check_password(struct request *request)
         return;
     }
     struct connection *connection = connection_of(request);
+    struct auth_claim claim = {.password = password, .basis = AUTH_ASK_NODE};
     request_take_auth(request,
-        auth_check(request->http->server, password, connection->source, connection_on_verdict,
-            connection));
+        auth_check(
+            request->http->server, &connection->auth, claim, connection_on_verdict, connection));
 }
 
 static void check_method(struct request *request)

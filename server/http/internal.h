@@ -155,7 +155,7 @@ struct connection {
     bool streamed; /* nothing more is to be pulled for this response */
     bool ended; /* the client sends no more */
     bool ends_with_client; /* the request is given up then */
-    uint32_t source; /* server_source() of the client */
+    struct auth_client auth;
     struct sockaddr_storage local; /* the address that the client has reached */
     struct buffer in, out;
     struct bytes body; /* follows `out`; borrowed until the request ends */

@@ -68,6 +68,13 @@ uint64_t clients_room(const struct server *server)
                                                        : CLIENT_LITTLE;
 }
 
+uint64_t strangers_budget(const struct server *server)
+{
+    enum { SHARE = 16, LEAST = 1 << 20 };
+    uint64_t budget = server->config.client_memory / SHARE;
+    return budget > LEAST ? budget : LEAST;
+}
+
 bool clients_have_plenty(const struct server *server)
 {
     return server->client_bytes < server->config.client_memory / 4;

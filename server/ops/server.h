@@ -9,6 +9,7 @@
 #include "cluster/codec/resp.h"
 #include "cluster/op/op.h"
 #include "server/loop/loop.h"
+#include "server/ops/auth.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
 
@@ -204,7 +205,7 @@ struct server {
     uint32_t http_connections_max; /* as descriptors allow */
     uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
     struct errands *errands; /* server/jobs/errand.c's */
-    void *auth; /* server/ops/auth.c's */
+    struct auth *auth; /* server/ops/auth.c's */
     struct report_cache report;
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
@@ -239,6 +240,10 @@ bool clients_over_budget(const struct server *server);
 /* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
 bool clients_have_plenty(const struct server *server);
 
+/* What strangers, who have not given the password, may hold at each door; and what one needs for a login. */
+uint64_t strangers_budget(const struct server *server);
+enum { STRANGER_LITTLE = 4 << 10 };
+
 /* No further client of RESP is let in. */
 bool clients_are_full(const struct server *server);
 
@@ -272,25 +277,5 @@ enum err report_info(struct server *server, uint32_t count, const struct bytes *
 
 /* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */
 uint32_t server_source(const struct sockaddr_storage *peer);
-
-/* server/ops/auth.c. Verification runs on a worker thread; a verified secret is remembered by hash. */
-/* Makes the argon2id string that is kept instead of `password` (crypto_pwhash_STRBYTES, 128 bytes, do).
- * Takes milliseconds; for start-up. ERR_NOMEM. */
-enum err auth_hash(const char *password, char *out, size_t size) MUST_CHECK;
-enum auth_result {
-    AUTH_OK,
-    AUTH_WRONG,
-    AUTH_WAIT,
-    AUTH_LIMITED, /* too many wrong ones from this address */
-    AUTH_BUSY, /* too many checks are waiting, from whomever */
-};
-enum err auth_open(struct server *server) MUST_CHECK;
-void auth_close(struct server *server);
-bool auth_required(const struct server *server);
-/* AUTH_WAIT: on_done(ctx, result) comes from the loop later. `source`: server_source() of the peer. */
-enum auth_result auth_check(struct server *server, struct bytes password, uint32_t source,
-    void (*on_done)(void *ctx, enum auth_result result), void *ctx);
-/* From on_wake: delivers finished verifications. */
-void auth_poll(struct server *server);
 
 #endif

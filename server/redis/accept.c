@@ -41,10 +41,8 @@ static void reject(struct server *server, int fd, const char *text)
 /* Ends the connection of whoever has not logged in for longest; false: all clients have. */
 static bool push_out_stranger(struct server *server)
 {
-    struct session *oldest = NULL;
-    LIST_EACH (&server->strangers, struct session, in_strangers, session) {
-        if ((session->flags & SESSION_CLOSING) == 0 && !session->client.blocked) oldest = session;
-    }
+    struct session *oldest =
+        CONTAINER_OR_NULL(server->strangers.last, struct session, in_strangers);
     if (oldest == NULL) return false;
     server->counters.connections_rejected++;
     session_close(oldest);
@@ -90,7 +88,7 @@ void session_accept(void *ctx, int fd)
     socklen_t size = sizeof address;
     if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     describe_address(&address, session->address, sizeof session->address);
-    session->source = server_source(&address);
+    session->auth.source = server_source(&address);
     size = sizeof address;
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     describe_address(&address, session->local_address, sizeof session->local_address);

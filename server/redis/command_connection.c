@@ -13,8 +13,7 @@
 /* Connections: who is there, how it speaks, where it looks.
  *
  * Passwords are verified on another thread. While that lasts the session is blocked: it parses nothing
- * more, and the reply is written from the loop when the answer is there. The session may be gone by
- * then, so what waits holds its id and not its address. */
+ * more, and the reply is written from the loop when the answer is there. */
 
 #define WRONG_PASSWORD "WRONGPASS invalid username-password pair or user is disabled."
 
@@ -147,16 +146,15 @@ static void conclude(struct call *call, const struct hello *hello, enum auth_res
 }
 
 struct waiting_auth {
-    struct server *server;
-    uint64_t session_id;
+    struct session *session;
     struct hello hello;
 };
 
 static void on_auth_done(void *ctx, enum auth_result result)
 {
     struct waiting_auth *waiting = ctx;
-    struct session *session = session_find(waiting->server, waiting->session_id);
-    if (session != NULL && (session->flags & SESSION_CLOSING) == 0) {
+    struct session *session = waiting->session;
+    if ((session->flags & SESSION_CLOSING) == 0) {
         struct call call = client_call(&session->client, NULL, 0, NULL);
         size_t before = answer_size(&call.answer);
         conclude(&call, &waiting->hello, result);
@@ -178,19 +176,15 @@ static void authenticate(
         resp_error(call->answer.out, "ERR AUTH is not possible inside a transaction");
         return;
     }
-    if (!exists) {
-        conclude(call, hello, AUTH_WRONG);
-        return;
-    }
     struct waiting_auth *waiting = malloc(sizeof *waiting);
     if (waiting == NULL) {
         resp_error(call->answer.out, "ERR out of memory");
         return;
     }
-    *waiting = (struct waiting_auth){
-        .server = call_server(call), .session_id = call_session(call)->id, .hello = *hello};
+    *waiting = (struct waiting_auth){.session = call_session(call), .hello = *hello};
+    struct auth_claim claim = {user, password, exists ? AUTH_ASK_NODE : AUTH_DIFFERS};
     enum auth_result result =
-        auth_check(call_server(call), password, call_session(call)->source, on_auth_done, waiting);
+        auth_check(call_server(call), &call_session(call)->auth, claim, on_auth_done, waiting);
     if (result == AUTH_WAIT) {
         call->client->blocked = true;
         return;

@@ -41,8 +41,8 @@
  * skipped as they come), and sessions with more than CLIENT_LITTLE of output wait until it is taken.
  *
  * Strangers. Who has not given the password has a small budget of its own (stranger_bytes), so that nobody else is
- * refused anything because of them. A command that comes whole, as a login does, needs nothing of it; who sends
- * half a command when it is used up is disconnected. */
+ * refused anything because of them. A command that comes whole, as a login does, needs nothing of it. When
+ * it is used up, those who have been strangers for longest and hold more than a login needs are disconnected. */
 
 /* A session that has used the loop for so long lets the others go first. */
 #define SLICE_NS UINT64_C(2000000)
@@ -51,8 +51,6 @@ enum {
     BUFFER_KEEP = 16 << 10, /* of an active session's buffers; idle ones have none */
     IN_PAUSED_MAX = 64 << 10,
     OUT_UNAUTHENTICATED = 4 << 10,
-    STRANGERS_SHARE = 16, /* of the clients' memory */
-    STRANGERS_LEAST = 1 << 20,
     STALLED_MAX_S = 5,
     UNAUTHENTICATED_MAX_S = 10,
     VISITS = 10, /* ticks in which sessions_tick() gets around */
@@ -93,7 +91,8 @@ static void account(struct session *session)
         session->counted_in = counted_in;
         session->counted_bytes = 0;
         list_remove(&session->in_strangers);
-        if (stranger) list_prepend(&server->strangers, &session->in_strangers);
+        if (stranger && (session->flags & SESSION_CLOSING) == 0)
+            list_prepend(&server->strangers, &session->in_strangers);
     }
     uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
         session->pushes.capacity + session->sending.capacity + session->parser.scratch.capacity +
@@ -108,10 +107,24 @@ static bool session_greedy(const struct session *session, uint64_t held)
     return held > CLIENT_LITTLE && clients_over_budget(session->server);
 }
 
-static bool strangers_over_budget(const struct server *server)
+static bool holds_more_than_a_login(const struct session *session)
 {
-    uint64_t budget = server->config.client_memory / STRANGERS_SHARE;
-    return server->stranger_bytes > (budget > STRANGERS_LEAST ? budget : STRANGERS_LEAST);
+    return session->counted_bytes > sizeof *session + STRANGER_LITTLE;
+}
+
+/* This stranger may have got more memory. A quarter of the budget is freed at a time, so that the search is rare. */
+static void limit_strangers(const struct session *grown)
+{
+    struct server *server = grown->server;
+    uint64_t budget = strangers_budget(server), held = 0;
+    if (server->stranger_bytes <= budget || !holds_more_than_a_login(grown)) return;
+    LIST_EACH (&server->strangers, struct session, in_strangers, session) {
+        if (!holds_more_than_a_login(session)) continue;
+        held += session->counted_bytes;
+        if (held <= budget / 4 * 3 || session == grown) continue;
+        server->counters.connections_rejected++;
+        session_close(session);
+    }
 }
 
 /* so much output waits for the peer that no further command is run for it */
@@ -474,10 +487,6 @@ static void keep(struct session *session, struct bytes rest)
 {
     struct server *server = session->server;
     if (rest.size == 0) return;
-    if (!session->client.known && !session->client.blocked && strangers_over_budget(server)) {
-        protocol_error(session, "ERR too many unauthenticated commands are half here; try again");
-        return;
-    }
     if (buffer_append(&session->in, rest.at, rest.size) != OK) {
         log_error("no memory for a client's command", "client=%s", session->address);
         session_close(session);
@@ -517,6 +526,7 @@ static void settle(struct session *session)
     }
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) mark_dirty(session);
     account(session);
+    if (!session->client.known) limit_strangers(session);
 }
 
 static void on_data(struct loop_stream *stream, struct bytes bytes)
@@ -549,6 +559,7 @@ static void on_end(struct loop_stream *stream)
 {
     struct session *session = session_of(stream);
     session->flags |= SESSION_ENDED;
+    auth_hurry(session->server, &session->auth);
     abandon_wait(session);
     mark_dirty(session);
 }
@@ -585,6 +596,7 @@ static void on_closed(struct loop_stream *stream)
     struct session *session = session_of(stream);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true; /* after an error the loop has closed it, not session_close() */
+    auth_cancel(&session->auth);
     list_remove(&session->in_visited);
     list_remove(&session->link);
     list_remove(&session->in_held);
@@ -712,6 +724,7 @@ void session_close(struct session *session)
     abandon_wait(session);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true;
+    list_remove(&session->in_strangers);
     loop_close_stream(&session->stream);
 }
 

@@ -39,7 +39,7 @@ struct session {
     struct list_link in_monitors, in_visited;
     uint64_t id;
     uint32_t flags;
-    uint32_t source; /* IPv4 address or hash of it, for limits */
+    struct auth_client auth;
     struct resp_parser parser;
     struct buffer in; /* unparsed rest */
     struct buffer out; /* replies not yet given to the loop */

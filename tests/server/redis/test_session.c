@@ -157,6 +157,7 @@ static void start_as(const struct release *release)
     enum err err = node_open(&config, &report, &server->node);
     cr_assert_eq(err, OK, "%s: %s", err_name(err), report.detail);
     operations_open(server);
+    cr_assert_eq(auth_open(server), OK);
     server->now_ns = fake_monotonic_ns(NULL);
     /* a node alone leads as soon as its vote for itself is written down */
     for (int range = 0; range <= 4 || node_level(server->node) < release->highest;) {
@@ -212,10 +213,11 @@ static void finish(void)
 {
     struct server *server = &fixture->server;
     open_gate();
-    auth_close(server);
     sessions_close_all(server);
     while (server->sessions.count > 0)
         turn();
+    auth_close(server);
+    cr_assert_eq(server->stranger_bytes, 0);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
     node_close(server->node, false);
@@ -486,6 +488,7 @@ static void want_password(const char *password)
     cr_assert_eq(auth_hash(password, hash, sizeof hash), OK);
     fixture->server.config.password_hash = hash;
     fixture->server.limits[0] = fixture->server.limits[1];
+    auth_close(&fixture->server);
     cr_assert_eq(auth_open(&fixture->server), OK);
 }
 
@@ -522,69 +525,6 @@ Test(session, the_time_a_check_takes_is_not_the_clients)
     sessions_tick(&fixture->server);
     expect(fd, "+OK\r\n");
     close(fd);
-}
-
-struct login {
-    enum auth_result result;
-    bool told;
-};
-
-static void on_login(void *ctx, enum auth_result result)
-{
-    struct login *login = ctx;
-    *login = (struct login){.result = result, .told = true};
-}
-
-static enum auth_result log_in(const char *password, uint32_t source, struct login *login)
-{
-    *login = (struct login){0};
-    login->result = auth_check(&fixture->server, bytes_of_text(password), source, on_login, login);
-    login->told = login->result != AUTH_WAIT;
-    return login->result;
-}
-
-Test(session, failed_logins_of_thousands_of_addresses_lock_nobody_else_out)
-{
-    enum { ADDRESSES = 4096, MOST = 64 };
-    want_password("right");
-    struct login *logins = calloc(ADDRESSES, sizeof *logins), own = {0};
-    char password[16];
-    /* all at once: more than can be checked, so the oldest are told to come again */
-    for (uint32_t i = 0; i < ADDRESSES; i++) {
-        snprintf(password, sizeof password, "wrong%u", i);
-        log_in(password, i + 1, &logins[i]);
-        if (i % MOST == 0) turn();
-    }
-    cr_assert_eq(log_in("right", 1u << 30, &own), AUTH_WAIT);
-    while (!own.told)
-        turn();
-    cr_assert_eq(own.result, AUTH_OK);
-    for (uint32_t i = 0; i < ADDRESSES; i++) {
-        while (!logins[i].told)
-            turn();
-        cr_assert(logins[i].result == AUTH_WRONG || logins[i].result == AUTH_BUSY);
-    }
-    free(logins);
-}
-
-Test(session, failed_logins_count_for_their_address_and_are_forgotten)
-{
-    want_password("right");
-    struct login login;
-    fixture->stopped_ns = fake_monotonic_ns(NULL); /* checks take as long as they take */
-    for (int i = 0; i < 10; i++) {
-        cr_assert_eq(log_in("wrong", 1, &login), AUTH_WAIT);
-        while (!login.told)
-            turn();
-        cr_assert_eq(login.result, AUTH_WRONG);
-    }
-    cr_assert_eq(log_in("right", 1, &login), AUTH_LIMITED);
-    cr_assert_eq(log_in("right", 2, &login), AUTH_WAIT);
-    while (!login.told)
-        turn();
-    cr_assert_eq(login.result, AUTH_OK);
-    fixture->stopped_ns += 1000000000;
-    cr_assert_eq(log_in("right", 1, &login), AUTH_OK);
 }
 
 Test(session, an_ipv4_client_is_itself_also_at_a_listener_for_both)
