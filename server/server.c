@@ -728,7 +728,7 @@ static int run_in_folder(struct server *server, struct folder *folder)
     return code;
 }
 
-static int run_once(struct server_config *config)
+static int run_once(struct server_config *config, struct process *process)
 {
     struct server *server = calloc(1, sizeof *server);
     struct folder *folder = calloc(1, sizeof *folder);
@@ -744,6 +744,7 @@ static int run_once(struct server_config *config)
 
     int code = prepare_process(server);
     if (code == 0) code = bind_all(server);
+    if (code == 0) code = process_settle(process, config);
     if (code == 0) {
         struct folder_identity wanted = {.ranges = config->ranges};
         char detail[512] = "";
@@ -765,11 +766,11 @@ static int run_once(struct server_config *config)
     return code;
 }
 
-int server_run(struct server_config *config)
+int server_run(struct server_config *config, struct process *process)
 {
     int code;
     do {
-        code = run_once(config);
+        code = run_once(config, process);
     } while (code == EXIT_AGAIN);
     return code == PEER_STOPPED ? 0 : code;
 }

@@ -1,9 +1,9 @@
 #ifndef SERVER_SERVER_H
 #define SERVER_SERVER_H
 
-#include "server/ops/server.h"
+#include "server/process.h"
 
 /* Opens the folder and the doors, and serves until the node stops. Returns the process's exit code. */
-int server_run(struct server_config *config);
+int server_run(struct server_config *config, struct process *process);
 
 #endif

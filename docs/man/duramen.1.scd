@@ -243,6 +243,15 @@ value may stand in quotes.
 *--log-format* FORMAT, DURAMEN_LOG_FORMAT, default logfmt
 	logfmt or json, one line an event on standard error
 
+*--user* USER[:GROUP], DURAMEN_USER
+	user of the machine that the node becomes, without capabilities, when it has bound its ports and read its keys
+
+*--seccomp* HOW, DURAMEN_SECCOMP, default auto
+	system calls that a node has no use for: auto (they fail), kill (they end it) or no; with jobs-dir there is no filter
+
+*--core-dumps* yes|no, DURAMEN_CORE_DUMPS, default no
+	a crash may leave a core dump, which has passwords, keys of TLS and values in it
+
 *--config* FILE, DURAMEN_CONFIG, not in a file
 	file with settings, one `name = value` a line
 

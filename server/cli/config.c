@@ -123,6 +123,15 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "debug, info, warn or error", .words = "debug|info|warn|error"},
     {"log-format", "FORMAT", OPTION_CHOICE, FIELD(server.log_json), "logfmt",
         "logfmt or json, one line an event on standard error", .words = "logfmt|json"},
+    {"user", "USER[:GROUP]", OPTION_TEXT, FIELD(server.user), "",
+        "user of the machine that the node becomes, without capabilities, when it has bound its "
+        "ports and read its keys"},
+    {"seccomp", "HOW", OPTION_CHOICE, FIELD(server.seccomp), "auto",
+        "system calls that a node has no use for: auto (they fail), kill (they end it) or no; "
+        "with jobs-dir there is no filter",
+        .words = "auto|kill|no"},
+    {"core-dumps", "yes|no", OPTION_SWITCH, FIELD(server.core_dumps), "no",
+        "a crash may leave a core dump, which has passwords, keys of TLS and values in it"},
     {"config", "FILE", OPTION_PATH, FIELD(file), "",
         "file with settings, one `name = value` a line", .not_in_file = true},
 };

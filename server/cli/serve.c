@@ -142,6 +142,16 @@ static int settle_folder(struct config *config)
     return settled ? CLI_DONE : CLI_USAGE;
 }
 
+/* The process list shows the environment, too. That of the client commands may be there as well. */
+static void hide_secret_variables(void)
+{
+    static const char *const names[] = {"DURAMEN_REQUIREPASS", "DURAMEN_PASSWORD"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        char *secret = getenv(names[i]);
+        if (secret != NULL) memset(secret, '*', strlen(secret));
+    }
+}
+
 static int run_server(struct config *config)
 {
     int code = complete_config(config);
@@ -151,8 +161,13 @@ static int run_server(struct config *config)
         return CLI_USAGE;
     }
     char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
-    code = cli_hash_password(config, hash);
+    struct process process;
+    hide_secret_variables();
+    code = process_begin(&process, &config->server);
+    if (code == CLI_DONE) code = cli_hash_password(config, hash);
+    if (code == CLI_DONE) code = process_act_as_user(&process, true);
     if (code == CLI_DONE) code = settle_folder(config);
+    if (code == CLI_DONE) code = process_act_as_user(&process, false);
     if (code != CLI_DONE) return code;
     if (hash[0] != '\0') config->server.password_hash = hash;
     if (cli_hash_older_password(config, older_hash))
@@ -164,7 +179,7 @@ static int run_server(struct config *config)
     /* a daemon may have no standard output: nobody waits for its one line then */
     if (write(STDOUT_FILENO, "", 0) != 0 && freopen("/dev/null", "w", stdout) == NULL)
         return CLI_FAILED;
-    return server_run(&config->server);
+    return server_run(&config->server, &process);
 }
 
 static int run_serve(const struct command_line *line)

@@ -22,6 +22,9 @@ struct errands;
 /* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
 enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
 
+/* What a system call that the node has no use for gets: an error, the end of the process, or its way. */
+enum seccomp_mode { SECCOMP_AUTO, SECCOMP_KILL, SECCOMP_NO };
+
 /* What the operator set (server/cli/config.c fills it: flag > environment > file > default). */
 struct server_config {
     const char *data;
@@ -67,6 +70,10 @@ struct server_config {
     char *allowed_hosts; /* HTTP Host allow-list beside loopback names, comma-separated */
     char *log_level;
     bool log_json;
+    char *audit_log; /* a file or "syslog"; NULL: none */
+    char *user; /* of the machine, USER[:GROUP]; NULL: the starter */
+    uint32_t seccomp; /* enum seccomp_mode */
+    bool core_dumps;
 };
 
 /* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */
@@ -206,6 +213,7 @@ struct server {
     uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
     struct errands *errands; /* server/jobs/errand.c's */
     struct auth *auth; /* server/ops/auth.c's */
+    struct audit *audit; /* server/ops/audit.c's; NULL: off */
     struct report_cache report;
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];

@@ -361,6 +361,7 @@ class Node:
         """Starts (again) on the same data and waits for the ready line. NodeExited if it ends first."""
         check(self.process is None or self.process.poll() is not None, "the node runs already")
         environment = own_environment()
+        environment["DURAMEN_SECCOMP"] = "kill"  # so that every test shows that the filter fits
         environment.update({name: str(value) for name, value in self.env.items()})
         with open(self.log_path, "ab") as log:
             self.log_start = log.tell()

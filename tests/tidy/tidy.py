@@ -72,6 +72,7 @@ THIRD_PARTY = {
     "jansson.h": r"server/(http/(txn|own)|ops/report|cli/(operator|move|route|bucket|own|directory|client_http))\.[ch]|bench/report\w*\.c|tests/.*",
     "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/acl/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
+    "seccomp.h": r"server/seccomp\.c",
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"cluster/script/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",
@@ -86,7 +87,7 @@ SYSTEM = set(
     "argp semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
     "malloc math netdb poll pthread sched signal spawn stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib "
     "string strings termios time ucontext unistd cpuid immintrin nmmintrin x86intrin setjmp sysexits getopt "
-    "arpa/inet net/if netinet/in netinet/ip netinet/tcp "
+    "grp pwd syslog linux/capability arpa/inet net/if netinet/in netinet/ip netinet/tcp "
     "sys/epoll sys/eventfd sys/file sys/ioctl sys/mman sys/mount sys/prctl sys/random sys/resource sys/select sys/signalfd "
     "sys/socket sys/stat sys/statfs sys/statvfs sys/sysinfo sys/syscall sys/sysmacros sys/time sys/timerfd sys/types "
     "sys/uio sys/un sys/utsname sys/vfs sys/wait sys/xattr sys/auxv sys/personality".split()
