@@ -205,6 +205,31 @@ static bool is_passed_over(struct call *call, struct bytes key, uint8_t type)
         value_type(value.flags) != type;
 }
 
+bool multi_pop_arguments(struct call *call, uint8_t type, uint32_t timeout,
+    const char *const ends[2], struct multi_pop *pop_out)
+{
+    int64_t key_count, count = 1;
+    uint32_t first = timeout + 2;
+    if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
+            "numkeys should be greater than 0", &key_count))
+        return false;
+    uint32_t end = key_count < call->argc - first ? first + (uint32_t)key_count : 0, next = end + 1;
+    bool last = end != 0 && argument_is(call->argv[end], ends[1]);
+    bool sound = last || (end != 0 && argument_is(call->argv[end], ends[0]));
+    if (sound && next + 1 < call->argc && argument_is(call->argv[next], "count")) {
+        if (!bounded_argument(
+                call, call->argv[next + 1], 1, INT64_MAX, "count should be greater than 0", &count))
+            return false;
+        next += 2;
+    }
+    if (!sound || next != call->argc) {
+        reply_syntax_error(call);
+        return false;
+    }
+    *pop_out = (struct multi_pop){{type, first, end, timeout}, last, (uint64_t)count};
+    return true;
+}
+
 struct collection *seek_first_filled(
     struct call *call, const struct pop_keys *keys, uint32_t *found_out, bool *none_out)
 {

@@ -41,6 +41,16 @@ struct pop_keys {
     uint32_t timeout; /* the argument that has it; 0: the command never waits */
 };
 
+/* What LMPOP, ZMPOP and their forms that wait are given: numkeys key... END [COUNT count]. */
+struct multi_pop {
+    struct pop_keys keys;
+    bool last; /* END is the second of `ends` */
+    uint64_t count;
+};
+
+/* Reads these, which follow the time-out if there is one. */
+bool multi_pop_arguments(struct call *call, uint8_t type, uint32_t timeout,
+    const char *const ends[2], struct multi_pop *pop_out);
 /* Opens the first of them that is not empty, and says which argument that is. NULL: the command returns, for it is
  * answered, with a null array if need be, or it waits. */
 struct collection *open_first_filled(

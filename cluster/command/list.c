@@ -162,33 +162,16 @@ static void run_brpop(struct call *call)
 /* `timeout`: as struct pop_keys has it. The number of keys follows that. */
 static void pop_of_keys(struct call *call, uint32_t timeout)
 {
-    int64_t key_count, count = 1;
-    enum side side;
-    uint32_t first = timeout + 2, found;
-    if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
-            "numkeys should be greater than 0", &key_count))
-        return;
-    if (key_count >= call->argc - first) {
-        reply_syntax_error(call);
-        return;
-    }
-    uint32_t end = first + (uint32_t)key_count, options = call->argc - end - 1;
-    if (!side_argument(call, call->argv[end], &side)) return;
-    bool counts = options >= 2 && argument_is(call->argv[end + 1], "count");
-    if (counts &&
-        !bounded_argument(
-            call, call->argv[end + 2], 1, INT64_MAX, "count should be greater than 0", &count))
-        return;
-    if (options != (counts ? 2 : 0)) {
-        reply_syntax_error(call);
-        return;
-    }
-    struct collection *list =
-        open_first_filled(call, &(struct pop_keys){TYPE_LIST, first, end, timeout}, &found);
+    static const char *const ends[] = {"left", "right"};
+    struct multi_pop given;
+    uint32_t found;
+    if (!multi_pop_arguments(call, TYPE_LIST, timeout, ends, &given)) return;
+    enum side side = given.last ? RIGHT : LEFT;
+    struct collection *list = open_first_filled(call, &given.keys, &found);
     if (list == NULL) return;
     answer_array(&call->answer, 2);
     answer_bytes(&call->answer, call->argv[found]);
-    pop_many(call, list, side, (uint64_t)count);
+    pop_many(call, list, side, given.count);
     notify_pop(call, list, side);
 }
 

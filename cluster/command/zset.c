@@ -313,30 +313,15 @@ static void run_bzpopmax(struct call *call)
 /* `timeout`: as struct pop_keys has it. The number of keys follows that. */
 static void pop_of_keys(struct call *call, uint32_t timeout)
 {
-    int64_t key_count, count = 1;
-    uint32_t first = timeout + 2, found;
-    if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
-            "numkeys should be greater than 0", &key_count))
-        return;
-    uint32_t end = key_count < call->argc - first ? first + (uint32_t)key_count : 0, next = end + 1;
-    bool highest = end != 0 && argument_is(call->argv[end], "max");
-    bool sound = highest || (end != 0 && argument_is(call->argv[end], "min"));
-    if (sound && next + 1 < call->argc && argument_is(call->argv[next], "count")) {
-        if (!bounded_argument(
-                call, call->argv[next + 1], 1, INT64_MAX, "count should be greater than 0", &count))
-            return;
-        next += 2;
-    }
-    if (!sound || next != call->argc) {
-        reply_syntax_error(call);
-        return;
-    }
-    struct collection *zset =
-        open_first_filled(call, &(struct pop_keys){TYPE_ZSET, first, end, timeout}, &found);
+    static const char *const ends[] = {"min", "max"};
+    struct multi_pop given;
+    uint32_t found;
+    if (!multi_pop_arguments(call, TYPE_ZSET, timeout, ends, &given)) return;
+    struct collection *zset = open_first_filled(call, &given.keys, &found);
     if (zset == NULL) return;
     answer_array(&call->answer, 2);
     answer_bytes(&call->answer, call->argv[found]);
-    pop(call, zset, highest, (uint64_t)count, POP_NESTED);
+    pop(call, zset, given.last, given.count, POP_NESTED);
 }
 
 static void run_zmpop(struct call *call)
