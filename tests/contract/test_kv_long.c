@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include <criterion/criterion.h>
 #include <fcntl.h>
-#include <lmdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -11,6 +10,7 @@
 #include "sim/sim_kv.h"
 #include "storage/kv_check.h"
 #include "storage/scrub.h"
+#include "tests/lib/bare_lmdb.h"
 #include "tests/temp_folder.h"
 
 /* What storage/kv.h promises holds for long keys too, in both stores; and what LMDB's makes of damage to them. */
@@ -91,21 +91,10 @@ static bool is_sound(struct store *store)
 /* The number of entries in the database of pieces, which is removed if `drop`. */
 static size_t pieces(struct store *store, bool drop)
 {
-    MDB_env *env;
-    MDB_txn *txn;
-    MDB_dbi database;
-    MDB_stat stat;
     store->ops->close(store->kv);
-    cr_assert(mdb_env_create(&env) == 0 && mdb_env_set_maxdbs(env, 1) == 0);
-    cr_assert(mdb_env_open(env, store->folder, 0, 0600) == 0);
-    cr_assert(mdb_txn_begin(env, NULL, 0, &txn) == 0);
-    cr_assert(
-        mdb_dbi_open(txn, "pieces", 0, &database) == 0 && mdb_stat(txn, database, &stat) == 0);
-    cr_assert(!drop || mdb_drop(txn, database, 1) == 0);
-    cr_assert(mdb_txn_commit(txn) == 0);
-    mdb_env_close(env);
+    size_t count = bare_lmdb_count(store->folder, "pieces", drop);
     store_open(store, drop);
-    return stat.ms_entries;
+    return count;
 }
 
 /* ---- against a model */

@@ -3,7 +3,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <lmdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -14,6 +13,7 @@
 
 #include "storage/kv.h"
 #include "storage/lmdb_pages.h"
+#include "tests/lib/bare_lmdb.h"
 
 /* A walk over data that is not in memory does not wait for each page, whatever pages the memory of the machine has. */
 
@@ -204,11 +204,8 @@ Test(kv_ahead, an_empty_store_is_as_lmdb_makes_it)
     enum { MAP_SIZE = 32, HEADS = 2 * PAGE }; /* the one thing that LMDB takes from its caller */
     static uint8_t ours[HEADS], theirs[HEADS];
     char folder[] = "/tmp/duramen-head-XXXXXX", path[64];
-    MDB_env *env;
     cr_assert_not_null(mkdtemp(folder));
-    cr_assert_eq(mdb_env_create(&env), MDB_SUCCESS);
-    cr_assert_eq(mdb_env_open(env, folder, MDB_NOLOCK, 0600), MDB_SUCCESS);
-    mdb_env_close(env);
+    bare_lmdb_create(folder, false);
     snprintf(path, sizeof path, "%s/data.mdb", folder);
     int file = open(path, O_RDWR);
     cr_assert_eq(read(file, theirs, HEADS), HEADS);
@@ -231,14 +228,11 @@ Test(kv_ahead, what_nobody_has_used_is_made_anew)
 {
     struct store store = {.parent = "/tmp/duramen-anew-XXXXXX"};
     char path[100];
-    MDB_env *env;
     cr_assert_not_null(mkdtemp(store.parent));
     snprintf(store.folder, sizeof store.folder, "%s/db", store.parent);
     cr_assert_eq(mkdir(store.folder, 0700), 0);
     memory_page = 16 << 10;
-    cr_assert_eq(mdb_env_create(&env), MDB_SUCCESS);
-    cr_assert_eq(mdb_env_open(env, store.folder, 0, 0600), MDB_SUCCESS);
-    mdb_env_close(env);
+    bare_lmdb_create(store.folder, true);
     snprintf(path, sizeof path, "%s/damaged", store.folder);
     close(open(path, O_CREAT | O_WRONLY, 0600));
     open_store(&store, true);
