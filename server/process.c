@@ -21,8 +21,8 @@
 
 enum { ENTRY_SIZE = 16 << 10 }; /* of the system's record of a user or group */
 
-/* A dump has the buffers of clients, with their passwords and values, and the keys of TLS. The limit is for the kernel's
- * own dumps; the filter leaves all memory out of those that a handler or a debugger makes regardless. */
+/* A dump has the buffers of clients, with their passwords and values, and the keys of TLS. The limit is for the
+ * kernel's own dumps; the filter leaves all memory out of those that a handler or debugger makes. */
 static int refuse_core_dumps(void)
 {
     int fd = open("/proc/self/coredump_filter", O_WRONLY | O_CLOEXEC);

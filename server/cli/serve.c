@@ -145,10 +145,13 @@ static int settle_folder(struct config *config)
 /* The process list shows the environment, too. That of the client commands may be there as well. */
 static void hide_secret_variables(void)
 {
-    static const char *const names[] = {"DURAMEN_REQUIREPASS", "DURAMEN_PASSWORD"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        char *secret = getenv(names[i]);
-        if (secret != NULL) memset(secret, '*', strlen(secret));
+    for (char **variable = environ; *variable != NULL; variable++) {
+        struct bytes text = bytes_of_text(*variable);
+        if (!bytes_have_prefix(text, bytes_of_text("DURAMEN_REQUIREPASS=")) &&
+            !bytes_have_prefix(text, bytes_of_text("DURAMEN_PASSWORD=")))
+            continue;
+        char *secret = strchr(*variable, '=') + 1;
+        memset(secret, '*', strlen(secret));
     }
 }
 
