@@ -95,6 +95,10 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *passwd*
 	Reads a password and prints its argon2id hash, which _requirepass_ and password files take.
 
+*cert* [--dir DIR] [--host HOST,...] [--name NAME] [--client USER,...] [--days N] [--force]
+	Makes a CA, a certificate for a node and one for a client, as NAME.crt and NAME.key in _DIR_ (default tls). A CA that is
+	there signs what is asked for. Nothing is replaced without --force, and the CA never.
+
 *config* check|show|list
 	check: reports wrong settings. show: prints every setting and where it came from; the output is a valid
 	configuration file. list: prints all settings that exist.

@@ -28,6 +28,7 @@ CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
 FOLDERS = {
     "base": "",
+    "tls": "",
     "wal": "",
     "storage": "wal",
     "storage/archive": "wal storage",
@@ -55,14 +56,14 @@ FOLDERS = {
     "cluster/command": CALL + "cluster/rdb/rdb.h cluster/call cluster/op",
     "web": "",
     "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command",
-    "bench": NODE,
+    "bench": NODE + "tls/remote.h",
     "server/loop": "",
     "server/ops": SERVER,
     "server/jobs": SERVER + "server/ops",
     "server/redis": SERVER + "server/ops",
     "server/http": SERVER + "server/ops web",
     "server": SERVER + "server/ops server/jobs server/redis server/http",
-    "server/cli": SERVER + "server/ops server server/http/json_answer.h bench/bench.h sim/sim.h",
+    "server/cli": SERVER + "server/ops server server/http/json_answer.h bench/bench.h sim/sim.h tls",
 }
 
 # A library that is not the system's is known to the files named here and to no others.
@@ -73,6 +74,7 @@ THIRD_PARTY = {
     "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/acl/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
+    "openssl/": r"tls/\w+\.[ch]|tests/.*",
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"cluster/script/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",

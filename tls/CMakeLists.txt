@@ -1,0 +1,1 @@
+layer(tls_client SOURCES certificate.c USES base PkgConfig::OPENSSL)
