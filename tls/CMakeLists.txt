@@ -1,1 +1,1 @@
-layer(tls_client SOURCES certificate.c USES base PkgConfig::OPENSSL)
+layer(tls_client SOURCES certificate.c remote.c USES base PkgConfig::OPENSSL)
