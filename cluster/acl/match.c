@@ -43,7 +43,7 @@ struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access)
 }
 
 /* For a name that has passed the probe. */
-static bool matches(const struct acl_pattern *pattern, struct bytes name)
+static bool pattern_matches(const struct acl_pattern *pattern, struct bytes name)
 {
     size_t size = pattern->literal_size;
     if (size > PROBE_SIZE && memcmp(name.at, pattern->text.at, size - PROBE_SIZE) != 0)
@@ -65,7 +65,7 @@ static bool any_matches(
         uint64_t word =
             size > PROBE_SIZE ? load_u64(name.at + size - PROBE_SIZE) : first & pattern->probe_mask;
         if (word != pattern->probe || (pattern->access & access) != access) continue;
-        if (matches(pattern, name)) return true;
+        if (pattern_matches(pattern, name)) return true;
     }
     return false;
 }

@@ -168,15 +168,22 @@ static enum acl_flaw set_named(struct acl_selector *selector, const struct acl_r
     return ACL_FLAW_NONE;
 }
 
+/* At the head of the list, only what goes against +@all or -@all says anything. */
+static bool is_news(const struct acl_selector *selector, size_t index, struct bytes rule)
+{
+    return index > 0 || (rule.at[0] == '+') != selector->from_all;
+}
+
 static enum acl_flaw keep_rule(struct acl_selector *selector, struct bytes rule)
 {
     size_t kept = 0;
     for (size_t i = 0; i < selector->rules.count; i++) {
         struct bytes earlier = selector->rules.at[i];
-        if (!acl_name_is_within(bytes_skip(earlier, 1), bytes_skip(rule, 1)))
-            selector->rules.at[kept++] = earlier;
+        bool overruled = acl_name_is_within(bytes_skip(earlier, 1), bytes_skip(rule, 1));
+        if (!overruled && is_news(selector, kept, earlier)) selector->rules.at[kept++] = earlier;
     }
     selector->rules.count = kept;
+    if (!is_news(selector, kept, rule)) return ACL_FLAW_NONE;
     if (kept == ACL_LIST_MAX) return ACL_FLAW_LIST_FULL;
     if (!ARRAY_ROOM(&selector->rules, 1)) return ACL_FLAW_MEMORY;
     selector->rules.at[selector->rules.count++] = rule;

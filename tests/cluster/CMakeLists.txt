@@ -1,3 +1,4 @@
+add_subdirectory(acl)
 add_subdirectory(codec)
 add_subdirectory(collection)
 add_subdirectory(jobs)

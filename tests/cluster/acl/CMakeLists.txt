@@ -1,0 +1,1 @@
+unit_test(test_acl USES cluster_acl SUITES acl)
