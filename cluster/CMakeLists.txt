@@ -1,6 +1,6 @@
 layer(cluster_message SOURCES net/message.c USES base)
 layer(cluster_net SOURCES net/envelope.c net/trust.c net/seal.c net/inbox.c net/notices.c net/name.c net/link.c net/lane.c net/nng.c USES base nng::nng PkgConfig::SODIUM)
-layer(cluster_map SOURCES map/map.c map/bucket_record.c map/members.c map/members_decide.c map/members_level.c map/release.c map/place.c map/place_quota.c map/place_lead.c map/place_record.c map/reconcile.c map/move_settings.c USES base)
+layer(cluster_map SOURCES map/map.c map/bucket_record.c map/user_record.c map/members.c map/members_decide.c map/members_level.c map/release.c map/place.c map/place_quota.c map/place_lead.c map/place_record.c map/reconcile.c map/move_settings.c USES base)
 set_property(SOURCE map/release.c PROPERTY COMPILE_DEFINITIONS DURAMEN_VERSION="${PROJECT_VERSION}")
 layer(cluster_swim SOURCES swim/swim.c swim/wire.c USES base)
 layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
@@ -19,7 +19,7 @@ layer(cluster_replica
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
   SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
-    node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/past.c
+    node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/past.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
 layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/change.c codec/position.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
 layer(cluster_acl SOURCES acl/acl.c acl/selector.c acl/match.c acl/describe.c acl/table.c acl/password.c USES cluster_codec PkgConfig::SODIUM)
@@ -36,7 +36,7 @@ layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pu
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/wait.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/encoding.c call/score.c
-    call/messages.c call/outbox.c call/classes.c
+    call/messages.c call/outbox.c call/classes.c call/users.c
   USES cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
@@ -44,6 +44,7 @@ layer(cluster_op
     op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c
+    op/users_change.c op/users_execute.c op/users_news.c
   USES cluster_jobs cluster_script cluster_call)
 layer(cluster_command
   SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c

@@ -611,9 +611,10 @@ static int open_node(struct server *server, struct folder *folder)
             config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
     }
     opening_ends(opening);
-    operations_open(server);
     server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
-    if (op_messages(&server->op) == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
+    operations_open(server);
+    if (server->op.users == NULL || op_messages(&server->op) == NULL)
+        return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;
     if (config->notify_events != NULL &&
         classes_parse(bytes_of_text(config->notify_events), &classes))

@@ -10,6 +10,7 @@
 struct client_epoch; /* cluster/op/own.c */
 struct op_host;
 struct op_client;
+struct user; /* cluster/call/users.h */
 
 /* A command queued after MULTI: one allocation, arguments behind it. */
 struct queued_command {
@@ -67,6 +68,7 @@ struct op_client {
     const char *address, *name; /* for people */
     uint16_t bucket;
     uint32_t generation; /* there was when it was selected: node_bucket_state() */
+    struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */
     bool known; /* it has said who it is; before, it may run few commands */
     bool closing; /* nobody waits for answers any more */
     bool blocked; /* its next command has to wait for client_unblock() */

@@ -49,6 +49,11 @@ struct op_host {
     /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
      * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
     bool (*run_executable)(void *ctx, struct call *call);
+    /* The rules of a user that somebody holds are others now, or it is deleted. May be NULL. */
+    void (*user_changed)(void *ctx, struct user *user);
+    struct users *users; /* cluster/call/users.h; NULL: no client logs in here */
+    bool users_unsure; /* nobody is served: users_state() */
+    bool has_password; /* the node has one of its own, for `default` */
     uint32_t turn; /* counts the turns of the node's thread */
     uint32_t walk_turn; /* the one that `walk_until_ns` is about */
     uint64_t walk_until_ns;

@@ -26,7 +26,8 @@
  *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry;
  *                                                                  n * u8 type, unless all are strings
  *   BUCKET   u8 make, name                                      -> u8 result, u16 bucket (0xffff: there is none),
- *                                                                  u64 as of which version of the table, u64 made
+ *                                                                  u64 as of which version of the table, u64 made,
+ *                                                                  u8 together, u64 version of the users
  *   BATCH    u8 resp, u8 flags, u32 most, u32 n, n * {u16 bucket, arguments}
  *                                                               -> u8 result, u32 answered, answered * text (RESP)
  *   FILL     u8 step, id, u64 done; of a begin u64 time, u64 epoch; with entries u32 n, n * {u16 bucket, struct
@@ -70,7 +71,8 @@ enum forward_kind {
     FORWARD_CATALOG, /* cluster/op/catalog.h */
     FORWARD_CHANGES, /* cluster/codec/change.h */
     FORWARD_SIGNED, /* u64 author of what it writes, then another body */
-    FORWARD_KIND_LAST = FORWARD_SIGNED,
+    FORWARD_USERS, /* cluster/op/users.h */
+    FORWARD_KIND_LAST = FORWARD_USERS,
 };
 
 enum forward_batch_flags {

@@ -38,6 +38,7 @@ static bool load_one(void *ctx, struct bytes key, const struct value *value)
     if (value->version > node->membership.version) node->membership.version = value->version;
     struct bytes name = bytes_of(key.at + 2, key.size - 2);
     if (bucket == META_BUCKET) bucket_load(node, name, value->bytes);
+    if (bucket == META_BUCKET) users_loaded(node, name, value->bytes);
     if (bucket == MEMBER_BUCKET) take_record(node, value->version, name, &value->bytes);
     return true;
 }
@@ -71,6 +72,7 @@ void membership_applied(struct replica_host *host, struct bytes effects)
     uint64_t index = node->host.groups[META_RANGE]->applied + 1;
     if (index <= node->membership.copied) return; /* a copy had that, and what came after */
     membership_take(node, index, effects);
+    users_applied(node, effects);
     if (node->membership.epoch != node->membership.placed_epoch && !node->host.opening)
         membership_table_changed(node);
 }

@@ -157,6 +157,7 @@ static void node_free(struct node *node)
     free(node->buckets.named);
     free(node->membership.placement);
     buffer_deinit(&node->membership.copy);
+    buffer_deinit(&node->users.changes);
     free(node);
 }
 

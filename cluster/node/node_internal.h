@@ -12,7 +12,7 @@
  * the file that it names, and read by others. */
 
 enum {
-    META_BUCKET = 0, /* of range 0: names of buckets */
+    META_BUCKET = 0, /* of range 0: names of buckets; users */
     MEMBER_BUCKET = 1, /* of range 0: the member table */
     ALL_RANGES = 0xffff,
     INFORMED_MAX = 10, /* replicas of range 0: its voters and observers */
@@ -156,6 +156,15 @@ struct node_buckets {
     uint32_t closings; /* there have been: together.c */
 };
 
+/* users.c */
+struct node_users {
+    uint64_t version; /* node_users_version() */
+    bool in_copy; /* membership.copy has that; else the replica */
+    bool follows; /* the reader has all but `changes` */
+    struct buffer changes; /* effects */
+    uint64_t wanted; /* table_copy.c: the newest version that a copy was asked for */
+};
+
 /* request.c */
 struct node_requests {
     struct list all; /* newest first */
@@ -266,6 +275,7 @@ struct node {
     struct node_txn txn;
     struct node_expiry expiry;
     struct node_buckets buckets;
+    struct node_users users;
     struct node_requests requests;
     struct node_stays stays;
     struct node_mend mend;
@@ -331,6 +341,11 @@ enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *recor
 /* In the open transaction: writes one that was read; counts one more closing, and gives its number. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
 enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
+
+/* users.c: range 0 has come as a stored record of META_BUCKET, as a whole copy, as an entry */
+void users_loaded(struct node *node, struct bytes key, struct bytes value);
+void users_copied(struct node *node, struct bytes effects);
+void users_applied(struct node *node, struct bytes effects);
 
 /* slots.c: where keys are */
 /* A key of the bucket may be put into the range. */

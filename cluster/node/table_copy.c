@@ -1,8 +1,9 @@
 #include <stdlib.h>
 
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/users.h"
 
-/* Range 0 has the table of members and the names of buckets. Its voters and a few observers have a replica of it;
+/* Range 0 has the members, the names of buckets and the users. Its voters and a few observers have a replica of it;
  * where there are more members, the others get copies: the state of range 0 at one index, from whoever has a newer one.
  * That somebody has one is told by every message of the failure detector, so the news reaches all in a time that grows
  * with the logarithm of their number, and nobody has to tell a thousand.
@@ -75,6 +76,14 @@ void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
 void table_copy_want(struct node *node)
 {
     if (!is_replicating(node)) ask(node, node_range_leader(node, META_RANGE));
+}
+
+void node_users_want(struct node *node, uint16_t from, uint64_t version)
+{
+    if (is_replicating(node)) return;
+    if (version > node->users.wanted) node->membership.asked_ns = 0; /* somebody waits for it */
+    if (version > node->users.wanted) node->users.wanted = version;
+    ask(node, from != 0 ? from : node_range_leader(node, META_RANGE));
 }
 
 void table_copy_tick(struct node *node)
@@ -185,6 +194,7 @@ void table_copy_on_table(struct node *node, struct bytes body)
     members_init(&node->membership.table);
     starts_logged(&node->host, body);
     membership_take(node, index, effects);
+    users_copied(node, effects);
     node->membership.copied = index;
     node->host.stats.table_copies++;
     forget_missing(node, before);

@@ -13,6 +13,7 @@
 #include "cluster/op/own.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
+#include "cluster/op/users.h"
 
 /* Commands of other nodes' clients, evaluated by the same code as those of this node's own. */
 
@@ -637,6 +638,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         break;
     case FORWARD_CATALOG:
         done = eval_execute(host, &context.reader, execution);
+        break;
+    case FORWARD_USERS:
+        done = users_execute(host, &context.reader, execution);
         break;
     case FORWARD_TOGETHER:
         done = together_execute(host, &context.reader, execution);

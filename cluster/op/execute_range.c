@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/codec/glob.h"
 #include "cluster/leaderless/leaderless.h"
+#include "cluster/node/users.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/changes.h"
 #include "cluster/op/execute.h"
@@ -302,6 +303,7 @@ static bool answer_bucket(
         forward_put_u64(execution->reply, node_table_version(node));
         forward_put_u64(execution->reply, buckets_made(node));
         forward_put_u8(execution->reply, err == OK && node_bucket_range(node, bucket) != 0);
+        forward_put_u64(execution->reply, node_users_version(node));
         return true;
     }
     err = (what == BUCKET_DROP ? node_admit_removal : node_admit)(node, RECORD_SIZE);

@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/users.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
@@ -795,5 +796,7 @@ void op_client_close(struct op_client *client)
     client_end_waiters(client);
     transaction_discard(client);
     own_forget_all(client);
+    user_release(client->user);
+    client->user = NULL;
     ASSERT(op_client_bytes(client) == 0);
 }

@@ -13,11 +13,13 @@
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/tail.h"
+#include "cluster/op/users_news.h"
 
 /* The events of a node, handed to the parts of operations that wait for them. */
 
 void op_turn(struct op_host *host)
 {
+    if (host->users != NULL) users_turn(host);
     waiters_turn(host);
     if (host->blocks != NULL) blocks_turn(host);
     if (host->messages != NULL) messages_turn(host);
@@ -48,6 +50,8 @@ void op_told(struct op_host *host, uint16_t from, struct bytes message)
 {
     if (message.size > 0 && message.at[0] == PUBSUB_WORD) {
         if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
+    } else if (message.size > 0 && message.at[0] == USERS_WORD) {
+        users_told(host, from, message);
     } else if (op_leaderless(host) != NULL) {
         leaderless_told(host->leaderless, from, message);
     }
@@ -96,6 +100,8 @@ void op_close(struct op_host *host)
     host->own = NULL;
     cursors_close(host);
     watches_close(host);
+    users_news_close(host);
+    users_close(host);
     ASSERT(host->waiters.count == 0 && host->clearings.count == 0);
     free(host->spare_work);
     host->spare_work = NULL;

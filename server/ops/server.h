@@ -51,6 +51,7 @@ struct server_config {
     char *routing; /* "map" or "chord" */
     char *password_hash; /* argon2id string, NULL: no authentication */
     char *older_password_hash; /* of what 0.2 read in the same setting; NULL: the same */
+    bool rescue; /* `default` is as on a new node, whatever is stored of it */
     uint32_t connections_max;
     uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
     uint64_t client_memory; /* of all connections together */
@@ -214,6 +215,9 @@ struct server {
     struct errands *errands; /* server/jobs/errand.c's */
     struct auth *auth; /* server/ops/auth.c's */
     struct audit *audit; /* server/ops/audit.c's; NULL: off */
+    struct denials *denials; /* server/ops/denials.c's; NULL: none yet */
+    struct user *rescuer; /* server/ops/login.c's: `default` under config.rescue; else NULL */
+    bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
     struct report_cache report;
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];

@@ -4,6 +4,7 @@
 
 #include "cluster/codec/resp_answer.h"
 #include "cluster/command/families.h"
+#include "cluster/op/users_news.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -152,5 +153,7 @@ void operations_open(struct server *server)
         .ran = on_ran,
         .refused = on_refused,
         .relayed = on_relayed,
+        .has_password = auth_required(server),
         .format = resp_format};
+    if (users_open(&server->op) == OK) users_turn(&server->op);
 }

@@ -6,6 +6,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
+#include "cluster/node/users.h"
 #include "cluster/op/execute.h"
 
 struct node *fake_node_new(void)
@@ -987,4 +988,62 @@ void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes b
     (void)to;
     (void)head;
     (void)body;
+}
+
+/* ---- it has no users, and takes none ---- */
+
+uint64_t node_users_version(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+enum err node_users_take(struct node *node,
+    enum err (*each)(void *ctx, struct bytes name, const struct bytes *record), void *ctx,
+    bool *all_out)
+{
+    (void)node, (void)each, (void)ctx;
+    *all_out = true;
+    return OK;
+}
+
+void node_users_want(struct node *node, uint16_t from, uint64_t version)
+{
+    (void)node, (void)from, (void)version;
+}
+
+enum node_users_trust node_users_trust(const struct node *node)
+{
+    (void)node;
+    return NODE_USERS_CURRENT;
+}
+
+uint16_t node_next_in_reach(const struct node *node, uint16_t after, uint64_t *heard_ns_out)
+{
+    (void)node, (void)after;
+    *heard_ns_out = 0;
+    return 0;
+}
+
+enum err node_user_read(struct node *node, struct bytes name, struct bytes *record_out)
+{
+    (void)node, (void)name, (void)record_out;
+    return ERR_NOT_FOUND;
+}
+
+enum err node_users_proposed(struct node *node, uint64_t *version_out)
+{
+    *version_out = node_users_version(node);
+    return OK;
+}
+
+enum err node_user_write(struct node *node, struct bytes name, const struct bytes *record)
+{
+    (void)node, (void)name, (void)record;
+    return ERR_FULL;
+}
+
+void node_users_seal(struct node *node)
+{
+    (void)node;
 }
