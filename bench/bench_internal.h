@@ -9,6 +9,7 @@
 #include "bench/collections.h"
 #include "bench/recorder.h"
 #include "bench/workload.h"
+#include "tls/remote.h"
 #include "wal/wal.h"
 
 /* What the parts of the bench share. */
@@ -49,6 +50,10 @@ struct bench_options {
     char *plot;
     char *emit;
     char *password;
+    struct remote_access access;
+    struct remote_context context; /* made of that, while there is load over RESP */
+    uint32_t
+        users; /* connections take turns among so many: access.user and a number; 0: that one */
     const char *bucket; /* that all connections use; NULL: the default one */
     const char *mode; /* that it shall have; NULL: any, and directory if it has to be made */
     enum workload_kind workload;

@@ -1,11 +1,11 @@
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -36,7 +36,7 @@ enum {
 };
 
 struct connection {
-    int fd; /* -1: lost */
+    struct remote remote; /* closed: lost */
     bool blocked; /* waits for EPOLLOUT */
     bool queued; /* open loop: is in the queue of those with room */
     uint32_t in_flight;
@@ -78,7 +78,7 @@ static void watch_output(struct generator *generator, struct connection *connect
     connection->blocked = wanted;
     struct epoll_event event = {.events = EPOLLIN | (wanted ? (uint32_t)EPOLLOUT : 0),
         .data.u32 = (uint32_t)(connection - generator->connections)};
-    epoll_ctl(generator->epoll, EPOLL_CTL_MOD, connection->fd, &event);
+    epoll_ctl(generator->epoll, EPOLL_CTL_MOD, connection->remote.fd, &event);
 }
 
 static void lose(struct generator *generator, struct connection *connection, const char *reason)
@@ -91,8 +91,7 @@ static void lose(struct generator *generator, struct connection *connection, con
     }
     generator->in_flight -= connection->in_flight;
     connection->in_flight = 0;
-    close(connection->fd); /* leaves the epoll set by itself */
-    connection->fd = -1;
+    remote_close(&connection->remote); /* leaves the epoll set by itself */
     generator->alive--;
 }
 
@@ -101,7 +100,7 @@ static void send_bytes(
 {
     size_t sent = 0;
     if (connection->unsent.size == 0) {
-        ssize_t count = send(connection->fd, at, size, MSG_NOSIGNAL | MSG_DONTWAIT);
+        ssize_t count = remote_send(&connection->remote, at, size);
         if (count < 0 && errno != EAGAIN && errno != EINTR) {
             lose(generator, connection, strerror(errno));
             return;
@@ -119,7 +118,7 @@ static void send_bytes(
 static void send_rest(struct generator *generator, struct connection *connection)
 {
     struct bytes rest = buffer_view(&connection->unsent);
-    ssize_t count = send(connection->fd, rest.at, rest.size, MSG_NOSIGNAL | MSG_DONTWAIT);
+    ssize_t count = remote_send(&connection->remote, rest.at, rest.size);
     if (count < 0) {
         if (errno != EAGAIN && errno != EINTR) {
             lose(generator, connection, strerror(errno));
@@ -396,7 +395,8 @@ static void receive(struct generator *generator, struct connection *connection, 
     struct bytes kept = buffer_view(&connection->unread);
     ASSERT(kept.size <= REPLY_LINE_MAX + RECEIVE_SIZE);
     memcpy(generator->received, kept.at == NULL ? generator->received : kept.at, kept.size);
-    ssize_t got = recv(connection->fd, generator->received + kept.size, RECEIVE_SIZE, MSG_DONTWAIT);
+    ssize_t got =
+        remote_receive(&connection->remote, generator->received + kept.size, RECEIVE_SIZE);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (got <= 0) {
         lose(generator, connection, got == 0 ? "closed by the server" : strerror(errno));
@@ -421,7 +421,7 @@ static void receive(struct generator *generator, struct connection *connection, 
 
 static void enqueue(struct generator *generator, struct connection *connection)
 {
-    if (connection->queued || connection->fd < 0) return;
+    if (connection->queued || connection->remote.fd < 0) return;
     if (connection->in_flight + connection->chained_count >= generator->options->pipeline) return;
     uint32_t at = (generator->queue_head + generator->queue_count) % generator->count;
     generator->queue[at] = (uint32_t)(connection - generator->connections);
@@ -440,7 +440,7 @@ static void issue_due(struct generator *generator, uint64_t now, uint64_t end_ns
         uint64_t part = (due + generator->queue_count - 1) / generator->queue_count;
         generator->queue_count--;
         connection->queued = false;
-        if (connection->fd < 0) continue;
+        if (connection->remote.fd < 0) continue;
         uint64_t before = generator->schedule.taken;
         issue(generator, connection, part > UINT32_MAX ? UINT32_MAX : (uint32_t)part, now);
         uint64_t taken = generator->schedule.taken - before;
@@ -474,14 +474,16 @@ static void answer_events(
     uint64_t now = 0;
     for (int i = 0; i < count; i++) {
         struct connection *connection = &generator->connections[events[i].data.u32];
-        if (connection->fd < 0) continue;
+        if (connection->remote.fd < 0) continue;
         if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) {
-            receive(generator, connection, &now);
+            do {
+                receive(generator, connection, &now);
+            } while (connection->remote.buffered);
         }
-        if (connection->fd >= 0 && (events[i].events & EPOLLOUT)) {
+        if (connection->remote.fd >= 0 && (events[i].events & EPOLLOUT)) {
             send_rest(generator, connection);
         }
-        if (connection->fd < 0) continue;
+        if (connection->remote.fd < 0) continue;
         if (generator->options->rate > 0) {
             if (connection->chained_count > 0) {
                 issue(generator, connection, 0, now);
@@ -555,7 +557,7 @@ static bool open_connections(struct generator *generator)
 {
     const struct bench_options *options = generator->options;
     for (uint32_t i = 0; i < generator->count; i++)
-        generator->connections[i].fd = -1;
+        generator->connections[i].remote.fd = -1;
     generator->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (generator->epoll < 0) return false;
     for (uint32_t i = 0; i < generator->count; i++) {
@@ -564,10 +566,13 @@ static bool open_connections(struct generator *generator)
         connection->chained = generator->chained + (size_t)i * options->pipeline;
         uint32_t number = i * generator->worker->crew->count + generator->worker->index;
         connection->node = number % options->node_count;
-        connection->fd = target_connect(options->nodes[connection->node]);
-        if (connection->fd < 0 || !target_greet(connection->fd, options)) return false;
+        if (!target_connect(
+                options, options->nodes[connection->node], number, &connection->remote) ||
+            fcntl(connection->remote.fd, F_SETFL, O_NONBLOCK) != 0)
+            return false;
         struct epoll_event event = {.events = EPOLLIN, .data.u32 = i};
-        if (epoll_ctl(generator->epoll, EPOLL_CTL_ADD, connection->fd, &event) != 0) return false;
+        if (epoll_ctl(generator->epoll, EPOLL_CTL_ADD, connection->remote.fd, &event) != 0)
+            return false;
         generator->alive++;
     }
     return true;
@@ -604,9 +609,7 @@ static void generator_deinit(struct generator *generator)
 {
     for (uint32_t i = 0; generator->connections != NULL && i < generator->count; i++) {
         struct connection *connection = &generator->connections[i];
-        if (connection->fd >= 0) {
-            close(connection->fd);
-        }
+        if (generator->epoll >= 0) remote_close(&connection->remote);
         buffer_deinit(&connection->unread);
         buffer_deinit(&connection->unsent);
     }
@@ -701,7 +704,7 @@ static bool load_keys(
     return true;
 }
 
-bool load_resp(const struct bench_options *options, struct run_result *result)
+static bool run_rounds(const struct bench_options *options, struct run_result *result)
 {
     struct servers servers;
     if (options->bucket != NULL && !target_make_bucket(options)) return false;
@@ -725,4 +728,17 @@ bool load_resp(const struct bench_options *options, struct run_result *result)
     }
     result_finish(result);
     return true;
+}
+
+bool load_resp(const struct bench_options *options, struct run_result *result)
+{
+    struct bench_options reaching = *options;
+    char sentence[REMOTE_SENTENCE_SIZE];
+    if (!remote_context_init(&reaching.context, &options->access, sentence)) {
+        fprintf(stderr, "duramen bench: %s\n", sentence);
+        return false;
+    }
+    bool fine = run_rounds(&reaching, result);
+    remote_context_deinit(&reaching.context);
+    return fine;
 }

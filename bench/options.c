@@ -90,6 +90,10 @@ const struct option_spec bench_flags[] = {
         .take = take_nodes},
     {"password", "TEXT", OPTION_SECRET, FIELD(password), "",
         "AUTH with it (or set DURAMEN_PASSWORD)", .variable = "DURAMEN_PASSWORD"},
+    REMOTE_OPTIONS(struct bench_options, access),
+    {"users", "N", OPTION_AMOUNT, FIELD(users), "",
+        "Spread the connections over N users: the name of --user with 0 to N-1 behind it",
+        .least = 1, .most = 1000000},
     {"resp3", NULL, OPTION_SWITCH, FIELD(resp3), "", "Open connections with HELLO 3"},
     {"wait", "N", OPTION_AMOUNT, FIELD(wait), "",
         "Send WAIT N behind every SET; both are one operation (Redis with replicas)", .least = 1,
@@ -326,6 +330,10 @@ void options_finish(const struct command_line *line)
         memcpy(mix->parts, workloads[options->workload].parts, sizeof mix->parts);
     if (!subcommand_given(line, "distribution"))
         mix->distribution = workloads[options->workload].distribution;
+    if (options->users > 0 && options->access.user == NULL)
+        subcommand_refuse(line, "--users needs --user, with which their names begin");
+    if (options->access.key != NULL && options->access.cert == NULL)
+        subcommand_refuse(line, "--key is that of the certificate in --cert; did you mean --keys?");
     if (options->load_only) options->load = true;
     finish_collections(line, options);
     if (options->mode != NULL) finish_mode(line, options);
@@ -381,6 +389,10 @@ void options_describe(const struct bench_options *options, char *at, size_t size
         keys, distributions[options->mix.distribution], value,
         options->random_values ? " random" : "", (unsigned long long)options->mix.seed,
         options->busy > 0 ? ", busy cores" : "");
+    if (options->engines == NULL && remote_encrypts(&options->access)) {
+        size_t used = strlen(at);
+        snprintf(at + used, size - used, ", TLS");
+    }
     if (options->elements > 0) {
         size_t used = strlen(at);
         report_count(options->elements, keys, sizeof keys);

@@ -6,24 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/buffer.h"
-#include "base/dial.h"
 #include "bench/reply.h"
 
-int target_connect(const char *node)
-{
-    const char *reason;
-    int fd = dial(node, 0, &reason);
-    if (fd < 0)
-        fprintf(stderr, "duramen bench: cannot connect to %s: %s; is the server running?\n", node,
-            reason);
-    return fd;
-}
-
 /* Sends one command and waits for its reply, whose raw bytes go into *raw (if it is not NULL). */
-static bool ask(int fd, struct bytes command, struct buffer *raw, struct reply *reply_out)
+static bool ask(
+    struct remote *remote, struct bytes command, struct buffer *raw, struct reply *reply_out)
 {
     struct buffer own = {0};
     struct buffer *into = raw == NULL ? &own : raw;
@@ -31,11 +20,12 @@ static bool ask(int fd, struct bytes command, struct buffer *raw, struct reply *
     size_t parsed = 0;
     bool answered = false;
     buffer_reset(into, 0);
-    if (send(fd, command.at, command.size, MSG_NOSIGNAL) != (ssize_t)command.size) return false;
+    /* also if it cannot be sent: the reason may have come */
+    (void)!remote_send_all(remote, command);
     while (!answered) {
         uint8_t *room = buffer_reserve(into, 16384);
         if (room == NULL) break;
-        ssize_t got = recv(fd, room, 16384, 0);
+        ssize_t got = remote_receive(remote, room, 16384);
         if (got < 0 && errno == EINTR) continue;
         if (got <= 0) break;
         buffer_wrote(into, (size_t)got);
@@ -55,11 +45,11 @@ static bool ask(int fd, struct bytes command, struct buffer *raw, struct reply *
 }
 
 /* The error of a command that was not answered well; empty text: the connection was lost. */
-static bool is_refused(int fd, const struct buffer *command, char *text, size_t size)
+static bool is_refused(struct remote *remote, const struct buffer *command, char *text, size_t size)
 {
     struct buffer raw = {0};
     struct reply reply;
-    bool answered = ask(fd, buffer_view(command), &raw, &reply);
+    bool answered = ask(remote, buffer_view(command), &raw, &reply);
     bool refused = !answered || reply.type == '-';
     text[0] = 0;
     if (answered && refused)
@@ -68,55 +58,97 @@ static bool is_refused(int fd, const struct buffer *command, char *text, size_t 
     return refused;
 }
 
-static bool select_bucket(int fd, const char *bucket)
+static bool select_bucket(struct remote *remote, const char *bucket)
 {
     struct buffer command = {0};
     char text[160];
     buffer_printf(&command, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%s\r\n", strlen(bucket), bucket);
-    bool refused = is_refused(fd, &command, text, sizeof text);
+    bool refused = is_refused(remote, &command, text, sizeof text);
     if (refused) fprintf(stderr, "duramen bench: bucket %s cannot be selected: %s\n", bucket, text);
     buffer_deinit(&command);
     return !refused;
 }
 
-static bool say_hello(int fd, const struct bench_options *options)
+static void add_word(struct buffer *command, const char *word)
+{
+    buffer_printf(command, "$%zu\r\n%s\r\n", strlen(word), word);
+}
+
+/* PING if there is nothing to say: a server that refuses TLS, or wants it, shows that only then. */
+static void write_greeting(
+    struct buffer *command, const struct bench_options *options, uint32_t number)
+{
+    char numbered[256];
+    const char *user = options->access.user, *password = options->password;
+    if (options->users > 0) {
+        uint64_t step = options->users > options->clients ? options->users / options->clients : 1;
+        snprintf(
+            numbered, sizeof numbered, "%s%u", user, (uint32_t)(number * step % options->users));
+        user = numbered;
+    }
+    bool auth = user != NULL || password != NULL;
+    if (options->resp3) {
+        buffer_printf(command, "*%d\r\n$5\r\nHELLO\r\n$1\r\n3\r\n", auth ? 5 : 2);
+        if (user == NULL) user = "default";
+    } else {
+        buffer_printf(command, "*%d\r\n", 1 + auth + (user != NULL));
+        if (!auth) add_word(command, "PING");
+    }
+    if (!auth) return;
+    add_word(command, "AUTH");
+    if (user != NULL) add_word(command, user);
+    add_word(command, password != NULL ? password : "");
+}
+
+static bool say_hello(
+    struct remote *remote, const struct bench_options *options, const char *node, uint32_t number)
 {
     struct buffer command = {0};
-    struct buffer raw = {0};
-    struct reply reply;
-    bool fine = true;
-    if (options->resp3 && options->password != NULL) {
-        buffer_printf(&command,
-            "*5\r\n$5\r\nHELLO\r\n$1\r\n3\r\n$4\r\nAUTH\r\n$7\r\ndefault\r\n$%zu\r\n%s\r\n",
-            strlen(options->password), options->password);
-    } else if (options->resp3) {
-        buffer_printf(&command, "*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n");
-    } else if (options->password != NULL) {
-        buffer_printf(&command, "*2\r\n$4\r\nAUTH\r\n$%zu\r\n%s\r\n", strlen(options->password),
-            options->password);
-    }
-    if (command.size > 0) {
-        fine = ask(fd, buffer_view(&command), &raw, &reply);
-        if (!fine) {
-            fprintf(stderr, "duramen bench: the server closed the connection at the greeting\n");
-        } else if (reply.type == '-') {
-            fprintf(stderr, "duramen bench: the server refused the greeting: %.*s\n",
-                (int)reply.text.size, (const char *)reply.text.at);
-            fine = false;
-        }
-    }
+    char text[160], sentence[REMOTE_SENTENCE_SIZE];
+    bool needless = !options->resp3 && options->access.user == NULL && options->password == NULL;
+    if (needless && number > 0) return true;
+    write_greeting(&command, options, number);
+    bool refused = is_refused(remote, &command, text, sizeof text);
     buffer_deinit(&command);
-    buffer_deinit(&raw);
-    return fine;
+    if (!refused || (needless && text[0] != 0)) return true;
+    if (text[0] != 0)
+        fprintf(stderr, "duramen bench: the server refused the greeting: %s\n", text);
+    else if (remote_refused(remote, node, sentence))
+        fprintf(stderr, "duramen bench: %s\n", sentence);
+    else
+        fprintf(stderr, "duramen bench: the server closed the connection at the greeting\n");
+    return false;
 }
 
-bool target_greet(int fd, const struct bench_options *options)
+/* Without the bucket, which may not be there yet. */
+static bool log_in(
+    const struct bench_options *options, const char *node, uint32_t number, struct remote *remote)
 {
-    return say_hello(fd, options) &&
-        (options->bucket == NULL || select_bucket(fd, options->bucket));
+    enum { GREETING_S = 30 };
+    char sentence[REMOTE_SENTENCE_SIZE];
+    enum err err = remote_open(remote, &options->context, node, GREETING_S, sentence);
+    if (err == ERR_CLOSED) {
+        fprintf(stderr, "duramen bench: cannot connect to %s, which%s; is the server running?\n",
+            node, sentence + strnlen(node, strlen(sentence)));
+    } else if (err != OK) {
+        fprintf(stderr, "duramen bench: %s\n", sentence);
+    }
+    if (err != OK) return false;
+    if (say_hello(remote, options, node, number)) return true;
+    remote_close(remote);
+    return false;
 }
 
-static bool has_mode(int fd, const struct bench_options *options)
+bool target_connect(const struct bench_options *options, const char *node, uint32_t number,
+    struct remote *remote_out)
+{
+    if (!log_in(options, node, number, remote_out)) return false;
+    if (options->bucket == NULL || select_bucket(remote_out, options->bucket)) return true;
+    remote_close(remote_out);
+    return false;
+}
+
+static bool has_mode(struct remote *remote, const struct bench_options *options)
 {
     struct buffer command = {0}, raw = {0};
     struct reply reply;
@@ -125,7 +157,7 @@ static bool has_mode(int fd, const struct bench_options *options)
         strlen(options->bucket), options->bucket);
     int size = snprintf(
         mode, sizeof mode, "\r\nmode\r\n$%zu\r\n%s\r\n", strlen(options->mode), options->mode);
-    bool fine = ask(fd, buffer_view(&command), &raw, &reply);
+    bool fine = ask(remote, buffer_view(&command), &raw, &reply);
     struct bytes told = buffer_view(&raw);
     fine = fine && memmem(told.at, told.size, mode, (size_t)size) != NULL;
     if (!fine)
@@ -141,20 +173,20 @@ bool target_make_bucket(const struct bench_options *options)
     struct buffer command = {0};
     const char *mode = options->mode == NULL ? "directory" : options->mode;
     char text[160];
-    int fd = target_connect(options->nodes[0]);
-    if (fd < 0) return false;
+    struct remote connection, *remote = &connection;
+    if (!log_in(options, options->nodes[0], 0, remote)) return false;
     buffer_printf(&command,
         "*5\r\n$6\r\nBUCKET\r\n$6\r\nCREATE\r\n$%zu\r\n%s\r\n$4\r\nMODE\r\n$%zu\r\n%s\r\n",
         strlen(options->bucket), options->bucket, strlen(mode), mode);
-    bool fine = say_hello(fd, options);
-    if (fine && is_refused(fd, &command, text, sizeof text)) {
+    bool fine = true;
+    if (is_refused(remote, &command, text, sizeof text)) {
         bool there = strstr(text, "there is a bucket of this name") != NULL;
-        fine = there && (options->mode == NULL || has_mode(fd, options));
+        fine = there && (options->mode == NULL || has_mode(remote, options));
         if (!there)
             fprintf(stderr, "duramen bench: bucket %s cannot be made: %s\n", options->bucket, text);
     }
     buffer_deinit(&command);
-    close(fd);
+    remote_close(remote);
     return fine;
 }
 
@@ -172,17 +204,17 @@ bool target_define_job(const struct bench_options *options)
                                   "return sum\n";
     struct buffer command = {0};
     char text[160];
-    int fd = target_connect(options->nodes[0]);
-    if (fd < 0) return false;
+    struct remote connection, *remote = &connection;
+    if (!log_in(options, options->nodes[0], 0, remote)) return false;
     buffer_printf(&command, "*4\r\n$3\r\nJOB\r\n$6\r\nDEFINE\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n",
         strlen(TARGET_JOB), TARGET_JOB, strlen(program), program);
-    bool fine = say_hello(fd, options);
-    if (fine && is_refused(fd, &command, text, sizeof text)) {
+    bool fine = true;
+    if (is_refused(remote, &command, text, sizeof text)) {
         fprintf(stderr, "duramen bench: the job cannot be defined: %s\n", text);
         fine = false;
     }
     buffer_deinit(&command);
-    close(fd);
+    remote_close(remote);
     return fine;
 }
 
@@ -205,7 +237,7 @@ static void info_field(struct bytes text, const char *field, char *at, size_t si
 }
 
 /* The last string of a CONFIG GET reply, RESP2 or 3; empty if the server has no such setting. */
-static void config_value(int fd, const char *name, char *at, size_t size)
+static void config_value(struct remote *remote, const char *name, char *at, size_t size)
 {
     struct buffer command = {0};
     struct buffer raw = {0};
@@ -213,7 +245,7 @@ static void config_value(int fd, const char *name, char *at, size_t size)
     at[0] = 0;
     buffer_printf(
         &command, "*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$%zu\r\n%s\r\n", strlen(name), name);
-    if (ask(fd, buffer_view(&command), &raw, &reply) && reply.strings == 2) {
+    if (ask(remote, buffer_view(&command), &raw, &reply) && reply.strings == 2) {
         struct bytes view = buffer_view(&raw);
         size_t end = view.size - 2;
         size_t from = end;
@@ -262,13 +294,12 @@ static bool describe_node(const struct bench_options *options, const char *node,
     static const struct bytes info = {(const uint8_t *)"*1\r\n$4\r\nINFO\r\n", 14};
     static const char *const versions[] = {"duramen_version", "valkey_version", "redis_version"};
     static const char *const settings[] = {"appendonly", "appendfsync", "log-io", "replicas"};
-    int fd = target_connect(node);
-    if (fd < 0) return false;
+    struct remote connection, *remote = &connection;
+    if (!target_connect(options, node, 0, remote)) return false;
     struct buffer raw = {0};
     struct reply reply;
     char value[128];
-    bool fine = target_greet(fd, options);
-    if (fine && ask(fd, info, &raw, &reply)) {
+    if (ask(remote, info, &raw, &reply)) {
         struct bytes text = buffer_view(&raw);
         for (size_t i = 0; detail != NULL && i < sizeof versions / sizeof versions[0]; i++) {
             info_field(text, versions[i], value, sizeof value);
@@ -276,17 +307,17 @@ static bool describe_node(const struct bench_options *options, const char *node,
         }
         info_field(text, "process_id", value, sizeof value);
         long pid = strtol(value, NULL, 10);
-        if (is_local(fd) && pid > 0) {
+        if (is_local(remote->fd) && pid > 0) {
             servers->pids[servers->count++] = pid;
         }
         for (size_t i = 0; detail != NULL && i < sizeof settings / sizeof settings[0]; i++) {
-            config_value(fd, settings[i], value, sizeof value);
+            config_value(remote, settings[i], value, sizeof value);
             append_field(detail, detail_size, settings[i], value);
         }
     }
     buffer_deinit(&raw);
-    close(fd);
-    return fine;
+    remote_close(remote);
+    return true;
 }
 
 bool target_describe(

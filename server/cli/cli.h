@@ -3,6 +3,7 @@
 
 #include "base/subcommand.h"
 
+struct client_login;
 struct config;
 
 /* The program's subcommands, and what they share. */
@@ -39,9 +40,9 @@ bool cli_progress_due(double *shown_s);
  * `left`: seconds, below 0 if nobody knows. */
 void cli_bar(double part, double bytes, double seconds, double left);
 
-/* Fills the empty cluster that `node` ("host:port" of HTTP) belongs to from a backup, or goes on with that. password
- * NULL: none. Says what came of it; returns the exit code. server/cli/fill.c. */
-int cli_fill(const char *file, const char *node, const char *password);
+/* Fills the empty cluster that `node` ("host:port" of HTTP) belongs to from a backup, or goes on with that. Says
+ * what came of it; returns the exit code. server/cli/fill.c. */
+int cli_fill(const char *file, const char *node, const struct client_login *login);
 /* Says so if the cluster that was backed up was ahead of this machine's clock: the restored one is, too. */
 void cli_note_time(int64_t time_ms);
 

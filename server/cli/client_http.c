@@ -1,14 +1,20 @@
+#define _GNU_SOURCE
 #include "server/cli/client_http.h"
 
 #include <curl/curl.h>
 #include <jansson.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/map/release.h"
 
-/* Only plain HTTP, to exactly the node named: no proxy from the environment, no redirects, no
- * ~/.netrc. A transfer that stands still for 30 seconds is given up. */
+/* HTTP or HTTPS, to exactly the node named: no proxy from the environment, no redirects, no ~/.netrc. A transfer that
+ * stands still for 30 seconds is given up.
+ *
+ * libcurl may be built on any library of TLS, and its errors differ with that. So if a node is there but gives no
+ * answer, a second connection (tls/remote.h) finds out whether TLS is the reason. It only finds the words: what is
+ * trusted is decided in the transfer itself. */
 
 enum { ANSWER_MAX = 64 << 20 };
 
@@ -70,16 +76,50 @@ static void error_message(const struct transfer *transfer, char *target, size_t 
     json_decref(answer);
 }
 
+const char *client_advice(const struct client_login *login, bool forbids)
+{
+    if (login->access.user == NULL && login->password[0] == '\0' && !forbids)
+        return "give the password with --password-file, and a user with --user";
+    return forbids ? "log in as a user who may, with --user and --password-file, or have the right "
+                     "given by ACL SETUSER"
+                   : "check --user and the password in --password-file";
+}
+
+/* True if TLS is why there was no answer; then the request's detail says how. */
+static bool refused_in_tls(struct client_request *request)
+{
+    enum { TIMEOUT_S = 2 };
+    char sentence[REMOTE_SENTENCE_SIZE], first;
+    struct remote_context context;
+    struct remote remote = {.fd = -1};
+    enum err err = ERR_PERMISSION;
+    if (remote_context_init(&context, &request->login->access, sentence))
+        err = remote_open(&remote, &context, request->node, TIMEOUT_S, sentence);
+    if (err == OK && remote.tls != NULL) {
+        (void)!remote_send_all(&remote, bytes_of_text(CLIENT_PROBE)); /* the answer tells */
+        (void)remote_receive(&remote, &first, 1);
+    }
+    bool refused =
+        err == ERR_PERMISSION || (err == OK && remote_refused(&remote, request->node, sentence));
+    if (refused) snprintf(request->detail, sizeof request->detail, "%s", sentence);
+    remote_close(&remote);
+    remote_context_deinit(&context);
+    return refused;
+}
+
 static enum err judge(struct transfer *transfer, CURLcode code, const char *curl_error)
 {
     struct client_request *request = transfer->request;
     long status = 0;
-    curl_off_t connect_us = 0;
+    curl_off_t connect_us = 0, handshake_us = 0;
+    bool tls = remote_encrypts(&request->login->access);
+    bool reached = code != CURLE_COULDNT_RESOLVE_HOST && code != CURLE_COULDNT_CONNECT;
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
     curl_easy_getinfo(transfer->curl, CURLINFO_CONNECT_TIME_T, &connect_us);
+    curl_easy_getinfo(transfer->curl, CURLINFO_APPCONNECT_TIME_T, &handshake_us);
     request->status = status;
-    request->sent = code != CURLE_COULDNT_RESOLVE_HOST && code != CURLE_COULDNT_CONNECT &&
-        (code != CURLE_OPERATION_TIMEDOUT || connect_us > 0);
+    request->sent = reached && (code != CURLE_OPERATION_TIMEDOUT || connect_us > 0) &&
+        (!tls || handshake_us > 0 || status != 0);
     if (transfer->stopped) {
         snprintf(request->detail, sizeof request->detail, "the transfer from %s was stopped",
             request->node);
@@ -87,20 +127,53 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     }
     if (code != CURLE_OK) {
         bool connected = status != 0;
+        if (!connected && reached && code != CURLE_OPERATION_TIMEDOUT && refused_in_tls(request))
+            return ERR_PERMISSION;
         snprintf(request->detail, sizeof request->detail,
             connected ? "the connection to %s was lost (%s)"
-                      : "no node answers HTTP at %s (%s); name one with --node HOST:HTTPPORT",
+                : tls
+                ? "no node answers HTTPS at %s (%s); name the address of its --tls-http with --node"
+                : "no node answers HTTP at %s (%s); name one with --node HOST:HTTPPORT",
             request->node, curl_error[0] != '\0' ? curl_error : curl_easy_strerror(code));
         return ERR_CLOSED;
     }
     if (succeeded(status)) return OK;
-    char message[400];
+    char message[256];
     error_message(transfer, message, sizeof message);
     bool refused = status == 401 || status == 403;
-    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %.48s: %s%s",
+    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %.48s: %s%s%s",
         request->node, status, request->what != NULL ? request->what : request->path, message,
-        refused ? "; give the password with --password-file" : "");
+        refused ? "; " : "", refused ? client_advice(request->login, status == 403) : "");
     return refused ? ERR_PERMISSION : ERR_IO;
+}
+
+static CURLcode set_tls(CURL *curl, const struct remote_access *access)
+{
+    /* as OpenSSL does for the other connections of the program */
+    const char *ca = access->ca != NULL ? access->ca : secure_getenv("SSL_CERT_FILE");
+    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 1L);
+    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 2L);
+    curl_easy_setopt(curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    curl_easy_setopt(curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    /* else the system's folder of CAs would count beside the file */
+    if (access->ca != NULL) curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+    if (access->cert == NULL && access->key != NULL) return CURLE_SSL_CERTPROBLEM;
+    curl_easy_setopt(curl, CURLOPT_SSLCERT, access->cert);
+    curl_easy_setopt(curl, CURLOPT_SSLKEY, access->key);
+    curl_easy_setopt(curl, CURLOPT_KEYPASSWD, ""); /* it is not asked for at the terminal */
+    return ca == NULL ? CURLE_OK : curl_easy_setopt(curl, CURLOPT_CAINFO, ca);
+}
+
+static void set_login(CURL *curl, const struct client_login *login)
+{
+    if (login->access.user != NULL) {
+        curl_easy_setopt(curl, CURLOPT_HTTPAUTH, (long)CURLAUTH_BASIC);
+        curl_easy_setopt(curl, CURLOPT_USERNAME, login->access.user);
+        curl_easy_setopt(curl, CURLOPT_PASSWORD, login->password);
+    } else if (login->password[0] != '\0') {
+        curl_easy_setopt(curl, CURLOPT_HTTPAUTH, (long)CURLAUTH_BEARER);
+        curl_easy_setopt(curl, CURLOPT_XOAUTH2_BEARER, login->password);
+    }
 }
 
 /* `host`: a header line instead of the name in the URL; may be NULL. */
@@ -114,10 +187,14 @@ static enum err ask(struct client_request *request, const char *host)
     }
     struct transfer transfer = {.request = request, .curl = curl};
     char url[16384], agent[64], curl_error[CURL_ERROR_SIZE] = "";
-    snprintf(url, sizeof url, "http://%s%s", request->node, request->path);
+    bool tls = remote_encrypts(&request->login->access);
+    const char *scheme = tls ? "https" : "http";
+    snprintf(url, sizeof url, "%s://%s%s", scheme, request->node, request->path);
     snprintf(agent, sizeof agent, "duramen/%s", release_own.version);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
-    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "http");
+    if (code == CURLE_OK && tls) code = set_tls(curl, &request->login->access);
+    set_login(curl, request->login);
+    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, scheme);
     curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L); /* ".." is a key like any other */
     curl_easy_setopt(curl, CURLOPT_PROXY, "");
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
@@ -150,10 +227,6 @@ static enum err ask(struct client_request *request, const char *host)
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->put.at);
     }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (request->password != NULL) {
-        curl_easy_setopt(curl, CURLOPT_HTTPAUTH, (long)CURLAUTH_BEARER);
-        curl_easy_setopt(curl, CURLOPT_XOAUTH2_BEARER, request->password);
-    }
     if (request->on_progress != NULL) {
         curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
         curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, show_progress);

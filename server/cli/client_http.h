@@ -2,14 +2,26 @@
 #define SERVER_CLI_CLIENT_HTTP_H
 
 #include "base/buffer.h"
+#include "server/cli/cli.h"
+#include "tls/remote.h"
 
 /* The HTTP client of the operator's commands. The one source that sees libcurl. Blocks. */
+
+/* How nodes are reached, and as whom. */
+struct client_login {
+    struct remote_access access;
+    char password[CLI_PASSWORD_SIZE]; /* "": none */
+};
+
+/* A well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of two
+ * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. */
+#define CLIENT_PROBE "'PROBE /' HTTP/1.0\r\n\r\n"
 
 struct client_request {
     const char *node; /* "host:port" */
     const char *path; /* "/status" */
     const char *what; /* what it is for, to be named if it fails; NULL: the path */
-    const char *password; /* NULL: none; sent as a bearer token */
+    const struct client_login *login;
     bool post; /* without a body; else GET */
     struct bytes put; /* at != NULL: PUT with this body */
     bool remove; /* DELETE */
@@ -29,8 +41,11 @@ struct client_request {
 
 /* OK: success, 200 to 299, and the whole body was delivered. Else `detail` gets a sentence that names the
  * node and says what happened. ERR_CLOSED: not reached, or lost on the way; ERR_TRUNCATED: on_body
- * stopped it; ERR_PERMISSION: 401 or 403; ERR_IO: any other status. */
+ * stopped it; ERR_PERMISSION: 401, 403, or refused in TLS by either side; ERR_IO: any other status. */
 enum err client_send(struct client_request *request) MUST_CHECK;
+
+/* What to do if a node does not know who asks, or if it knows and `forbids` it: the end of a sentence. */
+const char *client_advice(const struct client_login *login, bool forbids);
 
 /* Appends the text to the path, escaped. False: there is no room in its `size` bytes. */
 bool client_path_add(char *path, size_t size, struct bytes text) MUST_CHECK;

@@ -43,7 +43,8 @@ struct batch {
 enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
 
 struct fill_run {
-    const char *node, *password;
+    const char *node;
+    const struct client_login *login;
     char id[64];
     struct source source;
     struct source_room room;
@@ -91,7 +92,7 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
     struct client_request request = {.node = run->node,
         .path = path,
         .what = "the restore",
-        .password = run->password,
+        .login = run->login,
         .post = body.at == NULL,
         .put = body};
     double began = cli_now_s();
@@ -443,7 +444,7 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     return CLI_DONE;
 }
 
-int cli_fill(const char *file, const char *node, const char *password)
+int cli_fill(const char *file, const char *node, const struct client_login *login)
 {
     char detail[512] = "";
     struct backup_info info = {0};
@@ -455,7 +456,7 @@ int cli_fill(const char *file, const char *node, const char *password)
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;
     run->node = node;
-    run->password = password;
+    run->login = login;
     run->terminal = isatty(STDERR_FILENO) != 0;
     enum err err = backup_read(file, look, run, &info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;

@@ -56,7 +56,7 @@ void cli_note_time(int64_t time_ms)
 
 static int run_restore(const struct command_line *line)
 {
-    const struct operator_input *input = line->values;
+    struct operator_input *input = line->values;
     bool running = input->node_count > 0;
     if (input->in == NULL || (input->data == NULL && !running && !input->dry_run))
         subcommand_refuse(line, "give --in FILE and --data DIR, or --node HOST:HTTPPORT");
@@ -67,7 +67,7 @@ static int run_restore(const struct command_line *line)
         path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
     if (running && !input->dry_run)
-        return cli_fill(input->in, operator_node(input), operator_password(input));
+        return cli_fill(input->in, operator_node(input), operator_login(input));
     struct backup_info info = {0};
     char detail[512] = "";
     double shown = 0;
@@ -95,7 +95,7 @@ static const struct option_spec restore_options[] = {
     {"node", "HOST:HTTPPORT", .fallback = "",
         "instead of --data: fill the empty cluster that this node belongs to",
         .take = operator_take_nodes},
-    PASSWORD_OPTION,
+    LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "read and check everything, change nothing"},
     {0}};

@@ -4,9 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
-#include "base/dial.h"
 #include "base/text.h"
 #include "cluster/codec/resp_answer.h"
 #include "server/cli/operator.h"
@@ -21,10 +19,6 @@
 
 enum { TIMEOUT_S = 3, REPLY_TIMEOUT_S = 30, WORDS_MAX = 5 };
 
-/* A well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of two
- * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. */
-static const char probe[] = "'PROBE /' HTTP/1.0\r\n\r\n";
-
 enum outcome {
     OUTCOME_DONE,
     OUTCOME_ABSENT,
@@ -37,6 +31,9 @@ struct call {
     const char *words[WORDS_MAX + 1]; /* over RESP; ends with NULL */
     struct client_request http; /* its `answer` and `detail` take the result of either protocol */
     bool writes;
+    struct remote_context context;
+    struct remote remote; /* to the node that is asked */
+    bool advised; /* the reason why a node was passed over says what to do */
 };
 
 /* Notes why a node did not do it. */
@@ -64,14 +61,20 @@ static enum outcome resp_error(struct operator_input *input, struct call *call, 
     /* a node with --redis-cluster yes names the key's leader instead of forwarding */
     if (begins(line, "-MOVED ")) (void)operator_add_node(input, bytes_of_text(strrchr(line, ' ')));
     if (begins(line, "-NOAUTH ") || begins(line, "-WRONGPASS "))
-        return fail(call, OUTCOME_REFUSED, "wants its password; give it with --password-file", "");
+        return fail(
+            call, OUTCOME_REFUSED, "wants its password; ", client_advice(&input->login, false));
+    if (begins(line, "-NOPERM ")) {
+        char what[256];
+        snprintf(what, sizeof what, "answered %.*s; ", (int)strcspn(line + 1, "\r\n"), line + 1);
+        return fail(call, OUTCOME_REFUSED, what, client_advice(&input->login, true));
+    }
     bool again =
         begins(line, "-CLUSTERDOWN ") || begins(line, "-TRYAGAIN ") || begins(line, "-MOVED ");
     enum outcome outcome = again ? OUTCOME_UNAVAILABLE : OUTCOME_REFUSED;
     return fail(call, begins(line, "-UNKNOWN ") ? OUTCOME_UNKNOWN : outcome, "answered ", line + 1);
 }
 
-static bool resp_send(FILE *stream, const char *const *words)
+static bool resp_send(struct call *call, const char *const *words)
 {
     size_t count = 0;
     while (words[count] != NULL)
@@ -80,8 +83,7 @@ static bool resp_send(FILE *stream, const char *const *words)
     buffer_printf(&request, "*%zu\r\n", count);
     for (size_t i = 0; i < count; i++)
         buffer_printf(&request, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
-    bool sent =
-        !request.failed && write(fileno(stream), request.at, request.size) == (ssize_t)request.size;
+    bool sent = !request.failed && remote_send_all(&call->remote, buffer_view(&request));
     buffer_deinit(&request);
     return sent;
 }
@@ -117,7 +119,7 @@ static enum outcome resp_collection(struct operator_input *input, struct call *c
         {"+zset\r", "ZRANGE", key, "0", "-1", "WITHSCORES"},
         {"+stream\r", "XRANGE", key, "-", "+"}};
     char line[1024];
-    if (!resp_send(stream, type) || fgets(line, sizeof line, stream) == NULL)
+    if (!resp_send(call, type) || fgets(line, sizeof line, stream) == NULL)
         return fail(call, OUTCOME_UNKNOWN, "did not answer: ", silence(stream));
     if (line[0] == '-') return resp_error(input, call, line);
     size_t i = 0;
@@ -126,8 +128,7 @@ static enum outcome resp_collection(struct operator_input *input, struct call *c
             return fail(call, OUTCOME_REFUSED, "has changed the key meanwhile; ask again", "");
     }
     struct buffer replies = {0};
-    bool more =
-        resp_send(stream, hello) && resp_send(stream, reads[i] + 1) && resp_send(stream, quit);
+    bool more = resp_send(call, hello) && resp_send(call, reads[i] + 1) && resp_send(call, quit);
     for (void *room; more && (room = buffer_reserve(&replies, PIECE)) != NULL;) {
         size_t size = fread(room, 1, PIECE, stream);
         buffer_wrote(&replies, size);
@@ -143,7 +144,7 @@ static enum outcome resp_exchange(
     struct operator_input *input, struct call *call, FILE *stream, const char *const *words)
 {
     char line[1024];
-    if (!resp_send(stream, words))
+    if (!resp_send(call, words))
         return fail(call, OUTCOME_UNAVAILABLE, "did not take all of the request", "");
     if (fgets(line, sizeof line, stream) == NULL)
         return fail(call, OUTCOME_UNKNOWN, "did not answer: ", silence(stream));
@@ -165,10 +166,13 @@ static enum outcome resp_exchange(
 static enum outcome over_resp(struct operator_input *input, struct call *call, FILE *stream)
 {
     struct timeval timeout = {.tv_sec = REPLY_TIMEOUT_S};
-    (void)setsockopt(fileno(stream), SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-    if (input->password[0] != '\0') {
-        const char *const auth[] = {"AUTH", input->password, NULL};
-        enum outcome outcome = resp_exchange(input, call, stream, auth);
+    (void)setsockopt(call->remote.fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    const char *user = input->login.access.user, *password = input->login.password;
+    if (user != NULL || password[0] != '\0') {
+        const char *const as_user[] = {"AUTH", user, password, NULL},
+                          *const as_default[] = {"AUTH", password, NULL};
+        enum outcome outcome =
+            resp_exchange(input, call, stream, user != NULL ? as_user : as_default);
         /* as over HTTP, a password that is not needed does no harm */
         if (outcome != OUTCOME_DONE && strstr(call->http.detail, "without any password") == NULL)
             return outcome == OUTCOME_REFUSED ? outcome : OUTCOME_UNAVAILABLE;
@@ -194,22 +198,25 @@ static bool is_node_over_http(FILE *stream)
     return strstr(rest, "\r\n\r\n{\"error\":{\"code\":\"") != NULL;
 }
 
-static enum outcome ask_node(struct operator_input *input, struct call *call)
+static ssize_t read_remote(void *remote, char *at, size_t capacity)
 {
-    const char *reason = err_text(ERR_NOMEM);
+    return remote_receive(remote, at, capacity);
+}
+
+/* `stream` reads from the call's connection. */
+static enum outcome ask_door(struct operator_input *input, struct call *call, FILE *stream)
+{
     char line[256];
-    int fd = dial(call->http.node, TIMEOUT_S, &reason);
-    FILE *stream = fd < 0 ? NULL : fdopen(fd, "r");
     enum outcome outcome = OUTCOME_UNAVAILABLE;
-    if (stream == NULL) {
-        if (fd >= 0) close(fd);
-        return fail(call, outcome, "cannot be reached: ", reason);
-    }
-    (void)!write(fd, probe, strlen(probe)); /* a failure shows in the answer */
+    (void)!remote_send_all(&call->remote, bytes_of_text(CLIENT_PROBE)); /* the answer tells */
     int first = getc(stream);
+    bool late = first == EOF && ferror(stream) && errno == EAGAIN;
+    const char *reason = silence(stream);
     bool known = (first == '-' || first == 'H') && fgets(line, sizeof line, stream) != NULL;
-    if (first == EOF) {
-        fail(call, outcome, "did not answer: ", silence(stream));
+    if (!known && !late && remote_refused(&call->remote, call->http.node, call->http.detail)) {
+        call->advised = true;
+    } else if (first == EOF) {
+        fail(call, outcome, "did not answer: ", reason);
     } else if (known && first == '-' && (begins(line, "ERR unknown") || begins(line, "NOAUTH "))) {
         outcome = over_resp(input, call, stream);
     } else if (known && first == '-' && begins(line, "ERR ")) {
@@ -219,7 +226,21 @@ static enum outcome ask_node(struct operator_input *input, struct call *call)
     } else {
         fail(call, outcome, "is neither the RESP nor the HTTP address of a node", "");
     }
-    fclose(stream);
+    return outcome;
+}
+
+static enum outcome ask_node(struct operator_input *input, struct call *call)
+{
+    struct client_request *http = &call->http;
+    enum err err = remote_open(&call->remote, &call->context, http->node, TIMEOUT_S, http->detail);
+    if (err == ERR_PERMISSION) call->advised = true;
+    if (err != OK) return OUTCOME_UNAVAILABLE;
+    FILE *stream = fopencookie(&call->remote, "r", (cookie_io_functions_t){.read = read_remote});
+    enum outcome outcome = stream != NULL
+        ? ask_door(input, call, stream)
+        : fail(call, OUTCOME_UNAVAILABLE, "cannot be reached: ", err_text(ERR_NOMEM));
+    if (stream != NULL) fclose(stream);
+    remote_close(&call->remote);
     return outcome;
 }
 
@@ -237,8 +258,9 @@ static int perform(const struct command_line *line, struct call *call, const cha
     signal(SIGPIPE, SIG_IGN);
     http->path = path;
     http->what = line->command->name;
-    http->password = operator_password(input);
-    enum outcome outcome = OUTCOME_UNAVAILABLE;
+    http->login = operator_login(input);
+    bool ready = remote_context_init(&call->context, &input->login.access, http->detail);
+    enum outcome outcome = ready ? OUTCOME_UNAVAILABLE : OUTCOME_REFUSED;
     for (size_t i = 0; i < input->node_count && outcome == OUTCOME_UNAVAILABLE; i++) {
         http->node = input->nodes[i];
         buffer_reset(&http->answer, 0);
@@ -254,11 +276,12 @@ static int perform(const struct command_line *line, struct call *call, const cha
         cli_complain("it is not known whether the write was applied (%s); read the key to find out",
             http->detail);
     } else if (outcome == OUTCOME_UNAVAILABLE) {
-        cli_complain("%.*s; name a running node with --node HOST:PORT", (int)failures.size,
-            (const char *)failures.at);
+        cli_complain("%.*s%s", (int)failures.size, (const char *)failures.at,
+            call->advised ? "" : "; name a running node with --node HOST:PORT");
     } else {
         cli_complain("%s", outcome == OUTCOME_ABSENT ? "there is no such key" : http->detail);
     }
+    remote_context_deinit(&call->context);
     buffer_deinit(&failures);
     buffer_deinit(&http->answer);
     return outcome == OUTCOME_DONE ? CLI_DONE : outcome == OUTCOME_ABSENT ? CLI_ABSENT : CLI_FAILED;
@@ -288,7 +311,7 @@ static int run_set(const struct command_line *line)
         "RESP or HTTP addresses of nodes, or ports of this machine, tried in turn; also "          \
         "DURAMEN_NODE",                                                                            \
         .variable = "DURAMEN_NODE", .take = operator_take_nodes},                                  \
-        PASSWORD_OPTION
+        LOGIN_OPTIONS
 
 static const struct option_spec get_options[] = {DOOR_OPTIONS, {0}};
 static const struct option_spec set_options[] = {DOOR_OPTIONS,

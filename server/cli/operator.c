@@ -46,18 +46,40 @@ const char *operator_take_nodes(void *values, const char *text)
 
 const char *operator_take_password(void *values, const char *text)
 {
-    cli_password_flag(text, ((struct operator_input *)values)->password);
+    cli_password_flag(text, ((struct operator_input *)values)->login.password);
     return NULL;
 }
 
-const char *operator_password(const struct operator_input *input)
+/* Who listens on all addresses is found where its peers find it; if that is its own
+ * machine alone, where the node was found that told of it. */
+void operator_add_member(struct operator_input *input, const json_t *member)
 {
-    return input->password[0] != '\0' ? input->password : NULL;
+    char address[2 * OPTION_ADDRESS_SIZE];
+    const char *door = remote_encrypts(&input->login.access) ? "tls_http" : "http";
+    const char *http = text_of(member, door), *peer = text_of(member, "peer");
+    if (strncmp(http, "0.0.0.0:", 8) == 0 || strncmp(http, "[::]:", 5) == 0) {
+        bool local = strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]:", 6) == 0 ||
+            strncmp(peer, "localhost:", 10) == 0 || strrchr(peer, ':') == NULL;
+        const char *host = local ? operator_node(input) : peer;
+        snprintf(address, sizeof address, "%.*s%s", (int)(strrchr(host, ':') - host), host,
+            strrchr(http, ':'));
+        http = address;
+    }
+    (void)operator_add_node(input, bytes_of_text(http));
+}
+
+const struct client_login *operator_login(struct operator_input *input)
+{
+    char *password = input->login.password;
+    const char *variable = password[0] == '\0' ? secure_getenv("DURAMEN_PASSWORD") : NULL;
+    if (variable != NULL && variable[0] != '\0')
+        snprintf(password, CLI_PASSWORD_SIZE, "%.*s", (int)strcspn(variable, "\r\n"), variable);
+    return &input->login;
 }
 
 static enum err send_in_turn(struct operator_input *input, struct client_request *request)
 {
-    request->password = operator_password(input);
+    request->login = operator_login(input);
     for (;; input->current++) {
         request->node = operator_node(input);
         enum err err = client_send(request);

@@ -16,7 +16,7 @@ struct operator_input {
     char nodes[OPERATOR_NODES_MAX][OPTION_ADDRESS_SIZE];
     size_t node_count;
     size_t current; /* the node that is asked now */
-    char password[CLI_PASSWORD_SIZE];
+    struct client_login login; /* to be had by operator_login() */
     /* each command's table names the ones that it has: */
     bool json, local, all, dry_run, together;
     const char *in, *out, *data, *bucket;
@@ -29,17 +29,16 @@ struct operator_input {
 /* For tables of options, and for the subcommand that has one. */
 #define INPUT(member) OPTION_FIELD(struct operator_input, member)
 #define OPERATOR(options) options, sizeof(struct operator_input)
-#define PASSWORD_OPTION                                                                            \
-    {                                                                                              \
-        "password-file", "FILE", .fallback = "",                                                   \
-                                 "file whose first line is the password, if the node wants one",   \
-                                 .take = operator_take_password                                    \
-    }
+#define LOGIN_OPTIONS                                                                              \
+    {"password-file", "FILE", .fallback = "",                                                      \
+        "file whose first line is the password, if the node wants one; else DURAMEN_PASSWORD",     \
+        .take = operator_take_password},                                                           \
+        REMOTE_OPTIONS(struct operator_input, login.access)
 #define NODE_OPTIONS                                                                               \
     {"node", "HOST:HTTPPORT[,...]", .fallback = "127.0.0.1:7380",                                  \
         "any node of the cluster; of several, the first that can be reached",                      \
         .take = operator_take_nodes},                                                              \
-        PASSWORD_OPTION
+        LOGIN_OPTIONS
 #define JSON_OPTION(what)                                                                          \
     {                                                                                              \
         "json", NULL, OPTION_SWITCH, INPUT(json), "", what                                         \
@@ -54,8 +53,10 @@ const char *operator_take_nodes(void *values, const char *text);
 const char *operator_take_password(void *values, const char *text);
 /* Appends a node, unless it is there or the list is full. False: that is no address. */
 bool operator_add_node(struct operator_input *input, struct bytes address);
-/* Returns NULL if none was given. */
-const char *operator_password(const struct operator_input *input);
+/* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. */
+void operator_add_member(struct operator_input *input, const json_t *member);
+/* What the flags say, with the environment's password if they have none. */
+const struct client_login *operator_login(struct operator_input *input);
 
 static inline const char *operator_node(const struct operator_input *input)
 {

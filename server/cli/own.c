@@ -44,36 +44,19 @@ static uint64_t ms_until(uint64_t ns)
 
 /* ---- nodes ---- */
 
-/* Adds where a member takes requests. Who listens on all addresses is found where its peers find it; if that is its own
- * machine alone, where the node was found that told of it. */
-static void add_member(struct operator_input *input, const json_t *member)
-{
-    char address[2 * OPTION_ADDRESS_SIZE];
-    const char *http = text_of(member, "http"), *peer = text_of(member, "peer");
-    if (strncmp(http, "0.0.0.0:", 8) == 0 || strncmp(http, "[::]:", 5) == 0) {
-        bool local = strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]:", 6) == 0 ||
-            strncmp(peer, "localhost:", 10) == 0 || strrchr(peer, ':') == NULL;
-        const char *host = local ? operator_node(input) : peer;
-        snprintf(address, sizeof address, "%.*s%s", (int)(strrchr(host, ':') - host), host,
-            strrchr(http, ':'));
-        http = address;
-    }
-    (void)operator_add_node(input, bytes_of_text(http));
-}
-
 /* Finds a node that answers, and hears from it of the others. False: none does, and it has complained. */
 static bool find_nodes(struct operator_input *input)
 {
     size_t index;
     const json_t *member;
     struct client_request request = {
-        .path = "/status", .password = operator_password(input), .within_ms = ANSWER_MS};
+        .path = "/status", .login = operator_login(input), .within_ms = ANSWER_MS};
     for (; input->current < input->node_count; input->current++) {
         request.node = operator_node(input);
         bool answers = client_send(&request) == OK;
         json_t *status = operator_json(&request);
         json_array_foreach(json_object_get(answers ? status : NULL, "members"), index, member)
-            add_member(input, member);
+            operator_add_member(input, member);
         json_decref(status);
         if (answers) return true;
     }
@@ -95,7 +78,7 @@ static enum said ask(
     struct client_request request = {.node = operator_node(input),
         .path = path,
         .what = "a request for the right to the key",
-        .password = operator_password(input),
+        .login = operator_login(input),
         .post = !remove,
         .remove = remove,
         .patience_s = (uint32_t)(within_ms / 1000 + 1),
@@ -229,7 +212,7 @@ static const struct option_spec options[] = {
     {"node", "HOST:HTTPPORT[,...]", .fallback = "127.0.0.1:7380",
         "nodes of the cluster, tried in this order, and then the members that they name",
         .take = operator_take_nodes},
-    PASSWORD_OPTION, BUCKET_OPTION,
+    LOGIN_OPTIONS, BUCKET_OPTION,
     {"ttl", "TIME", OPTION_MILLIS, INPUT(ttl_ms), "10s",
         "the right ends after so long if it cannot be renewed", .least = TTL_LEAST_MS,
         .most = DAY_MS},
