@@ -112,6 +112,25 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 Commands that talk to a node take *--password-file* _FILE_ if the node has a password. Their *--node* may be a list, separated
 by commas (but for *restore*): the first that can be reached is asked.
 
+# REACHING A NODE
+
+Every command that talks to a node takes these.
+
+*--user* NAME, DURAMEN_USERNAME
+	logs in as this user
+
+*--password-file* FILE, or the password itself in DURAMEN_PASSWORD
+	file whose first line is the password; *bench* has *--password* instead
+
+*--tls*, DURAMEN_USE_TLS=yes
+	connects with TLS, and verifies the node's certificate and name; each of the next three implies it
+
+*--ca* FILE, DURAMEN_CA_FILE
+	trusts these CAs in place of the system's
+
+*--cert* FILE, DURAMEN_CERT_FILE, *--key* FILE, DURAMEN_KEY_FILE
+	a client certificate and its key
+
 # SETTINGS
 
 Each is a flag of *serve*, an environment variable, and a line _name = value_ of the configuration file; a flag wins over

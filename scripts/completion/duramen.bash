@@ -8,21 +8,21 @@ _duramen()
     else
         case $command in
         serve) words=' --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
-        get) words=' --node --password-file --help' ;;
-        set) words=' --node --password-file --ttl --help' ;;
-        status) words=' --node --password-file --json --help' ;;
-        member) words='list remove replace --node --password-file --help' ;;
-        leader) words='transfer --node --password-file --range --help' ;;
-        move) words='list pause resume limit --node --password-file --json --all --at-once --help' ;;
-        route) words=' --node --password-file --json --help' ;;
-        bucket) words='create list info drop set --node --password-file --json --mode --protocol --policy --tree --replicas --together --help' ;;
-        own) words=' --node --password-file --bucket --ttl --wait --help' ;;
-        directory) words=' --node --password-file --json --bucket --help' ;;
-        backup) words=' --node --password-file --out --local --help' ;;
-        compact) words=' --node --password-file --help' ;;
-        restore) words=' --in --data --node --password-file --dry-run --help' ;;
+        get) words=' --node --password-file --user --tls --ca --cert --key --help' ;;
+        set) words=' --node --password-file --user --tls --ca --cert --key --ttl --help' ;;
+        status) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        member) words='list remove replace --node --password-file --user --tls --ca --cert --key --help' ;;
+        leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --help' ;;
+        move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --json --all --at-once --help' ;;
+        route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --help' ;;
+        own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --help' ;;
+        directory) words=' --node --password-file --user --tls --ca --cert --key --json --bucket --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --local --help' ;;
+        compact) words=' --node --password-file --user --tls --ca --cert --key --help' ;;
+        restore) words=' --in --data --node --password-file --user --tls --ca --cert --key --dry-run --help' ;;
         verify) words=' --help' ;;
-        bench) words=' --node --password --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
+        bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
         cert) words=' --dir --host --name --client --days --force --help' ;;
