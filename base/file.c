@@ -39,3 +39,9 @@ enum err file_read_all(int fd, void *at, size_t capacity, size_t *size_out)
     *size_out = done;
     return OK;
 }
+
+bool file_is_private(const struct stat *status)
+{
+    mode_t forbidden = status->st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO;
+    return (status->st_mode & forbidden) == 0;
+}

@@ -1,6 +1,8 @@
 #ifndef BASE_FILE_H
 #define BASE_FILE_H
 
+#include <sys/stat.h>
+
 #include "base/bytes.h"
 #include "base/err.h"
 
@@ -15,5 +17,7 @@ enum err file_sync_folder(int at, const char *path) MUST_CHECK;
 enum err file_write_all(int fd, struct bytes bytes) MUST_CHECK;
 /* Reads `capacity` bytes, fewer only at the end of the file. */
 enum err file_read_all(int fd, void *at, size_t capacity, size_t *size_out) MUST_CHECK;
+/* Nobody but its owner can read it, or root's group: so Kubernetes mounts secrets. */
+bool file_is_private(const struct stat *status);
 
 #endif

@@ -1,5 +1,5 @@
 layer(server_http_parse SOURCES http/parse.c USES base)
-layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c USES base PkgConfig::URING)
+layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c USES tls PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/clients.c
           ops/buckets.c
@@ -11,7 +11,7 @@ layer(server_redis
           redis/command_acl.c redis/command_watch.c redis/command_tracking.c
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/request.c http/commands.c http/outcome.c
-  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/backup.c http/restore.c
+  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c
   http/own.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
@@ -19,8 +19,8 @@ file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT
 set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")
 set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${PROJECT_SOURCE_DIR}/web")
 layer(server_errand SOURCES jobs/run.c jobs/errand.c USES server_jobs server_ops)
-layer(server_lib SOURCES server.c address.c peer.c seeds.c rejoin.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_errand server_redis server_http cluster_net)
+layer(server_lib SOURCES server.c address.c tls_ports.c reload.c peer.c seeds.c rejoin.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_errand server_redis server_http cluster_net)
 layer(server_config SOURCES cli/config.c cli/config_file.c cli/machine.c cli/paths.c USES cluster_map)
-add_executable(duramen cli/main.c cli/cli.c cli/password.c cli/cert.c cli/serve.c cli/keys.c cli/operator.c cli/move.c cli/route.c cli/bucket.c cli/own.c cli/guard.c cli/directory.c cli/folder.c cli/fill.c cli/completion.c cli/client_http.c)
+add_executable(duramen cli/main.c cli/cli.c cli/password.c cli/cert.c cli/serve.c cli/reload.c cli/keys.c cli/operator.c cli/move.c cli/route.c cli/bucket.c cli/own.c cli/guard.c cli/directory.c cli/folder.c cli/fill.c cli/completion.c cli/client_http.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/logger.h"
 #include "server/peer.h"
 
 bool address_is_off(const char *text)
@@ -94,7 +95,7 @@ static bool are_loopback(const struct addrinfo *address)
     return address == NULL;
 }
 
-int address_bind(struct server *server, const char *flag, const char *text, int *fd_out,
+int address_bind(struct server *server, const char *flag, const char *text, bool plain, int *fd_out,
     struct sockaddr_storage *bound, char *shown, size_t shown_size)
 {
     *fd_out = -1;
@@ -103,13 +104,20 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
     struct addrinfo *addresses;
     int code = resolve(flag, text, &addresses);
     if (code != 0) return code;
-    bool guarded = server->config.password_hash != NULL;
-    if (!is_loopback(addresses) && !guarded) {
+    const struct server_config *config = &server->config;
+    bool guarded = config->password_hash != NULL || (!plain && config->tls_clients_required);
+    bool forbidden = plain && config->require_tls;
+    if (!is_loopback(addresses) && forbidden) {
+        code = SERVER_FAIL(EXIT_USAGE,
+            "--%s %s can be reached from other machines without TLS, which --require-tls forbids: "
+            "set it to off or to 127.0.0.1, and serve others with --tls-%s",
+            flag, text, flag);
+    } else if (!is_loopback(addresses) && !guarded) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines, so it needs a password: set "
             "requirepass or password-file, or listen on 127.0.0.1",
             flag, text);
-    } else if ((*fd_out = bind_first(addresses, guarded)) < 0) {
+    } else if ((*fd_out = bind_first(addresses, guarded && !forbidden)) < 0) {
         code = SERVER_FAIL(EXIT_FAILED,
             errno == EADDRINUSE
                 ? "--%s %s: the port is in use by another process; stop it or choose another"
@@ -118,9 +126,14 @@ int address_bind(struct server *server, const char *flag, const char *text, int 
     }
     freeaddrinfo(addresses);
     socklen_t size = sizeof *bound;
-    if (code == 0 && getsockname(*fd_out, (struct sockaddr *)bound, &size) == 0)
-        address_text(bound, shown, shown_size);
-    return code;
+    if (code != 0 || getsockname(*fd_out, (struct sockaddr *)bound, &size) != 0) return code;
+    address_text(bound, shown, shown_size);
+    struct addrinfo own = {.ai_family = bound->ss_family, .ai_addr = (struct sockaddr *)bound};
+    if (plain && !is_loopback(&own))
+        log_warn("other machines can reach this address without TLS: passwords and data can be "
+                 "read on their way; see --tls-listen, --tls-http and --require-tls",
+            "%s=%s", flag, shown);
+    return 0;
 }
 
 static bool is_wildcard(const struct addrinfo *address)

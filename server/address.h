@@ -5,8 +5,9 @@
 
 /* Where a node listens: HOST:PORT as people give it. Both complain, and return an exit code. */
 
-/* Binds, but does not listen yet. On success *fd_out is -1 if the address is "off". */
-int address_bind(struct server *server, const char *flag, const char *text, int *fd_out,
+/* Binds, but does not listen yet. On success *fd_out is -1 if the address is "off". `plain`: clients
+ * without TLS are served there. */
+int address_bind(struct server *server, const char *flag, const char *text, bool plain, int *fd_out,
     struct sockaddr_storage *bound, char *shown, size_t shown_size);
 /* Whether only this machine reaches it, and whether it stands for all addresses that the machine has. */
 int address_check(const char *flag, const char *text, bool *loopback_out, bool *wildcard_out);

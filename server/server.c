@@ -28,6 +28,8 @@
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
+#include "server/reload.h"
+#include "server/tls_ports.h"
 
 /* A node's life: opens everything in order, runs the loop, closes in reverse.
  *
@@ -136,6 +138,7 @@ static void stop_serving(struct server *server)
     server->stopping = true;
     server->stop_by_ns = server->now_ns + within_ms * 1000000;
     server->rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
+    tls_ports_stop(server);
     http_stop(server);
 }
 
@@ -159,6 +162,7 @@ static void on_wake(void *ctx)
     struct server *server = ctx;
     poll_node(server);
     auth_poll(server);
+    tls_ports_poll(server);
     sessions_retry(server);
     hand_over(server);
 }
@@ -207,10 +211,10 @@ static void stop_listening(struct server *server)
     server->listen_fd = -1;
 }
 
-/* What would end a process that has no use for it. A closed terminal, a log rotation or a script that was written
- * for another program must not stop a store. */
+/* What would end a process that has no use for it. A script that was written for another program must not stop a
+ * store. */
 static const int ignored_signals[] = {
-    SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGPWR, SIGSTKFLT};
+    SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGPWR, SIGSTKFLT};
 
 /* All that come through the descriptor. */
 static void handled_signals(sigset_t *signals)
@@ -218,6 +222,7 @@ static void handled_signals(sigset_t *signals)
     sigemptyset(signals);
     sigaddset(signals, SIGTERM);
     sigaddset(signals, SIGINT);
+    sigaddset(signals, SIGHUP);
     for (size_t i = 0; i < sizeof ignored_signals / sizeof *ignored_signals; i++)
         sigaddset(signals, ignored_signals[i]);
 }
@@ -263,6 +268,7 @@ static void on_tick(void *ctx)
         leave_if_removed(server);
         errands_collect_others(server);
         sessions_tick(server);
+        tls_ports_tick(server);
     }
     server->ticks += set_next_tick(server);
 }
@@ -277,6 +283,13 @@ static void on_signal(void *ctx)
     struct server *server = ctx;
     struct signalfd_siginfo info;
     if (read(server->signal_fd, &info, sizeof info) != (ssize_t)sizeof info) return;
+    if (info.ssi_signo == SIGHUP) {
+        struct buffer said = {0};
+        log_info("reloading", "signal=SIGHUP from_pid=%u", info.ssi_pid);
+        (void)server_reload(server, &said); /* it logs what came of it */
+        buffer_deinit(&said);
+        return;
+    }
     if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
         log_warn(
             "a signal was ignored: only SIGTERM and SIGINT stop a node, and settings are read at "
@@ -304,11 +317,14 @@ static void on_signal(void *ctx)
 static int bind_all(struct server *server)
 {
     const struct server_config *config = &server->config;
-    int code = address_bind(server, "listen", config->listen, &server->listen_fd,
-        &server->resp_address, server->resp_text, sizeof server->resp_text);
-    if (code == 0)
-        code = address_bind(server, "http", config->http, &server->http_fd, &server->http_address,
-            server->http_text, sizeof server->http_text);
+    int code = tls_ports_open(server);
+    const struct server_tls *tls = server->tls;
+    if (code == 0 && (tls == NULL || !tls->resp.shared))
+        code = address_bind(server, "listen", config->listen, true, &server->listen_fd,
+            &server->resp_address, server->resp_text, sizeof server->resp_text);
+    if (code == 0 && (tls == NULL || !tls->http.shared))
+        code = address_bind(server, "http", config->http, true, &server->http_fd,
+            &server->http_address, server->http_text, sizeof server->http_text);
     return code == 0 ? peer_open(server) : code;
 }
 
@@ -322,7 +338,7 @@ static int start_listening(struct server *server)
     if (server->http_fd >= 0 &&
         (listen(server->http_fd, LISTEN_BACKLOG) != 0 || http_open(server, server->http_fd) != OK))
         return SERVER_FAIL(EXIT_FAILED, "--http %s cannot be served: %m", server->config.http);
-    return 0;
+    return tls_ports_listen(server);
 }
 
 /* ---- the process ---- */
@@ -337,12 +353,15 @@ static int share_descriptors(struct server *server)
         files.rlim_cur = files.rlim_max;
         (void)!setrlimit(RLIMIT_NOFILE, &files);
     }
-    if (getrlimit(RLIMIT_NOFILE, &files) != 0) return 0;
+    if (getrlimit(RLIMIT_NOFILE, &files) != 0)
+        return SERVER_FAIL(EXIT_FAILED, "the limit of open files cannot be read: %m");
     if (files.rlim_cur < LEAST)
         return SERVER_FAIL(EXIT_FAILED,
             "the limit of open files is %llu; a node needs %d at least (ulimit -n)",
             (unsigned long long)files.rlim_cur, LEAST);
     uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN);
+    server->handshakes_max = tls_ports_visitors(&server->config, left);
+    left -= server->handshakes_max;
     uint64_t wanted = server->config.connections_max;
     uint64_t http = left > wanted ? left - wanted : 0;
     if (http < left / HTTP_PART) http = left / HTTP_PART;
@@ -664,7 +683,10 @@ static int serve(struct server *server)
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;
     printf(
-        "ready resp=%s http=%s peer=%s\n", server->resp_text, server->http_text, server->peer_text);
+        "ready resp=%s http=%s peer=%s", server->resp_text, server->http_text, server->peer_text);
+    if (server->tls != NULL)
+        printf(" tls-resp=%s tls-http=%s", server->tls->resp.text, server->tls->http.text);
+    printf("\n");
     fflush(stdout);
     notify("READY=1\n");
     loop_run(server->loop);
@@ -679,6 +701,7 @@ static void close_all(struct server *server, bool checkpoint)
 {
     /* after a failed start there may be connections already */
     if (server->loop != NULL && server->sessions.count == 0) stop_listening(server);
+    tls_ports_close(server);
     if (server->http != NULL) http_close(server);
     if (server->auth != NULL) auth_close(server);
     errands_close(server);
@@ -741,6 +764,7 @@ static int run_once(struct server_config *config, struct process *process)
     server->config = *config;
     server->io.clock = clock_real();
     server->listen_fd = server->http_fd = server->signal_fd = -1;
+    server->reload = server_reload;
     set_limits(server);
 
     int code = prepare_process(server);

@@ -149,6 +149,27 @@ value may stand in quotes.
 *--http* HOST:PORT, DURAMEN_HTTP, default 127.0.0.1:7380
 	address of the HTTP interface, metrics and dashboard, or off
 
+*--tls-listen* HOST:PORT, DURAMEN_TLS_LISTEN
+	address for Redis clients with TLS; that of listen serves both kinds
+
+*--tls-http* HOST:PORT, DURAMEN_TLS_HTTP
+	address of HTTPS; that of http serves both kinds
+
+*--tls-cert* FILE, DURAMEN_TLS_CERT
+	the node's certificate, and behind it those that lead to its CA, as PEM
+
+*--tls-key* FILE, DURAMEN_TLS_KEY
+	its private key, as PEM without a passphrase; others must not be able to read it
+
+*--tls-ca* FILE, DURAMEN_TLS_CA
+	the CAs of clients' certificates; without it no client is asked for one
+
+*--tls-clients* optional|required, DURAMEN_TLS_CLIENTS, default optional
+	whether clients with TLS must show a certificate
+
+*--require-tls* yes|no, DURAMEN_REQUIRE_TLS, default no
+	refuses to start if other machines could reach an address without TLS
+
 *--peer* HOST:PORT, DURAMEN_PEER, default 127.0.0.1:7381
 	address other nodes reach this one by; port 0 picks a free one, off stays alone
 

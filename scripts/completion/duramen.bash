@@ -7,7 +7,7 @@ _duramen()
         words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd cert config completion version help --help --version'
     else
         case $command in
-        serve) words=' --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
+        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
         get) words=' --node --password-file --user --tls --ca --cert --key --help' ;;
         set) words=' --node --password-file --user --tls --ca --cert --key --ttl --help' ;;
         status) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
@@ -26,7 +26,7 @@ _duramen()
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
         cert) words=' --dir --host --name --client --days --force --help' ;;
-        config) words='check show list --data --listen --http --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
+        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
         completion) words='bash zsh fish --help' ;;
         version) words=' --help' ;;
         esac

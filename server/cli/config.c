@@ -26,6 +26,21 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "address for Redis clients; port 0 picks a free one, off serves none"},
     {"http", "HOST:PORT", OPTION_ADDRESS, FIELD(server.http), "127.0.0.1:7380",
         "address of the HTTP interface, metrics and dashboard, or off"},
+    {"tls-listen", "HOST:PORT", OPTION_ADDRESS, FIELD(server.tls_listen), "",
+        "address for Redis clients with TLS; that of listen serves both kinds"},
+    {"tls-http", "HOST:PORT", OPTION_ADDRESS, FIELD(server.tls_http), "",
+        "address of HTTPS; that of http serves both kinds"},
+    {"tls-cert", "FILE", OPTION_PATH, FIELD(server.tls_cert), "",
+        "the node's certificate, and behind it those that lead to its CA, as PEM"},
+    {"tls-key", "FILE", OPTION_PATH, FIELD(server.tls_key), "",
+        "its private key, as PEM without a passphrase; others must not be able to read it"},
+    {"tls-ca", "FILE", OPTION_PATH, FIELD(server.tls_ca), "",
+        "the CAs of clients' certificates; without it no client is asked for one"},
+    {"tls-clients", "optional|required", OPTION_CHOICE, FIELD(server.tls_clients_required),
+        "optional", "whether clients with TLS must show a certificate",
+        .words = "optional|required"},
+    {"require-tls", "yes|no", OPTION_SWITCH, FIELD(server.require_tls), "no",
+        "refuses to start if other machines could reach an address without TLS"},
     {"peer", "HOST:PORT", OPTION_ADDRESS, FIELD(server.peer), "127.0.0.1:7381",
         "address other nodes reach this one by; port 0 picks a free one, off stays alone"},
     {"join", "HOST:PORT[,...]", OPTION_ADDRESSES, FIELD(server.join), "",
@@ -337,10 +352,47 @@ enum err config_environment(
     return result;
 }
 
+static bool is_on(const char *address)
+{
+    return address != NULL && strcmp(address, "off") != 0;
+}
+
+/* Who gives TLS a port that is the plain one only by default means it for TLS alone. */
+static void yield_port(const struct config *config, const char *name, char **plain, const char *tls)
+{
+    if (is_on(tls) && is_on(*plain) && !config_given(config, name) &&
+        strcmp(strrchr(tls, ':'), strrchr(*plain, ':')) == 0)
+        *plain = NULL;
+}
+
+enum err config_check_tls(const struct config *config, config_complain complain, void *ctx)
+{
+    const struct server_config *server = &config->server;
+    const char *name = NULL, *lack = NULL;
+    if (server->tls_clients_required && server->tls_ca == NULL) {
+        name = "tls-clients";
+        lack = "tls-ca, the CA of the clients' certificates";
+    } else if (is_on(server->tls_listen) || is_on(server->tls_http)) {
+        if (server->tls_cert != NULL && server->tls_key != NULL) return OK;
+        name = is_on(server->tls_listen) ? "tls-listen" : "tls-http";
+        lack = "tls-cert and tls-key; `duramen cert` makes them for a first try";
+    } else {
+        bool said = server->tls_listen != NULL || server->tls_http != NULL;
+        if (said || server->tls_cert == NULL) return OK;
+        name = "tls-cert";
+        lack = "tls-listen or tls-http, else nothing is encrypted";
+    }
+    config_say(
+        complain, ctx, "%s: %s needs %s", config->values[config_find(name)].place, name, lack);
+    return ERR_INVALID;
+}
+
 enum err config_finish(struct config *config, config_complain complain, void *ctx)
 {
     struct server_config *server = &config->server;
     enum err result = OK;
+    yield_port(config, "listen", &server->listen, server->tls_listen);
+    yield_port(config, "http", &server->http, server->tls_http);
     if (!map_ranges_valid(server->ranges)) {
         config_say(complain, ctx, "%s: ranges must be a power of two, up to %d",
             config->values[config_find("ranges")].place, MAP_RANGES_MAX);

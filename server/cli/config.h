@@ -13,7 +13,7 @@
 
 enum config_origin { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
 
-enum { CONFIG_SETTINGS = 46, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
+enum { CONFIG_SETTINGS = 53, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
 
 struct config_value {
     char *text; /* as it was meant (base/text.h), checked; addresses in full form; NULL: unset */
@@ -64,6 +64,9 @@ enum err config_environment(struct config *config, const char *const *variables,
     config_complain complain, void *ctx) MUST_CHECK;
 /* Checks what concerns several settings, and completes config->server (but for password_hash). */
 enum err config_finish(struct config *config, config_complain complain, void *ctx) MUST_CHECK;
+/* Half a set-up of TLS must not pass for a whole one: ERR_INVALID after complaining. */
+enum err config_check_tls(
+    const struct config *config, config_complain complain, void *ctx) MUST_CHECK;
 /* Lowers `memory` to what there is, and says so. */
 enum err config_fit_memory(
     struct config *config, uint64_t most, config_complain complain, void *ctx) MUST_CHECK;

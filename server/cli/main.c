@@ -131,5 +131,10 @@ int main(int argc, char **argv)
 
     const struct subcommand *command = find_command(argv[outer.command]);
     if (command == NULL) return CLI_USAGE;
+    const char *action = argv[outer.command + 1];
+    if (command == &cli_config && action != NULL && strcmp(action, "reload") == 0) {
+        command = &cli_config_reload;
+        outer.command++;
+    }
     return finish(subcommand_run(command, argc - outer.command, argv + outer.command));
 }

@@ -159,6 +159,7 @@ static int run_server(struct config *config)
 {
     int code = complete_config(config);
     if (code != CLI_DONE) return code;
+    if (config_check_tls(config, cli_complain_setting, NULL) != OK) return CLI_USAGE;
     if (config->server.data == NULL) {
         cli_complain("where is the data? give --data DIR (a folder; made if absent)");
         return CLI_USAGE;
@@ -242,8 +243,12 @@ static void list_settings(void)
 
 static int run_config(const struct command_line *line)
 {
-    enum { CHECK, SHOW, LIST };
+    enum { CHECK, SHOW, LIST, RELOAD };
+    if (line->action == RELOAD) subcommand_refuse(line, "write reload before its flags");
     int code = line->action == LIST ? CLI_DONE : complete_config(line->values);
+    if (code == CLI_DONE && line->action == CHECK &&
+        config_check_tls(line->values, cli_complain_setting, NULL) != OK)
+        code = CLI_USAGE;
     if (code == CLI_DONE && line->action == CHECK) puts("all settings are valid");
     if (code == CLI_DONE && line->action == SHOW) show_config(line->values);
     if (line->action == LIST) list_settings();
@@ -252,10 +257,12 @@ static int run_config(const struct command_line *line)
 }
 
 const struct subcommand cli_config = {"config",
-    "check or list the settings, or show where each came from", run_config, config_settings,
-    sizeof(struct config), "check|show|list", 1, 1, .actions = "check|show|list",
-    .missing = "write what to do: check, show or list", .take = take_setting,
+    "check, list or show the settings; reload a node's certificate", run_config, config_settings,
+    sizeof(struct config), "check|show|list\nreload [--node HOST:HTTPPORT]", 1, 1,
+    .actions = "check|show|list|reload", .missing = "write what to do: check, show, list or reload",
+    .take = take_setting,
     .doc = "Reads flags, environment and configuration file as `duramen serve` does. "
            "check: says what is wrong (exit code 2) or that all is well. "
            "show: prints every setting and where it came from. "
-           "list: prints what settings there are, as the manual has them."};
+           "list: prints what settings there are, as the manual has them. "
+           "reload: makes a running node read its certificate again; it has flags of its own."};

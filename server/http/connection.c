@@ -46,6 +46,7 @@ static void count_memory(struct connection *connection)
     size_t held = connection->in.capacity + connection->out.capacity;
     for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
         held += connection->parser.kept[i].capacity;
+    if (list_is_linked(&connection->link)) held += loop_stream_bytes(&connection->stream);
     connection->http->server->http_bytes += held;
     connection->http->server->http_bytes -= connection->counted;
     connection->counted = held;
@@ -143,8 +144,11 @@ static void linger(struct connection *connection)
 {
     buffer_deinit(&connection->in);
     enter(connection, PHASE_LINGER);
-    if (connection->ended || shutdown(connection->stream.fd, SHUT_WR) != 0)
+    if (connection->ended) {
         connection_close(connection);
+    } else {
+        loop_end_sending(&connection->stream);
+    }
 }
 
 static void end_response(struct connection *connection)
@@ -343,18 +347,24 @@ static bool has_place(struct http *http, uint32_t source)
 
 void connection_accept(void *ctx, int fd)
 {
+    const struct http *http = ctx;
+    http_take(http->server, fd, NULL);
+}
+
+void http_take(void *ctx, int fd, struct loop_tls *tls)
+{
     static const struct loop_stream_ops ops = {.on_data = on_data,
         .on_end = on_end,
         .on_sent = on_sent,
         .on_closed = on_closed,
         .paced = true};
-    struct http *http = ctx;
+    struct http *http = ((struct server *)ctx)->http;
     struct sockaddr_storage peer = {0};
     socklen_t size = sizeof peer;
     int one = 1;
     http->stats.accepted++;
     if (getpeername(fd, (struct sockaddr *)&peer, &size) != 0) {
-        close(fd);
+        loop_turn_away(fd, tls, "");
         return;
     }
     uint32_t source = server_source(&peer);
@@ -363,8 +373,7 @@ void connection_accept(void *ctx, int fd)
         static const char busy[] = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n"
                                    "Connection: close\r\n\r\n";
         http->stats.rejected++;
-        (void)!send(fd, busy, sizeof busy - 1, MSG_NOSIGNAL | MSG_DONTWAIT); /* best effort */
-        close(fd);
+        loop_turn_away(fd, tls, busy);
         return;
     }
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
@@ -376,7 +385,8 @@ void connection_accept(void *ctx, int fd)
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);
     http->stats.connections++;
-    loop_start_stream(http->server->loop, &connection->stream, &ops, fd);
+    loop_start_tls(http->server->loop, &connection->stream, &ops, fd, tls);
+    count_memory(connection);
 }
 
 /* Without a reason nothing is said. */

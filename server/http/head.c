@@ -31,6 +31,7 @@ static const struct route routes[] = {
     {"/backup", AT_ROOT, TAIL_NONE, "GET", request_run_backup, 0, 0},
     {"/restore/", AT_ROOT, TAIL_ID, "POST, PUT", request_run_restore, ROUTE_PUTS, 0},
     {"/admin/compact", AT_ROOT, TAIL_NONE, "POST", request_compact, 0, 0},
+    {"/admin/reload", AT_ROOT, TAIL_NONE, "POST", request_reload, 0, 0},
     {"/admin/member/remove", AT_ROOT, TAIL_NONE, "POST", request_run_admin, 0, NODE_MEMBER_REMOVE},
     {"/admin/member/replace", AT_ROOT, TAIL_NONE, "POST", request_run_admin, 0,
         NODE_MEMBER_REPLACE},
@@ -125,21 +126,23 @@ static const struct route *find_route(struct request *request)
     return asset ? &asset_route : NULL;
 }
 
+static bool is_host_of(const char *address, struct bytes name)
+{
+    struct bytes host;
+    uint16_t port;
+    return address != NULL && http_host_parse(bytes_of_text(address), &host, &port) == OK &&
+        bytes_equal_nocase(name, host);
+}
+
 /* A name in our own list, or the very address the client has reached us at. What a page of another
  * site can make a browser send here is a name it controls (DNS rebinding), never one of these. */
-static bool host_allowed(struct request *request, struct bytes host)
+static bool is_own_name(struct request *request, struct bytes name)
 {
     struct server *server = request->http->server;
-    struct bytes name;
-    struct bytes listen;
-    uint16_t port;
-    if (http_host_parse(host, &name, &port) != OK) return false;
     if (bytes_is_word(name, "localhost") || bytes_is_word(name, "127.0.0.1") ||
         bytes_is_word(name, "::1"))
         return true;
-    if (server->config.http != NULL &&
-        http_host_parse(bytes_of_text(server->config.http), &listen, &port) == OK &&
-        bytes_equal_nocase(name, listen))
+    if (is_host_of(server->config.http, name) || is_host_of(server->config.tls_http, name))
         return true;
     const char *allowed = server->config.allowed_hosts;
     if (allowed != NULL && http_list_has(bytes_of_text(allowed), name)) return true;
@@ -157,6 +160,15 @@ static bool host_allowed(struct request *request, struct bytes host)
     if (inet_pton(AF_INET6, text, &six) == 1) return memcmp(&six, own, sizeof six) == 0;
     return inet_pton(AF_INET, text, &four) == 1 && IN6_IS_ADDR_V4MAPPED(own) &&
         memcmp(own->s6_addr + 12, &four, 4) == 0;
+}
+
+/* The names of the certificate are ours, too. They take longest to look through. */
+static bool host_allowed(struct request *request, struct bytes host)
+{
+    struct bytes name;
+    uint16_t port;
+    return http_host_parse(host, &name, &port) == OK &&
+        (is_own_name(request, name) || loop_has_name(&connection_of(request)->stream, name));
 }
 
 /* RFC 9110, 14.5: who ignored that a body is a part, would take it for the whole. */

@@ -7,8 +7,10 @@
 
 enum { HTTP_CONNECTIONS_MAX = 1024 }; /* if there are descriptors; half of them from one address */
 
-/* Serves on listen_fd, which is server.http_fd, inside the loop. */
+/* Serves on listen_fd, which is server.http_fd, inside the loop; -1: only what the gate brings. */
 enum err http_open(struct server *server, int listen_fd) MUST_CHECK;
+/* Serves a connection; `ctx` is the server. */
+void http_take(void *ctx, int fd, struct loop_tls *tls);
 /* There must be no connections. */
 void http_close(struct server *server);
 /* The server stops: no new connection, no new request; what is being answered still is. */

@@ -377,6 +377,7 @@ void request_list_keys(struct request *request);
 void request_run_admin(struct request *request);
 void request_change_moves(struct request *request);
 void request_compact(struct request *request);
+void request_reload(struct request *request);
 /* True: request->bucket is known, or a node alone is to make it (sets *make_out; NULL: none is made). False: the
  * outcome is decided, or other nodes are asked and the request runs again. */
 bool request_has_bucket(struct request *request, bool *make_out);

@@ -78,4 +78,10 @@ void loop_deliver_end(struct loop_stream *stream);
 /* Takes who waits at a listener. For want of descriptors or memory it is disarmed until the next tick. */
 void loop_accept(struct loop *loop, struct loop_source *source);
 
+/* server/loop/tls.c: what stands for the back end to an encrypted stream. */
+void loop_tls_follow_pause(struct loop_stream *stream);
+bool loop_tls_send(struct loop_stream *stream);
+void loop_tls_end_sending(struct loop_stream *stream);
+void loop_tls_close(struct loop_stream *stream);
+
 #endif

@@ -240,14 +240,15 @@ void loop_pause(struct loop_stream *stream)
 {
     if ((stream->flags & (LOOP_PAUSED | LOOP_CLOSING)) != 0) return;
     stream->flags |= LOOP_PAUSED;
-    stream->loop->ops->pause(stream);
+    (stream->tls == NULL ? stream->loop->ops->pause : loop_tls_follow_pause)(stream);
 }
 
 void loop_resume(struct loop_stream *stream)
 {
     if ((stream->flags & LOOP_PAUSED) == 0) return;
     stream->flags &= ~(uint32_t)LOOP_PAUSED;
-    if ((stream->flags & LOOP_CLOSING) == 0) stream->loop->ops->resume(stream);
+    if ((stream->flags & LOOP_CLOSING) != 0) return;
+    (stream->tls == NULL ? stream->loop->ops->resume : loop_tls_follow_pause)(stream);
 }
 
 bool loop_send(struct loop_stream *stream, const void *at, size_t size)
@@ -256,7 +257,7 @@ bool loop_send(struct loop_stream *stream, const void *at, size_t size)
     if ((stream->flags & LOOP_CLOSING) != 0 || size == 0) return true;
     stream->send_at = at;
     stream->send_left = size;
-    return stream->loop->ops->send(stream);
+    return stream->tls == NULL ? stream->loop->ops->send(stream) : loop_tls_send(stream);
 }
 
 bool loop_sending(const struct loop_stream *stream)
@@ -264,9 +265,20 @@ bool loop_sending(const struct loop_stream *stream)
     return (stream->flags & LOOP_SENDING) != 0;
 }
 
+void loop_end_sending(struct loop_stream *stream)
+{
+    if ((stream->flags & LOOP_CLOSING) != 0) return;
+    ASSERT(!loop_sending(stream));
+    if (stream->tls != NULL) {
+        loop_tls_end_sending(stream);
+    } else if (shutdown(stream->fd, SHUT_WR) != 0) {
+        loop_close_stream(stream);
+    }
+}
+
 void loop_close_stream(struct loop_stream *stream)
 {
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     stream->flags |= LOOP_CLOSING;
-    stream->loop->ops->close_stream(stream);
+    (stream->tls == NULL ? stream->loop->ops->close_stream : loop_tls_close)(stream);
 }

@@ -16,6 +16,7 @@
 
 struct loop;
 struct loop_stream;
+struct loop_tls;
 
 /* A connection. Embedded in its owner's struct; callbacks come from loop_run() only. */
 struct loop_stream_ops {
@@ -43,6 +44,7 @@ struct loop_stream {
     const uint8_t *send_at;
     size_t send_left;
     struct loop_stream *next; /* the loop's */
+    struct loop_tls *tls; /* NULL: it is not encrypted (server/loop/tls.h) */
 };
 
 struct loop_config {
@@ -92,6 +94,8 @@ void loop_resume(struct loop_stream *stream);
  * stay where they are until on_sent or on_closed. */
 bool loop_send(struct loop_stream *stream, const void *at, size_t size);
 bool loop_sending(const struct loop_stream *stream);
+/* Tells the peer that nothing more is sent; receiving goes on. No send may be under way. */
+void loop_end_sending(struct loop_stream *stream);
 /* Asks for the end; on_closed comes later, from the loop. Idempotent. Unsent bytes are dropped. */
 void loop_close_stream(struct loop_stream *stream);
 

@@ -8,7 +8,7 @@
 #include "base/list.h"
 #include "cluster/codec/resp.h"
 #include "cluster/op/op.h"
-#include "server/loop/loop.h"
+#include "server/loop/tls.h"
 #include "server/ops/auth.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
@@ -30,6 +30,11 @@ struct server_config {
     const char *data;
     char *listen; /* "host:port" or "off" */
     char *http;
+    char *tls_listen; /* likewise, or NULL */
+    char *tls_http;
+    char *tls_cert, *tls_key, *tls_ca; /* paths; NULL: none */
+    bool tls_clients_required;
+    bool require_tls;
     char *peer;
     char *join;
     char *name;
@@ -98,6 +103,7 @@ struct server_counters {
     uint64_t auth_failures;
     uint64_t slow_readers; /* dropped */
     uint64_t http_requests;
+    uint64_t reloads, reloads_failed;
 };
 
 /* Statistics of one command, kept by server/redis/operations.c; its place in the array is its place in
@@ -210,6 +216,9 @@ struct server {
     struct http *http; /* server/http/http.c's */
     void (*http_stats)(
         const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
+    struct server_tls *tls; /* server/ops/tls.h; NULL: no port has TLS */
+    bool (*reload)(struct server *server, struct buffer *said); /* server_reload(), for the doors */
+    uint32_t handshakes_max; /* at once */
     uint32_t http_connections_max; /* as descriptors allow */
     uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
     struct errands *errands; /* server/jobs/errand.c's */

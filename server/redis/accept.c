@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "server/redis/command.h"
 
@@ -30,12 +29,10 @@ static void describe_address(const struct sockaddr_storage *address, char *text,
     }
 }
 
-static void reject(struct server *server, int fd, const char *text)
+static void reject(struct server *server, int fd, struct loop_tls *tls, const char *text)
 {
     server->counters.connections_rejected++;
-    /* the socket is new: there is room for a line */
-    (void)!send(fd, text, strlen(text), MSG_DONTWAIT | MSG_NOSIGNAL);
-    close(fd);
+    loop_turn_away(fd, tls, text); /* the socket is new: there is room for a line */
 }
 
 /* Ends the connection of whoever has not logged in for longest; false: all clients have. */
@@ -51,18 +48,23 @@ static bool push_out_stranger(struct server *server)
 
 void session_accept(void *ctx, int fd)
 {
+    session_take(ctx, fd, NULL);
+}
+
+void session_take(void *ctx, int fd, struct loop_tls *tls)
+{
     struct server *server = ctx;
     if (server->stopping) {
-        close(fd);
+        loop_turn_away(fd, tls, "");
         return;
     }
     if (clients_are_full(server) && !push_out_stranger(server)) {
-        reject(server, fd, "-ERR max number of clients reached\r\n");
+        reject(server, fd, tls, "-ERR max number of clients reached\r\n");
         return;
     }
     struct session *session = calloc(1, sizeof *session);
     if (session == NULL) {
-        reject(server, fd, "-ERR out of memory\r\n");
+        reject(server, fd, tls, "-ERR out of memory\r\n");
         return;
     }
     int one = 1;
@@ -92,5 +94,5 @@ void session_accept(void *ctx, int fd)
     size = sizeof address;
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     describe_address(&address, session->local_address, sizeof session->local_address);
-    session_start(session, fd);
+    session_start(session, fd, tls);
 }

@@ -97,7 +97,8 @@ static void account(struct session *session)
     uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
         session->pushes.capacity + session->sending.capacity + session->parser.scratch.capacity +
         session->parser.capacity * sizeof(struct bytes) +
-        session->held.capacity * sizeof(struct held) + op_client_bytes(&session->client);
+        session->held.capacity * sizeof(struct held) + op_client_bytes(&session->client) +
+        loop_stream_bytes(&session->stream);
     session_count(session, bytes - session->counted_bytes);
 }
 
@@ -709,13 +710,13 @@ const struct op_door session_door = {.answered = on_answered,
 
 /* ---- beginning and end ---- */
 
-void session_start(struct session *session, int fd)
+void session_start(struct session *session, int fd, struct loop_tls *tls)
 {
     struct server *server = session->server;
     list_prepend(&server->sessions, &session->link);
     server->counters.connections++;
+    loop_start_tls(server->loop, &session->stream, &stream_ops, fd, tls);
     account(session);
-    loop_start_stream(server->loop, &session->stream, &stream_ops, fd);
 }
 
 void session_close(struct session *session)

@@ -89,8 +89,10 @@ static inline struct session *session_find(const struct server *server, uint64_t
 
 /* server/redis/accept.c */
 void session_accept(void *ctx, int fd);
+/* The same for a connection from the gate. */
+void session_take(void *ctx, int fd, struct loop_tls *tls);
 /* Serves one that is filled in, and frees it when its connection has ended. */
-void session_start(struct session *session, int fd);
+void session_start(struct session *session, int fd, struct loop_tls *tls);
 /* Closes at once: output that has not left is dropped. */
 void session_close(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick. */

@@ -27,6 +27,7 @@ PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buc
          "/buckets/{bucket}/txn", "/buckets/{bucket}/own/{key}", "/buckets/{bucket}/route/{key}", "/directory/{bucket}/{key}",
          "/route/{key}", "/status", "/status/stream", "/metrics", "/health/live", "/health/ready", "/backup", "/restore/{id}",
          "/admin/compact", "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
+         "/admin/reload",
          "/admin/move/resume", "/admin/move/limit", "/publish/{channel}", "/subscribe", "/watch", "/buckets/{bucket}/watch")
 
 

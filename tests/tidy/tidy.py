@@ -25,7 +25,7 @@ NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gos
                        "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/acl/acl.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
                "cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h cluster/acl/acl.h "
-SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop "
+SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop tls "
 FOLDERS = {
     "base": "",
     "tls": "",
@@ -57,7 +57,7 @@ FOLDERS = {
     "web": "",
     "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command",
     "bench": NODE + "tls/remote.h",
-    "server/loop": "",
+    "server/loop": "tls/tls.h",
     "server/ops": SERVER,
     "server/jobs": SERVER + "server/ops",
     "server/redis": SERVER + "server/ops",

@@ -1,0 +1,37 @@
+#ifndef SERVER_LOOP_TLS_H
+#define SERVER_LOOP_TLS_H
+
+#include "server/loop/loop.h"
+#include "tls/tls.h"
+
+/* Encrypted streams. Once started, such a stream is used like any other (loop.h), and its owner sees plain bytes only.
+ * The handshake is made before: server/loop/gate.h. */
+
+/* Takes a link whose handshake is done. NULL: no memory, and the link stays the caller's. */
+struct loop_tls *loop_tls_open(struct tls_link *link);
+/* As loop_start_stream(), which it is if `tls` is NULL. Takes both. */
+void loop_start_tls(struct loop *loop, struct loop_stream *stream,
+    const struct loop_stream_ops *ops, int fd, struct loop_tls *tls);
+/* Instead of that: sends a short text if that can be done at once, and closes. */
+void loop_turn_away(int fd, struct loop_tls *tls, const char *text);
+
+/* These are for any stream, from its start until on_closed returns. */
+
+static inline bool loop_is_encrypted(const struct loop_stream *stream)
+{
+    return stream->tls != NULL;
+}
+
+/* The name in the client's verified certificate. NULL: there is none. */
+const char *loop_client_name(const struct loop_stream *stream);
+/* The certificate that the client was shown is for this name or address. */
+bool loop_has_name(const struct loop_stream *stream, struct bytes name);
+
+size_t loop_tls_bytes(const struct loop_tls *tls);
+/* Memory that is held for it beside its owner's. */
+static inline size_t loop_stream_bytes(const struct loop_stream *stream)
+{
+    return stream->tls == NULL ? 0 : loop_tls_bytes(stream->tls);
+}
+
+#endif

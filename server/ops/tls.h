@@ -1,0 +1,29 @@
+#ifndef SERVER_OPS_TLS_H
+#define SERVER_OPS_TLS_H
+
+#include "server/loop/gate.h"
+#include "server/ops/server.h"
+
+/* A node's ports of TLS, as the reports and the doors see them. server/tls_ports.c keeps this. */
+
+struct tls_port {
+    int fd; /* -1: none */
+    bool shared; /* it has the address of the plain port, which has no socket of its own then */
+    char text[80]; /* "host:port" as served, "off" */
+};
+
+struct server_tls {
+    struct tls_context *context; /* of the files as they were last found good */
+    struct gate *gate; /* NULL while the node takes no connections */
+    struct tls_port resp, http;
+    uint64_t warned_ns; /* of the certificate's end */
+};
+
+/* All zero if there is no gate. */
+static inline struct gate_stats server_gate_stats(const struct server *server)
+{
+    bool open = server->tls != NULL && server->tls->gate != NULL;
+    return open ? gate_stats(server->tls->gate) : (struct gate_stats){0};
+}
+
+#endif

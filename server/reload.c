@@ -1,0 +1,32 @@
+#include "server/reload.h"
+
+#include "base/logger.h"
+#include "server/tls_ports.h"
+
+/* Each appends one sentence without its full stop, or nothing if this node has no such file; false: it has kept the
+ * old. One that fails does not keep the others from their work. */
+static bool (*const steps[])(struct server *server, struct buffer *said) = {
+    tls_ports_reload,
+};
+
+bool server_reload(struct server *server, struct buffer *said)
+{
+    bool good = true;
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        struct buffer sentence = {0};
+        bool done = steps[i](server, &sentence);
+        if (sentence.size > 0) {
+            int size = (int)sentence.size;
+            const char *text = (const char *)sentence.at;
+            logger_line(done ? LOG_INFO : LOG_ERROR, done ? "reloaded" : "a reload failed",
+                "what=\"%.*s\"", size, text);
+            buffer_printf(said, "%s%.*s", said->size > 0 ? "; " : "", size, text);
+        }
+        buffer_deinit(&sentence);
+        good &= done;
+    }
+    if (said->size == 0) buffer_printf(said, "this node has no file that is read again");
+    server->counters.reloads++;
+    server->counters.reloads_failed += !good;
+    return good;
+}

@@ -1,0 +1,185 @@
+#define _GNU_SOURCE
+#include "server/tls_ports.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/logger.h"
+#include "server/address.h"
+#include "server/http/http.h"
+#include "server/peer.h"
+#include "server/redis/session.h"
+
+enum {
+    DETAIL_MAX = 768,
+    HANDSHAKE_MS = 10000,
+    PATIENCE_MS = 1000,
+    VISITORS_LEAST = 2,
+    VISITORS_MAX = 2048,
+    DESCRIPTORS_PART = 16,
+    FEW_PROCESSORS = 2,
+    DAY_S = 24 * 60 * 60,
+    WARN_BEFORE_S = 14 * DAY_S,
+};
+
+static bool is_wanted(const struct server_config *config)
+{
+    return !address_is_off(config->tls_listen) || !address_is_off(config->tls_http);
+}
+
+static enum err read_files(
+    const struct server_config *config, struct tls_context **context_out, char detail[DETAIL_MAX])
+{
+    struct tls_config files = {.server = true,
+        .cert = config->tls_cert,
+        .key = config->tls_key,
+        .ca = config->tls_ca,
+        .clients_required = config->tls_clients_required};
+    return tls_context_open(&files, context_out, detail, DETAIL_MAX);
+}
+
+/* Two addresses with port 0 are two ports. */
+static bool is_same_address(const char *address, const char *other)
+{
+    return !address_is_off(address) && other != NULL && strcmp(address, other) == 0 &&
+        strcmp(strrchr(address, ':'), ":0") != 0;
+}
+
+static bool takes_plain(const struct server *server, const struct tls_port *port)
+{
+    return port->shared && !server->config.require_tls;
+}
+
+/* `plain_text_out`: where plain clients are served, if the port is shared. */
+static int bind_port(struct server *server, struct tls_port *port, const char *flag,
+    const char *address, const char *plain_address, char plain_text_out[sizeof port->text])
+{
+    struct sockaddr_storage bound;
+    port->shared = is_same_address(address, plain_address);
+    bool plain = takes_plain(server, port);
+    int code = address_bind(
+        server, flag, address, plain, &port->fd, &bound, port->text, sizeof port->text);
+    if (port->shared) snprintf(plain_text_out, sizeof port->text, "%s", plain ? port->text : "off");
+    return code;
+}
+
+int tls_ports_open(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    char detail[DETAIL_MAX];
+    if (!is_wanted(config)) return 0;
+    struct server_tls *tls = server->tls = calloc(1, sizeof *tls);
+    if (tls == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
+    tls->resp.fd = tls->http.fd = -1;
+    if (read_files(config, &tls->context, detail) != OK)
+        return SERVER_FAIL(EXIT_USAGE, "%s", detail);
+    int code = bind_port(
+        server, &tls->resp, "tls-listen", config->tls_listen, config->listen, server->resp_text);
+    if (code != 0) return code;
+    return bind_port(
+        server, &tls->http, "tls-http", config->tls_http, config->http, server->http_text);
+}
+
+uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descriptors)
+{
+    if (!is_wanted(config)) return 0;
+    uint64_t most = config->client_memory / 2 / TLS_HANDSHAKE_MEMORY;
+    if (most > descriptors / DESCRIPTORS_PART) most = descriptors / DESCRIPTORS_PART;
+    if (most > VISITORS_MAX) most = VISITORS_MAX;
+    return most < VISITORS_LEAST ? VISITORS_LEAST : (uint32_t)most;
+}
+
+int tls_ports_listen(struct server *server)
+{
+    static const char resp_refusal[] = "-ERR this port takes TLS only\r\n";
+    static const char http_refusal[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
+                                       "Content-Length: 27\r\nConnection: close\r\n\r\n"
+                                       "this port takes HTTPS only\n";
+    struct server_tls *tls = server->tls;
+    if (tls == NULL) return 0;
+    if (tls->resp.fd >= 0 && listen(tls->resp.fd, SOMAXCONN) != 0)
+        return SERVER_FAIL(
+            EXIT_FAILED, "--tls-listen %s cannot be listened on: %m", tls->resp.text);
+    if (tls->http.fd >= 0 &&
+        (listen(tls->http.fd, SOMAXCONN) != 0 ||
+            (server->http == NULL && http_open(server, -1) != OK)))
+        return SERVER_FAIL(EXIT_FAILED, "--tls-http %s cannot be served: %m", tls->http.text);
+    struct gate_config config = {
+        .loop = server->loop,
+        .doors =
+            {
+                {tls->resp.fd, takes_plain(server, &tls->resp), resp_refusal, session_take, server},
+                {tls->http.fd, takes_plain(server, &tls->http), http_refusal, http_take, server},
+            },
+        .source = server_source,
+        .visitors_max = server->handshakes_max,
+        .deadline_ms = HANDSHAKE_MS,
+        .patience_ms = PATIENCE_MS,
+        .frugal = sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS,
+    };
+    enum err err = gate_open(&config, tls->context, &tls->gate);
+    return err == OK ? 0 : SERVER_FAIL(EXIT_FAILED, "TLS cannot be served: %s", err_text(err));
+}
+
+void tls_ports_poll(struct server *server)
+{
+    if (server->tls != NULL && server->tls->gate != NULL) gate_poll(server->tls->gate);
+}
+
+static int64_t seconds_left(const struct server *server)
+{
+    const struct clock *clock = &server->io.clock;
+    return tls_context_expires_s(server->tls->context) - clock->wall_ms(clock->ctx) / 1000;
+}
+
+void tls_ports_tick(struct server *server)
+{
+    struct server_tls *tls = server->tls;
+    if (tls == NULL) return;
+    bool warned = tls->warned_ns != 0 && (server->now_ns - tls->warned_ns) / 1000000000 < DAY_S;
+    if (warned || seconds_left(server) > WARN_BEFORE_S) return;
+    tls->warned_ns = server->now_ns;
+    log_warn("the certificate must be renewed; then run duramen config reload",
+        "tls-cert=%s hours_left=%lld", server->config.tls_cert,
+        (long long)(seconds_left(server) / 3600));
+}
+
+bool tls_ports_reload(struct server *server, struct buffer *said)
+{
+    struct server_tls *tls = server->tls;
+    struct tls_context *context;
+    char detail[DETAIL_MAX];
+    if (tls == NULL) return true;
+    if (read_files(&server->config, &context, detail) != OK) {
+        buffer_printf(said, "the old certificate stays in use: %s", detail);
+        return false;
+    }
+    tls_context_close(tls->context);
+    tls->context = context;
+    tls->warned_ns = 0;
+    if (tls->gate != NULL) gate_use(tls->gate, context);
+    buffer_printf(said, "the certificate was read again, and is valid for %lld more days",
+        (long long)(seconds_left(server) / DAY_S));
+    return true;
+}
+
+void tls_ports_stop(struct server *server)
+{
+    struct server_tls *tls = server->tls;
+    if (tls == NULL) return;
+    if (tls->gate != NULL) gate_close(tls->gate);
+    if (tls->resp.fd >= 0) close(tls->resp.fd);
+    if (tls->http.fd >= 0) close(tls->http.fd);
+    tls->gate = NULL;
+    tls->resp.fd = tls->http.fd = -1;
+}
+
+void tls_ports_close(struct server *server)
+{
+    if (server->tls == NULL) return;
+    tls_ports_stop(server);
+    tls_context_close(server->tls->context);
+    free(server->tls);
+    server->tls = NULL;
+}

@@ -1,0 +1,85 @@
+#ifndef TLS_TLS_H
+#define TLS_TLS_H
+
+#include "base/buffer.h"
+
+/* TLS 1.2 and 1.3, for servers and clients, by OpenSSL.
+ *
+ * A context is what files say: a certificate with its key, and whom to trust. A link is one connection. Its handshake
+ * is made on the socket, and takes no byte from there that is not its own. After that the link does no I/O: bytes that
+ * were received go in, and bytes to be sent come out, so that it fits under any event loop.
+ *
+ * A context may be shared by threads. A link belongs to one thread at a time. There is no renegotiation and no early
+ * data. A session is resumed only with the context that made it. */
+
+struct tls_context;
+struct tls_link;
+
+enum {
+    TLS_NAME_MAX = 256, /* with the final NUL */
+    TLS_RECORD_MAX = 16 << 10, /* plain bytes */
+    TLS_FIRST_BYTE = 0x16, /* of every client */
+    TLS_HANDSHAKE_MEMORY = 64 << 10, /* what a link holds until its handshake is done */
+};
+
+struct tls_config {
+    bool server;
+    /* Paths of PEM files; NULL: none. `cert` has the certificate, then those that lead to its CA. */
+    const char *cert, *key;
+    /* The CAs of the peers, and lists of revoked certificates. Without it a client trusts the system's CAs, and a
+     * server asks for no certificate. */
+    const char *ca;
+    bool clients_required; /* a server refuses clients without a certificate */
+};
+
+/* Reads the files. ERR_INVALID, ERR_NOMEM: `detail` has one sentence that names the file and says what to do. */
+enum err tls_context_open(const struct tls_config *config, struct tls_context **context_out,
+    char *detail, size_t detail_size) MUST_CHECK;
+/* Gives up one reference; each link has its own. NULL is allowed. */
+void tls_context_close(struct tls_context *context);
+/* Takes another reference. */
+struct tls_context *tls_context_share(struct tls_context *context);
+/* Of its certificate: the name, as tls_peer_name() finds it, or ""; the end of the chain's validity, in seconds since
+ * 1970. */
+const char *tls_context_name(const struct tls_context *context);
+int64_t tls_context_expires_s(const struct tls_context *context);
+/* No session of before is resumed, and the key of their tickets is gone. Not during a tls_handshake() of its links. */
+void tls_context_forget_sessions(struct tls_context *context);
+
+/* `host`: for a client, the name or address that the server's certificate must have. NULL: no memory. */
+struct tls_link *tls_link_open(struct tls_context *context, const char *host);
+/* Sends nothing. NULL is allowed. */
+void tls_link_close(struct tls_link *link);
+
+enum tls_step { TLS_DONE, TLS_WANTS_READ, TLS_WANTS_WRITE, TLS_FAILED };
+/* Goes on with the handshake as far as the socket lets it: to the end, if that blocks. */
+enum tls_step tls_handshake(struct tls_link *link, int fd);
+/* Why a call has failed, in a few words. */
+const char *tls_failure(const struct tls_link *link);
+
+/* ---- after the handshake ---- */
+
+/* Decrypts from `received`, and takes off it what is used: all, unless there is less than TLS_RECORD_MAX of room
+ * left, which there must be at first. *size_out is set in any case. ERR_CLOSED: the peer has said that it sends no
+ * more. ERR_CORRUPT: the link is broken. May leave output. */
+enum err tls_read(struct tls_link *link, struct bytes *received, uint8_t *at, size_t capacity,
+    size_t *size_out) MUST_CHECK;
+/* Encrypts all of it into the output, in as few records as can be. After an error the link is broken. */
+enum err tls_write(struct tls_link *link, struct bytes bytes) MUST_CHECK;
+/* Puts into the output that nothing more is sent, unless that was said or the link is broken. */
+void tls_end(struct tls_link *link);
+/* What is to be sent. The caller consumes it, or swaps it for an empty buffer. */
+struct buffer *tls_output(struct tls_link *link);
+
+/* The name in the peer's verified certificate: its common name, else its first DNS name. NULL: there is none. */
+const char *tls_peer_name(const struct tls_link *link);
+/* The link's own certificate is for this name or address. */
+bool tls_has_name(const struct tls_link *link, struct bytes name);
+/* It has resumed an earlier session. */
+bool tls_is_resumed(const struct tls_link *link);
+/* Records read so far. */
+uint64_t tls_records(const struct tls_link *link);
+/* Memory that it holds; OpenSSL's share is an estimate. */
+size_t tls_link_bytes(const struct tls_link *link);
+
+#endif
