@@ -1,62 +1,201 @@
 #include "server/redis/command.h"
 
-/* ACL, as far as there is one user, `default`, who may do everything. Its password is kept as an argon2id string, so
- * there is no SHA-256 of it to show. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
 
-static const char *const categories[] = {"keyspace", "read", "write", "set", "sortedset", "list",
-    "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow",
-    "blocking", "dangerous", "connection", "transaction", "scripting"};
+#include "cluster/op/users.h"
 
-enum { CATEGORIES = sizeof categories / sizeof *categories };
+/* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (cluster/op/users.h). */
+
+static void refuse_arguments(struct call *call)
+{
+    resp_error(call->answer.out,
+        "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
+        QUOTED(call->argv[1]));
+}
+
+static void reply_bytes_and_free(struct call *call, struct buffer *text)
+{
+    if (text->failed) call->answer.out->failed = true;
+    answer_bytes(&call->answer, buffer_view(text));
+    buffer_deinit(text);
+}
+
+/* Changing users */
+
+static void run_setuser(struct call *call)
+{
+    struct acl_change change = {.name = call->argv[2],
+        .count = call->argc - 3,
+        .rules = call->argv + 3,
+        .all_channels = call->host->users->all_channels};
+    users_set(call, &change);
+}
+
+static void run_deluser(struct call *call)
+{
+    users_delete(call, call->argc - 2, call->argv + 2);
+}
+
+static void run_without_file(struct call *call)
+{
+    resp_error(call->answer.out,
+        "ERR This Redis instance is not configured to use an ACL file. Users are stored with the "
+        "data, and every change of them is durable when it is answered.");
+}
+
+/* Showing them */
 
 static void run_whoami(struct call *call)
 {
-    answer_text(&call->answer, "default");
+    const struct user *user = call->client->user;
+    answer_text(&call->answer, user != NULL ? user->name : ACL_DEFAULT_NAME);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    const struct user *const *first = a, *const *second = b;
+    return strcmp((*first)->name, (*second)->name);
+}
+
+/* Answers an array, in the order of their names. */
+static void reply_users(struct call *call, void (*reply)(struct call *, const struct user *))
+{
+    const struct list *all = &call->host->users->all;
+    const struct user **sorted = malloc(all->count * sizeof(struct user *));
+    size_t count = 0;
+    if (sorted == NULL) {
+        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        return;
+    }
+    LIST_EACH (all, struct user, link, user)
+        sorted[count++] = user;
+    qsort(sorted, count, sizeof(struct user *), compare_names);
+    answer_array(&call->answer, count);
+    for (size_t i = 0; i < count; i++)
+        reply(call, sorted[i]);
+    free(sorted);
+}
+
+static void reply_name(struct call *call, const struct user *user)
+{
+    answer_text(&call->answer, user->name);
+}
+
+/* The node's own password stands in for `nopass`. It is kept as an argon2id string, so there is no SHA-256 to show. */
+static void reply_line(struct call *call, const struct user *user)
+{
+    const char *text = (const char *)user->acl->text.at, *word = " nopass";
+    bool hides = user->acl->nopass && !user_needs_no_password(call->host, user);
+    const char *hidden = hides ? strstr(text, word) : NULL;
+    struct buffer line = {0};
+    buffer_printf(&line, "user %s %.*s%s", user->name,
+        (int)(hidden != NULL ? (size_t)(hidden - text) : user->acl->text.size), text,
+        hidden != NULL ? hidden + strlen(word) : "");
+    reply_bytes_and_free(call, &line);
 }
 
 static void run_users(struct call *call)
 {
-    answer_array(&call->answer, 1);
-    run_whoami(call);
+    reply_users(call, reply_name);
 }
 
 static void run_list(struct call *call)
 {
-    answer_array(&call->answer, 1);
-    answer_text(&call->answer,
-        auth_required(call_server(call)) ? "user default on ~* &* +@all"
-                                         : "user default on nopass ~* &* +@all");
+    reply_users(call, reply_line);
+}
+
+static void reply_flags(struct call *call, const struct user *user)
+{
+    const struct acl_user *acl = user->acl;
+    bool nopass = user_needs_no_password(call->host, user);
+    answer_text(&call->answer, "flags");
+    answer_set(&call->answer, 1u + nopass + (acl->sanitize != ACL_SANITIZE_UNSAID));
+    answer_text(&call->answer, acl->enabled ? "on" : "off");
+    if (nopass) answer_text(&call->answer, "nopass");
+    if (acl->sanitize == ACL_SANITIZE) answer_text(&call->answer, "sanitize-payload");
+    if (acl->sanitize == ACL_SANITIZE_SKIP) answer_text(&call->answer, "skip-sanitize-payload");
+}
+
+static void reply_passwords(struct call *call, const struct acl_user *acl)
+{
+    answer_text(&call->answer, "passwords");
+    answer_array(&call->answer, acl->passwords.count);
+    for (size_t i = 0; i < acl->passwords.count; i++) {
+        char digits[2 * ACL_DIGEST_SIZE + 1];
+        bytes_hex(bytes_of(acl->passwords.at[i].at, ACL_DIGEST_SIZE), digits);
+        answer_text(&call->answer, digits);
+    }
+}
+
+static void reply_part(
+    struct call *call, const char *name, const struct acl_selector *selector, enum acl_part part)
+{
+    struct buffer text = {0};
+    acl_describe_part(selector, part, &text);
+    answer_text(&call->answer, name);
+    reply_bytes_and_free(call, &text);
+}
+
+/* The three members that Redis has. Ours follow all of its, and only if they are set: some libraries go by position. */
+static void reply_rights(struct call *call, const struct acl_selector *selector)
+{
+    reply_part(call, "commands", selector, ACL_PART_COMMANDS);
+    reply_part(call, "keys", selector, ACL_PART_KEYS);
+    reply_part(call, "channels", selector, ACL_PART_CHANNELS);
+}
+
+static void reply_buckets(struct call *call, const struct acl_selector *selector)
+{
+    if (selector->buckets_named) reply_part(call, "buckets", selector, ACL_PART_BUCKETS);
+}
+
+static bool is_readable(struct call *call, const struct user *user)
+{
+    if (user->unreadable) {
+        answer_error(&call->answer, ANSWER_DAMAGED,
+            "the record of this user cannot be read, so it may do nothing");
+    }
+    return !user->unreadable;
 }
 
 static void run_getuser(struct call *call)
 {
-    bool open = !auth_required(call_server(call));
-    if (!bytes_equal(call->argv[2], bytes_of_text("default"))) {
+    const struct user *user = users_find(call->host, call->argv[2]);
+    if (user == NULL) {
         answer_null(&call->answer);
         return;
     }
-    answer_map(&call->answer, 6);
-    answer_text(&call->answer, "flags");
-    answer_set(&call->answer, open ? 2 : 1);
-    answer_text(&call->answer, "on");
-    if (open) answer_text(&call->answer, "nopass");
-    answer_text(&call->answer, "passwords");
-    answer_array(&call->answer, 0);
-    reply_text_field(call, "commands", "+@all");
-    reply_text_field(call, "keys", "~*");
-    reply_text_field(call, "channels", "&*");
+    if (!is_readable(call, user)) return;
+    const struct acl_user *acl = user->acl;
+    const struct acl_selector *selectors = acl->selectors.at;
+    answer_map(&call->answer,
+        6u + selectors->buckets_named + (acl->rate_max != 0) + (acl->connections_max != 0));
+    reply_flags(call, user);
+    reply_passwords(call, acl);
+    reply_rights(call, selectors);
     answer_text(&call->answer, "selectors");
-    answer_array(&call->answer, 0);
+    answer_array(&call->answer, acl->selectors.count - 1);
+    for (size_t i = 1; i < acl->selectors.count; i++) {
+        answer_map(&call->answer, 3u + selectors[i].buckets_named);
+        reply_rights(call, &selectors[i]);
+        reply_buckets(call, &selectors[i]);
+    }
+    reply_buckets(call, selectors);
+    if (acl->rate_max != 0) reply_integer_field(call, "maxrate", acl->rate_max);
+    if (acl->connections_max != 0)
+        reply_integer_field(call, "maxconnections", acl->connections_max);
 }
 
-static void reply_category(struct call *call, struct bytes category)
+static void reply_category(struct call *call, struct bytes name)
 {
     uint32_t count;
     uint64_t found = 0;
     const struct command *table = command_table(&count);
     size_t mark = answer_array_begin(&call->answer);
     for (const struct command *command = table; command < table + count; command++) {
-        if (command_has(command, COMMAND_VERSIONED) || !in_category(command, category)) continue;
+        if (command_has(command, COMMAND_VERSIONED) || !in_category(command, name)) continue;
         answer_text(&call->answer, command->name);
         found++;
     }
@@ -65,24 +204,48 @@ static void reply_category(struct call *call, struct bytes category)
 
 static void run_cat(struct call *call)
 {
+    uint32_t category;
     if (call->argc > 3) {
-        resp_error(call->answer.out,
-            "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
-            QUOTED(call->argv[1]));
-        return;
-    }
-    if (call->argc == 2) {
-        answer_array(&call->answer, CATEGORIES);
-        for (size_t i = 0; i < CATEGORIES; i++)
-            answer_text(&call->answer, categories[i]);
-        return;
-    }
-    for (size_t i = 0; i < CATEGORIES; i++) {
-        if (!argument_is(call->argv[2], categories[i])) continue;
+        refuse_arguments(call);
+    } else if (call->argc == 2) {
+        answer_array(&call->answer, ACL_CATEGORIES);
+        for (category = 0; category < ACL_CATEGORIES; category++)
+            answer_text(&call->answer, acl_category_name(category));
+    } else if (acl_category_find(call->argv[2], &category)) {
         reply_category(call, call->argv[2]);
+    } else {
+        resp_error(call->answer.out, "ERR Unknown category '%.*s'", QUOTED(call->argv[2]));
+    }
+}
+
+/* The rest */
+
+enum { GENPASS_BITS = 256, GENPASS_BITS_MAX = 4096 };
+
+static void run_genpass(struct call *call)
+{
+    int64_t bits = GENPASS_BITS;
+    if (call->argc > 3) {
+        refuse_arguments(call);
         return;
     }
-    resp_error(call->answer.out, "ERR Unknown category '%.*s'", QUOTED(call->argv[2]));
+    if (call->argc == 3 && !integer_argument(call, call->argv[2], &bits)) return;
+    if (bits <= 0 || bits > GENPASS_BITS_MAX) {
+        resp_error(call->answer.out,
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a "
+            "positive number up to %d",
+            GENPASS_BITS_MAX);
+        return;
+    }
+    uint8_t drawn[GENPASS_BITS_MAX / 8];
+    char digits[2 * sizeof drawn + 1];
+    size_t size = (size_t)(bits + 7) / 8;
+    if (getrandom(drawn, size, 0) != (ssize_t)size) {
+        answer_error(&call->answer, ANSWER_FAILED, "the system gives no random bytes");
+        return;
+    }
+    bytes_hex(bytes_of(drawn, size), digits);
+    answer_bytes(&call->answer, bytes_of(digits, (size_t)(bits + 3) / 4));
 }
 
 static void run_help(struct call *call)
@@ -90,12 +253,18 @@ static void run_help(struct call *call)
     static const char *const lines[] = {
         "CAT [<category>]",
         "    List all commands that belong to <category>, or all command categories.",
+        "DELUSER <username> [<username> ...]",
+        "    Delete users, and close their connections on all nodes.",
+        "GENPASS [<bits>]",
+        "    Return a random password, of 256 bits unless another number is given.",
         "GETUSER <username>",
         "    Get the user's details.",
         "LIST",
-        "    Show users details in config file format.",
+        "    Show all users, each as the rules that make it.",
+        "SETUSER <username> [<rule> ...]",
+        "    Make a user, or change one, on all nodes.",
         "USERS",
-        "    List all usernames: there is one, `default`.",
+        "    List all usernames.",
         "WHOAMI",
         "    Return the current connection username.",
         NULL,
@@ -104,6 +273,10 @@ static void run_help(struct call *call)
 }
 
 #define OF(flags, run) (flags) | COMMAND_LOADING, 0, 0, 0, run, "server", "6.0.0", "O(1)"
+#define OF_MANY(flags, run, since, what)                                                           \
+    (flags) | COMMAND_ADMIN | COMMAND_LOADING, 0, 0, 0, run, "server", since,                      \
+        "O(N) where N is the number of " what
+#define CHANGES (COMMAND_MANY | COMMAND_NO_MULTI)
 #define ADMIN_SLOW "@admin @slow @dangerous"
 
 const struct command commands_acl[] = {
@@ -111,10 +284,21 @@ const struct command commands_acl[] = {
         "A container for Access List Control commands", "@slow"},
     {"acl|cat", -2, OF(COMMAND_NO_SCRIPT, run_cat),
         "List the ACL categories or the commands inside a category", "@slow"},
+    {"acl|deluser", -3, OF_MANY(CHANGES, run_deluser, "6.0.0", "users named"), "Delete users",
+        ADMIN_SLOW},
+    {"acl|genpass", -2, OF(COMMAND_NO_SCRIPT, run_genpass), "Make a random password", "@slow"},
     {"acl|getuser", 3, OF(COMMAND_ADMIN, run_getuser), "Get the rules of a user", ADMIN_SLOW},
     {"acl|help", 2, OF(0, run_help), "Show helpful text about the different subcommands", "@slow"},
-    {"acl|list", 2, OF(COMMAND_ADMIN, run_list), "List the rules of all users", ADMIN_SLOW},
-    {"acl|users", 2, OF(COMMAND_ADMIN, run_users), "List the names of all users", ADMIN_SLOW},
+    {"acl|list", 2, OF_MANY(0, run_list, "6.0.0", "users"), "List the rules of all users",
+        ADMIN_SLOW},
+    {"acl|load", 2, OF(COMMAND_ADMIN, run_without_file), "Say that there is no file of users",
+        ADMIN_SLOW},
+    {"acl|save", 2, OF(COMMAND_ADMIN, run_without_file), "Say that there is no file of users",
+        ADMIN_SLOW},
+    {"acl|setuser", -3, OF_MANY(CHANGES, run_setuser, "6.0.0", "rules"),
+        "Make a user, or change its rules", ADMIN_SLOW},
+    {"acl|users", 2, OF_MANY(0, run_users, "6.0.0", "users"), "List the names of all users",
+        ADMIN_SLOW},
     {"acl|whoami", 2, OF(COMMAND_NO_SCRIPT, run_whoami),
         "Return the name of the user of the current connection", "@slow"},
     {.name = NULL},

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/users.h"
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
 
@@ -50,7 +51,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 39, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 40, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -150,6 +151,23 @@ static struct parameter push_limits_parameter(const struct push_limits *limits)
     return parameter;
 }
 
+static const char *take_pubsub_default(struct call *call, struct bytes value, bool sets)
+{
+    bool all = argument_is(value, "allchannels");
+    if (!all && !argument_is(value, "resetchannels"))
+        return "argument(s) must be one of the following: allchannels, resetchannels";
+    if (sets) call->host->users->all_channels = all;
+    return NULL;
+}
+
+static struct parameter pubsub_default_parameter(const struct users *users)
+{
+    struct parameter parameter = {"acl-pubsub-default", .take = take_pubsub_default};
+    snprintf(parameter.room, sizeof parameter.room, "%s",
+        users->all_channels ? "allchannels" : "resetchannels");
+    return parameter;
+}
+
 static void set_tracking_keys(struct server *server, int64_t value)
 {
     server->tracking_keys_max = value;
@@ -181,6 +199,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
     const struct server_config *config = &server->config;
     const char *colon = strrchr(server->resp_text, ':');
     const struct parameter all[] = {
+        pubsub_default_parameter(server->op.users),
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
         script_timeout(server, "busy-reply-threshold"),
@@ -497,6 +516,11 @@ void slowlog_reset(struct server *server)
 static bool is_secret(const struct call *call, uint32_t position)
 {
     if (strcmp(call->command->name, "auth") == 0) return position >= 1;
+    /* rules that are wrong may be passwords without their mark; a dry run may be of AUTH */
+    if (strcmp(call->command->name, "acl|setuser") == 0) return position >= 3;
+    if (strcmp(call->command->name, "acl|dryrun") == 0) return position >= 4;
+    if (strcmp(call->command->name, "config|set") == 0)
+        return position > 2 && argument_is(call->argv[position - 1], "requirepass");
     if (strcmp(call->command->name, "hello") != 0) return false;
     /* the two behind any AUTH, however wrong the rest is */
     return (position > 1 && argument_is(call->argv[position - 1], "auth")) ||
