@@ -260,6 +260,7 @@ static void on_tick(void *ctx)
     auth_poll(server);
     node_tick(server->node);
     node_idle(server->node);
+    sessions_retry(server);
     hand_over(server);
     if (server->ticks % TICKS_PER_SECOND == 0) report_tick(server);
     /* often: a member may be damaged in its first second, and needs them then */

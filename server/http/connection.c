@@ -37,19 +37,7 @@ enum {
 static void enter(struct connection *connection, enum phase phase)
 {
     connection->phase = phase;
-    connection->since_ns = connection->http->server->now_ns;
-}
-
-/* Keeps server.http_bytes in step with the buffers. */
-static void count_memory(struct connection *connection)
-{
-    size_t held = connection->in.capacity + connection->out.capacity;
-    for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
-        held += connection->parser.kept[i].capacity;
-    if (list_is_linked(&connection->link)) held += loop_stream_bytes(&connection->stream);
-    connection->http->server->http_bytes += held;
-    connection->http->server->http_bytes -= connection->counted;
-    connection->counted = held;
+    connection->since_ns = connection->active_ns = connection->http->server->now_ns;
 }
 
 void connection_close(struct connection *connection)
@@ -66,6 +54,7 @@ static void send_bytes(struct connection *connection, struct bytes bytes)
 {
     connection->http->server->counters.net_out += bytes.size;
     connection->unsent = bytes.size;
+    connection->active_ns = connection->http->server->now_ns;
     connection->sent_ns = connection->http->server->now_ns;
     (void)loop_send(&connection->stream, bytes.at, bytes.size); /* loop_sending() tells */
 }
@@ -199,6 +188,7 @@ static struct bytes parse(struct connection *connection, struct bytes input)
             enter(connection, PHASE_BODY);
             request_begin(&connection->request, http, &parser->head);
             request_check_head(&connection->request);
+            place_note_request(connection);
             if (parser->head.expects_continue)
                 send_bytes(connection, bytes_of_text("HTTP/1.1 100 Continue\r\n\r\n"));
             break;
@@ -229,10 +219,17 @@ static void run_in_turn(struct connection *connection)
         connection_wake(connection);
         return;
     }
+    if (share_rests(http->server, &connection->share)) {
+        request_defer(&connection->request);
+        return;
+    }
     uint64_t began_ns = http_now_ns(http);
     connection->request.runnable = false;
+    share_begin(http->server, &connection->share);
     request_run(&connection->request);
-    http->ran_ns += http_now_ns(http) - began_ns;
+    uint64_t spent_ns = http_now_ns(http) - began_ns;
+    share_end(http->server, &connection->share, spent_ns, 0);
+    http->ran_ns += spent_ns;
 }
 
 void connection_advance(struct connection *connection)
@@ -254,7 +251,7 @@ void connection_advance(struct connection *connection)
     } else {
         loop_resume(&connection->stream);
     }
-    count_memory(connection);
+    place_count_memory(connection);
 }
 
 static void on_data(struct loop_stream *stream, struct bytes bytes)
@@ -267,6 +264,7 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
         return;
     }
     server->counters.net_in += bytes.size;
+    place_note_bytes(connection, bytes.size);
     server->other_active_ns = server->now_ns; /* the log's own thread writes for these clients */
     if (connection->phase == PHASE_HEAD && !is_within_head(connection))
         connection->since_ns = server->now_ns;
@@ -302,7 +300,7 @@ static void on_closed(struct loop_stream *stream)
     http_parser_deinit(&connection->parser);
     buffer_deinit(&connection->in);
     buffer_deinit(&connection->out);
-    count_memory(connection);
+    place_count_memory(connection);
     free(connection);
 }
 
@@ -313,36 +311,9 @@ void connection_on_verdict(void *ctx, enum auth_result result)
     /* any other fault of the request is told only to those who have the password */
     if (result != AUTH_OK) connection->request.outcome = (struct outcome){0};
     request_take_auth(&connection->request, result);
+    place_note_request(connection);
     connection->since_ns = connection->http->server->now_ns;
     connection_wake(connection);
-}
-
-/* Closes the connection that has waited longest without a request, of `source` unless that is NULL. One that came in
- * this turn has not been read yet. False: all of them work. */
-static bool evict(struct http *http, const uint32_t *source)
-{
-    struct connection *oldest = NULL;
-    LIST_EACH (&http->connections, struct connection, link, connection) {
-        if (source != NULL && connection->auth.source != *source) continue;
-        if (connection_is_busy(connection) || connection->phase == PHASE_CLOSED) continue;
-        if (connection->since_ns < (oldest == NULL ? http->server->now_ns : oldest->since_ns))
-            oldest = connection;
-    }
-    if (oldest == NULL) return false;
-    http->stats.rejected++;
-    connection_close(oldest);
-    return true;
-}
-
-static bool has_place(struct http *http, uint32_t source)
-{
-    uint32_t most = http->server->http_connections_max, same = 0;
-    if (http->stats.connections >= most && !evict(http, NULL)) return false;
-    if (http->stats.connections < most / 2) return true;
-    LIST_EACH (&http->connections, struct connection, link, connection) {
-        same += connection->auth.source == source && connection->phase != PHASE_CLOSED;
-    }
-    return same < most / 2 || evict(http, &source);
 }
 
 void connection_accept(void *ctx, int fd)
@@ -368,7 +339,8 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
         return;
     }
     uint32_t source = server_source(&peer);
-    struct connection *connection = has_place(http, source) ? calloc(1, sizeof *connection) : NULL;
+    enum http_place place = place_find(http, source);
+    struct connection *connection = place != HTTP_PLACE_NONE ? calloc(1, sizeof *connection) : NULL;
     if (connection == NULL) {
         static const char busy[] = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n"
                                    "Connection: close\r\n\r\n";
@@ -380,13 +352,14 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     size = sizeof connection->local;
     (void)getsockname(fd, (struct sockaddr *)&connection->local, &size); /* else AF_UNSPEC */
     connection->http = http;
+    connection->spare = connection->last = place == HTTP_PLACE_SPARE;
     connection->auth.source = source;
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);
     http->stats.connections++;
     loop_start_tls(http->server->loop, &connection->stream, &ops, fd, tls);
-    count_memory(connection);
+    place_count_memory(connection);
 }
 
 /* Without a reason nothing is said. */
@@ -399,6 +372,15 @@ static void time_out(struct connection *connection, const char *reason)
         refuse(connection, 408, reason);
     }
     connection_wake(connection);
+}
+
+/* A stranger's body that nobody will look at is not waited for to its end. */
+static void refuse_without_body(struct connection *connection)
+{
+    connection->http->stats.timed_out++;
+    connection->last = true;
+    connection->phase = PHASE_RUN;
+    request_retry(&connection->request);
 }
 
 /* A stream that is paused does not tell of its end. */
@@ -418,12 +400,17 @@ void connection_check_time(struct connection *connection)
     if (connection->phase == PHASE_CLOSED) return;
     if (loop_sending(&connection->stream)) {
         if (connection->stream.send_left != connection->unsent) connection->sent_ns = now_ns;
+        if (connection->stream.send_left < connection->unsent)
+            place_note_bytes(connection, connection->unsent - connection->stream.send_left);
         connection->unsent = connection->stream.send_left;
         if (now_ns - connection->sent_ns > STALL_SECONDS * SECOND) time_out(connection, NULL);
     } else if (connection->phase == PHASE_LINGER) {
         if (age_ns > LINGER_SECONDS * SECOND) connection_close(connection);
     } else if (!takes_input(connection) || age_ns <= HEAD_SECONDS * SECOND) {
         return;
+    } else if (connection->phase == PHASE_BODY && connection->request.outcome.status != 0 &&
+        !connection->known) {
+        refuse_without_body(connection);
     } else if (connection->phase == PHASE_BODY) {
         if ((parser->body - parser->left) / BODY_RATE + BODY_GRACE_SECONDS < age_ns / SECOND)
             time_out(connection, "the body came too slowly");

@@ -1,8 +1,9 @@
 /* The HTTP door: one HTTP/1.1 server on the loop's streams (docs/decisions/0006-http-server.md).
  *
- *     connection.c   bytes in and out, limits, time-outs      parse.c      framing and fields, pure
+ *     connection.c   bytes in and out, time-outs              parse.c      framing and fields, pure
  *     head.c         routes, Host, Origin, password           request.c    runs a handler, and what it waits for
  *     commands.c     a request as a client of operations      response.c   status line and fields
+ *     places.c       who is let in, and who makes room
  *
  * The other files are handlers. This one has the door's share of a turn. */
 
@@ -118,7 +119,7 @@ void http_close(struct server *server)
 {
     struct http *http = server->http;
     if (http == NULL) return;
-    ASSERT(http->connections.count == 0 && http->backup == NULL);
+    ASSERT(http->connections.count == 0 && http->backup == NULL && http->stranger_bytes == 0);
     if (!http->stopping) loop_unlisten(server->loop, server->http_fd);
     server->http = NULL;
     server->http_stats = NULL;

@@ -150,20 +150,25 @@ struct connection {
     struct http *http;
     struct list_link link, ready; /* in http.connections and http.ready */
     enum phase phase;
+    bool known; /* one of its requests was let in, other than for what is public */
+    bool spare; /* it is beyond the limits, and is told nothing but what is public */
     bool served; /* it has had a response */
     bool last; /* it ends behind this response */
     bool streamed; /* nothing more is to be pulled for this response */
     bool ended; /* the client sends no more */
     bool ends_with_client; /* the request is given up then */
     struct auth_client auth;
+    struct share share;
     struct sockaddr_storage local; /* the address that the client has reached */
     struct buffer in, out;
     struct bytes body; /* follows `out`; borrowed until the request ends */
     size_t counted; /* of server.http_bytes */
+    size_t counted_as_stranger; /* of http.stranger_bytes */
     size_t discarded; /* while lingering */
     size_t unsent; /* bytes that the loop had left to send at sent_ns */
     uint64_t sent_ns;
     uint64_t since_ns; /* start of the pause, the head, the body, or the lingering */
+    uint64_t active_ns; /* as late as its client has earned: server/http/places.c */
     struct http_parser parser;
     struct request request;
 };
@@ -174,6 +179,7 @@ struct http {
     struct list ready; /* connections that can go on */
     struct list deferred; /* requests that run again in the next turn */
     uint64_t ran_ns; /* time that requests have used of the loop's turn */
+    uint64_t stranger_bytes; /* of server.http_bytes: strangers that hold more than a little */
     struct request *backup; /* the one that is being made; NULL: none */
     struct live *live; /* server/http/live.c's; NULL: nobody follows the status */
     bool stopping;
@@ -253,6 +259,18 @@ void connection_advance(struct connection *connection);
 void connection_on_verdict(void *ctx, enum auth_result result);
 void connection_check_time(struct connection *connection);
 void connection_close(struct connection *connection);
+
+/* ---- server/http/places.c ---- */
+
+enum http_place { HTTP_PLACE_NONE, HTTP_PLACE_USUAL, HTTP_PLACE_SPARE };
+/* For a new connection; another may be closed for it. */
+enum http_place place_find(struct http *http, uint32_t source);
+/* Its request's head was checked, or the password in it. The outcome may be decided. */
+void place_note_request(struct connection *connection);
+/* So many bytes have come from its client, or were taken by it. */
+void place_note_bytes(struct connection *connection, size_t size);
+/* Keeps server.http_bytes in step with its buffers; strangers may be closed. */
+void place_count_memory(struct connection *connection);
 
 /* ---- server/http/head.c ---- */
 

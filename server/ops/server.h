@@ -10,6 +10,7 @@
 #include "cluster/op/op.h"
 #include "server/loop/tls.h"
 #include "server/ops/auth.h"
+#include "server/ops/share.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
 
@@ -199,6 +200,8 @@ struct server {
     uint64_t now_ns; /* monotonic, taken once a turn */
     uint64_t active_session; /* id of the last one that sent something */
     uint64_t other_active_ns; /* when the active session last changed */
+    uint64_t modest_until_ns; /* until then clients who ask for little count as at work */
+    uint64_t rest_ends_ns; /* of the first connection that rests; 0: none does */
     uint64_t stop_by_ns; /* shutdown: sessions are cut off then, */
     uint64_t rest_by_ns; /* and until then each may finish what it has begun */
     uint64_t left_ns; /* the others were told that this member leaves; 0: not yet */

@@ -44,10 +44,9 @@
  * refused anything because of them. A command that comes whole, as a login does, needs nothing of it. When
  * it is used up, those who have been strangers for longest and hold more than a login needs are disconnected. */
 
-/* A session that has used the loop for so long lets the others go first. */
-#define SLICE_NS UINT64_C(2000000)
-
 enum {
+    ARGUMENT_NS = 200, /* what one costs beside the run of its command, here or on other nodes */
+    RETRIES_NS = 1000000, /* of a turn, for all that were paused */
     BUFFER_KEEP = 16 << 10, /* of an active session's buffers; idle ones have none */
     IN_PAUSED_MAX = 64 << 10,
     OUT_UNAUTHENTICATED = 4 << 10,
@@ -397,7 +396,8 @@ void sessions_turn_end(struct server *server)
 static void wait_for_retry(struct session *session)
 {
     session->flags |= SESSION_PAUSED;
-    enlist(&session->server->paused, &session->in_paused);
+    if (!list_is_linked(&session->in_paused))
+        list_append(&session->server->paused, &session->in_paused);
 }
 
 static void protocol_error(struct session *session, const char *error)
@@ -423,18 +423,19 @@ static bool submit(struct session *session, uint32_t argc, const struct bytes *a
                                     : tracking_submit(session, argc, argv, size);
 }
 
-/* Runs the commands that are whole; returns how many bytes are done with. */
-static size_t parse(struct session *session, struct bytes input)
+/* Runs the commands that are whole, for about so long; returns how many bytes are done with. *weight_ns: what their
+ * arguments cost. */
+static size_t run_commands(
+    struct session *session, struct bytes input, uint64_t most_ns, uint64_t *weight_ns)
 {
     struct server *server = session->server;
     size_t used = 0;
-    session->client.ran_ns = 0;
     while (used < input.size && !stopped(session)) {
         if (output_crowded(session)) {
             wait_for_retry(session);
             break;
         }
-        if (session->client.ran_ns > SLICE_NS) {
+        if (session->client.ran_ns + *weight_ns >= most_ns) {
             wait_for_retry(session);
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;
@@ -450,6 +451,7 @@ static size_t parse(struct session *session, struct bytes input)
         case RESP_MORE:
             return used + consumed;
         case RESP_COMMAND:
+            *weight_ns += (argc + 1) * (uint64_t)ARGUMENT_NS;
             if (argc > 0 && !submit(session, argc, argv)) {
                 wait_for_retry(session);
                 return used;
@@ -472,6 +474,27 @@ static size_t parse(struct session *session, struct bytes input)
             return input.size;
         }
     }
+    return used;
+}
+
+/* Likewise, as far as its share of the loop goes: however many deliveries a turn brings, they have one slice. */
+static size_t parse(struct session *session, struct bytes input)
+{
+    struct server *server = session->server;
+    if (input.size == 0) return 0;
+    if (share_rests(server, &session->share)) {
+        wait_for_retry(session);
+        return 0;
+    }
+    if (session->turn != server->op.turn) session->turn_ns = 0;
+    session->turn = server->op.turn;
+    uint64_t slice_ns = share_slice_ns(server, session->id), weight_ns = 0;
+    uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
+    session->client.ran_ns = 0;
+    share_begin(server, &session->share);
+    size_t used = run_commands(session, input, left_ns, &weight_ns);
+    share_end(server, &session->share, session->client.ran_ns + weight_ns, weight_ns);
+    session->turn_ns += session->client.ran_ns + weight_ns;
     return used;
 }
 
@@ -577,16 +600,17 @@ static void session_continue(struct session *session)
 
 void sessions_retry(struct server *server)
 {
-    /* those that must wait on go into the list anew */
-    struct list due = {0};
-    struct session *session;
-    LIST_EACH (&server->paused, struct session, in_paused, paused) {
-        list_remove(&paused->in_paused);
-        list_append(&due, &paused->in_paused);
-    }
-    while ((session = LIST_HEAD_OF(&due, struct session, in_paused)) != NULL) {
+    if (server->paused.count == 0) return;
+    uint64_t until_ns = op_clock_ns(&server->op) + RETRIES_NS;
+    /* each once: those that must wait on go to the end of the list */
+    for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
+        struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
         list_remove(&session->in_paused);
         session_continue(session);
+        if (session->turn_ns > 0 && left > 1 && op_clock_ns(&server->op) > until_ns) {
+            loop_wake(server->loop);
+            return;
+        }
     }
 }
 
@@ -828,5 +852,4 @@ void sessions_tick(struct server *server)
         list_append(&server->visited, &session->in_visited);
         visit(session);
     }
-    sessions_retry(server);
 }

@@ -40,6 +40,9 @@ struct session {
     uint64_t id;
     uint32_t flags;
     struct auth_client auth;
+    struct share share;
+    uint32_t turn; /* of the loop, in which its commands have taken: */
+    uint64_t turn_ns;
     struct resp_parser parser;
     struct buffer in; /* unparsed rest */
     struct buffer out; /* replies not yet given to the loop */
@@ -95,13 +98,13 @@ void session_take(void *ctx, int fd, struct loop_tls *tls);
 void session_start(struct session *session, int fd, struct loop_tls *tls);
 /* Closes at once: output that has not left is dropped. */
 void session_close(struct session *session);
-/* Tries those again that could not go on; from on_wake and on_tick. */
+/* Tries those again that could not go on; from on_wake and on_tick, for a millisecond. */
 void sessions_retry(struct server *server);
 /* Some ticket is done, or came to nothing. */
 void sessions_on_tickets(struct server *server);
 /* End of a loop turn: outputs go out. */
 void sessions_turn_end(struct server *server);
-/* Periodic: idle and pre-auth time-outs, slow readers, paused sessions. */
+/* Periodic: idle and pre-auth time-outs, slow readers. */
 void sessions_tick(struct server *server);
 /* Shutdown: closes those that rest, or all if it is `late`, once their output is out. */
 void sessions_end(struct server *server, bool late);
