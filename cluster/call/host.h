@@ -76,6 +76,9 @@ struct op_host {
     struct buffer outbox; /* what the commands that run now will publish: cluster/call/outbox.c */
     uint32_t notifies; /* enum notify_class: the events that are published */
     uint32_t depth; /* so many calls run, each within the other */
+    struct quotas *quotas; /* cluster/call/quota.h's; NULL: no bucket has one */
+    uint64_t quotas_seen, quotas_tidy_ns; /* likewise */
+    uint64_t keys_evicted;
     struct own *own; /* op_own()'s */
     struct leaderless *leaderless; /* op_leaderless()'s */
     uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */

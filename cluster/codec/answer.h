@@ -36,10 +36,12 @@ enum answer_error {
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
     ANSWER_UNBLOCKED, /* its wait for keys was ended; nothing was changed */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */
+    ANSWER_OVER_RATE, /* its user has asked too often, or has too many connections; not run */
     /* Finer kinds of ANSWER_WRONG and ANSWER_NO_ROOM, which only answer_own_word() tells apart. */
     ANSWER_TOO_LARGE,
     ANSWER_TOO_MANY_KEYS, /* with one hash tag, in a directory bucket */
     ANSWER_TOO_MANY_BUCKETS,
+    ANSWER_OVER_QUOTA, /* of a bucket */
     ANSWER_BAD_KEY,
     ANSWER_BAD_CONDITION,
     ANSWER_BUCKET_GONE,

@@ -72,7 +72,8 @@ enum forward_kind {
     FORWARD_CHANGES, /* cluster/codec/change.h */
     FORWARD_SIGNED, /* u64 author of what it writes, then another body */
     FORWARD_USERS, /* cluster/op/users.h */
-    FORWARD_KIND_LAST = FORWARD_USERS,
+    FORWARD_QUOTA, /* cluster/op/quota.h */
+    FORWARD_KIND_LAST = FORWARD_QUOTA,
 };
 
 enum forward_batch_flags {

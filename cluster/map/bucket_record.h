@@ -1,7 +1,7 @@
 #ifndef CLUSTER_MAP_BUCKET_RECORD_H
 #define CLUSTER_MAP_BUCKET_RECORD_H
 
-#include "base/bytes.h"
+#include "cluster/map/bucket_quota.h"
 
 /* What kind a bucket is, and the record of range 0 that says it. Pure; base only. */
 
@@ -14,6 +14,7 @@ struct bucket_settings {
     uint8_t policy, tree; /* of a directory; cluster/own/own.h has the values */
     bool together; /* all its keys have one hash slot, for good: */
     uint16_t slot; /* as range 0 has chosen it */
+    struct bucket_quota quota; /* it has a record of its own */
 };
 
 /* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,

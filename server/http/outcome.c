@@ -89,9 +89,11 @@ struct outcome outcome_of_answer(
         [ANSWER_NOT_KNOWN] = {401, "unauthorized"},
         [ANSWER_UNBLOCKED] = {409, "unblocked"},
         [ANSWER_NOT_IN_MODE] = {400, "not_in_mode"},
+        [ANSWER_OVER_RATE] = {429, "over_quota"},
         [ANSWER_TOO_LARGE] = {413, "too_large"},
         [ANSWER_TOO_MANY_KEYS] = {409, "too_many_keys"},
         [ANSWER_TOO_MANY_BUCKETS] = {507, "too_many_buckets"},
+        [ANSWER_OVER_QUOTA] = {507, "over_quota"},
         [ANSWER_BAD_KEY] = {400, "bad_key"},
         [ANSWER_BAD_CONDITION] = {400, "bad_condition"},
         [ANSWER_BUCKET_GONE] = {404, "bucket_not_found"},
@@ -99,7 +101,7 @@ struct outcome outcome_of_answer(
     copy_text(request->message, sizeof request->message, message);
     struct outcome outcome =
         outcome_of(outcomes[error].status, outcomes[error].code, request->message);
-    outcome.retry_s = error == ANSWER_AGAIN;
+    outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE;
     return outcome;
 }
 

@@ -33,7 +33,8 @@ Test(answer, the_finer_kinds_have_a_word_only_for_who_asks_for_it)
         char text[64];
         snprintf(text, sizeof text, "%s it is so", answer_own_word(error));
         cr_assert(means(text, error, "it is so"), "%s", text);
-        cr_assert_str_eq(answer_exact_word(error), error == ANSWER_TOO_MANY_KEYS ? "OOM" : "ERR");
+        bool no_room = error == ANSWER_TOO_MANY_KEYS || error == ANSWER_OVER_QUOTA;
+        cr_assert_str_eq(answer_exact_word(error), no_room ? "OOM" : "ERR");
     }
 }
 

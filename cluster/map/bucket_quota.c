@@ -1,0 +1,121 @@
+#include "cluster/map/bucket_quota.h"
+
+enum { POLICY = QUOTA_MEASURES, NO_PROPERTY };
+
+const char *quota_measure_name(enum quota_measure measure)
+{
+    return measure == QUOTA_KEYS ? "keys" : "bytes";
+}
+
+const char *quota_policy_name(enum quota_policy policy)
+{
+    static const char *const names[QUOTA_POLICIES] = {"noeviction", "allkeys-lru", "allkeys-lfu",
+        "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"};
+    return names[policy];
+}
+
+bool quota_number(struct bytes text, uint64_t *number_out)
+{
+    static const struct {
+        const char *word;
+        uint64_t times;
+    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"kib", 1 << 10}, {"m", 1000000},
+        {"mb", 1 << 20}, {"mib", 1 << 20}, {"g", 1000000000}, {"gb", 1 << 30}, {"gib", 1 << 30}};
+    size_t digits = 0;
+    uint64_t number;
+    while (digits < text.size && text.at[digits] >= '0' && text.at[digits] <= '9')
+        digits++;
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+        if (!bytes_is_word(bytes_skip(text, digits), units[i].word)) continue;
+        if (!bytes_decimal(bytes_of(text.at, digits), INT64_MAX / units[i].times, &number)) break;
+        *number_out = number * units[i].times;
+        return true;
+    }
+    return false;
+}
+
+static int property_of(struct bytes word)
+{
+    static const struct {
+        const char *word;
+        int property;
+    } known[] = {{"maxkeys", QUOTA_KEYS}, {"max_keys", QUOTA_KEYS}, {"maxbytes", QUOTA_BYTES},
+        {"max_bytes", QUOTA_BYTES}, {"maxmemory", QUOTA_BYTES}, {"eviction", POLICY},
+        {"maxmemory-policy", POLICY}};
+    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+        if (bytes_is_word(word, known[i].word)) return known[i].property;
+    }
+    return NO_PROPERTY;
+}
+
+bool quota_is_property(struct bytes property)
+{
+    return property_of(property) != NO_PROPERTY;
+}
+
+static const char *take_policy(struct bucket_quota *quota, struct bytes value)
+{
+    for (enum quota_policy policy = QUOTA_NOEVICTION; policy < QUOTA_POLICIES; policy++) {
+        if (!bytes_is_word(value, quota_policy_name(policy))) continue;
+        quota->policy = (uint8_t)policy;
+        return NULL;
+    }
+    return "the policy of eviction is one of noeviction, allkeys-lru, allkeys-lfu, allkeys-random, "
+           "volatile-lru, volatile-lfu, volatile-random and volatile-ttl";
+}
+
+const char *quota_wish_take(struct quota_wish *wish, struct bytes property, struct bytes value)
+{
+    int which = property_of(property);
+    uint64_t number;
+    if (which == NO_PROPERTY) return "a quota has MAXKEYS, MAXBYTES and EVICTION";
+    if ((wish->given >> which & 1) != 0) return "a part of the quota was given twice";
+    wish->given |= (uint8_t)(1 << which);
+    if (which == POLICY) return take_policy(&wish->quota, value);
+    if (!quota_number(value, &number) || number > QUOTA_MAX)
+        return "a quota is a number up to 2^50, such as 5000 or 64mb; 0 is none";
+    wish->quota.most.of[which] = (int64_t)number;
+    return NULL;
+}
+
+void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota)
+{
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        if ((wish->given >> i & 1) != 0) quota->most.of[i] = wish->quota.most.of[i];
+    }
+    if ((wish->given & QUOTA_GIVES_POLICY) != 0) quota->policy = wish->quota.policy;
+    quota->serial++;
+}
+
+void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE])
+{
+    store_u64(at, (uint64_t)quota->most.of[QUOTA_KEYS]);
+    store_u64(at + 8, (uint64_t)quota->most.of[QUOTA_BYTES]);
+    store_u32(at + 16, quota->serial);
+    at[20] = quota->policy;
+}
+
+bool quota_decode(struct bytes record, struct bucket_quota *quota_out)
+{
+    const uint8_t *at = record.at;
+    if (record.size != QUOTA_RECORD_SIZE || load_u64(at) > QUOTA_MAX ||
+        load_u64(at + 8) > QUOTA_MAX || at[20] >= QUOTA_POLICIES)
+        return false;
+    *quota_out = (struct bucket_quota){.most = {{(int64_t)load_u64(at), (int64_t)load_u64(at + 8)}},
+        .serial = load_u32(at + 16),
+        .policy = at[20]};
+    return true;
+}
+
+bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, uint16_t *id_out,
+    struct bucket_quota *quota_out)
+{
+    struct bytes prefix = bytes_of_text(QUOTA_RECORD_PREFIX);
+    uint64_t id;
+    if (!bytes_have_prefix(key, prefix) ||
+        !bytes_decimal(bytes_skip(key, prefix.size), id_end - 1, &id) ||
+        !quota_decode(value, quota_out))
+        return false;
+    *id_out = (uint16_t)id;
+    return true;
+}
