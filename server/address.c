@@ -9,6 +9,7 @@
 
 #include "base/logger.h"
 #include "server/peer.h"
+#include "storage/folder.h"
 
 bool address_is_off(const char *text)
 {
@@ -17,17 +18,7 @@ bool address_is_off(const char *text)
 
 static bool is_loopback(const struct addrinfo *address)
 {
-    if (address->ai_family == AF_INET) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address->ai_addr;
-        return ntohl(in->sin_addr.s_addr) >> 24 == 127;
-    }
-    if (address->ai_family == AF_INET6) {
-        const struct sockaddr_in6 *in6 =
-            (const struct sockaddr_in6 *)(const void *)address->ai_addr;
-        return IN6_IS_ADDR_LOOPBACK(&in6->sin6_addr) ||
-            (IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr) && in6->sin6_addr.s6_addr[12] == 127);
-    }
-    return false;
+    return server_is_loopback(address->ai_addr);
 }
 
 /* "host:port" or "[v6]:port", with all addresses that a name has. Exit code: a name that is not known may be so later,
@@ -95,6 +86,23 @@ static bool are_loopback(const struct addrinfo *address)
     return address == NULL;
 }
 
+int address_refuse_exposed(const char *flag, const char *text)
+{
+    return SERVER_FAIL(EXIT_USAGE,
+        "--%s %s can be reached from other machines, so it needs a password: set "
+        "requirepass or password-file, or listen on 127.0.0.1",
+        flag, text);
+}
+
+/* Whether they guard the node is seen when it is open. */
+static bool may_have_users(const struct server_config *config)
+{
+    struct folder_identity identity;
+    char detail[512];
+    return folder_read_identity(config->data, &identity, detail, sizeof detail) == OK &&
+        identity.format == FOLDER_FORMAT;
+}
+
 int address_bind(struct server *server, const char *flag, const char *text, bool plain, int *fd_out,
     struct sockaddr_storage *bound, char *shown, size_t shown_size)
 {
@@ -106,18 +114,26 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     if (code != 0) return code;
     const struct server_config *config = &server->config;
     bool guarded = config->password_hash != NULL || (!plain && config->tls_clients_required);
+    bool exposed = !guarded && !is_loopback(addresses);
+    if (exposed && server->exposed == NULL) {
+        server->exposed = flag;
+        server->exposed_address = text;
+    }
     bool forbidden = plain && config->require_tls;
     if (!is_loopback(addresses) && forbidden) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines without TLS, which --require-tls forbids: "
             "set it to off or to 127.0.0.1, and serve others with --tls-%s",
             flag, text, flag);
-    } else if (!is_loopback(addresses) && !guarded) {
+    } else if (!is_loopback(addresses) && config->rescue) {
         code = SERVER_FAIL(EXIT_USAGE,
-            "--%s %s can be reached from other machines, so it needs a password: set "
-            "requirepass or password-file, or listen on 127.0.0.1",
+            "--%s %s can be reached from other machines, which --rescue forbids: set it to off or "
+            "to 127.0.0.1 for this start",
             flag, text);
-    } else if ((*fd_out = bind_first(addresses, guarded && !forbidden)) < 0) {
+    } else if (exposed && !may_have_users(config)) {
+        code = address_refuse_exposed(flag, text);
+    } else if ((*fd_out = bind_first(
+                    addresses, (guarded || exposed) && !forbidden && !config->rescue)) < 0) {
         code = SERVER_FAIL(EXIT_FAILED,
             errno == EADDRINUSE
                 ? "--%s %s: the port is in use by another process; stop it or choose another"

@@ -9,6 +9,8 @@
  * without TLS are served there. */
 int address_bind(struct server *server, const char *flag, const char *text, bool plain, int *fd_out,
     struct sockaddr_storage *bound, char *shown, size_t shown_size);
+/* Says that nothing guards it. */
+int address_refuse_exposed(const char *flag, const char *text);
 /* Whether only this machine reaches it, and whether it stands for all addresses that the machine has. */
 int address_check(const char *flag, const char *text, bool *loopback_out, bool *wildcard_out);
 /* The setting of an address is absent, empty or "off". */

@@ -21,10 +21,12 @@
 #include "cluster/call/messages.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
+#include "cluster/op/users_news.h"
 #include "server/address.h"
 #include "server/http/http.h"
 #include "server/jobs/errand.h"
 #include "server/opening.h"
+#include "server/ops/login.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -92,8 +94,10 @@ static void wake_loop(void *ctx)
 static void on_turn_begin(void *ctx)
 {
     struct server *server = ctx;
+    uint64_t before_ns = server->now_ns;
     server->op.turn++;
     server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    if (server->now_ns - before_ns > USERS_SILENCE_NS / 2) users_doubt(&server->op);
     node_turn_begin(server->node);
 }
 
@@ -267,6 +271,7 @@ static void on_tick(void *ctx)
     if (server->ticks % TICKS_PER_ROUND == 0) {
         rejoin_note_peers(server, server->folder);
         leave_if_removed(server);
+        login_tick(server);
         errands_collect_others(server);
         sessions_tick(server);
         tls_ports_tick(server);
@@ -676,8 +681,12 @@ static int serve(struct server *server)
     uint32_t count;
     command_table(&count);
     server->command_stats = calloc(count, sizeof *server->command_stats);
-    if (server->command_stats == NULL || auth_open(server) != OK)
+    if (server->command_stats == NULL || auth_open(server) != OK || login_open(server) != OK)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
+    bool has_users = node_knows_level(server->node) && server->op.users->whole;
+    if (server->exposed != NULL && has_users && login_is_open(server))
+        return address_refuse_exposed(server->exposed, server->exposed_address);
+    login_tick(server);
     int code = start_listening(server);
     if (code != 0) return code;
     server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
@@ -705,6 +714,7 @@ static void close_all(struct server *server, bool checkpoint)
     tls_ports_close(server);
     if (server->http != NULL) http_close(server);
     if (server->auth != NULL) auth_close(server);
+    login_close(server);
     errands_close(server);
     /* first: its threads wake the node */
     peer_close(server);

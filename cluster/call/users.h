@@ -36,6 +36,7 @@ struct users {
     uint64_t readings;
     bool whole; /* it has all records as of `version` */
     bool all_channels; /* users that are made through this node begin with them */
+    bool heedless; /* the operator wants clients served even while this node is unsure */
     uint64_t patience_ns; /* until then clients wait while op_host.users_unsure */
     struct users_news *news; /* cluster/op/users_news.c's */
 };

@@ -42,7 +42,7 @@ static void begin_doubt(struct op_host *host, struct users_news *news)
     news->doubt_ns = host->turn_ns(host->ctx);
     news->asked_ns = 0;
     host->users->patience_ns = news->doubt_ns + 2 * host->deadline_ns + AGAIN_NS;
-    host->users_unsure = true;
+    host->users_unsure = !host->users->heedless;
 }
 
 /* NULL: no memory. */
@@ -245,7 +245,8 @@ void users_turn(struct op_host *host)
     uint64_t now_ns = host->turn_ns(host->ctx);
     users_refresh(host);
     if (!news->confirmed) confirm(host, news, now_ns);
-    bool unsure = !host->users->whole || !(news->confirmed || news->resigned);
+    bool sure = host->users->whole && (news->confirmed || news->resigned);
+    bool unsure = !sure && !host->users->heedless;
     if (unsure && !host->users_unsure) host->users->patience_ns = now_ns + host->deadline_ns;
     if (!unsure && host->users_unsure) host->wake(host->ctx);
     host->users_unsure = unsure;

@@ -63,8 +63,8 @@ struct op_client *request_client(struct request *request)
         .address = "http",
         .name = "",
         .bucket = request->bucket,
-        .generation = node_bucket_generation(server->node),
-        .known = true};
+        .generation = node_bucket_generation(server->node)};
+    client_set_user(&commands->client, request->user);
     return &commands->client;
 }
 

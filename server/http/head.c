@@ -238,7 +238,9 @@ void request_take_auth(struct request *request, enum auth_result result)
         request_refuse(request,
             (struct outcome){.status = 503,
                 .code = "busy",
-                .message = "too many passwords are being checked; try again",
+                .message = request->http->server->op.users_unsure
+                    ? USERS_UNKNOWN_TEXT
+                    : "too many passwords are being checked; try again",
                 .retry_s = 1});
         return;
     }
@@ -246,29 +248,8 @@ void request_take_auth(struct request *request, enum auth_result result)
 
 static void check_password(struct request *request)
 {
-    struct bytes text = request->head->authorization;
-    uint8_t decoded[1024];
-    size_t size;
-    if (!auth_required(request->http->server)) return;
-    if (request->route != NULL && (request->route->flags & ROUTE_PUBLIC) != 0) return;
-    struct bytes password = {0};
-    if (text.size > 7 && bytes_is_word(bytes_of(text.at, 7), "bearer ")) {
-        password = bytes_of(text.at + 7, text.size - 7);
-    } else if (text.size > 6 && bytes_is_word(bytes_of(text.at, 6), "basic ") &&
-        http_base64_decode(bytes_of(text.at + 6, text.size - 6), decoded, sizeof decoded, &size) ==
-            OK) {
-        const uint8_t *colon = memchr(decoded, ':', size);
-        if (colon != NULL) password = bytes_of(colon + 1, size - (size_t)(colon - decoded) - 1);
-    }
-    if (password.size == 0) {
-        request_take_auth(request, AUTH_WRONG);
-        return;
-    }
-    struct connection *connection = connection_of(request);
-    struct auth_claim claim = {.password = password, .basis = AUTH_ASK_NODE};
-    request_take_auth(request,
-        auth_check(
-            request->http->server, &connection->auth, claim, connection_on_verdict, connection));
+    if (request->route == NULL || (request->route->flags & ROUTE_PUBLIC) == 0)
+        request_take_auth(request, request_log_in(request));
 }
 
 static void check_method(struct request *request)

@@ -32,6 +32,7 @@ void http_turn(struct server *server)
     struct http *http = server->http;
     if (http == NULL) return;
     http->ran_ns = 0;
+    logins_turn(http);
     retry_deferred(http);
     live_turn(http);
     struct request *backup = http->backup;

@@ -2,6 +2,7 @@
 #define SERVER_HTTP_INTERNAL_H
 
 #include "base/list.h"
+#include "cluster/call/users.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
@@ -100,6 +101,8 @@ struct request {
     bool waits_for_ticket;
     bool writes; /* something may have changed if the ticket's fate is unknown */
     enum auth_result auth;
+    struct user *user; /* held, once `auth` is AUTH_OK; NULL on a public route */
+    bool awaits_users; /* `auth` is AUTH_WAIT because this node does not know them yet */
     enum http_method method;
     struct web_asset asset;
     bool has_bucket; /* named; bucket_known: `bucket` is its id */
@@ -183,6 +186,7 @@ struct http {
     struct request *backup; /* the one that is being made; NULL: none */
     struct live *live; /* server/http/live.c's; NULL: nobody follows the status */
     bool stopping;
+    bool awaits_users; /* some request may */
     uint64_t swept_ns, dated_ns;
     int64_t date_s;
     char date[32]; /* of date_s, for the field Date */
@@ -278,6 +282,12 @@ void place_count_memory(struct connection *connection);
 void request_check_head(struct request *request);
 /* The password was checked, or is being checked. */
 void request_take_auth(struct request *request, enum auth_result result);
+
+/* server/http/login.c */
+/* Finds out who sends it. After AUTH_WAIT connection_on_verdict() follows. */
+enum auth_result request_log_in(struct request *request);
+/* Goes on with requests that have awaited the users, and ends those of users that were deleted. */
+void logins_turn(struct http *http);
 
 /* ---- server/http/request.c ---- */
 

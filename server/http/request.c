@@ -156,5 +156,7 @@ void request_end(struct request *request)
     buffer_deinit(&request->body);
     buffer_deinit(&request->value);
     request_count_bytes(request);
+    user_release(request->user);
+    request->user = NULL;
     request->http = NULL;
 }

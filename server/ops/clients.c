@@ -104,3 +104,14 @@ uint32_t server_source(const struct sockaddr_storage *peer)
     /* a /64 is one subscriber, who chooses the rest */
     return (uint32_t)hash64(0, bytes_of(six->sin6_addr.s6_addr, 8));
 }
+
+bool server_is_loopback(const struct sockaddr *address)
+{
+    if (address->sa_family == AF_INET) {
+        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
+        return ntohl(in->sin_addr.s_addr) >> 24 == 127;
+    }
+    if (address->sa_family != AF_INET6) return false;
+    const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
+    return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
+}

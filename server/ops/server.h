@@ -229,6 +229,10 @@ struct server {
     struct audit *audit; /* server/ops/audit.c's; NULL: off */
     struct denials *denials; /* server/ops/denials.c's; NULL: none yet */
     struct user *rescuer; /* server/ops/login.c's: `default` under config.rescue; else NULL */
+    uint64_t warn_ns; /* likewise: no warning before then */
+    const char
+        *exposed; /* the flag of an address that others reach, and only the users guard; or NULL */
+    const char *exposed_address;
     bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
     struct report_cache report;
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
@@ -299,6 +303,7 @@ void report_bucket(struct server *server, uint16_t bucket, struct buffer *out);
 enum err report_info(struct server *server, uint32_t count, const struct bytes *names,
     struct buffer *out) MUST_CHECK;
 
+bool server_is_loopback(const struct sockaddr *address);
 /* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */
 uint32_t server_source(const struct sockaddr_storage *peer);
 

@@ -82,7 +82,6 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
         .name = session->name};
     session->created_ns = session->last_ns = server->now_ns;
     resp_parser_init(&session->parser);
-    session->client.known = !auth_required(server);
     session->client.direct = server->config.redis_cluster == REDIS_CLUSTER_YES;
     session->client.adds_up = session->client.direct;
 

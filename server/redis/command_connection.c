@@ -7,6 +7,7 @@
 #include "cluster/op/block.h"
 #include "cluster/op/own.h"
 #include "cluster/op/transaction.h"
+#include "server/ops/login.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -16,6 +17,19 @@
  * more, and the reply is written from the loop when the answer is there. */
 
 #define WRONG_PASSWORD "WRONGPASS invalid username-password pair or user is disabled."
+
+static struct login_client login_client_of(struct session *session)
+{
+    return (struct login_client){
+        session->server, &session->stream, &session->auth, "resp", &session->client};
+}
+
+void session_log_in(struct session *session)
+{
+    struct login_client client = login_client_of(session);
+    if (!session->server->op.users_unsure)
+        client_set_user(&session->client, login_without_password(&client));
+}
 
 void connection_reset(struct session *session)
 {
@@ -27,7 +41,6 @@ void connection_reset(struct session *session)
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
-    if (auth_required(session->server)) session->client.known = false;
     session->client.bucket = 0;
     session->client.dialect = 2;
     session->name[0] = 0;
@@ -65,6 +78,8 @@ static void run_quit(struct call *call)
 static void run_reset(struct call *call)
 {
     connection_reset(call_session(call));
+    client_set_user(call->client, NULL);
+    session_log_in(call_session(call));
     resp_simple(call->answer.out, "RESET");
 }
 
@@ -112,7 +127,7 @@ static void finish_hello(struct call *call, const struct hello *hello)
         return;
     }
     if (hello->named) memcpy(session->name, hello->name, sizeof session->name);
-    if (!session->client.known && auth_required(call_server(call))) {
+    if (!session->client.known) {
         resp_error(call->answer.out,
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
             "HELLO "
@@ -124,11 +139,12 @@ static void finish_hello(struct call *call, const struct hello *hello)
     reply_hello(call);
 }
 
-static void conclude(struct call *call, const struct hello *hello, enum auth_result result)
+static void conclude(
+    struct call *call, const struct hello *hello, enum auth_result result, struct user *user)
 {
     switch (result) {
     case AUTH_OK:
-        call->client->known = true;
+        client_set_user(call->client, user);
         finish_hello(call, hello);
         break;
     case AUTH_LIMITED:
@@ -150,14 +166,14 @@ struct waiting_auth {
     struct hello hello;
 };
 
-static void on_auth_done(void *ctx, enum auth_result result)
+static void on_auth_done(void *ctx, enum auth_result result, struct user *user)
 {
     struct waiting_auth *waiting = ctx;
     struct session *session = waiting->session;
     if ((session->flags & SESSION_CLOSING) == 0) {
         struct call call = client_call(&session->client, NULL, 0, NULL);
         size_t before = answer_size(&call.answer);
-        conclude(&call, &waiting->hello, result);
+        conclude(&call, &waiting->hello, result, user);
         client_relay(&session->client, before);
         client_unblock(&session->client);
     }
@@ -165,11 +181,13 @@ static void on_auth_done(void *ctx, enum auth_result result)
 }
 
 static void authenticate(
-    struct call *call, const struct hello *hello, struct bytes user, struct bytes password)
+    struct call *call, const struct hello *hello, struct bytes name, struct bytes password)
 {
-    bool exists = bytes_equal(user, bytes_of_text("default"));
-    if (!auth_required(call_server(call))) {
-        conclude(call, hello, exists ? AUTH_OK : AUTH_WRONG);
+    struct server *server = call_server(call);
+    struct login_client client = login_client_of(call_session(call));
+    if (!users_are_used(call->host) && login_is_open(server) && call->in_exec) {
+        bool exists = bytes_equal(name, bytes_of_text(ACL_DEFAULT_NAME));
+        conclude(call, hello, exists ? AUTH_OK : AUTH_WRONG, login_default(server));
         return;
     }
     if (call->in_exec) {
@@ -182,15 +200,15 @@ static void authenticate(
         return;
     }
     *waiting = (struct waiting_auth){.session = call_session(call), .hello = *hello};
-    struct auth_claim claim = {user, password, exists ? AUTH_ASK_NODE : AUTH_DIFFERS};
-    enum auth_result result =
-        auth_check(call_server(call), &call_session(call)->auth, claim, on_auth_done, waiting);
+    struct login_claim claim = {.name = name, .password = password};
+    struct user *user;
+    enum auth_result result = login_with_password(&client, claim, on_auth_done, waiting, &user);
     if (result == AUTH_WAIT) {
         call->client->blocked = true;
         return;
     }
     free(waiting);
-    conclude(call, hello, result);
+    conclude(call, hello, result, user);
 }
 
 static void run_auth(struct call *call)
@@ -200,14 +218,14 @@ static void run_auth(struct call *call)
         reply_syntax_error(call);
         return;
     }
-    if (call->argc == 2 && !auth_required(call_server(call))) {
+    if (call->argc == 2 && user_needs_no_password(call->host, login_default(call_server(call)))) {
         resp_error(call->answer.out,
             "ERR AUTH <password> called without any password configured for the "
             "default user. Are you sure your configuration is correct?");
         return;
     }
     bool with_user = call->argc == 3;
-    authenticate(call, &hello, with_user ? call->argv[1] : bytes_of_text("default"),
+    authenticate(call, &hello, with_user ? call->argv[1] : bytes_of_text(ACL_DEFAULT_NAME),
         call->argv[with_user ? 2 : 1]);
 }
 
@@ -283,6 +301,12 @@ static void run_hello(struct call *call)
 
 /* CLIENT */
 
+/* A stranger counts as `default`, as in Redis. */
+static const char *user_name_of(const struct session *session)
+{
+    return session->client.user != NULL ? session->client.user->name : ACL_DEFAULT_NAME;
+}
+
 static void describe_client(
     const struct session *session, const struct session *asking, struct buffer *out)
 {
@@ -309,7 +333,7 @@ static void describe_client(
         "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=%zu psub=%zu "
         "ssub=%zu multi=%lld qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=%zu rbp=%zu "
         "obl=%zu "
-        "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=default redir=%lld resp=%d lib-name=%s "
+        "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s "
         "lib-ver=%s\n",
         (unsigned long long)session->id, session->address, session->local_address,
         session->stream.fd, session->name,
@@ -327,8 +351,8 @@ static void describe_client(
         session->in.capacity + session->out.capacity + session->sending.capacity + sizeof *session,
         session->sending.size > session->sending.head ? "rw" : "r",
         session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
-        tracker != NULL ? (long long)tracker->redirect : -1, session->client.dialect,
-        session->lib_name, session->lib_version);
+        user_name_of(session), tracker != NULL ? (long long)tracker->redirect : -1,
+        session->client.dialect, session->lib_name, session->lib_version);
 }
 
 /* CLIENT LIST ID: one walk for all ids, in whose order they are shown. */
@@ -448,7 +472,7 @@ static void run_client_setinfo(struct call *call)
 }
 
 struct kill_filter {
-    const struct bytes *address, *local_address; /* NULL: any */
+    const struct bytes *address, *local_address, *user; /* NULL: any */
     int64_t id; /* 0: any */
     enum client_type type;
     bool skip_me;
@@ -481,7 +505,8 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         } else if (argument_is(option, "laddr")) {
             filter->local_address = &call->argv[i + 1];
         } else if (argument_is(option, "user")) {
-            if (!bytes_equal(argument, bytes_of_text("default"))) {
+            filter->user = &call->argv[i + 1];
+            if (users_find(call->host, argument) == NULL) {
                 resp_error(call->answer.out, "ERR No such user '%.*s'", QUOTED(argument));
                 return false;
             }
@@ -501,6 +526,8 @@ static bool kill_matches(const struct kill_filter *filter, const struct session 
 {
     return is_of_type(session, filter->type) && (session->flags & SESSION_CLOSING) == 0 &&
         (filter->id == 0 || filter->id == (int64_t)session->id) &&
+        (filter->user == NULL ||
+            bytes_equal(*filter->user, bytes_of_text(user_name_of(session)))) &&
         (filter->address == NULL ||
             bytes_equal(*filter->address, bytes_of_text(session->address))) &&
         (filter->local_address == NULL ||

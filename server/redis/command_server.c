@@ -13,6 +13,7 @@
 #include "cluster/call/users.h"
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
+#include "cluster/op/users.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
 
@@ -307,6 +308,28 @@ static const char *parameter_refusal(
     return NULL;
 }
 
+/* As in Redis it is the one password of `default` from then on; and like any change of a user it is stored, for all
+ * nodes. */
+static void set_password(struct call *call, struct bytes password)
+{
+    char hashed[1 + 2 * ACL_DIGEST_SIZE + 1] = "#";
+    struct acl_digest digest = acl_digest_of(password);
+    bytes_hex(bytes_of(digest.at, sizeof digest.at), hashed + 1);
+    struct bytes rules[] = {bytes_of_text("resetpass"),
+        password.size > 0 ? bytes_of(hashed, sizeof hashed - 1) : bytes_of_text("nopass")};
+    const char *refusal = call->argc != 4 ? "it is set by itself"
+        : password.size == 0 && auth_required(call_server(call))
+        ? "this node has a password in its settings, which no command takes away"
+        : NULL;
+    if (refusal != NULL) {
+        resp_error(call->answer.out,
+            "ERR CONFIG SET failed (possibly related to argument 'requirepass') - %s", refusal);
+        return;
+    }
+    users_set(call,
+        &(struct acl_change){.name = bytes_of_text(ACL_DEFAULT_NAME), .count = 2, .rules = rules});
+}
+
 static void run_config_set(struct call *call)
 {
     /* first all are checked, then all are set: a command that fails has changed nothing */
@@ -321,6 +344,10 @@ static void run_config_set(struct call *call)
         struct bytes name = call->argv[i];
         char room[96];
         size_t at = 0;
+        if (argument_is(name, "requirepass")) {
+            set_password(call, call->argv[i + 1]);
+            return;
+        }
         while (at < PARAMETERS && !argument_is(name, parameters[at].name))
             at++;
         if (at == PARAMETERS) {

@@ -132,6 +132,14 @@ static void on_relayed(
     buckets_failed(ctx, client->bucket);
 }
 
+static void on_user_changed(void *ctx, struct user *user)
+{
+    struct server *server = ctx;
+    if (!user->deleted) return;
+    sessions_drop_user(server, user);
+    server->user_deleted = true;
+}
+
 void operations_open(struct server *server)
 {
     operations_register();
@@ -153,6 +161,7 @@ void operations_open(struct server *server)
         .ran = on_ran,
         .refused = on_refused,
         .relayed = on_relayed,
+        .user_changed = on_user_changed,
         .has_password = auth_required(server),
         .format = resp_format};
     if (users_open(&server->op) == OK) users_turn(&server->op);

@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
+#include "cluster/op/users.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -419,6 +420,11 @@ static bool stopped(const struct session *session)
 static bool submit(struct session *session, uint32_t argc, const struct bytes *argv)
 {
     size_t size = session->parser.total;
+    if (session->server->op.users_unsure) {
+        if (session->tracker != NULL) session->tracker->taken++;
+        op_refuse(&session->client, "TRYAGAIN " USERS_UNKNOWN_TEXT);
+        return true;
+    }
     return session->tracker == NULL ? op_submit(&session->client, argc, argv, size)
                                     : tracking_submit(session, argc, argv, size);
 }
@@ -440,6 +446,11 @@ static size_t run_commands(
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;
         }
+        if (server->op.users_unsure && users_state(&server->op) == USERS_AWAITED) {
+            wait_for_retry(session);
+            break;
+        }
+        if (!session->client.known) session_log_in(session);
         if (session->pushes.size > 0) take_pushes(session);
         const struct resp_limits *limits = &server->limits[session->client.known];
         size_t consumed;
@@ -740,7 +751,20 @@ void session_start(struct session *session, int fd, struct loop_tls *tls)
     list_prepend(&server->sessions, &session->link);
     server->counters.connections++;
     loop_start_tls(server->loop, &session->stream, &stream_ops, fd, tls);
+    session_log_in(session);
     account(session);
+}
+
+void sessions_drop_user(struct server *server, const struct user *user)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->client.user != user) continue;
+        if (users_are_changed_by(&session->client)) {
+            session->flags |= SESSION_CLOSE_AFTER; /* it may have done this itself, and is told */
+        } else {
+            session_close(session);
+        }
+    }
 }
 
 void session_close(struct session *session)

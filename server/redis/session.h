@@ -96,6 +96,10 @@ void session_accept(void *ctx, int fd);
 void session_take(void *ctx, int fd, struct loop_tls *tls);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd, struct loop_tls *tls);
+/* Makes a stranger the user that it is without a password, if there is one and the users are known. */
+void session_log_in(struct session *session);
+/* Ends the connections of a user that was deleted. */
+void sessions_drop_user(struct server *server, const struct user *user);
 /* Closes at once: output that has not left is dropped. */
 void session_close(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick, for a millisecond. */

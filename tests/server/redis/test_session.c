@@ -487,6 +487,7 @@ static void want_password(const char *password)
     static char hash[128];
     cr_assert_eq(auth_hash(password, hash, sizeof hash), OK);
     fixture->server.config.password_hash = hash;
+    fixture->server.op.has_password = true;
     fixture->server.limits[0] = fixture->server.limits[1];
     auth_close(&fixture->server);
     cr_assert_eq(auth_open(&fixture->server), OK);
