@@ -110,11 +110,14 @@ static bool say_hello(
     write_greeting(&command, options, number);
     bool refused = is_refused(remote, &command, text, sizeof text);
     buffer_deinit(&command);
-    if (!refused || (needless && text[0] != 0)) return true;
-    if (text[0] != 0)
-        fprintf(stderr, "duramen bench: the server refused the greeting: %s\n", text);
-    else if (remote_refused(remote, node, sentence))
+    if (!refused) return true;
+    bool unclear = text[0] == 0 || strncmp(text, "ERR ", 4) == 0;
+    if (unclear && remote_refused(remote, node, sentence))
         fprintf(stderr, "duramen bench: %s\n", sentence);
+    else if (needless && text[0] != 0)
+        return true;
+    else if (text[0] != 0)
+        fprintf(stderr, "duramen bench: the server refused the greeting: %s\n", text);
     else
         fprintf(stderr, "duramen bench: the server closed the connection at the greeting\n");
     return false;

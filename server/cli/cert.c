@@ -184,9 +184,19 @@ static bool provide_server(const struct folder *folder)
         folder, input->name, hosts, input->hosts[0] != '\0' ? input->hosts + 1 : local_hosts);
 }
 
-static void print_next(const struct cert_input *input, bool server)
+/* As a shell reads it. */
+static void quote(const char *path, struct buffer *word)
 {
-    const char *dir = input->dir, *name = input->name, *client = input->clients[0];
+    bool plain = path[strcspn(path, " \t\n!\"#$&'()*;<>?[\\]^`{|}~")] == '\0';
+    buffer_printf(word, "%s", plain ? "" : "'");
+    for (; *path != '\0'; path++)
+        buffer_printf(word, *path == '\'' ? "'\\%c'" : "%c", *path);
+    buffer_printf(word, "%s%c", plain ? "" : "'", '\0');
+}
+
+static void print_next(const struct cert_input *input, const char *dir, bool server)
+{
+    const char *name = input->name, *client = input->clients[0];
     puts("\nTry:");
     if (server) {
         printf("  duramen serve --tls-listen 127.0.0.1:7479 --tls-http 127.0.0.1:7480 "
@@ -215,7 +225,10 @@ static bool fill_folder(const struct command_line *line, struct folder *folder)
     for (size_t i = 0; i < input->client_count; i++) {
         if (!provide(folder, input->clients[i], NULL, NULL)) return false;
     }
-    print_next(input, server);
+    struct buffer dir = {0};
+    quote(input->dir, &dir);
+    if (!dir.failed) print_next(input, (const char *)dir.at, server);
+    buffer_deinit(&dir);
     return true;
 }
 

@@ -138,6 +138,11 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
         return ERR_CLOSED;
     }
     if (succeeded(status)) return OK;
+    /* so a port that wants TLS answers; the errors of a node are JSON */
+    if (status == 400 && transfer->error_body[0] != '{' && refused_in_tls(request)) {
+        request->sent = false;
+        return ERR_PERMISSION;
+    }
     char message[256];
     error_message(transfer, message, sizeof message);
     bool refused = status == 401 || status == 403;
@@ -160,7 +165,10 @@ static CURLcode set_tls(CURL *curl, const struct remote_access *access)
     if (access->cert == NULL && access->key != NULL) return CURLE_SSL_CERTPROBLEM;
     curl_easy_setopt(curl, CURLOPT_SSLCERT, access->cert);
     curl_easy_setopt(curl, CURLOPT_SSLKEY, access->key);
-    curl_easy_setopt(curl, CURLOPT_KEYPASSWD, ""); /* it is not asked for at the terminal */
+    /* OpenSSL would ask for a passphrase at the terminal; GnuTLS reads no plain key if it is given one */
+    const char *library = curl_version_info(CURLVERSION_NOW)->ssl_version;
+    if (library != NULL && strncmp(library, "OpenSSL", 7) == 0)
+        curl_easy_setopt(curl, CURLOPT_KEYPASSWD, "");
     return ca == NULL ? CURLE_OK : curl_easy_setopt(curl, CURLOPT_CAINFO, ca);
 }
 

@@ -213,16 +213,15 @@ static enum outcome ask_door(struct operator_input *input, struct call *call, FI
     bool late = first == EOF && ferror(stream) && errno == EAGAIN;
     const char *reason = silence(stream);
     bool known = (first == '-' || first == 'H') && fgets(line, sizeof line, stream) != NULL;
-    if (!known && !late && remote_refused(&call->remote, call->http.node, call->http.detail)) {
+    if (known && first == '-' && (begins(line, "ERR unknown") || begins(line, "NOAUTH ")))
+        return over_resp(input, call, stream);
+    if (known && begins(line, "TTP/1.") && is_node_over_http(stream)) return over_http(call);
+    if (!late && remote_refused(&call->remote, call->http.node, call->http.detail)) {
         call->advised = true;
     } else if (first == EOF) {
         fail(call, outcome, "did not answer: ", reason);
-    } else if (known && first == '-' && (begins(line, "ERR unknown") || begins(line, "NOAUTH "))) {
-        outcome = over_resp(input, call, stream);
     } else if (known && first == '-' && begins(line, "ERR ")) {
         fail(call, outcome, "answered ", line);
-    } else if (known && begins(line, "TTP/1.") && is_node_over_http(stream)) {
-        outcome = over_http(call);
     } else {
         fail(call, outcome, "is neither the RESP nor the HTTP address of a node", "");
     }
