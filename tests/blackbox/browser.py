@@ -50,13 +50,13 @@ def _high_pipe():
 class Browser:
     """One page. Not thread-safe."""
 
-    def __init__(self, width=1280, height=900):
+    def __init__(self, width=1280, height=900, flags=()):
         program = find_browser()
         check(program, "there is no browser")
         profile = temp_folder("duramen-browser-")
         commands, self.writer = _high_pipe()
         self.reader, answers = _high_pipe()
-        flags = list(FLAGS) + ["--user-data-dir=" + profile]
+        flags = [*FLAGS, *flags, "--user-data-dir=" + profile]
         if os.geteuid() == 0:
             flags.append("--no-sandbox")  # does not start as root otherwise
         environment = dict(os.environ, HOME=profile, TZ="UTC", LANG="en_US.UTF-8")
