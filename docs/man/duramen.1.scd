@@ -109,12 +109,10 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *version*
 	Prints the version.
 
-Commands that talk to a node take *--password-file* _FILE_ if the node has a password. Their *--node* may be a list, separated
-by commas (but for *restore*): the first that can be reached is asked.
-
 # REACHING A NODE
 
-Every command that talks to a node takes these.
+Every command that talks to a node takes these. Its *--node* may be a list, separated by commas (but for *restore*): the first
+that can be reached is asked.
 
 *--user* NAME, DURAMEN_USERNAME
 	logs in as this user
