@@ -2,7 +2,7 @@ layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c USES tls PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/login.c ops/clients.c
-          ops/buckets.c ops/share.c
+          ops/buckets.c ops/denials.c ops/share.c
   USES server_loop cluster_command PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
   SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/tracking.c

@@ -7,6 +7,7 @@
 #include "cluster/call/messages.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
+#include "server/ops/denials.h"
 #include "server/ops/report_internal.h"
 
 /* INFO, as Redis has it. */
@@ -150,6 +151,11 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("total_error_replies", "%llu", U(counters->errors));
     FIELD("protocol_errors", "%llu", U(counters->protocol_errors));
     FIELD("auth_failures", "%llu", U(counters->auth_failures));
+    FIELD("acl_access_denied_auth", "%llu", U(denials_count(server, DENIED_AUTH)));
+    FIELD("acl_access_denied_cmd", "%llu", U(denials_count(server, DENIED_COMMAND)));
+    FIELD("acl_access_denied_key", "%llu", U(denials_count(server, DENIED_KEY)));
+    FIELD("acl_access_denied_channel", "%llu", U(denials_count(server, DENIED_CHANNEL)));
+    FIELD("acl_access_denied_bucket", "%llu", U(denials_count(server, DENIED_BUCKET)));
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));

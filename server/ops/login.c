@@ -4,6 +4,7 @@
 
 #include "base/logger.h"
 #include "server/ops/auth.h"
+#include "server/ops/denials.h"
 
 /* A password is compared with the hashes of its user here, and with the node's own by auth_check(), which also sets the
  * pace for all. The same is done whether the name is a user's or not. */
@@ -24,7 +25,15 @@ struct attempt {
 static void login_note(
     const struct login_client *client, struct bytes name, const struct user *user, const char *how)
 {
-    (void)client, (void)name, (void)user, (void)how;
+    (void)how;
+    if (user != NULL) return;
+    struct denial denial = {.reason = DENIED_AUTH,
+        .context = "toplevel",
+        .object = bytes_of_text("AUTH"),
+        .user = name,
+        .client = client->client,
+        .address = client->door};
+    denials_note(client->server, &denial);
 }
 
 struct user *login_default(const struct server *server)
@@ -172,6 +181,7 @@ enum err login_open(struct server *server)
 
 void login_close(struct server *server)
 {
+    denials_close(server);
     user_release(server->rescuer);
     server->rescuer = NULL;
 }

@@ -5,6 +5,7 @@
 #include <sys/random.h>
 
 #include "cluster/op/users.h"
+#include "server/ops/denials.h"
 
 /* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (cluster/op/users.h). */
 
@@ -218,6 +219,57 @@ static void run_cat(struct call *call)
     }
 }
 
+/* Refusals */
+
+static void reply_denial(struct call *call, const struct denial_entry *entry)
+{
+    int64_t age_ms = node_now_ms(call->node) - entry->last_ms;
+    char age[32];
+    snprintf(age, sizeof age, "%.3f", age_ms > 0 ? (double)age_ms / 1000 : 0.0);
+    answer_map(&call->answer, 10);
+    reply_integer_field(call, "count", (int64_t)entry->count);
+    reply_text_field(call, "reason", denial_reason_name(entry->reason));
+    reply_text_field(call, "context", entry->context);
+    answer_text(&call->answer, "object");
+    answer_bytes(&call->answer, entry->object);
+    answer_text(&call->answer, "username");
+    answer_bytes(&call->answer, entry->user);
+    answer_text(&call->answer, "age-seconds");
+    call->answer.format->real(call->answer.out, bytes_of_text(age));
+    answer_text(&call->answer, "client-info");
+    answer_bytes(&call->answer, buffer_view(&entry->client_info));
+    reply_integer_field(call, "entry-id", (int64_t)entry->id);
+    reply_integer_field(call, "timestamp-created", entry->first_ms);
+    reply_integer_field(call, "timestamp-last-updated", entry->last_ms);
+}
+
+static void run_log(struct call *call)
+{
+    struct denials *denials = denials_of(call_server(call));
+    int64_t wanted = 10;
+    if (denials == NULL) {
+        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        return;
+    }
+    if (call->argc > 3) {
+        refuse_arguments(call);
+        return;
+    }
+    if (call->argc == 3 && argument_is(call->argv[2], "reset")) {
+        denials_trim(denials, 0);
+        reply_ok(call);
+        return;
+    }
+    if (call->argc == 3 && !integer_argument(call, call->argv[2], &wanted)) return;
+    if (wanted < 0) wanted = 0;
+    if (wanted > (int64_t)denials->entries.count) wanted = (int64_t)denials->entries.count;
+    answer_array(&call->answer, (uint64_t)wanted);
+    LIST_EACH (&denials->entries, struct denial_entry, link, entry) {
+        if (wanted-- == 0) break;
+        reply_denial(call, entry);
+    }
+}
+
 /* The rest */
 
 enum { GENPASS_BITS = 256, GENPASS_BITS_MAX = 4096 };
@@ -261,6 +313,8 @@ static void run_help(struct call *call)
         "    Get the user's details.",
         "LIST",
         "    Show all users, each as the rules that make it.",
+        "LOG [<count> | RESET]",
+        "    Show what this node has refused lately, or forget it.",
         "SETUSER <username> [<rule> ...]",
         "    Make a user, or change one, on all nodes.",
         "USERS",
@@ -293,6 +347,8 @@ const struct command commands_acl[] = {
         ADMIN_SLOW},
     {"acl|load", 2, OF(COMMAND_ADMIN, run_without_file), "Say that there is no file of users",
         ADMIN_SLOW},
+    {"acl|log", -2, OF_MANY(0, run_log, "6.0.0", "entries shown"),
+        "List the logins and requests that were refused lately", ADMIN_SLOW},
     {"acl|save", 2, OF(COMMAND_ADMIN, run_without_file), "Say that there is no file of users",
         ADMIN_SLOW},
     {"acl|setuser", -3, OF_MANY(CHANGES, run_setuser, "6.0.0", "rules"),
