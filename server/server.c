@@ -530,8 +530,10 @@ static bool has_gathered(void *ctx, uint16_t range, uint64_t backup)
 static bool prepare_folder(void *ctx, uint16_t level)
 {
     struct server *server = ctx;
-    enum err err = folder_raise_format(
-        server->folder, level >= LEVEL_COLLECTIONS ? FOLDER_FORMAT : FOLDER_FORMAT_STRINGS);
+    enum err err = folder_raise_format(server->folder,
+        level >= LEVEL_USERS             ? FOLDER_FORMAT
+            : level >= LEVEL_COLLECTIONS ? FOLDER_FORMAT_COLLECTIONS
+                                         : FOLDER_FORMAT_STRINGS);
     /* it is asked again and again */
     if (err != OK && !server->format_waits)
         log_warn("the folder's identity cannot be written; the cluster's level waits for it",

@@ -18,7 +18,12 @@
 
 /* All are opened. A folder stays of an earlier one until something is written that programs of that time could not
  * read: folder_raise_format(). */
-enum { FOLDER_FORMAT_LEAST = 2, FOLDER_FORMAT_STRINGS = 3, FOLDER_FORMAT = 4 };
+enum {
+    FOLDER_FORMAT_LEAST = 2,
+    FOLDER_FORMAT_STRINGS = 3,
+    FOLDER_FORMAT_COLLECTIONS = 4,
+    FOLDER_FORMAT = 5, /* it may have users, whose rights older programs would not heed */
+};
 
 struct folder_identity {
     uint32_t format;

@@ -59,7 +59,7 @@ struct node_backup {
     uint32_t settled; /* ranges that are held, then fixed */
     uint16_t *holders; /* by range id */
     struct backup_range *ranges; /* by range id */
-    bool collections; /* as backup_header has it: some range has said so */
+    bool collections, users; /* as backup_header has them: some range has said so */
     struct backup_writer writer;
     RING(struct buffer) out;
     size_t out_bytes;
@@ -339,6 +339,7 @@ static void begin_send(struct node_backup *backup)
         .lsn = stats.durable,
         .wall_ms = node->now_ms,
         .collections = backup->collections,
+        .users = backup->users,
     };
     memcpy(header.cluster_id, node->config.cluster_id, sizeof header.cluster_id);
     snprintf(header.name, sizeof header.name, "%s", node->name);
@@ -365,6 +366,7 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
         uint32_t id = load_u32(content.at);
         struct backup_range range;
         backup->collections = backup->collections || load_u32(content.at + 4) != 0;
+        backup->users = backup->users || load_u32(content.at + 4) > 1;
         content = bytes_of(content.at + 8, content.size - 8);
         if (id >= backup->node->host.group_slots || backup->holders[id] != source->node ||
             backup_range_next(&content, BACKUP_FORMAT, &range) != OK) {

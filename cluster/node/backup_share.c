@@ -27,7 +27,7 @@ struct share_range {
     uint64_t term; /* in which it was led when the writes had ended */
     ticket_t ticket; /* that it still was at the moment */
     struct backup_range at;
-    bool collections; /* as backup_header has it */
+    bool collections, users; /* as backup_header has them */
 };
 
 struct backup_share {
@@ -253,7 +253,8 @@ static bool has_held(const struct node *node)
 static void note_place(struct node *node, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
-    range->collections = level_is_used(node, range->id);
+    range->users = range->id == META_RANGE && level_has_users(node);
+    range->collections = range->users || level_is_used(node, range->id);
     uint64_t keys = image_estimate(node->backups.share->image, range->id);
     uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);
     range->at = (struct backup_range){
@@ -273,7 +274,7 @@ static void tell_fixed(struct node *node)
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
         uint8_t id[8];
         store_u32(id, share->ranges.at[i].id);
-        store_u32(id + 4, share->ranges.at[i].collections);
+        store_u32(id + 4, (uint32_t)share->ranges.at[i].collections + share->ranges.at[i].users);
         err = buffer_append(&content, id, sizeof id);
         if (err == OK) err = backup_range_append(&content, &share->ranges.at[i].at);
     }
@@ -350,8 +351,11 @@ static enum err open_part(struct node *node)
     if (share->part != NULL) return OK;
     uint16_t *ids = calloc(share->ranges.count + 1, sizeof *ids);
     if (ids == NULL) return ERR_NOMEM;
-    for (size_t i = 0; i < share->ranges.count; i++)
+    bool users = false;
+    for (size_t i = 0; i < share->ranges.count; i++) {
         ids[i] = share->ranges.at[i].id;
+        users = users || share->ranges.at[i].users;
+    }
     struct backup_part_config config = {
         .image = share->image,
         .ranges = ids,
@@ -363,6 +367,10 @@ static enum err open_part(struct node *node)
         .wake_ctx = node->config.ctx,
         .wake = node->config.wake,
     };
+    /* a program that reads the file's format is to start on what it has restored */
+    if (!users && node_level(node) > LEVEL_COLLECTIONS)
+        config.level_size = members_level_encode(
+            LEVEL_COLLECTIONS, LEVEL_COLLECTIONS, release_with(LEVEL_COLLECTIONS), config.level);
     enum err err = backup_part_open(&config, &share->part);
     free(ids);
     return err;

@@ -37,3 +37,8 @@ bool level_is_used(struct node *node, uint16_t range)
     return says_used(node, NODE_COMMITTED, range) ||
         says_used(node, NODE_COMMITTED, node_local_range(node));
 }
+
+bool level_has_users(struct node *node)
+{
+    return users_exist(node);
+}

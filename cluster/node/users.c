@@ -42,6 +42,12 @@ static enum err ledger_read(struct node *node, enum node_view view, struct ledge
     return OK;
 }
 
+bool users_exist(struct node *node)
+{
+    struct ledger ledger;
+    return ledger_read(node, NODE_COMMITTED, &ledger) != OK || ledger.count > 0;
+}
+
 /* ---- what comes ---- */
 
 /* One that cannot be read is newer than any that can: nothing is known from then on. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/users.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/own/record.h"
@@ -15,6 +16,7 @@ void source_deinit(struct source *source)
 {
     free(source->lanes.at);
     source->lanes.at = NULL;
+    buffer_deinit(&source->users);
 }
 
 static struct bytes user_key(const struct backup_entry *entry)
@@ -75,6 +77,13 @@ static void learn_fence(struct source *source, const struct backup_entry *entry)
 enum err source_look(struct source *source, const struct backup_entry *entry)
 {
     uint16_t bucket = load_u16_be(entry->key.at);
+    struct bytes name;
+    if (backup_entry_is_user(entry, &name)) {
+        forward_put_text(&source->users, name);
+        forward_put_text(&source->users, entry->value.bytes);
+        if (source->users.failed) return ERR_NOMEM;
+        return source->users.size > 2 * (size_t)USERS_BYTES_MAX ? ERR_CORRUPT : OK;
+    }
     if (entry->range == 0) {
         learn_bucket(source, entry);
         return OK;

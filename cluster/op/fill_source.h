@@ -38,6 +38,7 @@ struct source {
     struct source_bucket buckets[NODE_BUCKETS_MAX];
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* it has something that needs LEVEL_COLLECTIONS */
+    struct buffer users; /* as users_restore() takes them */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
     ARRAY(struct source_lane) lanes;
     uint32_t generations[UINT16_MAX + 1]; /* by range: that its keys are of */

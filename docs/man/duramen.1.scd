@@ -276,6 +276,9 @@ value may stand in quotes.
 *--accept-loss* LSN, on the command line only
 	cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged from there on is lost
 
+*--rescue* yes|no, on the command line only, default no
+	for who is locked out: on this node, which then listens on loopback only, the user default may do everything
+
 *--allowed-hosts* NAME[,...], DURAMEN_ALLOWED_HOSTS
 	names the HTTP Host header may have beside those of this machine
 

@@ -132,6 +132,11 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged "
         "from there on is lost",
         .most = UINT64_MAX, .not_in_file = true, .only_flag = true},
+    {"rescue", "yes|no", OPTION_SWITCH, FIELD(server.rescue), "no",
+        "for who is locked out: on this node, which then listens on loopback only, the user "
+        "default "
+        "may do everything",
+        .not_in_file = true, .only_flag = true},
     {"allowed-hosts", "NAME[,...]", OPTION_HOSTS, FIELD(server.allowed_hosts), "",
         "names the HTTP Host header may have beside those of this machine"},
     {"log-level", "LEVEL", OPTION_WORD, FIELD(server.log_level), "info",

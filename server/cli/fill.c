@@ -340,10 +340,11 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
 /* All buckets can be as they were, and all ranges join. */
 static bool begin(struct fill_run *run, char *detail, size_t detail_size)
 {
-    char parameters[100];
-    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu%s",
+    char parameters[120];
+    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu%s%s",
         (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source),
-        run->source.collections ? "&collections=yes" : "");
+        run->source.collections ? "&collections=yes" : "",
+        run->source.users.size > 0 ? "&users=yes" : "");
     if (find_buckets(run, false, detail, detail_size) &&
         ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
         return find_buckets(run, true, detail, detail_size);
@@ -351,7 +352,8 @@ static bool begin(struct fill_run *run, char *detail, size_t detail_size)
     if (strstr(detail, "a restore takes ?step=") != NULL)
         snprintf(detail, detail_size, "%s runs an older version, which cannot %s: upgrade it first",
             run->node,
-            run->source.collections ? "store all that the backup has" : "compare what it is given");
+            run->source.collections || run->source.users.size > 0 ? "store all that the backup has"
+                                                                  : "compare what it is given");
     return false;
 }
 
@@ -427,13 +429,18 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     }
     snprintf(parameters, sizeof parameters, "step=end&done=%llu",
         SOURCE_PARTS * (unsigned long long)entries);
-    if (err != OK ||
-        ask_patiently(run, parameters, (struct bytes){0}, &number, detail, sizeof detail) != 200) {
+    /* with the last request, for they may not allow another */
+    struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
+    if (err != OK || ask_patiently(run, parameters, users, &number, detail, sizeof detail) != 200) {
         cli_complain("the restore is not complete: %s; the same command goes on with it",
             detail[0] != '\0' ? detail : err_text(err));
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     }
     cli_note_time(checked->time_ms);
+    if (checked->users > 0)
+        fprintf(stderr,
+            "the backup's %llu users hold now, in the place of those with their names\n",
+            (unsigned long long)checked->users);
     if (from > entries) run->keys = checked->keys; /* they were compared before */
     if (checked->keys > run->keys)
         fprintf(stderr, "%llu keys of the backup have expired since\n",

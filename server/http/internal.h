@@ -10,6 +10,7 @@
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/page.h"
+#include "cluster/op/users.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
 #include "web/assets.h"
@@ -120,6 +121,8 @@ struct request {
     struct commands commands;
     struct txn *txn; /* server/http/txn.c's */
     struct fill *fill; /* server/http/restore.c's */
+    struct users_change *users_change; /* likewise, while it is under way; then: */
+    bool users_restored;
     bool compares; /* bucket_request.settings with those of the bucket that is found; likewise */
     /* server/http/own.c's, each while it is under way: */
     struct own_request *own;

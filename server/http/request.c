@@ -142,6 +142,8 @@ void request_end(struct request *request)
     end_commands(request);
     fill_free(request->fill);
     request->fill = NULL;
+    users_change_free(request->users_change);
+    request->users_change = NULL;
     request_cancel_own(request);
     if (request->backup != NULL) {
         ASSERT(http->backup == request);

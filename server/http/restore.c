@@ -17,6 +17,8 @@
  *     PUT  /restore/ID?done=N&bucket=N&key=KEY&expires_ms=N&type=N      one entry, whose value is the body
  *     PUT  .. &check=yes                      {"keys":N} of clients that are here, as they were put; 409: some are not
  *     POST /restore/ID?step=end&done=N
+ *     PUT  /restore/ID?step=end&done=N        the same, with the users (cluster/op/users.h); &users=yes at the begin
+ *                                             asks whether they will be taken
  *
  * ID is of the backup, and `done` counts what the client knows to be there. */
 
@@ -34,6 +36,7 @@ enum {
     AT_RANGES,
     AT_CHECK,
     AT_COLLECTIONS,
+    AT_USERS,
     PARAMETERS
 };
 
@@ -258,13 +261,56 @@ static void start(struct request *request, enum fill_step step, const struct par
         take_number(request, "done", wanted.done);
 }
 
+/* Who restores users can give himself any right. False: the request is refused. */
+static bool takes_users(struct request *request)
+{
+    const struct bytes words[] = {bytes_of_text("acl"), bytes_of_text("setuser"), bytes_of("", 0)};
+    const struct command *row = command_resolve(3, words, NULL);
+    const struct acl_user *acl = request->user->acl;
+    bool may = false;
+    for (size_t i = 0; i < acl->selectors.count && row != NULL; i++)
+        may = may || acl_may_run(&acl->selectors.at[i], command_place(row), NULL);
+    if (!may)
+        request_fail(
+            request, 403, "forbidden", "a backup with users takes the right to ACL SETUSER");
+    else if (node_level(request->http->server->node) < LEVEL_USERS)
+        request_fail(request, 409, "refused", USERS_NEED_LEVEL);
+    return request->outcome.status == 0;
+}
+
+static void on_users(void *ctx, const struct answer_failure *failure)
+{
+    struct request *request = ctx;
+    users_change_free(request->users_change);
+    request->users_change = NULL;
+    request->users_restored = failure == NULL;
+    if (failure != NULL) {
+        take_failure(request, failure);
+    } else {
+        request_run_restore(request); /* at once: it was allowed by the rights before */
+    }
+    if (request->outcome.status != 0) request_answer(request);
+}
+
+static void end_with_users(struct request *request, const struct parameter *parameters)
+{
+    if (request->users_restored) {
+        start(request, FILL_END, parameters);
+    } else if (request->users_change == NULL && takes_users(request)) {
+        request->users_change = users_restore(
+            &request->http->server->op, buffer_view(&request->body), on_users, request);
+        if (request->users_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    }
+}
+
 void request_run_restore(struct request *request)
 {
     uint8_t key_at[PARAMETER_KEY_MAX];
     struct parameter parameters[PARAMETERS] = {{.name = "step"}, {.name = "bucket"},
         {.name = "done"}, {.name = "key", .key_at = key_at}, {.name = "expires_ms"},
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
-        {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"}};
+        {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
+        {.name = "users"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];
@@ -276,8 +322,11 @@ void request_run_restore(struct request *request)
         valid && !puts && !parameters[AT_KEY].found && !parameters[AT_EXPIRES].found && !checks;
     if (puts && !step->found) {
         start(request, checks ? FILL_CHECK : FILL_PUT, parameters);
+    } else if (puts && parameter_is(step, "end")) {
+        end_with_users(request, parameters);
     } else if (posts && parameter_is(step, "begin")) {
-        start(request, FILL_BEGIN, parameters);
+        if (!parameters[AT_USERS].found || takes_users(request))
+            start(request, FILL_BEGIN, parameters);
     } else if (posts && parameter_is(step, "together") && parameters[AT_BUCKET].found) {
         put_together(request, parameter_value(&parameters[AT_BUCKET]));
     } else if (posts && parameter_is(step, "end")) {

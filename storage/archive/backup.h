@@ -63,6 +63,7 @@ struct backup_info {
     int64_t time_ms; /* of the cluster at the moment: what its keys expire by */
     uint64_t entries;
     uint64_t keys; /* of clients among them, without those that had expired */
+    uint64_t users;
     uint64_t bytes;
     uint32_t checksum; /* of the whole file: tells it from others */
 };
@@ -78,7 +79,7 @@ enum err backup_read(const char *file, enum err (*entries)(void *ctx, struct byt
 /* Restores into `folder`, which must be absent or empty (ERR_EXISTS): builds a temporary folder
  * beside it, syncs, renames. dry_run: only reads and checks. progress may be NULL. `detail` as above.
  * Every range of the restored store has RANGE_META_GENESIS: a node that starts on it is a new cluster. Of range
- * 0 only the names of buckets are restored. */
+ * 0 only buckets and users are restored. */
 enum err backup_restore(const char *file, const char *folder, bool dry_run,
     void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
     struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;

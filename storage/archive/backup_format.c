@@ -26,7 +26,10 @@ void backup_header_encode(uint8_t at[BACKUP_HEADER_SIZE], const struct backup_he
     ASSERT(header->ranges > 0 && header->ranges < UINT16_MAX);
     memset(at, 0, BACKUP_HEADER_SIZE);
     memcpy(at, header_magic, sizeof header_magic);
-    store_u32(at + 8, header->collections ? BACKUP_FORMAT : BACKUP_FORMAT_STRINGS);
+    store_u32(at + 8,
+        header->users             ? BACKUP_FORMAT
+            : header->collections ? BACKUP_FORMAT_COLLECTIONS
+                                  : BACKUP_FORMAT_STRINGS);
     store_u32(at + 12, BACKUP_HEADER_SIZE);
     memcpy(at + 16, header->cluster_id, 16);
     memcpy(at + 32, header->name, strnlen(header->name, sizeof header->name - 1));
@@ -48,6 +51,7 @@ enum err backup_header_decode(
         .lsn = load_u64(at + 104),
         .wall_ms = (int64_t)load_u64(at + 112),
         .collections = *format_out > BACKUP_FORMAT_STRINGS,
+        .users = *format_out > BACKUP_FORMAT_COLLECTIONS,
     };
     memcpy(header.cluster_id, at + 16, 16);
     memcpy(header.name, at + 32, sizeof header.name);
@@ -290,6 +294,14 @@ enum err backup_entry_next(struct bytes *rest, uint32_t ranges, struct backup_en
     };
     *rest = bytes_of(at + size, rest->size - size);
     return OK;
+}
+
+bool backup_entry_is_user(const struct backup_entry *entry, struct bytes *name_out)
+{
+    struct bytes prefix = bytes_of(BACKUP_USER_PREFIX, sizeof BACKUP_USER_PREFIX - 1);
+    if (entry->range != 0 || !bytes_have_prefix(entry->key, prefix)) return false;
+    *name_out = bytes_skip(entry->key, prefix.size);
+    return true;
 }
 
 int64_t backup_entry_expires(const struct backup_entry *entry)

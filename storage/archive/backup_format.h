@@ -12,7 +12,8 @@
  * is allocated or read. */
 
 enum {
-    BACKUP_FORMAT = 5,
+    BACKUP_FORMAT = 6,
+    BACKUP_FORMAT_COLLECTIONS = 5, /* is written of a cluster without users */
     BACKUP_FORMAT_STRINGS = 4, /* is written of a cluster that has never had collections */
     BACKUP_FORMAT_LEAST =
         2, /* is still read: one node's backup, ordered by range; 3 has no records */
@@ -33,6 +34,10 @@ enum {
  * have names, which range 0 has as keys: this and the name, and the bucket's u16 is what the value begins with. */
 enum { BACKUP_BUCKETS = 1024, BACKUP_BUCKETS_NUMBERED = 16 };
 #define BACKUP_NAME_PREFIX "\0\0bucket/"
+/* Other keys of range 0: this and a user's name; what is noted of all users; the level. */
+#define BACKUP_USER_PREFIX "\0\0user/"
+#define BACKUP_USERS_KEY "\0\0users"
+#define BACKUP_LEVEL_KEY "\0\1level"
 
 struct backup_header {
     uint8_t cluster_id[16];
@@ -42,6 +47,7 @@ struct backup_header {
     int64_t wall_ms; /* when it was begun */
     bool
         collections; /* it may have some, long keys, or buckets that are together: the format says so */
+    bool users; /* likewise, it may have what came with users; then `collections` as well */
 };
 
 enum backup_kind {
@@ -120,6 +126,8 @@ struct backup_entry {
     struct bytes key;
     struct value value;
 };
+/* It is the record of a user, whose name is given. */
+bool backup_entry_is_user(const struct backup_entry *entry, struct bytes *name_out);
 /* When it is gone; 0: never. Of a record, which has its expiry in it: when it shows nothing any more. */
 int64_t backup_entry_expires(const struct backup_entry *entry);
 /* Appends the entry to a block's content. ERR_NOMEM. */

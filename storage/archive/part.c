@@ -80,6 +80,9 @@ static enum err next_value(struct backup_part *part, struct backup_entry *entry)
         TRY(image_cursor_next(&part->values.cursor, &entry->key, &entry->value));
         if (entry->key.size < 2 || entry->key.size > KEY_SIZE_MAX_STORED) return ERR_CORRUPT;
     } while (left_out != 0 && load_u16_be(entry->key.at) == left_out);
+    if (entry->range == 0 && part->config.level_size > 0 &&
+        bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1)))
+        entry->value.bytes = bytes_of(part->config.level, part->config.level_size);
     return OK;
 }
 

@@ -48,6 +48,7 @@ struct reader {
     struct buffer *last_keys; /* by range: the last one that came */
     int64_t time_ms; /* the latest that a range had at the moment */
     uint64_t keys[BACKUP_BUCKETS]; /* of clients, by bucket */
+    uint64_t users;
     bool named[BACKUP_BUCKETS]; /* the bucket exists */
     struct buffer stored, raw;
     struct buffer ranges; /* the content of the block of ranges */
@@ -118,6 +119,8 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
     uint16_t bucket = load_u16_be(entry->key.at);
     int64_t expires_ms = backup_entry_expires(entry);
     size_t size = entry->value.bytes.size;
+    struct bytes name;
+    reader->users += backup_entry_is_user(entry, &name);
     if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
         bytes_have_prefix(entry->key, name_prefix())) {
         uint16_t id = load_u16(entry->value.bytes.at);
@@ -335,6 +338,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .time_ms = reader->time_ms,
         .entries = reader->footer.entries,
         .keys = count_keys(reader),
+        .users = reader->users,
         .bytes = reader->offset,
         .checksum = reader->codec.chain,
     };
@@ -349,7 +353,7 @@ struct target {
     struct kv *kv;
     struct kv_config config;
     uint32_t ranges;
-    bool collections; /* as backup_header has it */
+    bool collections, users; /* as backup_header has them */
     uint16_t local; /* the range of the node's own records; 0: there are none yet */
     struct buffer batch; /* entries that are not written yet */
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
@@ -357,14 +361,18 @@ struct target {
 
 /* Of the system's range, what belongs to the data: the buckets' names, numbers that are not to be used again yet, and
  * how often buckets were closed, which ranges want their leaders to know. The level, if the data
- * needs it. And what the operator has set for moves. */
+ * needs it. The users, and what the operator has set for moves. */
 static bool taken_over(const struct target *target, const struct backup_entry *entry)
 {
+    struct bytes name, ledger = bytes_of(BACKUP_USERS_KEY, sizeof BACKUP_USERS_KEY - 1);
+    if (backup_entry_is_user(entry, &name) ||
+        (entry->range == 0 && bytes_equal(entry->key, ledger)))
+        return target->users;
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
         (target->collections &&
-            bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1level", 7))) ||
+            bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
 }
 
@@ -519,9 +527,11 @@ static enum err fill_folder(struct reader *reader, struct sink *sink, const char
 {
     struct target target = {.ops = &kv_lmdb,
         .ranges = reader->header.ranges,
-        .collections = reader->header.collections};
-    struct folder_identity identity = {
-        .format = target.collections ? FOLDER_FORMAT : FOLDER_FORMAT_STRINGS,
+        .collections = reader->header.collections,
+        .users = reader->header.users};
+    struct folder_identity identity = {.format = target.users ? FOLDER_FORMAT
+            : target.collections                              ? FOLDER_FORMAT_COLLECTIONS
+                                                              : FOLDER_FORMAT_STRINGS,
         .ranges = reader->header.ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));

@@ -213,7 +213,7 @@ def test_every_setting_has_flag_variable_and_key():
                "join-timeout": "5m", "cluster-secret-file": "/somewhere/secret", "deadline-ms": "500", "leases": "yes", "routing": "chord",
                "redis-cluster": "yes", "jobs-dir": "/somewhere", "jobs-timeout": "5m", "script-timeout": "50ms", "script-memory": "1GiB",
                "user": "nobody:nogroup", "seccomp": "no", "core-dumps": "yes",
-               "scrub": "no", "accept-loss": "77", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
+               "scrub": "no", "accept-loss": "77", "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
                "tls-listen": "a:1", "tls-http": "a:2", "tls-cert": "/c", "tls-key": "/k", "tls-ca": "/a", "tls-clients": "required", "require-tls": "yes",
                "log-format": "json", "data": "/somewhere"}
     skipped = {"config", "requirepass", "password-file"}
@@ -223,10 +223,10 @@ def test_every_setting_has_flag_variable_and_key():
         variable = "DURAMEN_" + name.upper().replace("-", "_")
         path = write(folder, "one.conf", "%s = %s\n" % (name, value))
         check(shown("--%s=%s" % (name, value))[name] == (value, "--" + name), name)
-        if name == "accept-loss":  # is for one start
-            refused(2, "config", "check", "--config", path, says="no setting 'accept-loss' for files")
+        if name in ("accept-loss", "rescue"):  # are for one start
+            refused(2, "config", "check", "--config", path, says="no setting '%s' for files" % name)
             ignored = run("config", "show", env={variable: value})
-            check(value not in ignored.out and "command line only" in ignored.err, ignored)
+            check("%s = %s" % (name, value) not in ignored.out and "command line only" in ignored.err, ignored)
             continue
         check(shown(env={variable: value})[name] == (value, variable), name)
         check(shown("--config", path)[name] == (value, path + ":1"), name)
@@ -366,7 +366,7 @@ def test_newer_format_is_refused():
     path = os.path.join(data, "identity")
     with open(path, encoding="utf-8") as file:
         text = file.read()
-    write(data, "identity", re.sub(r"^format \d+$", "format 5", text, flags=re.M))
+    write(data, "identity", re.sub(r"^format \d+$", "format 6", text, flags=re.M))
     check(run("serve", "--data", data, "--listen", "0", "--http", "0").code in (1, 3))
 
 
