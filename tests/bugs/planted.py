@@ -15,7 +15,7 @@ import glob
 import os
 import re
 
-FOLDERS = ("base", "wal", "storage", "cluster", "server", "sim")
+FOLDERS = ("base", "tls", "wal", "storage", "cluster", "server", "sim")
 CHOICE = "base/check.c"  # has the number of the bug that was chosen: it is linked into every program
 
 
