@@ -36,10 +36,10 @@ layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pu
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/wait.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/encoding.c call/score.c
-    call/messages.c call/outbox.c call/classes.c call/users.c
+    call/sight.c call/messages.c call/outbox.c call/classes.c call/users.c
   USES cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
-  SOURCES op/turn.c op/transaction.c op/once.c op/execution.c
+  SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
     op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c

@@ -128,6 +128,10 @@ bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name);
 /* All keys that begin with `prefix`. No may also mean that only several patterns together cover them. */
 bool acl_may_use_prefix(
     const struct acl_selector *selector, struct bytes prefix, enum acl_access access);
+/* False: it may use no key behind this one, in the order of bytes. Else none of those is before *start_out, which is
+ * `key` or borrowed from the selector. */
+bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,
+    struct bytes *start_out);
 
 static inline bool acl_has_all_keys(const struct acl_selector *selector, enum acl_access access)
 {

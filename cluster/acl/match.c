@@ -98,6 +98,24 @@ bool acl_may_use_prefix(
     return false;
 }
 
+bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,
+    struct bytes *start_out)
+{
+    bool found = false;
+    for (size_t i = 0; i < selector->keys.list.count; i++) {
+        const struct acl_pattern *pattern = &selector->keys.list.at[i];
+        struct bytes start = bytes_of(pattern->text.at, pattern->literal_size);
+        if ((pattern->access & access) != access) continue;
+        if (bytes_compare(start, key) <= 0) {
+            if (pattern->form == ACL_EXACT || !bytes_have_prefix(key, start)) continue;
+            start = key;
+        }
+        if (!found || bytes_compare(start, *start_out) < 0) *start_out = start;
+        found = true;
+    }
+    return found;
+}
+
 bool acl_may_use_channel(const struct acl_selector *selector, struct bytes channel, bool pattern)
 {
     if (acl_has_all_channels(selector)) return true;

@@ -87,6 +87,7 @@ struct op_client {
     bool in_multi; /* between MULTI and EXEC */
     bool spoiled; /* a queued command was refused: EXEC does not run them */
     struct queued_command *queue, *queue_last;
+    const struct queued_command *queued_select; /* the last SELECT among them; NULL: none */
     uint32_t queue_count;
     uint64_t queue_bytes; /* of the arguments */
     uint64_t queue_memory; /* and what is around them */

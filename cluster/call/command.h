@@ -68,6 +68,21 @@ enum { CATALOG_RANGE = 1 };
 #define COMMAND_SUBSCRIBED (UINT64_C(1) << 50) /* a subscriber may give it, also in RESP 2 */
 #define COMMAND_SHARD (UINT64_C(1) << 51) /* cluster clients take its channels for keys */
 
+/* Rights (cluster/op/rights.h). Without these a command needs the right to read its keys, or, with COMMAND_WRITE, to read
+ * and write them; COMMAND_KEYSPACE needs that for all keys. */
+#define COMMAND_PEEKS (UINT64_C(1) << 52) /* tells no value: either right will do */
+#define COMMAND_BLIND (UINT64_C(1) << 53) /* writes, and tells no value: it need not read */
+#define COMMAND_INTO_FIRST (UINT64_C(1) << 54) /* its further keys are only read */
+#define COMMAND_COPIES (UINT64_C(1) << 55) /* its first key is only read, the other only written */
+#define COMMAND_MOVES (UINT64_C(1) << 56) /* its second key is only written */
+#define COMMAND_VARIES (UINT64_C(1) << 57) /* options decide, as of SET or BITFIELD */
+#define COMMAND_PATTERNS (UINT64_C(1) << 58) /* takes patterns for keys or channels */
+#define COMMAND_SUBSCRIBES (UINT64_C(1) << 59) /* its arguments are channels */
+#define COMMAND_LISTS (UINT64_C(1) << 60) /* shows any keys, but only those in its client's sight */
+#define COMMAND_ALL_KEYS (UINT64_C(1) << 61) /* as COMMAND_KEYSPACE, for rights alone */
+#define COMMAND_OF_KEY (UINT64_C(1) << 62) /* argument 1 is a key, for rights alone */
+#define COMMAND_OF_BUCKET (UINT64_C(1) << 63) /* argument 2 names the bucket that it is about */
+
 enum { COMMAND_NAME_MAX = 33 };
 
 /* Arguments, the names among them, of a command that does not take any number of keys. Some do work for each. */

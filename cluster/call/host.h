@@ -10,6 +10,7 @@
  * thread. */
 
 struct call;
+struct refusal; /* cluster/op/rights.h */
 
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.0.15"
@@ -38,6 +39,8 @@ struct op_host {
     /* The answer is an error that no command gave; `command` (NULL: unknown, or it has run) was not run. */
     void (*refused)(void *ctx, const struct op_client *client, const struct command *command,
         const struct buffer *out, size_t before);
+    /* A client, maybe of another node, is refused for lack of a right. NULL: nobody wants to know. */
+    void (*forbidden)(void *ctx, const struct op_client *client, const struct refusal *refusal);
     /* The answer came from another node. */
     void (*relayed)(
         void *ctx, const struct op_client *client, const struct buffer *out, size_t before);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 
 /* Drives cluster/pubsub, and makes subscribers of clients.
@@ -59,6 +60,13 @@ static void encode(struct answer *answer, const struct pubsub_message *message)
     answer_bytes(answer, message->payload);
 }
 
+static void give_up(struct op_client *client)
+{
+    if (client->closing) return;
+    client->closing = true;
+    client->door->give_up(client);
+}
+
 static void on_deliver(
     void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
 {
@@ -66,6 +74,11 @@ static void on_deliver(
     struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
     struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
     if (!message->again) both[0].size = both[1].size = 0;
+    if (!client_may_all(client)) {
+        /* it may have become another user since it has subscribed */
+        if (!client_may_subscribe(client, message->kind, message->topic)) give_up(client);
+        if (client->closing || !client_may_hear(client, message)) return;
+    }
     if (encoded->size == 0)
         encode(&(struct answer){.format = host->format(client->dialect), .out = encoded}, message);
     if (!encoded->failed) {
@@ -74,8 +87,7 @@ static void on_deliver(
     }
     /* it shall know that it has missed something */
     buffer_deinit(encoded);
-    client->closing = true;
-    client->door->give_up(client);
+    give_up(client);
 }
 
 static void on_setting(void *ctx, uint32_t setting)
@@ -218,7 +230,20 @@ static size_t listener_bytes(const struct waiter *waiter)
     return sizeof(struct listener) + ((const struct listener *)waiter)->subscriber.bytes;
 }
 
-static const struct waiter_kind listens = {.end = listener_end, .bytes = listener_bytes};
+static bool is_allowed(const void *client, enum topic_kind kind, struct bytes name)
+{
+    return client_may_subscribe(client, kind, name);
+}
+
+/* There is no other way to tell a subscriber that it will hear nothing more. */
+static void listener_review(struct waiter *waiter)
+{
+    if (!subscriber_has_only(&((struct listener *)waiter)->subscriber, is_allowed, waiter->client))
+        give_up(waiter->client);
+}
+
+static const struct waiter_kind listens = {
+    .end = listener_end, .review = listener_review, .bytes = listener_bytes};
 
 /* Returns the client's, or a new one; NULL: no memory. */
 static struct listener *listener_of(struct op_client *client)

@@ -16,6 +16,8 @@ struct waiter_kind {
     void (*end)(struct waiter *waiter);
     /* Goes on after waiter_sleep(), from waiters_turn(). Only for kinds that sleep. */
     void (*wake)(struct waiter *waiter);
+    /* The rights of its client's user have changed. It ends no waiter at once. NULL: that does not concern it. */
+    void (*review)(struct waiter *waiter);
     /* Returns the memory that counts against its client; NULL: little. */
     size_t (*bytes)(const struct waiter *waiter);
     bool

@@ -49,6 +49,7 @@ static const struct {
     [ANSWER_BAD_KEY] = {.word = "ERR", .own = "BADKEY"},
     [ANSWER_BAD_CONDITION] = {.word = "ERR", .own = "BADCONDITION"},
     [ANSWER_BUCKET_GONE] = {.word = "ERR", .own = "BUCKETGONE"},
+    [ANSWER_FORBIDDEN] = {.word = "NOPERM"},
 };
 
 const char *answer_word(enum answer_error error)

@@ -45,7 +45,9 @@ enum answer_error {
     ANSWER_BAD_KEY,
     ANSWER_BAD_CONDITION,
     ANSWER_BUCKET_GONE,
-    ANSWER_ERROR_LAST = ANSWER_BUCKET_GONE,
+    /* Later kinds, since nodes know each by its number. */
+    ANSWER_FORBIDDEN, /* the user lacks a right; nothing was changed */
+    ANSWER_ERROR_LAST = ANSWER_FORBIDDEN,
 };
 
 /* The word that names it to clients of RESP; nodes tell each other "WORD text". Some share ERR. */

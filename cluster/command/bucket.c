@@ -1,6 +1,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "cluster/call/sight.h"
 #include "cluster/command/families.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/own_view.h"
@@ -103,12 +104,15 @@ static void answer_info(struct op_host *host, struct answer *answer, uint16_t bu
     answer_figures(host, answer, bucket, keys);
 }
 
-static void answer_all(const struct node *node, struct answer *answer)
+static void answer_all(const struct op_client *client, struct answer *answer)
 {
+    const struct node *node = client->host->node;
     uint64_t count = 0;
     size_t place = answer_array_begin(answer);
     for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        if (!bucket_is_listed(node, (uint16_t)id)) continue;
+        if (!bucket_is_listed(node, (uint16_t)id) ||
+            !client_may_know_bucket(client, sight_bucket(node, (uint16_t)id)))
+            continue;
         answer_bucket(node, answer, (uint16_t)id, 0);
         count++;
     }
@@ -176,7 +180,7 @@ static void on_done(void *ctx, const struct answer_failure *failure)
     if (there && count_keys(command)) return;
     struct answer answer = waiter_call(&command->waiter).answer;
     if (command->lists)
-        answer_all(node, &answer);
+        answer_all(command->waiter.client, &answer);
     else if (failure != NULL)
         answer_error(&answer, failure->error, "%s", failure->text);
     else if (!command->tells)
@@ -266,7 +270,7 @@ static void run_info(struct call *call)
 static void run_list(struct call *call)
 {
     if (node_alone(call->node) || call->in_exec) {
-        answer_all(call->node, &call->answer);
+        answer_all(call->client, &call->answer);
         return;
     }
     struct bucket_command *command = command_new(call, bytes_of_text(""));
@@ -390,18 +394,19 @@ static void run_select(struct call *call)
 const struct command commands_bucket[] = {
     {"bucket", -2, 0, 0, 0, 0, NULL, "server", "1.0.0", "Depends on subcommand",
         "A container for commands about buckets", "@slow"},
-    {"bucket|create", -5, COMMAND_NO_MULTI, 0, 0, 0, run_create, "server", "1.0.0", "O(1)",
-        "Make a bucket of a kind", "@admin @slow"},
-    {"bucket|drop", 3, COMMAND_NO_MULTI, 0, 0, 0, run_drop, "server", "1.0.0", "O(N) with its keys",
-        "Drop a bucket with all it has", "@admin @slow @dangerous"},
+    {"bucket|create", -5, COMMAND_NO_MULTI | COMMAND_OF_BUCKET, 0, 0, 0, run_create, "server",
+        "1.0.0", "O(1)", "Make a bucket of a kind", "@admin @slow"},
+    {"bucket|drop", 3, COMMAND_NO_MULTI | COMMAND_BLIND | COMMAND_ALL_KEYS | COMMAND_OF_BUCKET, 0,
+        0, 0, run_drop, "server", "1.0.0", "O(N) with its keys", "Drop a bucket with all it has",
+        "@admin @slow @dangerous"},
     {"bucket|help", 2, 0, 0, 0, 0, run_help, "server", "1.0.0", "O(1)",
         "Return helpful text about the different subcommands", "@slow"},
-    {"bucket|info", 3, COMMAND_FOLLOWS, 0, 0, 0, run_info, "server", "1.0.0", "O(1)",
-        "What kind of bucket it is", "@slow"},
+    {"bucket|info", 3, COMMAND_FOLLOWS | COMMAND_ALL_KEYS | COMMAND_OF_BUCKET, 0, 0, 0, run_info,
+        "server", "1.0.0", "O(1)", "What kind of bucket it is", "@slow"},
     {"bucket|list", 2, 0, 0, 0, 0, run_list, "server", "1.0.0", "O(N) with the buckets",
         "All named buckets", "@slow"},
-    {"bucket|set", 4, COMMAND_NO_MULTI, 0, 0, 0, run_set, "server", "1.0.0", "O(N) with the ranges",
-        "Keep all keys of an empty bucket in one range", "@admin @slow"},
+    {"bucket|set", 4, COMMAND_NO_MULTI | COMMAND_OF_BUCKET, 0, 0, 0, run_set, "server", "1.0.0",
+        "O(N) with the ranges", "Keep all keys of an empty bucket in one range", "@admin @slow"},
     {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS, 0, 0, 0, run_select,
         "connection", "1.0.0", "O(1)",
         "Change the selected database or bucket for the current connection", "@fast @connection"},

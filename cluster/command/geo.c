@@ -509,7 +509,7 @@ static void run_geosearchstore(struct call *call)
 #define OF_AREA "O(log(N)+M) where M is the number of places in and near the shape"
 
 const struct command commands_geo[] = {
-    {"geoadd", -5, WRITE | MANY, 1, 1, 1, run_geoadd, "geo", "3.2.0", OF_EACH,
+    {"geoadd", -5, WRITE | MANY | COMMAND_BLIND, 1, 1, 1, run_geoadd, "geo", "3.2.0", OF_EACH,
         "Add places to a sorted set", GEO_WRITE},
     {"geodist", -4, READ, 1, 1, 1, run_geodist, "geo", "3.2.0", "O(log(N))",
         "Get the distance between two places", GEO_READ},
@@ -517,17 +517,19 @@ const struct command commands_geo[] = {
         "Get places as geohash strings", GEO_READ},
     {"geopos", -2, READ | MANY, 1, 1, 1, run_geopos, "geo", "3.2.0", OF_EACH,
         "Get the longitude and latitude of places", GEO_READ},
-    {"georadius", -6, WRITE | COMMAND_STORES, 1, 1, 6, run_georadius, "geo", "3.2.0", OF_AREA,
-        "Get or store the places within a distance of a point", GEO_WRITE},
+    {"georadius", -6, WRITE | COMMAND_STORES | COMMAND_COPIES, 1, 1, 6, run_georadius, "geo",
+        "3.2.0", OF_AREA, "Get or store the places within a distance of a point", GEO_WRITE},
     {"georadius_ro", -6, READ, 1, 1, 1, run_georadius_ro, "geo", "3.2.10", OF_AREA,
         "Get the places within a distance of a point", GEO_READ},
-    {"georadiusbymember", -5, WRITE | COMMAND_STORES, 1, 1, 5, run_georadiusbymember, "geo",
-        "3.2.0", OF_AREA, "Get or store the places within a distance of a member", GEO_WRITE},
+    {"georadiusbymember", -5, WRITE | COMMAND_STORES | COMMAND_COPIES, 1, 1, 5,
+        run_georadiusbymember, "geo", "3.2.0", OF_AREA,
+        "Get or store the places within a distance of a member", GEO_WRITE},
     {"georadiusbymember_ro", -5, READ, 1, 1, 1, run_georadiusbymember_ro, "geo", "3.2.10", OF_AREA,
         "Get the places within a distance of a member", GEO_READ},
     {"geosearch", -7, READ | MANY, 1, 1, 1, run_geosearch, "geo", "6.2.0", OF_AREA,
         "Get the places within a circle, a box or a polygon", GEO_READ},
-    {"geosearchstore", -8, WRITE | MANY, 1, 2, 1, run_geosearchstore, "geo", "6.2.0", OF_AREA,
+    {"geosearchstore", -8, WRITE | MANY | COMMAND_BLIND | COMMAND_INTO_FIRST, 1, 2, 1,
+        run_geosearchstore, "geo", "6.2.0", OF_AREA,
         "Store the places within a circle, a box or a polygon", GEO_WRITE},
     {.name = NULL},
 };

@@ -155,15 +155,16 @@ static void run_pfselftest(struct call *call)
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_hyperloglog[] = {
-    {"pfadd", -2, WRITE | COMMAND_FAST | COMMAND_MANY, 1, 1, 1, run_pfadd, "hyperloglog", "2.8.9",
-        "O(1) for each element", "Add elements to a HyperLogLog", "@write @hyperloglog @fast"},
+    {"pfadd", -2, WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_BLIND, 1, 1, 1, run_pfadd,
+        "hyperloglog", "2.8.9", "O(1) for each element", "Add elements to a HyperLogLog",
+        "@write @hyperloglog @fast"},
     {"pfcount", -2, COMMAND_READ | COMMAND_KEYS, 1, -1, 1, run_pfcount, "hyperloglog", "2.8.9",
         PER_KEY, "Estimate how many different elements HyperLogLogs have seen",
         "@read @hyperloglog @slow"},
     {"pfdebug", 3, WRITE | COMMAND_ADMIN, 2, 2, 1, run_pfdebug, "hyperloglog", "2.8.9", "O(1)",
         "Look into a HyperLogLog", "@write @hyperloglog @admin @slow @dangerous"},
-    {"pfmerge", -2, WRITE, 1, -1, 1, run_pfmerge, "hyperloglog", "2.8.9", PER_KEY,
-        "Merge HyperLogLogs into one", "@write @hyperloglog @slow"},
+    {"pfmerge", -2, WRITE | COMMAND_INTO_FIRST, 1, -1, 1, run_pfmerge, "hyperloglog", "2.8.9",
+        PER_KEY, "Merge HyperLogLogs into one", "@write @hyperloglog @slow"},
     {"pfselftest", 1, COMMAND_ADMIN, 0, 0, 0, run_pfselftest, "hyperloglog", "2.8.9", "O(1)",
         "Check the encodings and the estimator of HyperLogLogs",
         "@hyperloglog @admin @slow @dangerous"},

@@ -130,7 +130,11 @@ static void on_end(struct node_request *request, enum node_outcome outcome, stru
     wait->heard = true; /* or there is no leader, and may be one again before the wait is over */
     if (outcome == NODE_REPLIED && record.size > 0) {
         struct answer answer = waiter_call(&wait->waiter).answer;
-        job_answer_end(&answer, record);
+        if (job_end_is_open_to(wait->waiter.client, record)) {
+            job_answer_end(&answer, record);
+        } else {
+            answer_error(&answer, ANSWER_WRONG, JOB_UNKNOWN);
+        }
         waiter_finish(&wait->waiter);
     } else if (host->turn_ns(host->ctx) >= wait->until_ns) {
         on_deadline(&wait->waiter);
@@ -197,6 +201,8 @@ static bool take_list(
         struct bytes id = forward_get_text(reader);
         enum job_state state = (enum job_state)forward_get_u8(reader);
         struct bytes name = forward_get_text(reader);
+        if (list->what == JOB_ASK_LIST && !job_is_open_to(list->waiter.client, ACL_READ, &name))
+            continue;
         list->count++;
         if (list->what == JOB_ASK_LIST) answer_array(&found, 3);
         if (list->what == JOB_ASK_LIST) answer_bytes(&found, id);

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/call/sight.h"
 #include "cluster/codec/glob.h"
 #include "cluster/command/families.h"
 #include "cluster/leaderless/leaderless.h"
@@ -15,6 +16,7 @@ enum { SCAN_COUNT_MAX = 8192 };
 
 struct keys_walk {
     struct call *call;
+    struct sight sight;
     struct bytes pattern;
     bool all;
     bool typed; /* only keys of this type are wanted: */
@@ -40,7 +42,8 @@ static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
 {
     enum { LOOK_BYTES = 16 << 10, VALUE_BYTES = 256 };
     struct keys_walk *walk = ctx;
-    bool fits = !walk->typed || value_type(value->flags) == walk->type;
+    bool fits = (!walk->typed || value_type(value->flags) == walk->type) &&
+        sight_has_key(&walk->sight, key);
     if (fits && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
         answer_bytes(&walk->call->answer, key);
         walk->matched++;
@@ -85,6 +88,7 @@ static void walk_keys(struct call *call)
     struct node_position position = {.only_range = only_range(call)};
     bool done = false;
     struct keys_walk walk = {.call = call,
+        .sight = sight_of(call->client, call->command, call->bucket),
         .pattern = call->argv[1],
         .all = call->argv[1].size == 1 && call->argv[1].at[0] == '*',
         .stop_at = SIZE_MAX,
@@ -160,14 +164,20 @@ static void run_scan(struct call *call)
 {
     struct scan_arguments scan;
     if (!scan_arguments(call, &scan)) return;
-    if (call->scatters) {
-        keyspace_scan(call, &scan);
+    struct sight sight = sight_of(call->client, call->command, call->bucket);
+    bool sifts = !sight_has_all_keys(&sight);
+    if (call->scatters || (sifts && !call->in_exec)) {
+        /* that may take several turns, which see what is committed: its own writes come first */
+        call->retry = !call->scatters && call->client->awaits_own;
+        if (!call->retry) keyspace_scan(call, &scan);
         return;
     }
     uint64_t cursor = scan.cursor;
-    int64_t count = scan.count;
+    /* pages of COUNT keys would tell how many are out of sight */
+    int64_t count = sifts ? (int64_t)sight_patience(call->host) / 8 : scan.count;
     struct node_position position = {.only_range = only_range(call)};
     struct keys_walk walk = {.call = call,
+        .sight = sight,
         .pattern = scan.pattern,
         .all = scan.pattern.size == 1 && scan.pattern.at[0] == '*',
         .typed = scan.typed,
@@ -338,20 +348,21 @@ const struct command commands_keyspace[] = {
     {"dbsize", 1, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_COUNTS | COMMAND_FAST, 0, 0, 0,
         run_dbsize, "server", "1.0.0", "O(1)", "Return the number of keys in the selected database",
         "@keyspace @read @fast"},
-    {"flushall", -1, COMMAND_WRITE | COMMAND_KEYSPACE | COMMAND_ALL_BUCKETS | COMMAND_REMOVES, 0, 0,
-        0, run_flushall, "server", "1.0.0", "O(N) where N is the number of buckets",
+    {"flushall", -1,
+        COMMAND_WRITE | COMMAND_KEYSPACE | COMMAND_ALL_BUCKETS | COMMAND_REMOVES | COMMAND_BLIND, 0,
+        0, 0, run_flushall, "server", "1.0.0", "O(N) where N is the number of buckets",
         "Remove all keys from all databases", "@keyspace @write @slow @dangerous"},
-    {"flushdb", -1, COMMAND_WRITE | COMMAND_KEYSPACE | COMMAND_REMOVES, 0, 0, 0, run_flushdb,
-        "server", "1.0.0", "O(1)", "Remove all keys from the current database",
+    {"flushdb", -1, COMMAND_WRITE | COMMAND_KEYSPACE | COMMAND_REMOVES | COMMAND_BLIND, 0, 0, 0,
+        run_flushdb, "server", "1.0.0", "O(1)", "Remove all keys from the current database",
         "@keyspace @write @slow @dangerous"},
-    {"keys", 2, COMMAND_READ | COMMAND_KEYSPACE, 0, 0, 0, run_keys, "generic", "1.0.0",
-        "O(N) with N being the number of keys in the database",
+    {"keys", 2, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_LISTS, 0, 0, 0, run_keys, "generic",
+        "1.0.0", "O(N) with N being the number of keys in the database",
         "Find all keys matching the given pattern", "@keyspace @read @slow @dangerous"},
     {"randomkey", 1, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_COUNTS, 0, 0, 0, run_randomkey,
         "generic", "1.0.0", "O(1)", "Return a random key from the keyspace",
         "@keyspace @read @slow"},
-    {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE, 0, 0, 0, run_scan, "generic", "2.8.0",
-        "O(1) for every call, O(N) for a complete iteration",
+    {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_LISTS, 0, 0, 0, run_scan, "generic",
+        "2.8.0", "O(1) for every call, O(N) for a complete iteration",
         "Incrementally iterate the keys space", "@keyspace @read @slow"},
     {.name = NULL},
 };

@@ -249,7 +249,8 @@ static void run_help(struct call *call)
 #define EACH_TOPIC "O(N) where N is the number of active channels or patterns"
 
 const struct command commands_pubsub[] = {
-    {"psubscribe", -2, SUBSCRIBES, 0, 0, 0, run_psubscribe, "pubsub", "2.0.0", EACH_NAME,
+    {"psubscribe", -2, SUBSCRIBES | COMMAND_PATTERNS | COMMAND_SUBSCRIBES, 0, 0, 0, run_psubscribe,
+        "pubsub", "2.0.0", EACH_NAME,
         "Listen for messages published to channels matching the given patterns", SLOW},
     {"publish", 3, PUBLISHES, 0, 0, 0, run_publish, "pubsub", "2.0.0",
         "O(N+M) where N is the number of subscribers and M the number of patterns",
@@ -273,10 +274,11 @@ const struct command commands_pubsub[] = {
     {"spublish", 3, PUBLISHES | COMMAND_SHARD, 0, 0, 0, run_spublish, "pubsub", "7.0.0",
         "O(N) where N is the number of subscribers", "Post a message to a shard channel",
         "@pubsub @fast"},
-    {"ssubscribe", -2, SUBSCRIBES | COMMAND_SHARD, 0, 0, 0, run_ssubscribe, "pubsub", "7.0.0",
-        EACH_NAME, "Listen for messages published to the given shard channels", SLOW},
-    {"subscribe", -2, SUBSCRIBES, 0, 0, 0, run_subscribe, "pubsub", "2.0.0", EACH_NAME,
-        "Listen for messages published to the given channels", SLOW},
+    {"ssubscribe", -2, SUBSCRIBES | COMMAND_SHARD | COMMAND_SUBSCRIBES, 0, 0, 0, run_ssubscribe,
+        "pubsub", "7.0.0", EACH_NAME, "Listen for messages published to the given shard channels",
+        SLOW},
+    {"subscribe", -2, SUBSCRIBES | COMMAND_SUBSCRIBES, 0, 0, 0, run_subscribe, "pubsub", "2.0.0",
+        EACH_NAME, "Listen for messages published to the given channels", SLOW},
     {"sunsubscribe", -1, SUBSCRIBES | COMMAND_SHARD, 0, 0, 0, run_sunsubscribe, "pubsub", "7.0.0",
         EACH_NAME, "Stop listening for messages posted to the given shard channels", SLOW},
     {"unsubscribe", -1, SUBSCRIBES, 0, 0, 0, run_unsubscribe, "pubsub", "2.0.0", EACH_NAME,

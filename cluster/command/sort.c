@@ -281,10 +281,11 @@ static void run_sort(struct call *call)
 #define CATEGORIES " @set @sortedset @list @slow @dangerous"
 
 const struct command commands_sort[] = {
-    {"sort", -2, COMMAND_WRITE | COMMAND_KEYS | COMMAND_STORES, 1, 1, 2, run_sort, "generic",
-        "1.0.0", OF_ALL, "Sort the elements of a list, set or sorted set, and get or store them",
+    {"sort", -2, COMMAND_WRITE | COMMAND_KEYS | COMMAND_STORES | COMMAND_COPIES | COMMAND_PATTERNS,
+        1, 1, 2, run_sort, "generic", "1.0.0", OF_ALL,
+        "Sort the elements of a list, set or sorted set, and get or store them",
         "@write" CATEGORIES},
-    {"sort_ro", -2, COMMAND_READ | COMMAND_KEYS, 1, 1, 1, run_sort, "generic", "7.0.0", OF_ALL,
-        "Sort the elements of a list, set or sorted set", "@read" CATEGORIES},
+    {"sort_ro", -2, COMMAND_READ | COMMAND_KEYS | COMMAND_PATTERNS, 1, 1, 1, run_sort, "generic",
+        "7.0.0", OF_ALL, "Sort the elements of a list, set or sorted set", "@read" CATEGORIES},
     {.name = NULL},
 };

@@ -226,7 +226,7 @@ static void run_xrevrange(struct call *call)
 #define READ (COMMAND_READ | COMMAND_KEYS)
 
 const struct command commands_stream[] = {
-    {"xlen", 2, READ | COMMAND_FAST, 1, 1, 1, run_xlen, "stream", "5.0.0", "O(1)",
+    {"xlen", 2, READ | COMMAND_FAST | COMMAND_PEEKS, 1, 1, 1, run_xlen, "stream", "5.0.0", "O(1)",
         "Get the number of entries of a stream", "@read @stream @fast"},
     {"xrange", -4, READ, 1, 1, 1, run_xrange, "stream", "5.0.0", "O(log N + entries returned)",
         "Get the entries of a stream between two ids", STREAM_READ},

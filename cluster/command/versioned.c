@@ -207,10 +207,12 @@ static void run_delete(struct call *call)
 const struct command commands_versioned[] = {
     {"kv|get", VERSIONED_ARITY, VERSIONED | COMMAND_READ, 1, 1, 1, run_get, "string", "1.0.0",
         "O(1)", "Get the value of a key with its version", "@read @string @fast"},
-    {"kv|put", VERSIONED_ARITY, VERSIONED | COMMAND_WRITE, 1, 1, 1, run_put, "string", "1.0.0",
-        "O(1)", "Set the value of a key, if its version is as expected", "@write @string @fast"},
-    {"kv|delete", VERSIONED_ARITY, VERSIONED | COMMAND_WRITE | COMMAND_REMOVES | COMMAND_DELETES, 1,
-        1, 1, run_delete, "generic", "1.0.0", "O(1)", "Delete a key, if its version is as expected",
+    {"kv|put", VERSIONED_ARITY, VERSIONED | COMMAND_WRITE | COMMAND_BLIND, 1, 1, 1, run_put,
+        "string", "1.0.0", "O(1)", "Set the value of a key, if its version is as expected",
+        "@write @string @fast"},
+    {"kv|delete", VERSIONED_ARITY,
+        VERSIONED | COMMAND_WRITE | COMMAND_REMOVES | COMMAND_DELETES | COMMAND_BLIND, 1, 1, 1,
+        run_delete, "generic", "1.0.0", "O(1)", "Delete a key, if its version is as expected",
         "@keyspace @write @fast"},
     {.name = NULL},
 };

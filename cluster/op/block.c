@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
+#include "cluster/op/rights.h"
 
 /* A command that may wait is a request also where this node leads its keys. So those of all nodes are in one queue,
  * each pop has a receipt, and a change of leaders is the same for all. Only a node alone first runs the command as any
@@ -42,6 +43,7 @@ struct block {
     bool waits; /* it has stayed, and was not ended */
     bool ended;
     enum block_end how;
+    struct answer_failure refusal; /* BLOCK_FORBIDDEN */
 };
 
 /* NULL: no memory. */
@@ -99,7 +101,11 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
     struct buffer *reply = execution->reply;
     bool sound = blocks_of(host) != NULL;
     if (sound && head.arrival == 0) note_arrival(host, wait, &head);
-    if (execution->stay == NULL) put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
+    if (execution->stay == NULL) {
+        struct bytes body = execution->body, user = rights_skip_user(&body);
+        (void)!buffer_append(reply, user.at, user.size); /* reply->failed */
+        put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
+    }
     struct node_stay_terms terms = {.bucket = head.bucket,
         .keys = wait->argv + wait->terms.first,
         .key_count = wait->terms.count,
@@ -149,16 +155,43 @@ static size_t on_bytes(const struct waiter *waiter)
     return sizeof *block + 4 * block->request.body.capacity + (size_t)block->argc * KEY_BYTES;
 }
 
-static const struct waiter_kind waits = {.end = on_end, .bytes = on_bytes};
+/* Returns the head of its request, and *reader_out at the arguments. */
+static struct block_head head_of(const struct block *block, struct forward_reader *reader_out)
+{
+    *reader_out = (struct forward_reader){.rest = buffer_view(&block->request.body)};
+    (void)rights_skip_user(&reader_out->rest);
+    (void)forward_get_head(reader_out);
+    return block_get_head(reader_out);
+}
+
+static void on_review(struct waiter *waiter)
+{
+    struct block *block = (struct block *)waiter;
+    struct forward_arguments arguments = {0};
+    struct forward_reader reader;
+    if (!block->waits || client_may_all(waiter->client)) return;
+    struct attempt attempt = {
+        .bucket = sight_bucket(waiter->host->node, head_of(block, &reader).bucket)};
+    if (forward_get_arguments(&reader, &arguments)) {
+        attempt.argc = arguments.argc;
+        attempt.argv = arguments.argv;
+        attempt.command = command_resolve(attempt.argc, attempt.argv, NULL);
+    }
+    block->refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
+    if (attempt.command == NULL || !rights_demand(waiter->client, &attempt, &block->refusal))
+        (void)block_end(waiter->client, BLOCK_FORBIDDEN);
+    forward_arguments_deinit(&arguments);
+}
+
+static const struct waiter_kind waits = {.end = on_end, .review = on_review, .bytes = on_bytes};
 
 static void on_stays(struct node_request *request)
 {
     struct block *block = request->ctx;
     struct op_client *client = block->waiter.client;
     struct blocks *blocks = client->host->blocks;
-    struct forward_reader reader = {.rest = buffer_view(&request->body)};
-    (void)forward_get_head(&reader);
-    uint64_t timeout_ms = block_get_head(&reader).timeout_ms;
+    struct forward_reader reader;
+    uint64_t timeout_ms = head_of(block, &reader).timeout_ms;
     block->waits = true;
     blocks->count++;
     if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS) {
@@ -167,6 +200,7 @@ static void on_stays(struct node_request *request)
         if (slot < blocks->slot) slot = blocks->slot;
         list_append(&blocks->wheel[(slot + 1) % SLOTS], &block->timed);
     }
+    on_review(&block->waiter); /* rights may have changed on its way */
     client->door->waits(client);
 }
 
@@ -195,6 +229,8 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     struct answer answer = waiter_call(&block->waiter).answer;
     if (nothing && block->how == BLOCK_FAILS) {
         answer_error(&answer, ANSWER_UNBLOCKED, "client unblocked via CLIENT UNBLOCK");
+    } else if (nothing && block->how == BLOCK_FORBIDDEN) {
+        answer_error(&answer, block->refusal.error, "%s", block->refusal.text);
     } else if (nothing) {
         answer_null_array(&answer);
     } else if (outcome == NODE_REPLIED) {
@@ -228,6 +264,7 @@ static enum err send(const struct call *call, struct block *block)
         pins = buffer_view(&call->wait->pins);
         range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
     }
+    if (rights_travel_with(call->command)) rights_put_user(&body, call->client);
     put_body(&body, &head, call->argc, call->argv, pins);
     bool writes = command_has(call_fenced(call), COMMAND_WRITE);
     block->request = (struct node_request){

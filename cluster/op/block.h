@@ -16,6 +16,7 @@ void block_start(struct call *call);
 enum block_end {
     BLOCK_TIMES_OUT, /* the answer is that there is nothing */
     BLOCK_FAILS, /* it is the error UNBLOCKED */
+    BLOCK_FORBIDDEN, /* it is that the client has lost a right */
     BLOCK_ABANDONED, /* there is none: the client goes */
 };
 /* Ends the client's wait; it is unblocked a moment later. If the command has been served meanwhile, its answer is given

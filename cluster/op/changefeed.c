@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/scatter.h"
@@ -280,6 +281,23 @@ struct found {
     size_t offset; /* behind it */
 };
 
+static bool is_for(const struct changefeed *feed, const struct change *change)
+{
+    const struct changefeed_request *request = &feed->request;
+    if (!change_concerns(change, request->bucket, request->prefix)) return false;
+    if (request->client == NULL || change->kind == CHANGE_CLEAR) return true;
+    struct sight sight = sight_of(request->client, request->command, request->bucket);
+    return sight_has_key(&sight, change->key);
+}
+
+static bool is_allowed(const struct changefeed *feed)
+{
+    const struct changefeed_request *request = &feed->request;
+    if (request->client == NULL || client_may_all(request->client)) return true;
+    struct sight sight = sight_of(request->client, request->command, request->bucket);
+    return sight_is_open(&sight);
+}
+
 /* Skips what is not for this feed. False: the batch is done. */
 static bool find_in(struct changefeed *feed, uint32_t which, struct bytes changes, struct place to,
     struct found *found)
@@ -290,8 +308,7 @@ static bool find_in(struct changefeed *feed, uint32_t which, struct bytes change
     while (range->behind_clear.index == 0 && place_is_before(*place, to)) {
         if (!change_next(&rest, &found->change)) {
             *place = to;
-        } else if (place_is_before(found->change.place, *place) ||
-            !change_concerns(&found->change, feed->request.bucket, feed->request.prefix)) {
+        } else if (place_is_before(found->change.place, *place) || !is_for(feed, &found->change)) {
             feed->offset = changes.size - rest.size;
         } else if (found->change.kind == CHANGE_CLEAR) {
             range->behind_clear = change_behind(&found->change);
@@ -371,6 +388,12 @@ static bool waits_in_vain(const struct changefeed *feed)
         !is_stalled(feed);
 }
 
+static bool is_dropped(const struct changefeed *feed)
+{
+    return node_bucket_state(feed->request.host->node, feed->request.bucket, feed->generation) ==
+        NODE_BUCKET_GONE;
+}
+
 /* False: there is none now. Nothing is taken. */
 static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct found *found)
 {
@@ -378,7 +401,7 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     uint16_t bucket = feed->request.bucket;
     if (feed->stage == STAGE_OVER) return false;
     *kind_out = EVENT_END;
-    if (node_bucket_state(node, bucket, feed->generation) == NODE_BUCKET_GONE) return true;
+    if (is_dropped(feed) || !is_allowed(feed)) return true;
     *kind_out = feed->reset != NULL ? EVENT_RESET : EVENT_START;
     if (feed->stage == STAGE_BEGINS) return true;
     if (feed->stage == STAGE_RUNS && feed->position.count > 1 &&
@@ -440,7 +463,8 @@ bool changefeed_next(struct changefeed *feed, struct changefeed_event *event_out
         event.reason = "not every range can be reached; its changes will follow";
         break;
     case EVENT_END:
-        event.reason = "the bucket was dropped";
+        event.reason =
+            is_dropped(feed) ? "the bucket was dropped" : "the user may not watch any more";
         waiter_end(&feed->waiter);
         break;
     }

@@ -17,7 +17,7 @@ enum event_kind {
     EVENT_PROGRESS, /* nothing has changed for a while; the position may be newer */
     EVENT_STALLED, /* in its place: some changes cannot be learnt of at the moment. None is lost by that */
     EVENT_RESET, /* changes were missed. It goes on from now, as after a start */
-    EVENT_END, /* the bucket is gone; the last, and without a position */
+    EVENT_END, /* the bucket is gone, or the right to watch it; the last, and without a position */
 };
 
 /* It borrows until the next call, or the node's next event. */
@@ -30,6 +30,9 @@ struct changefeed_event {
 
 struct changefeed_request {
     struct op_host *host;
+    /* Only keys in its sight are told, for as long as it may give the command. NULL: all are. */
+    const struct op_client *client;
+    const struct command *command;
     uint16_t bucket;
     struct bytes prefix;
     struct bytes from; /* a position; empty: now */

@@ -5,6 +5,7 @@
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/eval_internal.h"
 #include "cluster/op/own.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/transaction.h"
 
 /* One run of a script, and the commands that it gives.
@@ -144,6 +145,14 @@ static bool admit(struct run *run, struct call *one)
     size_t most = node_key_max(one->node);
     int64_t number;
     uint16_t bucket;
+    struct refusal refusal;
+    if (!rights_allow(one, &refusal)) {
+        /* of a probe nobody is told */
+        struct answer_failure failure = run->probes ? answer_failure_of(ANSWER_FORBIDDEN, "")
+                                                    : rights_refuse(one->client, &refusal);
+        answer_error(&one->answer, failure.error, "%s", failure.text);
+        return false;
+    }
     if (writes && run->reads_only) {
         answer_error(
             &one->answer, ANSWER_WRONG, "Write commands are not allowed from read-only scripts.");
@@ -257,6 +266,16 @@ static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
     (void)ctx;
     (void)argc;
     return command_find(argv[0]) != NULL;
+}
+
+static bool may_run(void *ctx, uint32_t argc, const struct bytes *argv)
+{
+    const struct run *run = ctx;
+    struct refusal refusal;
+    struct call one = client_call(run->call->client, command_resolve(argc, argv, NULL), argc, argv);
+    one.bucket = run->bucket;
+    one.in_script = true;
+    return one.command != NULL ? rights_allow(&one, &refusal) : client_may_all(one.client);
 }
 
 static void on_log(void *ctx, int level, struct bytes text)
@@ -446,7 +465,7 @@ static bool take_script(struct run *run, const struct source *source, struct scr
 static enum script_outcome attempt(struct run *run)
 {
     static const struct script_host host = {
-        .command = on_command, .is_command = is_command, .log = on_log};
+        .command = on_command, .is_command = is_command, .may_run = may_run, .log = on_log};
     struct call *call = run->call;
     struct script_run what = {.host = &host, .ctx = run};
     struct source source;

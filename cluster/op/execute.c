@@ -11,6 +11,7 @@
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
 #include "cluster/op/users.h"
@@ -601,6 +602,12 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     context.client.name = "";
     execution->ticket = 0;
     enum forward_kind kind = forward_get_head(&context.reader);
+    char address[CLIENT_PLACE_MAX];
+    if (kind == FORWARD_AS_USER) {
+        enum err err = rights_get_user(&context.reader, &context.client, address);
+        if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
+        kind = forward_get_head(&context.reader);
+    }
     if (kind == FORWARD_SIGNED) {
         context.client.author = forward_get_u64(&context.reader);
         kind = forward_get_head(&context.reader);
@@ -661,6 +668,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         break;
     }
     forward_arguments_deinit(&context.arguments);
+    user_release(context.client.user);
     if (!done) execution->reply->size = execution->reply->head;
     return done;
 }

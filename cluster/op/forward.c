@@ -8,6 +8,7 @@
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/own.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/transaction.h"
 
 /* A command or transaction that another node runs for a blocked client. */
@@ -240,6 +241,16 @@ static void answer_here(struct call *call, enum answer_error error, const char *
     call->client->door->answered(call->client, before, 0);
 }
 
+/* It matters where it runs whose the command is, or one of the transaction that it runs. */
+static bool needs_user(const struct call *call)
+{
+    for (const struct queued_command *queued = call->client->queue; queued != NULL;
+         queued = queued->next) {
+        if (rights_travel_with(queued->command)) return true;
+    }
+    return rights_travel_with(call->command);
+}
+
 /* Returns the client's request, with the head in its body. NULL: no memory, the error is answered. */
 static struct forwarded *begin(struct call *call, enum forward_kind kind)
 {
@@ -253,6 +264,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->kind = kind;
     forwarded->epoch = call->epoch;
     forwarded->generation = node_bucket_generation(call->node);
+    if (needs_user(call)) rights_put_user(&forwarded->body, call->client);
     forward_put_signed(&forwarded->body, call->client->author, kind);
     forwarded->kind_at = forwarded->body.size - 1;
     return forwarded;

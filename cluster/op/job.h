@@ -1,6 +1,7 @@
 #ifndef CLUSTER_OP_JOB_H
 #define CLUSTER_OP_JOB_H
 
+#include "cluster/acl/acl.h"
 #include "cluster/call/collections.h"
 #include "cluster/call/score.h"
 #include "cluster/codec/wire.h"
@@ -87,11 +88,17 @@ enum job_state { JOB_STATE_WAITING, JOB_STATE_FINISHED, JOB_STATE_FAILED, JOB_ST
 const char *job_state_name(enum job_state state);
 struct job_record {
     enum job_state state;
-    struct bytes name;
+    struct bytes
+        name; /* with a space and rights_owner() of who submitted it, unless that is empty */
     struct bytes result; /* finished: as of job_run(); failed: the error */
 };
 /* Reads a record of JOB_WAITING_BUCKET or JOB_ENDED_BUCKET; false: it is none. */
 bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out);
+/* Takes the owner off the name in a record. False: the job is another user's, and the client may not use all keys of all
+ * buckets in this way. To such a client there is no such job. */
+bool job_is_open_to(const struct op_client *client, enum acl_access access, struct bytes *name);
+/* The same of a record of JOB_ENDED_BUCKET, for reading it. */
+bool job_end_is_open_to(const struct op_client *client, struct bytes record);
 /* What is known of a job: ERR_NOT_FOUND, or its record in JOB_ENDED_BUCKET, empty while it waits. */
 enum err job_look(
     struct node *node, enum node_view view, struct bytes id, struct bytes *record_out) MUST_CHECK;

@@ -6,6 +6,7 @@
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/op/own.h"
+#include "cluster/op/rights.h"
 
 /* Jobs that run after their client was answered.
  *
@@ -67,6 +68,22 @@ bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out)
     }
     if (known && !reader.failed) *job_out = job;
     return known && !reader.failed;
+}
+
+bool job_is_open_to(const struct op_client *client, enum acl_access access, struct bytes *name)
+{
+    const uint8_t *space = name->size == 0 ? NULL : memchr(name->at, ' ', name->size);
+    size_t size = space == NULL ? name->size : (size_t)(space - name->at);
+    struct bytes owner = space == NULL ? bytes_of_text("") : bytes_skip(*name, size + 1);
+    name->size = size;
+    return bytes_equal(owner, rights_owner(client)) || client_may_use_all(client, access);
+}
+
+bool job_end_is_open_to(const struct op_client *client, struct bytes record)
+{
+    struct job_record job = {0};
+    (void)job_read(JOB_ENDED_BUCKET, record, &job); /* what cannot be read is default's */
+    return job_is_open_to(client, ACL_READ, &job.name);
 }
 
 const char *job_state_name(enum job_state state)
@@ -134,6 +151,9 @@ static bool perform(struct call *call, struct bytes id, bool sound, enum node_bu
 {
     struct job_work work = {0};
     struct buffer result = {0};
+    /* also one that does not get to run is somebody's */
+    if (sound && call->argc > JOB_NAME)
+        (void)job_get_text(call->argv[JOB_NAME], &work.name, &work.text);
     bool done = run(call, sound, state, &work, &result);
     struct job_record ended = {
         .state = JOB_STATE_FINISHED, .name = work.name, .result = buffer_view(&result)};
@@ -206,6 +226,23 @@ static bool has_room(struct call *call, uint16_t range)
     return false;
 }
 
+/* Appends the arguments of the call, with its owner behind the job's name. */
+static void put_arguments(
+    struct buffer *record, const struct call *call, const struct job_work *work)
+{
+    struct bytes owner = rights_owner(call->client);
+    struct buffer name = {0}, text = {0};
+    (void)!buffer_append(&name, work->name.at, work->name.size); /* name.failed */
+    if (owner.size > 0) buffer_printf(&name, " %.*s", (int)owner.size, (const char *)owner.at);
+    job_put_text(&text, buffer_view(&name), work->text);
+    forward_put_u32(record, call->argc);
+    for (uint32_t i = 0; i < call->argc; i++)
+        forward_put_text(record, i == JOB_NAME ? buffer_view(&text) : call->argv[i]);
+    if (name.failed || text.failed) record->failed = true;
+    buffer_deinit(&name);
+    buffer_deinit(&text);
+}
+
 void job_run_submit(struct call *call)
 {
     struct job_work work;
@@ -235,7 +272,7 @@ void job_run_submit(struct call *call)
     forward_put_u8(&record, generation == 0 ? RECORD_VERSION : RECORD_LATER);
     forward_put_u16(&record, call->bucket);
     forward_put_u64(&record, (uint64_t)now_ms);
-    forward_put_arguments(&record, call->argc, call->argv);
+    put_arguments(&record, call, &work);
     if (generation != 0) forward_put_u32(&record, generation);
     if (record.failed || id.size == 0) {
         reply_no_memory(call);
@@ -257,10 +294,25 @@ enum err job_look(struct node *node, enum node_view view, struct bytes id, struc
     return OK;
 }
 
-/* The record of the job that is named, empty while it waits; false: an error is answered. */
-static bool find(struct call *call, struct bytes *record_out)
+/* The record of the job that is named, empty while it waits, and what follows the name there. False: an error is
+ * answered. */
+static bool find(struct call *call, struct bytes *record_out, struct bytes *owner_out)
 {
-    enum err err = job_look(call->node, call->view, call->argv[JOB_NAME], record_out);
+    struct bytes id = call->argv[JOB_NAME];
+    struct job_record job = {.name = bytes_of_text("")};
+    struct value waiting;
+    enum err err = job_look(call->node, call->view, id, record_out);
+    if (err == OK && record_out->size > 0) {
+        (void)job_read(JOB_ENDED_BUCKET, *record_out, &job);
+    } else if (err == OK) {
+        err = node_get(call->node, call->view, JOB_WAITING_BUCKET, id, &waiting);
+        if (err == OK) (void)job_read(JOB_WAITING_BUCKET, waiting.bytes, &job);
+    }
+    struct bytes name = job.name;
+    bool writes = command_has(call->command, COMMAND_WRITE);
+    if (err == OK && !job_is_open_to(call->client, writes ? ACL_WRITE : ACL_READ, &name))
+        err = ERR_NOT_FOUND;
+    *owner_out = bytes_skip(job.name, name.size);
     if (err == ERR_NOT_FOUND)
         answer_error(&call->answer, ANSWER_WRONG, JOB_UNKNOWN);
     else if (err != OK)
@@ -287,15 +339,15 @@ void job_answer_end(struct answer *answer, struct bytes record)
 
 void job_run_result(struct call *call)
 {
-    struct bytes record;
-    if (find(call, &record)) job_answer_end(&call->answer, record);
+    struct bytes record, owner;
+    if (find(call, &record, &owner)) job_answer_end(&call->answer, record);
 }
 
 void job_run_cancel(struct call *call)
 {
     struct bytes record, id = call->argv[JOB_NAME];
     struct job_record ended = {.state = JOB_STATE_CANCELLED};
-    if (!find(call, &record)) return;
+    if (!find(call, &record, &ended.name)) return;
     if (record.size > 0 || put_end(call, id, &ended))
         answer_integer(&call->answer, record.size == 0);
 }

@@ -6,6 +6,7 @@
 #include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/pipeline.h"
+#include "cluster/op/rights.h"
 
 /* From a job's name to its text.
  *
@@ -131,9 +132,7 @@ static uint32_t place_of_name(const struct call *call)
 {
     uint32_t skipped;
     const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
-    bool names = command != NULL && command_has(command, COMMAND_JOB) &&
-        job_name_is_legal(call->argv[skipped + JOB_NAME]);
-    return names ? skipped + JOB_NAME : 0;
+    return command != NULL && command_has(command, COMMAND_JOB) ? skipped + JOB_NAME : 0;
 }
 
 /* Looks for the text here, or asks. False: no memory. */
@@ -212,7 +211,14 @@ enum job_search job_search(struct call *call, struct answer_failure *failure_out
 {
     struct op_client *client = call->client;
     uint32_t place = place_of_name(call);
+    struct bytes name, text;
     if (place == 0) return JOB_SEARCH_DONE;
+    /* who brings a text in the place of a name would not need the right to define a job */
+    if (!client_may_all(client) && job_get_text(call->argv[place], &name, &text)) {
+        *failure_out = answer_failure_of(ANSWER_WRONG, JOB_NAME_RULE);
+        return JOB_SEARCH_FAILED;
+    }
+    if (!job_name_is_legal(call->argv[place])) return JOB_SEARCH_DONE;
     *failure_out = answer_failure_of(ANSWER_FAILED, "out of memory");
     struct job_found *found = waiter_find(client, &waits);
     if (found == NULL) found = waiter_new(&waits, sizeof *found, call->host, client);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/sight.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/own.h"
@@ -13,7 +14,10 @@
  *
  * SCAN goes range by range, and within one in key order: a key that is there from the first to the last call is met
  * exactly once, as on a node alone. Its cursor is a place (range, key); the place before the first key of a
- * range is (range, ""), so a page never ends right behind the empty key: it has room for two. */
+ * range is (range, ""), so a page never ends right behind the empty key: it has room for two.
+ *
+ * For a client that may not see all keys, COUNT counts those that are answered, and a page ends behind one of them. So
+ * neither its length nor its cursor depends on the others. */
 
 enum { KEYS_PAGE = 10000, SCAN_PAGE_MIN = 2, SCAN_RANGES_MAX = 64, ALL_BUCKETS = 0xffff };
 
@@ -38,7 +42,10 @@ struct keyspace_command {
     bool shows; /* the keys that ranges name are wanted */
     bool typed; /* SCAN: ranges are to name only those of this type: */
     uint8_t type;
-    int64_t wanted; /* SCAN: visits left in this call */
+    const struct command
+        *sifts; /* only keys in sight for this are answered; NULL: all are in sight */
+    uint64_t passed, patience; /* SCAN that sifts: visits so far, and at most */
+    int64_t wanted; /* SCAN: visits left in this call; if it sifts, keys */
     uint32_t visited_ranges;
     bool resume; /* SCAN: from `after` */
     bool ended; /* SCAN: the last range is done */
@@ -82,6 +89,8 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
     command->bucket = command_has(call->command, COMMAND_ALL_BUCKETS) ? ALL_BUCKETS : call->bucket;
     command->ranges = scatter_ranges(call->node, command->bucket);
     command->shows = true;
+    struct sight sight = sight_of(call->client, call->command, call->bucket);
+    if (!sight_has_all_keys(&sight)) command->sifts = call->command;
     return command;
 }
 
@@ -119,6 +128,8 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         break;
     case WORK_SCAN:
         limit = command->wanted < KEYS_PAGE ? (uint32_t)command->wanted : KEYS_PAGE;
+        if (limit < command->passed)
+            limit = command->passed < KEYS_PAGE ? (uint32_t)command->passed : KEYS_PAGE;
         if (limit < SCAN_PAGE_MIN) limit = SCAN_PAGE_MIN;
         ask_walk(command, body, limit, command->resume, buffer_view(&command->after));
         break;
@@ -146,6 +157,10 @@ static bool found_too_long(const struct keyspace_command *command)
 static bool is_wanted(const struct keyspace_command *command, struct bytes key)
 {
     const struct key_filter *filter = &command->filter;
+    if (command->sifts != NULL) {
+        struct sight sight = sight_of(command->waiter.client, command->sifts, command->bucket);
+        if (!sight_has_key(&sight, key)) return false;
+    }
     return filter->wanted == NULL || filter->wanted(key, filter->number);
 }
 
@@ -163,14 +178,19 @@ static bool take_walk(
     uint32_t visited = forward_get_u32(reader);
     uint32_t count = forward_get_u32(reader);
     struct answer found = found_answer(command);
+    bool counts_keys = command->work == WORK_SCAN && command->sifts != NULL;
     for (uint32_t i = 0; i < count && !reader->failed; i++) {
         struct bytes key = forward_get_text(reader);
         if (!command->shows || found_too_long(command) || found_enough(command)) continue;
-        if (!is_wanted(command, key)) continue;
+        if ((counts_keys && command->wanted == 0) || !is_wanted(command, key)) continue;
         if (!command->filter.counted) answer_bytes(&found, key);
         command->found_count++;
+        if (!counts_keys || key.size == 0 || --command->wanted > 0) continue;
+        *after_out = key;
+        done = false;
     }
-    command->wanted -= visited;
+    if (counts_keys) command->passed += visited;
+    if (!counts_keys) command->wanted -= visited;
     if (after_out->size > KEY_SIZE_MAX || command->found.failed) reader->failed = true;
     return done || reader->failed;
 }
@@ -192,7 +212,7 @@ static bool take_scan(
     }
     uint64_t most = scatter->host->answer_max(scatter->host->ctx);
     bool enough = command->wanted <= 0 || command->visited_ranges >= SCAN_RANGES_MAX ||
-        command->found.size > most / 2;
+        command->found.size > most / 2 || command->passed > command->patience;
     if (done && !command->ended && !enough) {
         /* the next range, in the same slot */
         scatter->last++;
@@ -437,6 +457,7 @@ void keyspace_scan(struct call *call, const struct scan_arguments *scan)
     if (position.range < command->ranges.first || position.range > command->ranges.last)
         position = (struct node_position){.range = command->ranges.first};
     command->wanted = scan->count;
+    if (command->sifts != NULL) command->patience = sight_patience(call->host);
     /* an older leader would refuse a request that names a type: there all keys pass for strings */
     command->typed = scan->typed && node_level(call->node) >= LEVEL_GROWTH;
     command->type = scan->type;

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "cluster/codec/versioned_v1.h"
+#include "cluster/op/rights.h"
 
 /* Exactly-once writes: DURAMEN.ONCE client sequence command ...
  *
@@ -53,7 +54,7 @@ char once_front(struct bytes key, struct bytes *client_out)
         return '\0';
     *client_out = bytes_of(key.at + head, key.size - head);
     char front = (char)close[1];
-    return front == 'r' || front == 'h' ? front : '\0';
+    return front == 'r' || front == 'h' || front == 'R' || front == 'H' ? front : '\0';
 }
 
 #define NEEDS_KEYS "DURAMEN.ONCE is for commands that write keys"
@@ -121,6 +122,20 @@ static void run_new(struct call *call, const struct command *inner, struct bytes
     remember(call, key, record, sequence, mark);
 }
 
+/* Each user has ids of its own: else it could ask for the replies that others were given. */
+static struct bytes record_key(
+    const struct call *call, uint16_t range, struct bytes client, uint8_t at[KEY_SIZE_MAX])
+{
+    bool versioned = client_is_versioned(call->client);
+    struct bytes owner = rights_owner(call->client);
+    if (owner.size == 0)
+        return bytes_of(at, once_key(call->host, range, versioned ? 'h' : 'r', client, at));
+    struct acl_digest both[] = {acl_digest_of(owner), acl_digest_of(client)};
+    struct acl_digest digest = acl_digest_of(bytes_of(both, sizeof both));
+    client = bytes_of(digest.at, sizeof digest.at);
+    return bytes_of(at, once_key(call->host, range, versioned ? 'H' : 'R', client, at));
+}
+
 static void run_once(struct call *call)
 {
     struct bytes client = call->argv[1];
@@ -146,8 +161,7 @@ static void run_once(struct call *call)
     uint16_t range = call->range,
              bucket = command_has(inner, COMMAND_NAMES) ? NODE_SPREAD : call->bucket;
     if (range == 0) range = node_range_of(call->node, bucket, call->argv[first]);
-    char front = client_is_versioned(call->client) ? 'h' : 'r';
-    struct bytes key = bytes_of(at, once_key(call->host, range, front, client, at));
+    struct bytes key = record_key(call, range, client, at);
     struct value value = {0};
     struct bytes reply = {0};
     enum err found = node_get(call->node, NODE_PENDING, ONCE_BUCKET, key, &value);

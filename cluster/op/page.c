@@ -3,9 +3,14 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/sight.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/leaderless.h"
 
-/* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged. */
+/* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged.
+ *
+ * For a client that may not see all keys, a page is sifted from such pages, one in a turn, until it is full and one more
+ * key in sight is known. Stretches in which none can be are jumped over. */
 
 /* What a range has sent: entries in order of keys. */
 struct source {
@@ -20,6 +25,11 @@ struct source {
 };
 
 struct page {
+    struct waiter waiter; /* of one that is sifted, as are: */
+    struct page *round; /* that is asked for */
+    struct buffer types; /* of the entries of its one source */
+    uint64_t passed, patience; /* keys out of sight */
+    bool over; /* no further round is needed */
     struct page_request request; /* its bytes are: */
     uint8_t prefix[KEY_SIZE_MAX], after[KEY_SIZE_MAX];
     uint32_t range_limit; /* entries one range is asked for */
@@ -36,6 +46,9 @@ static struct page *page_of(struct scatter *scatter)
 void page_free(struct page *page)
 {
     if (page == NULL) return;
+    waiter_end(&page->waiter);
+    page_free(page->round);
+    buffer_deinit(&page->types);
     scatter_cancel(&page->scatter);
     for (uint32_t i = 0; i < page->source_count; i++)
         buffer_deinit(&page->sources[i].entries);
@@ -93,13 +106,135 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
     page->request.done(page->request.ctx, failure);
 }
 
+/* ---- sifting ---- */
+
+static struct sight sight_for(const struct page_request *request)
+{
+    return sight_of(request->client, command_find(bytes_of_text("get")), request->bucket);
+}
+
+static void go_behind(struct page *page, struct bytes key)
+{
+    if (key.size > 0) memcpy(page->after, key.at, key.size);
+    page->request.after = bytes_of(page->after, key.size);
+}
+
+/* Goes on shortly before `start`, if that is ahead. */
+static bool jump_before(struct page *page, struct bytes start)
+{
+    enum { HIGH_BYTES = 8 };
+    uint8_t at[KEY_SIZE_MAX];
+    size_t size = start.size < sizeof at - HIGH_BYTES ? start.size : sizeof at - HIGH_BYTES;
+    if (size == 0) return false;
+    memcpy(at, start.at, size);
+    if (at[size - 1]-- == 0) {
+        size--;
+    } else {
+        memset(at + size, UINT8_MAX, HIGH_BYTES);
+        size += HIGH_BYTES;
+    }
+    if (bytes_compare(bytes_of(at, size), page->request.after) <= 0) return false;
+    go_behind(page, bytes_of(at, size));
+    return true;
+}
+
+static bool sift(void *ctx, struct bytes key, const struct value *value)
+{
+    struct page *page = ctx;
+    struct source *kept = page->sources;
+    struct sight sight = sight_for(&page->request);
+    struct bytes start;
+    go_behind(page, key);
+    if (!sight_has_key(&sight, key)) {
+        page->passed++;
+        page->over = !sight_resumes(&sight, key, &start);
+        return !page->over && !jump_before(page, start);
+    }
+    page->over = kept->more = kept->left == page->request.limit ||
+        (kept->left > 0 && kept->entries.size + value->bytes.size > page->request.bytes);
+    if (page->over) return false;
+    struct forward_entry entry = {.key = key,
+        .value = value->bytes,
+        .version = value->version,
+        .expires_ms = value->expires_ms};
+    forward_put_entry(&kept->entries, &entry);
+    forward_put_u8(&page->types, value_type(value->flags));
+    kept->left++;
+    return true;
+}
+
+static void await_round(struct page *page)
+{
+    struct op_host *host = page->request.host;
+    waiter_sleep(&page->waiter, host->turn_ns(host->ctx), AWAITS_NOTHING);
+    host->wake(host->ctx);
+}
+
+static void on_round(void *ctx, const struct answer_failure *failure)
+{
+    struct page *page = ctx;
+    struct source *kept = page->sources;
+    bool more = false;
+    enum err err = failure != NULL ? OK : page_read(page->round, sift, page, &more);
+    if (kept->entries.failed || page->types.failed) err = ERR_NOMEM;
+    if (failure != NULL || err != OK) {
+        struct answer_failure own = answer_failure_of(ANSWER_DAMAGED, err_text(err));
+        page->request.done(page->request.ctx, failure != NULL ? failure : &own);
+    } else if (more && !page->over && ++page->passed <= page->patience) {
+        await_round(page);
+    } else {
+        kept->more = kept->more || (more && !page->over);
+        kept->reader.rest = buffer_view(&kept->entries);
+        kept->types.rest = buffer_view(&page->types);
+        advance(kept);
+        page->request.done(page->request.ctx, NULL);
+    }
+}
+
+static void on_turn(struct waiter *waiter)
+{
+    enum { ROUND_MAX = 1000 };
+    struct page *page = (struct page *)waiter;
+    struct page_request all = page->request;
+    uint64_t limit = all.limit + 1 + page->passed;
+    bool asked;
+    all.client = NULL;
+    all.limit = limit < ROUND_MAX ? (uint32_t)limit : ROUND_MAX;
+    all.done = on_round;
+    all.ctx = page;
+    page_free(page->round);
+    page->round = page_new(&all, &asked);
+    if (page->round == NULL) {
+        struct answer_failure failure = answer_failure_of(ANSWER_FAILED, "out of memory");
+        on_round(page, &failure);
+    } else if (!asked) {
+        on_round(page, NULL);
+    }
+}
+
+static bool is_sifted(const struct page_request *request)
+{
+    if (request->client == NULL) return false;
+    struct sight sight = sight_for(request);
+    return !sight_has_all_keys(&sight);
+}
+
+struct bytes page_passed(const struct page *page)
+{
+    return page->request.after;
+}
+
+/* ---- */
+
 struct page *page_new(const struct page_request *request, bool *asked_out)
 {
     enum { LIMIT_LEAST = 16 };
+    static const struct waiter_kind waits = {.wake = on_turn};
+    bool sifted = is_sifted(request);
     struct node *node = request->host->node;
     bool walks = node_alone(node) && !leaderless_concerns(node, request->bucket);
     struct range_run run = scatter_ranges(node, request->bucket);
-    uint32_t ranges = walks ? 0 : run.last - run.first + 1u;
+    uint32_t ranges = sifted ? 1 : (walks ? 0 : run.last - run.first + 1u);
     ASSERT(request->prefix.size <= KEY_SIZE_MAX && request->after.size <= KEY_SIZE_MAX);
     struct page *page = calloc(1, sizeof *page + ranges * sizeof page->sources[0]);
     if (page == NULL) return NULL;
@@ -111,6 +246,12 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     *asked_out = ranges > 0;
     if (ranges == 0) return page;
     page->source_count = ranges;
+    if (sifted) {
+        page->patience = sight_patience(request->host);
+        waiter_add(&page->waiter, &waits, request->host, NULL);
+        await_round(page);
+        return page;
+    }
     /* keys are spread by hash: twice the fair share is nearly always enough for a full page */
     page->range_limit = 2 * request->limit / ranges + LIMIT_LEAST;
     if (page->range_limit > request->limit) page->range_limit = request->limit;

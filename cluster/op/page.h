@@ -11,6 +11,7 @@ struct page;
 /* What is wanted. The bytes are copied. */
 struct page_request {
     struct op_host *host;
+    const struct op_client *client; /* only keys that it may GET are wanted; NULL: all */
     uint16_t bucket;
     struct bytes prefix; /* of the keys */
     struct bytes after; /* the last key of the page before; at NULL: from the beginning */
@@ -28,6 +29,8 @@ struct page *page_new(const struct page_request *request, bool *asked_out);
 enum err page_read(struct page *page,
     bool (*visit)(void *ctx, struct bytes key, const struct value *value), void *ctx,
     bool *more_out) MUST_CHECK;
+/* Where a page goes on that shows no key, though there may be more: behind a key that its client must not learn. */
+struct bytes page_passed(const struct page *page);
 /* Also while others are asked. NULL is fine. */
 void page_free(struct page *page);
 

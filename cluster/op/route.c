@@ -10,10 +10,13 @@
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
 
 /* From a client's command to its answer.
+ *
+ * Whether it runs. Before anything is looked up for a command, it is judged by its user's rights (cluster/op/rights.h).
  *
  * Where it runs. While the node is alone, here. In a cluster each key has a range and each range a leader: a command
  * whose keys are all in one range runs here if this node leads it, else it is forwarded; of a few commands that have
@@ -570,8 +573,9 @@ static bool is_hidden(const struct call *call)
 static bool may_join(const struct call *call)
 {
     const struct command *command = call->command;
+    struct refusal refusal; /* it is told in its turn */
     return command != NULL && command_has(command, COMMAND_KEYS | COMMAND_WRAPS) &&
-        !command_has(command, COMMAND_IN_MULTI) &&
+        !command_has(command, COMMAND_IN_MULTI) && rights_allow(call, &refusal) &&
         command_keys_fit(command, call->argc, call->argv, node_key_max(call->node)) &&
         !lacks_bucket(call) && !is_closed(call->node, call->bucket) && !is_owned(call) &&
         !is_hidden(call) && !may_block(call);
@@ -716,8 +720,28 @@ static bool refuse_subscriber(struct call *call)
     return refused(call, before);
 }
 
+/* An EXEC is refused as a whole, whichever of its commands lacks a right. */
+static bool refuse_right(struct call *call, const struct refusal *refusal)
+{
+    struct answer_failure failure = rights_refuse(call->client, refusal);
+    size_t before = answer_size(&call->answer);
+    if (!command_has(call->command, COMMAND_EXEC)) return refuse(call, failure.error, failure.text);
+    if (refusal->command == call->command) {
+        answer_error(&call->answer, ANSWER_DISCARDED, DISCARDED_BECAUSE "%s %s",
+            answer_word(failure.error), failure.text);
+    } else {
+        answer_error(&call->answer, ANSWER_FORBIDDEN,
+            "ACLs rules changed between the moment the transaction was accumulated and the EXEC "
+            "call; it was discarded: %s",
+            failure.text);
+    }
+    transaction_discard(call->client);
+    return refused(call, before);
+}
+
 static bool submit(struct call *call)
 {
+    struct refusal refusal;
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
     const struct command *command = command_resolve(call->argc, call->argv, &call->answer);
@@ -734,6 +758,7 @@ static bool submit(struct call *call)
     }
     if (!client->known && !command_has(command, COMMAND_NO_AUTH))
         return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
+    if (!rights_allow(call, &refusal)) return refuse_right(call, &refusal);
     if (client_is_in_subscribed_mode(client) && !command_has(command, COMMAND_SUBSCRIBED))
         return refuse_subscriber(call);
     if (command_has(command, COMMAND_PUBSUB) && !node_knows_level(call->node))

@@ -29,6 +29,7 @@ bool transaction_queue(struct op_client *client, const struct command *command, 
         client->queue = queued;
     }
     client->queue_last = queued;
+    if (command_has(command, COMMAND_SELECTS)) client->queued_select = queued;
     client->queue_count++;
     client->queue_bytes += size;
     client->queue_memory += sizeof *queued + argc * sizeof(struct bytes) + size;
@@ -48,6 +49,7 @@ void transaction_discard(struct op_client *client)
 {
     free_queue(client->queue);
     client->queue = client->queue_last = NULL;
+    client->queued_select = NULL;
     client->queue_count = 0;
     client->queue_bytes = client->queue_memory = 0;
     client->in_multi = client->spoiled = false;
@@ -276,8 +278,8 @@ const struct command commands_transaction[] = {
         TRANSACTION},
     {"unwatch", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_unwatch, "transactions", "2.2.0",
         "O(1)", "Forget about all watched keys", TRANSACTION},
-    {"watch", -2, COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_KEYS | COMMAND_LOADING, 1, -1, 1,
-        run_watch, "transactions", "2.2.0", "O(N) where N is the number of keys to watch",
+    {"watch", -2, COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_KEYS | COMMAND_LOADING | COMMAND_PEEKS,
+        1, -1, 1, run_watch, "transactions", "2.2.0", "O(N) where N is the number of keys to watch",
         "Watch the given keys to determine execution of the MULTI/EXEC block", TRANSACTION},
     {.name = NULL},
 };

@@ -69,6 +69,17 @@ void pubsub_unsubscribe(
     topics_remove(pubsub, found);
 }
 
+bool subscriber_has_only(const struct subscriber *subscriber,
+    bool (*is)(const void *ctx, enum topic_kind kind, struct bytes name), const void *ctx)
+{
+    for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
+        LIST_EACH (&subscriber->subscriptions[kind], struct subscription, of_subscriber, each) {
+            if (!is(ctx, kind, topic_name(each->topic))) return false;
+        }
+    }
+    return true;
+}
+
 bool subscriber_oldest(
     const struct subscriber *subscriber, enum topic_kind kind, struct bytes *name_out)
 {

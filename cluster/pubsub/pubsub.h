@@ -73,6 +73,9 @@ void pubsub_unsubscribe(
 /* The name of its oldest subscription of that kind; false: it has none. */
 bool subscriber_oldest(
     const struct subscriber *subscriber, enum topic_kind kind, struct bytes *name_out);
+/* is() says yes to each of its subscriptions. */
+bool subscriber_has_only(const struct subscriber *subscriber,
+    bool (*is)(const void *ctx, enum topic_kind kind, struct bytes name), const void *ctx);
 /* One number that all nodes share. Of those that are set, the one with the latest time stays. */
 void pubsub_set(struct pubsub *pubsub, uint32_t setting, uint64_t time_ms);
 

@@ -90,16 +90,17 @@ static int redis_pcall(lua_State *lua)
     return 1;
 }
 
-/* There is one user, who may do everything. */
 static int redis_acl_check_cmd(lua_State *lua)
 {
     struct interpreter *interpreter = interpreter_of(lua);
     const struct script_run *run = interpreter->run;
     const char *complaint = take_arguments(interpreter, lua);
     if (complaint != NULL) redis_raise(lua, complaint);
-    if (!run->host->is_command(run->ctx, (uint32_t)interpreter->argv.count, interpreter->argv.at))
+    uint32_t argc = (uint32_t)interpreter->argv.count;
+    const struct bytes *argv = interpreter->argv.at;
+    if (!run->host->is_command(run->ctx, argc, argv))
         redis_raise(lua, "Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(lua, true);
+    lua_pushboolean(lua, run->host->may_run == NULL || run->host->may_run(run->ctx, argc, argv));
     return 1;
 }
 

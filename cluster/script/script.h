@@ -90,8 +90,9 @@ struct script_host {
     /* Runs a command (argc is at least 1) and writes one answer to `reply`, which is empty and in RESP 2, or in 3 after
      * redis.setresp(3). An error there is one that the script may catch. False ends the run: SCRIPT_STOPPED. */
     bool (*command)(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply);
-    /* For redis.acl_check_cmd(). */
+    /* For redis.acl_check_cmd(): there is such a command; its user may run it (NULL: any). */
     bool (*is_command)(void *ctx, uint32_t argc, const struct bytes *argv);
+    bool (*may_run)(void *ctx, uint32_t argc, const struct bytes *argv);
     /* For redis.log(); levels are 0 (debug) to 3 (warning). The text is any bytes, at most 1 KiB. */
     void (*log)(void *ctx, int level, struct bytes text);
 };

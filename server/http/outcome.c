@@ -97,6 +97,7 @@ struct outcome outcome_of_answer(
         [ANSWER_BAD_KEY] = {400, "bad_key"},
         [ANSWER_BAD_CONDITION] = {400, "bad_condition"},
         [ANSWER_BUCKET_GONE] = {404, "bucket_not_found"},
+        [ANSWER_FORBIDDEN] = {403, "forbidden"},
     };
     copy_text(request->message, sizeof request->message, message);
     struct outcome outcome =
@@ -111,10 +112,11 @@ struct outcome outcome_of_reply(struct request *request, struct bytes text)
     enum answer_error error = answer_error_of(text, &message);
     struct outcome outcome = outcome_of_answer(request, error, message);
     if (error == ANSWER_DISCARDED && bytes_have_prefix(message, because)) {
-        /* a log without space is one, whatever it has kept from being done */
+        /* a log without space is one, and a lack of rights, whatever it has kept from being done */
         struct bytes why = bytes_of(message.at + because.size, message.size - because.size);
-        if (answer_error_of(why, &why) == ANSWER_NO_ROOM)
-            outcome = outcome_of_answer(request, ANSWER_NO_ROOM, message);
+        error = answer_error_of(why, &why);
+        if (error == ANSWER_NO_ROOM || error == ANSWER_FORBIDDEN)
+            outcome = outcome_of_answer(request, error, message);
     }
     return outcome;
 }

@@ -146,6 +146,8 @@ static void run_watch(struct call *call)
     }
     client->listens++;
     struct changefeed_request request = {.host = call->host,
+        .client = client,
+        .command = call->command,
         .bucket = client->bucket,
         .prefix = call->argv[1],
         .from = resumes ? call->argv[3] : (struct bytes){0},
@@ -169,8 +171,8 @@ static void run_unwatch(struct call *call)
 const struct command commands_watch[] = {
     {"duramen.unwatch", 1, COMMAND_FAST | COMMAND_NO_MULTI, 0, 0, 0, run_unwatch, "connection",
         "0.5.0", "O(1)", "Stop being told of the changes of a prefix", "@fast @connection"},
-    {"duramen.watch", -2, COMMAND_NO_MULTI, 0, 0, 0, run_watch, "connection", "0.5.0",
-        "O(N) where N is the number of ranges",
-        "Be told of every committed change of the keys with a prefix", "@slow @keyspace"},
+    {"duramen.watch", -2, COMMAND_NO_MULTI | COMMAND_LISTS, 0, 0, 0, run_watch, "connection",
+        "0.5.0", "O(N) where N is the number of ranges",
+        "Be told of every committed change of the keys with a prefix", "@slow @keyspace @read"},
     {.name = NULL},
 };

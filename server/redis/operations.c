@@ -4,6 +4,7 @@
 
 #include "cluster/codec/resp_answer.h"
 #include "cluster/command/families.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/users_news.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
@@ -135,6 +136,7 @@ static void on_relayed(
 static void on_user_changed(void *ctx, struct user *user)
 {
     struct server *server = ctx;
+    rights_review(&server->op, user);
     if (!user->deleted) return;
     sessions_drop_user(server, user);
     server->user_deleted = true;

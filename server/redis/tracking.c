@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/scatter.h"
@@ -298,15 +299,31 @@ static bool is_author(const struct tracker *tracker, uint64_t author)
     return author != 0 && author == tracker->session->client.author;
 }
 
-/* Who is not told of its own write stays in the table: it may have read the key again behind that. */
-static void key_changed(struct tracking *tracking, struct tracked_key *key, uint64_t author)
+/* Its client may know of the key, and so may the one that is told: in this bucket, or (NULL) in some. */
+static bool may_know(const struct tracker *tracker, const struct bytes *bucket, struct bytes key)
 {
+    return client_may_know_key(&tracker->session->client, bucket, key) &&
+        (tracker->target == NULL || client_may_know_key(&tracker->target->client, bucket, key));
+}
+
+/* Who is not told of its own write stays in the table: it may have read the key again behind that. Who has lost the
+ * right to the key is told that all is invalid. `change` NULL: the key is only forgotten. */
+static void key_changed(
+    struct tracking *tracking, struct tracked_key *key, const struct change *change)
+{
+    struct bytes name = bytes_of(key->name, key->size), bucket = EVERY_BUCKET;
+    if (change != NULL) bucket = sight_bucket(tracking->server->node, change->bucket);
     LIST_EACH (&key->reads, struct read, of_key, read) {
         struct tracker *tracker = read->tracker;
-        bool own = is_author(tracker, author);
+        bool own = change != NULL && is_author(tracker, change->author);
         if (own && (tracker->flags & TRACKER_NOLOOP) != 0) continue;
-        invalidate_key(
-            tracker, own ? tracker->taken : read->number, bytes_of(key->name, key->size));
+        if (may_know(tracker, change != NULL ? &bucket : NULL, name)) {
+            invalidate_key(tracker, own ? tracker->taken : read->number, name);
+        } else if (may_know(tracker, NULL, name)) {
+            continue; /* it has read a key of this name in another bucket */
+        } else {
+            invalidate_all(tracker, read->number);
+        }
         drop_read(tracking, read);
     }
     drop_if_unread(tracking, key);
@@ -319,7 +336,8 @@ void tracking_trim(struct server *server)
     while (tracking != NULL &&
         ((most != 0 && tracking->keys.count > most) ||
             tracking->bytes > server->config.client_memory / MEMORY_SHARE))
-        key_changed(tracking, LIST_HEAD_OF(&tracking->keys_by_age, struct tracked_key, by_age), 0);
+        key_changed(
+            tracking, LIST_HEAD_OF(&tracking->keys_by_age, struct tracked_key, by_age), NULL);
 }
 
 /* ---- changes ---- */
@@ -332,11 +350,19 @@ static void tell_prefix(struct tracker *tracker, struct tracked_prefix *prefix)
     prefix->count = prefix->behind = 0;
 }
 
+static bool sees(const struct session *session, const struct change *change)
+{
+    if (session == NULL || client_may_all(&session->client)) return true;
+    struct sight sight = sight_of(&session->client, NULL, change->bucket);
+    return sight_has_key(&sight, change->key);
+}
+
 static void broadcast(struct tracker *tracker, const struct change *change)
 {
     bool own = is_author(tracker, change->author);
     if ((tracker->flags & TRACKER_STARTS) != 0 || (own && (tracker->flags & TRACKER_NOLOOP) != 0))
         return;
+    if (!sees(tracker->session, change) || !sees(tracker->target, change)) return;
     for (size_t i = 0; i < tracker->prefixes.count; i++) {
         struct tracked_prefix *prefix = &tracker->prefixes.at[i];
         if (!bytes_have_prefix(change->key, buffer_view(&prefix->prefix))) continue;
@@ -385,7 +411,7 @@ static void on_changed(struct tail_reader *reader, struct bytes changes)
             continue;
         }
         struct tracked_key *key = find_key(tracking, change.key, &hash);
-        if (key != NULL) key_changed(tracking, key, change.author);
+        if (key != NULL) key_changed(tracking, key, &change);
         LIST_EACH (&tracking->broadcast, struct tracker, in_broadcast, tracker)
             broadcast(tracker, &change);
     }
@@ -439,6 +465,7 @@ static void track_keys(
     uint32_t skipped = command_skipped(command, argc, argv);
     for (uint32_t i = first; i <= last; i += step) {
         if (i == skipped || argv[i].size > KEY_SIZE_MAX) continue;
+        if (!client_may_know_key(client, NULL, argv[i])) continue; /* it will be refused */
         if (unknown || !track(tracker, argv[i])) invalidate_key(tracker, tracker->taken, argv[i]);
     }
 }

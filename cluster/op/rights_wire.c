@@ -1,0 +1,61 @@
+#include <stdio.h>
+
+#include "cluster/op/rights.h"
+
+/* A user's rules go along as their text, and not as a name to be looked up. So a script is judged by the same rules as
+ * the command that runs it, and no node has to wait for its table to catch up. There are users only from LEVEL_USERS
+ * on, and a node that does not know the kind of request refuses it. */
+
+void rights_put_user(struct buffer *body, const struct op_client *client)
+{
+    if (client_may_all(client) && rights_owner(client).size == 0) return;
+    forward_put_head(body, FORWARD_AS_USER);
+    forward_put_text(body, bytes_of_text(client->user->name));
+    forward_put_text(body, client->user->acl->text);
+    forward_put_text(body, bytes_of_text(client->address));
+}
+
+/* Returns it held: that of the table if it has these rules, else one that is in none. */
+static enum err user_with(
+    struct op_host *host, struct bytes name, struct bytes rules, struct user **user_out)
+{
+    struct user *user = host->users != NULL ? users_find(host, name) : NULL;
+    struct acl_user *acl;
+    if (user != NULL && bytes_equal(user->acl->text, rules)) {
+        *user_out = user_hold(user);
+        return OK;
+    }
+    TRY(acl_user_load(command_acl_table(), name, rules, &acl));
+    user = user_new_almighty(name);
+    acl_user_release(user != NULL ? user->acl : acl);
+    if (user == NULL) return ERR_NOMEM;
+    user->acl = acl;
+    *user_out = user;
+    return OK;
+}
+
+enum err rights_get_user(
+    struct forward_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX])
+{
+    struct bytes name = forward_get_text(reader);
+    struct bytes rules = forward_get_text(reader);
+    struct bytes address = forward_get_text(reader);
+    if (reader->failed || !user_name_is_legal(name) || address.size >= CLIENT_PLACE_MAX)
+        return ERR_INVALID;
+    TRY(user_with(client->host, name, rules, &client->user));
+    snprintf(address_out, CLIENT_PLACE_MAX, "%.*s", (int)address.size, (const char *)address.at);
+    client->address = address_out;
+    return OK;
+}
+
+struct bytes rights_skip_user(struct bytes *body)
+{
+    enum { TEXTS = 3 };
+    struct forward_reader reader = {.rest = *body};
+    if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
+    for (int i = 0; i < TEXTS; i++)
+        (void)forward_get_text(&reader);
+    struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
+    *body = reader.rest;
+    return user;
+}
