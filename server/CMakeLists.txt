@@ -10,7 +10,7 @@ layer(server_redis
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
           redis/command_acl.c redis/command_watch.c redis/command_tracking.c
   USES server_ops)
-layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/commands.c http/outcome.c
+layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c
   http/own.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/places.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)

@@ -68,8 +68,8 @@ enum { CATALOG_RANGE = 1 };
 #define COMMAND_SUBSCRIBED (UINT64_C(1) << 50) /* a subscriber may give it, also in RESP 2 */
 #define COMMAND_SHARD (UINT64_C(1) << 51) /* cluster clients take its channels for keys */
 
-/* Rights (cluster/op/rights.h). Without these a command needs the right to read its keys, or, with COMMAND_WRITE, to read
- * and write them; COMMAND_KEYSPACE needs that for all keys. */
+/* Rights (cluster/op/rights.h). Without these a command needs the right to read its keys, or, with COMMAND_WRITE, to
+ * read and write them; COMMAND_KEYSPACE needs that for all keys. */
 #define COMMAND_PEEKS (UINT64_C(1) << 52) /* tells no value: either right will do */
 #define COMMAND_BLIND (UINT64_C(1) << 53) /* writes, and tells no value: it need not read */
 #define COMMAND_INTO_FIRST (UINT64_C(1) << 54) /* its further keys are only read */

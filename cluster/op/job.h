@@ -94,8 +94,8 @@ struct job_record {
 };
 /* Reads a record of JOB_WAITING_BUCKET or JOB_ENDED_BUCKET; false: it is none. */
 bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out);
-/* Takes the owner off the name in a record. False: the job is another user's, and the client may not use all keys of all
- * buckets in this way. To such a client there is no such job. */
+/* Takes the owner off the name in a record. False: the job is another user's, and the client may not use all keys of
+ * all buckets in this way. To such a client there is no such job. */
 bool job_is_open_to(const struct op_client *client, enum acl_access access, struct bytes *name);
 /* The same of a record of JOB_ENDED_BUCKET, for reading it. */
 bool job_end_is_open_to(const struct op_client *client, struct bytes record);

@@ -9,8 +9,8 @@
 
 /* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged.
  *
- * For a client that may not see all keys, a page is sifted from such pages, one in a turn, until it is full and one more
- * key in sight is known. Stretches in which none can be are jumped over. */
+ * For a client that may not see all keys, a page is sifted from such pages, one in a turn, until it is full and one
+ * more key in sight is known. Stretches in which none can be are jumped over. */
 
 /* What a range has sent: entries in order of keys. */
 struct source {

@@ -70,7 +70,8 @@ struct bytes rights_owner(const struct op_client *client);
 /* Where the command runs, it matters whose it is. */
 static inline bool rights_travel_with(const struct command *command)
 {
-    return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES);
+    return command_has(
+        command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES | COMMAND_LISTS);
 }
 /* Begins the body of a request with FORWARD_AS_USER, unless the client is `default` and may do everything. */
 void rights_put_user(struct buffer *body, const struct op_client *client);

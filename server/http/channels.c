@@ -97,6 +97,8 @@ static bool subscribe(struct request *request, struct op_client *client)
         sound = (pattern || bytes_equal(name, bytes_of_text("channel"))) &&
             http_percent_decode(value, true, request->key, sizeof request->key, &size) == OK;
         if (!sound) break;
+        request->key_size = size;
+        if (!request_demand(request, pattern ? "psubscribe KEY" : "subscribe KEY")) return false;
         if (!client_subscribe(
                 client, pattern ? TOPIC_PATTERN : TOPIC_CHANNEL, bytes_of(request->key, size))) {
             request->outcome =

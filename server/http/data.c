@@ -207,6 +207,17 @@ static void write_collection(struct request *request, struct bytes elements)
     }
 }
 
+/* The command that shows all elements of a value: GET does not. */
+static const char *needs_of_type(uint8_t type)
+{
+    static const char *const needs[TYPE_COUNT] = {[TYPE_HASH] = "hgetall KEY",
+        [TYPE_LIST] = "lrange KEY",
+        [TYPE_SET] = "smembers KEY",
+        [TYPE_ZSET] = "zrange KEY",
+        [TYPE_STREAM] = "xrange KEY"};
+    return type < TYPE_COUNT && needs[type] != NULL ? needs[type] : NEEDS_NO_MORE;
+}
+
 void request_run_key(struct request *request)
 {
     struct commands *commands = &request->commands;
@@ -216,8 +227,8 @@ void request_run_key(struct request *request)
     request->outcome = outcome_of_key(request, &answer);
     commands->reply = (struct buffer){0};
     request_count_bytes(request);
-    bool sends =
-        request->outcome.value && request_has_room(request, answer.text.size, answer.text.size);
+    bool sends = request->outcome.value && request_demand(request, needs_of_type(answer.type)) &&
+        request_has_room(request, answer.text.size, answer.text.size);
     if (sends && answer.type != TYPE_STRING) write_collection(request, answer.text);
     if (sends && answer.type == TYPE_STRING) {
         /* the value is sent from where it is */
@@ -394,7 +405,7 @@ struct listing {
     size_t last_size;
 };
 
-/* No base64; an empty cursor is the start. */
+/* No base64; an empty cursor is the start. With a number behind it, it is a cursor of SCAN: this node has the key. */
 static const char cursor_of_empty_key[] = ".";
 
 static enum err append_entry(struct listing *listing, struct bytes key, const struct value *value)
@@ -446,6 +457,34 @@ static enum err end_page(struct listing *listing, bool more)
     return buffer_append(out, "\"}\n", 3);
 }
 
+/* A page without entries that is not the last. The key that it has got to is not for its client to know. */
+static enum err end_empty_page(struct request *request, struct buffer *out)
+{
+    struct node_position position = node_position_behind(0, page_passed(request->page));
+    uint64_t id = cursor_keep(&request->http->server->op, request->bucket, &position);
+    if (id == 0) return ERR_NOMEM;
+    return buffer_printf(
+        out, "],\"cursor\":\"%s%llu\"}\n", cursor_of_empty_key, (unsigned long long)id);
+}
+
+/* False: it is none, or not known here. */
+static bool read_cursor(
+    struct request *request, struct bytes cursor, struct node_position *position_out)
+{
+    struct server *server = request->http->server;
+    uint64_t id;
+    size_t size = 0;
+    if (bytes_have_prefix(cursor, bytes_of_text(cursor_of_empty_key))) {
+        return cursor.size == 1 ||
+            (bytes_decimal(bytes_skip(cursor, 1), UINT64_MAX, &id) &&
+                cursor_find(&server->op, request->bucket, id, position_out) &&
+                position_out->range == 0);
+    }
+    enum err err = http_base64_decode(cursor, position_out->key, node_key_max(server->node), &size);
+    position_out->key_size = (uint16_t)size;
+    return err == OK;
+}
+
 /* The page as JSON, in request->value. */
 static void write_listing(struct request *request)
 {
@@ -456,7 +495,8 @@ static void write_listing(struct request *request)
     enum err err = buffer_append(&listing.out, "{\"entries\":[", 12);
     if (err == OK) err = page_read(request->page, each_entry, &listing, &more);
     if (err == OK) err = listing.err;
-    if (err == OK) err = end_page(&listing, more);
+    bool passed = more && listing.count == 0 && page_passed(request->page).size > 0;
+    if (err == OK) err = passed ? end_empty_page(request, &listing.out) : end_page(&listing, more);
     request->value = listing.out;
     request->outcome = (struct outcome){.status = 200, .page = true};
     if (err != OK) request->outcome = outcome_err(err);
@@ -484,8 +524,8 @@ void request_list_keys(struct request *request)
     struct parameter parameters[] = {{.name = "prefix", .key_at = prefix_at}, {.name = "limit"},
         {.name = "cursor", .key_at = cursor_at}, {.name = "consistency"}};
     uint64_t limit = PAGE_LIMIT_DEFAULT;
-    uint8_t after[KEY_SIZE_MAX];
-    size_t after_size = 0, most = node_key_max(request->http->server->node);
+    struct node_position after = {0};
+    size_t most = node_key_max(request->http->server->node);
     bool valid = request_query(request, parameters, 4) == OK && consistency_valid(&parameters[3]);
     bool behind_empty = parameter_is(&parameters[2], cursor_of_empty_key);
     if (!valid)
@@ -494,10 +534,11 @@ void request_list_keys(struct request *request)
         request->outcome = outcome_too_long(request, "prefix", most);
     else if (!parameter_number(&parameters[1], 1, UINT32_MAX, &limit))
         request_fail(request, 400, "bad_query", "limit is a number from 1 to 1000");
-    else if (parameters[2].found && !behind_empty &&
-        http_base64_decode(parameter_value(&parameters[2]), after, most, &after_size) != OK)
-        request_fail(request, 400, "bad_cursor", "this cursor was not given out here");
     if (request->outcome.status != 0 || !request_has_bucket(request, NULL)) return;
+    if (parameters[2].found && !read_cursor(request, parameter_value(&parameters[2]), &after)) {
+        request_fail(request, 400, "bad_cursor", "this cursor was not given out here");
+        return;
+    }
     if (limit > PAGE_LIMIT_MAX) limit = PAGE_LIMIT_MAX;
     if (own_concerns(request->http->server->node, request->bucket)) {
         request_fail(request, 400, "not_in_mode",
@@ -505,8 +546,9 @@ void request_list_keys(struct request *request)
         return;
     }
     struct bytes prefix = parameter_value(&parameters[0]), from = {0};
-    if (behind_empty || after_size > 0) from = bytes_of(after, after_size);
+    if (behind_empty || after.key_size > 0) from = bytes_of(after.key, after.key_size);
     struct page_request wanted = {.host = &request->http->server->op,
+        .client = request_client(request),
         .bucket = request->bucket,
         .prefix = prefix,
         .after = from,

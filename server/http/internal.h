@@ -28,7 +28,16 @@ enum route_flags {
     ROUTE_POSTS = 2, /* the body of a POST is used, and there is nothing to be read */
     ROUTE_COUNTED = 4, /* as a read or write of its bucket */
     ROUTE_PUBLIC = 8, /* needs no password */
+    ROUTE_EVERYWHERE = 16, /* its rights are needed for all keys of all buckets */
 };
+
+/* For each kind of method, the commands whose rights it needs, as "bucket|drop BUCKET, get KEY": the capitals stand for
+ * those of the path. NULL: nobody may. */
+struct route_needs {
+    const char *read, *write, *delete;
+};
+/* Being let in is enough: it tells nothing, or all that it does is judged by itself. */
+#define NEEDS_NO_MORE ""
 
 /* A row of the table in server/http/head.c. */
 struct route {
@@ -39,6 +48,7 @@ struct route {
     void (*run)(struct request *request);
     unsigned flags;
     enum node_admin admin;
+    struct route_needs needs;
 };
 
 /* What will be answered. */
@@ -96,6 +106,7 @@ struct request {
     struct list_link link; /* among the deferred, or the followers of the status */
     bool uses_body;
     bool runnable;
+    bool judged; /* request_has_rights() was asked */
     bool counts_itself; /* it has become a command, which is counted in its bucket */
     bool remote_active;
     bool throttled; /* waits for room since began_ns */
@@ -314,6 +325,13 @@ void request_count_bytes(struct request *request);
 /* May the request hold `all`, `more` of which is new? False: the memory of clients is used up, and the outcome says so.
  * A little may everybody. */
 bool request_has_room(struct request *request, size_t all, size_t more);
+
+/* ---- server/http/rights.c; false: the outcome is decided ---- */
+
+/* Its user has what its route needs. */
+bool request_has_rights(struct request *request);
+/* And this, in the form of struct route_needs. */
+bool request_demand(struct request *request, const char *needs);
 
 /* ---- server/http/commands.c ----
  *

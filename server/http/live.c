@@ -113,6 +113,10 @@ void live_turn(struct http *http)
     enum err err = tell(http);
     if (err != OK) log_debug("status not told", "error=%s", err_name(err));
     LIST_EACH (&http->live->followers, struct request, link, request) {
-        connection_wake(connection_of(request));
+        if (request_has_rights(request)) {
+            connection_wake(connection_of(request));
+        } else {
+            connection_close(connection_of(request));
+        }
     }
 }

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "cluster/call/sight.h"
 #include "cluster/op/together.h"
 #include "server/http/internal.h"
 
@@ -57,8 +58,11 @@ static void put_kind(struct buffer *out, const struct bucket_settings *settings)
     put_text(out, "tree", own_tree_name(settings->tree));
 }
 
-static void put_bucket(struct buffer *out, struct server *server, uint16_t bucket)
+static void put_bucket(struct request *request, uint16_t bucket)
 {
+    struct server *server = request->http->server;
+    struct buffer *out = &request->value;
+    struct sight sight = sight_of(request_client(request), NULL, bucket);
     const struct node *node = server->node;
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
     buffer_printf(out, "{");
@@ -69,8 +73,10 @@ static void put_bucket(struct buffer *out, struct server *server, uint16_t bucke
         buffer_printf(out, ",");
         put_kind(out, settings);
     }
-    buffer_printf(out, ",");
-    report_bucket(server, bucket, out);
+    if (sight_has_all_keys(&sight)) {
+        buffer_printf(out, ",");
+        report_bucket(server, bucket, out);
+    }
     buffer_printf(out, "}");
 }
 
@@ -96,9 +102,11 @@ void request_list_buckets(struct request *request)
     bool any = false;
     buffer_printf(out, "{\"buckets\":[");
     for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        if (!bucket_is_listed(node, (uint16_t)id)) continue;
+        if (!bucket_is_listed(node, (uint16_t)id) ||
+            !client_may_know_bucket(request_client(request), sight_bucket(node, (uint16_t)id)))
+            continue;
         if (any) buffer_printf(out, ",");
-        put_bucket(out, server, (uint16_t)id);
+        put_bucket(request, (uint16_t)id);
         any = true;
     }
     buffer_printf(out, "]}\n");
@@ -191,6 +199,7 @@ static void make_bucket(struct request *request)
     /* a numbered one is always there, so it cannot be meant to be made */
     bool sets =
         wish.settings.together && (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+    if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     if (err == OK && !sets) {
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
         return;
@@ -225,7 +234,7 @@ void request_run_bucket(struct request *request)
     } else if (request->method == METHOD_DELETE) {
         drop_bucket(request);
     } else {
-        put_bucket(&request->value, request->http->server, request->bucket);
+        put_bucket(request, request->bucket);
         buffer_printf(&request->value, "\n");
         request->outcome = outcome_page(request);
     }
@@ -328,6 +337,9 @@ void request_run_own(struct request *request)
     struct own_object object;
     struct own_wish wish;
     if (!read_own_wish(request, &wish)) return;
+    if (request->method == METHOD_POST &&
+        !request_demand(request, wish.epoch != 0 ? "own.renew KEY" : "own KEY"))
+        return;
     if (!find_object(request, &object)) return;
     request->own = own_request_new(&request->http->server->op, &object, on_own_done, request);
     if (request->own != NULL && start_own(request, &wish)) return;

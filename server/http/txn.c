@@ -363,6 +363,8 @@ void request_run_txn(struct request *request)
             return;
         }
         request->txn->request = request;
+        request_client(request)->bucket = request->bucket;
+        request_client(request)->generation = node_bucket_generation(request->http->server->node);
         read_body(request, request->txn);
     }
     while (request->outcome.status == 0) {

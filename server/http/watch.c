@@ -91,6 +91,8 @@ static void open_feed(struct request *request)
     struct bytes last = request->head->last_event;
     request->feed =
         changefeed_open(&(struct changefeed_request){.host = &server->op,
+                            .client = request_client(request),
+                            .command = command_find(bytes_of_text("duramen.watch")),
                             .bucket = request->bucket,
                             .prefix = parameter_value(&parameters[0]),
                             .from = last.size > 0 ? last : parameter_value(&parameters[1]),

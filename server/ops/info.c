@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cluster/call/messages.h"
+#include "cluster/call/sight.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
 #include "server/ops/denials.h"
@@ -250,6 +251,13 @@ static void info_cluster(struct buffer *out, struct server *server, const struct
     FIELD("cluster_enabled", "%d", server->config.redis_cluster == REDIS_CLUSTER_YES);
 }
 
+/* As DBSIZE, a count is for who may read all keys that it counts. */
+static bool may_count(const struct sample *sample, uint32_t bucket)
+{
+    struct sight sight = sight_of(sample->client, NULL, (uint16_t)bucket);
+    return sight_has_all_keys(&sight);
+}
+
 static void info_keyspace(struct buffer *out, struct server *server, const struct sample *sample)
 {
     report_count_keys(server);
@@ -258,7 +266,7 @@ static void info_keyspace(struct buffer *out, struct server *server, const struc
     uint64_t expires = sample->engine.expires > chores ? sample->engine.expires - chores : 0;
     for (uint32_t i = 0; i < server->report.buckets && i < NODE_BUCKETS_NUMBERED; i++) {
         uint64_t keys = server->report.keys[i];
-        if (keys == 0) continue;
+        if (keys == 0 || !may_count(sample, i)) continue;
         /* how many of them expire is known for the store as a whole only */
         uint64_t here = i == 0 ? (expires < keys ? expires : keys) : 0;
         buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys), U(here));
@@ -305,7 +313,8 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
     FIELD("store_disk_bytes", "%llu", U(engine->kv.disk_bytes));
     FIELD("store_used_bytes", "%llu", U(engine->kv.used_bytes));
     FIELD("store_map_bytes", "%llu", U(engine->kv.map_bytes));
-    FIELD("store_entries", "%llu", U(engine->kv.entries));
+    if (client_may_use_all(sample->client, ACL_READ))
+        FIELD("store_entries", "%llu", U(engine->kv.entries));
     FIELD("values_scrubbed", "%llu", U(engine->scrubbed));
     FIELD("scrub_rounds", "%llu", U(engine->scrub_rounds));
     FIELD("values_damaged", "%llu", U(engine->damaged));
@@ -313,7 +322,7 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
     report_count_keys(server);
     for (uint32_t i = NODE_BUCKETS_NUMBERED; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
-        if (name != NULL)
+        if (name != NULL && may_count(sample, i))
             buffer_printf(out, "bucket_%s:keys=%llu\r\n", name, U(server->report.keys[i]));
     }
 }
@@ -355,14 +364,15 @@ static uint32_t info_meant(struct bytes name)
     return bytes_is_word(name, "default") ? standard : 0;
 }
 
-enum err report_info(
-    struct server *server, uint32_t count, const struct bytes *names, struct buffer *out)
+enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
+    const struct bytes *names, struct buffer *out)
 {
     struct sample sample;
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);
     sample_take(server, &sample);
+    sample.client = client;
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {
         const struct info_section *entry = &info_sections[i];
         if ((wanted & (UINT32_C(1) << i)) == 0) continue;

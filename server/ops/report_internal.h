@@ -15,6 +15,7 @@
 
 /* What the kernel and the engine say, gathered once a report. */
 struct sample {
+    const struct op_client *client; /* who asks for INFO */
     struct engine_stats engine;
     struct http_stats http;
     uint64_t rss;

@@ -1,0 +1,81 @@
+/* The rights that a request needs, as its route says: those of the commands that it stands for. */
+
+#include "cluster/op/rights.h"
+#include "base/check.h"
+#include "server/http/internal.h"
+
+enum { WORDS_MAX = 3 };
+
+/* Of a named one only the name is known yet: whether it exists is not told to who may not use it. */
+static struct bytes bucket_of(const struct request *request)
+{
+    return request->has_bucket ? bytes_of_text(request->bucket_name)
+                               : sight_bucket(request->http->server->node, request->bucket);
+}
+
+/* Takes the first command off a list such as "bucket|drop BUCKET, get KEY". */
+static struct attempt take_attempt(
+    const struct request *request, const char **needs, struct bytes argv[WORDS_MAX])
+{
+    struct bytes name = bytes_of(*needs, strcspn(*needs, " ,"));
+    struct attempt attempt = {.command = command_find(name),
+        .argv = argv,
+        .bucket = bucket_of(request),
+        .everywhere = (request->route->flags & ROUTE_EVERYWHERE) != 0};
+    ASSERT(attempt.command != NULL);
+    do {
+        struct bytes word = bytes_of(*needs, strcspn(*needs, "| ,"));
+        *needs += word.size;
+        if (bytes_equal(word, bytes_of_text("KEY")))
+            word = bytes_of(request->key, request->key_size);
+        else if (bytes_equal(word, bytes_of_text("BUCKET")))
+            word = attempt.bucket;
+        ASSERT(attempt.argc < WORDS_MAX);
+        argv[attempt.argc++] = word;
+    } while (**needs != '\0' && *(*needs)++ != ',');
+    *needs += **needs == ' ';
+    return attempt;
+}
+
+static bool refuse(struct request *request, const struct answer_failure *failure)
+{
+    request->outcome = outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
+    return false;
+}
+
+bool request_demand(struct request *request, const char *needs)
+{
+    struct answer_failure failure;
+    struct bytes argv[WORDS_MAX];
+    while (*needs != '\0') {
+        struct attempt attempt = take_attempt(request, &needs, argv);
+        if (!rights_demand(request_client(request), &attempt, &failure))
+            return refuse(request, &failure);
+    }
+    return true;
+}
+
+static bool demand_bucket(struct request *request)
+{
+    const struct op_client *client = request_client(request);
+    if (!request->has_bucket || client_may_know_bucket(client, bucket_of(request))) return true;
+    struct refusal refusal = {.lack = LACKS_BUCKET,
+        .command = command_find(bytes_of_text("select")),
+        .object = bucket_of(request)};
+    struct answer_failure failure = rights_refuse(client, &refusal);
+    return refuse(request, &failure);
+}
+
+bool request_has_rights(struct request *request)
+{
+    const struct route_needs *all = &request->route->needs;
+    const char *needs = request_changes_state(request) ? all->write : all->read;
+    if (request->method == METHOD_DELETE) needs = all->delete;
+    if ((request->route->flags & ROUTE_PUBLIC) != 0) return true;
+    if (needs == NULL || request->user == NULL) {
+        request_fail(request, 403, "forbidden", "no right allows this method on this path");
+        return false;
+    }
+    if (request->user->acl->unrestricted) return true;
+    return request_demand(request, needs) && demand_bucket(request);
+}
