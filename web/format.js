@@ -36,12 +36,19 @@ export function moment(ms) {
   return new Date(ms).toLocaleTimeString('en-GB') + '.' + String(ms % 1000).padStart(3, '0');
 }
 
+// A member's address of HTTP, with TLS if this page came so or it has no other; null if it has none.
+export function addressOf(member) {
+  const [plain, secure] = [member.http, member.tls_http].map((address) => address && address !== 'off' ? address : null);
+  return location.protocol === 'https:' ? secure ?? plain : plain ?? secure;
+}
+
 // Where a browser finds a member. One that listens on all addresses is where its peers find it; if that is its machine alone,
 // where this page is from.
 export function siteOf(member) {
-  const host = member.http.replace(/:\d+$/, '');
-  if (host !== '0.0.0.0' && host !== '[::]') return `http://${member.http}/`;
+  const address = addressOf(member), scheme = address === member.tls_http ? 'https' : 'http';
+  const host = address.replace(/:\d+$/, '');
+  if (host !== '0.0.0.0' && host !== '[::]') return `${scheme}://${address}/`;
   const peer = member.peer.replace(/:\d+$/, '');
   const local = /^(127\.|localhost$|\[::1\]$|off$)/.test(peer);
-  return `http://${local ? location.hostname : peer}${member.http.slice(host.length)}/`;
+  return `${scheme}://${local ? location.hostname : peer}${address.slice(host.length)}/`;
 }

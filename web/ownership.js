@@ -2,7 +2,7 @@
 // the right. The address says which key is open: #own-BUCKET/KEY.
 
 import { element, make, setText, show } from './dom.js';
-import { count, moment, siteOf } from './format.js';
+import { addressOf, count, moment, siteOf } from './format.js';
 import { pictureAfter, pictureNow, stepsOf } from './history.js';
 import { facts } from './panels.js';
 import { acquire, directories, release, view } from './rights.js';
@@ -300,7 +300,7 @@ async function onScript(event) {
 // There is news of the cluster.
 export function showOwnership(news) {
   cluster = news;
-  const others = cluster.members.filter((member) => member.http && member.http !== 'off' && member.name !== cluster.status.node);
+  const others = cluster.members.filter((member) => addressOf(member) && member.name !== cluster.status.node);
   show(element('own-pages'), make('span', {}, others.map((member, index) => [index === 0 ? ': ' : ', ',
     make('a', { href: siteOf(member) + (chosen === null ? '' : nameOf(chosen)) }, member.name)]).flat()).childNodes);
   if (element('own-view').hidden) showAll();

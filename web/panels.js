@@ -2,7 +2,7 @@
 // from the newest state; show() (dom.js) puts in what differs.
 
 import { make } from './dom.js';
-import { age, bytes, count, micros, short, siteOf } from './format.js';
+import { addressOf, age, bytes, count, micros, short, siteOf } from './format.js';
 import { hue, marks } from './ring.js';
 
 const WORDS = { alive: 'alive', suspect: 'no answer', dead: 'dead', left: 'left' };
@@ -116,7 +116,7 @@ export function nodeDetail(cluster, name) {
   const held = cluster.status.ranges.filter((range) => range.replicas.some((replica) => replica.name === name));
   const led = held.filter((range) => range.leader === name);
   const others = held.filter((range) => range.leader !== name);
-  const served = member.http && member.http !== 'off' && name !== cluster.status.node;
+  const served = addressOf(member) && name !== cluster.status.node;
   return { title: name, body: [
     make('dl', {}, facts([
       ['State', stateOf(member)],
@@ -127,7 +127,7 @@ export function nodeDetail(cluster, name) {
       ['Weight', member.weight === undefined ? null : String(member.weight)],
       ['Zone', member.zone || null],
       ['Redis clients', member.resp || null],
-      ['HTTP', served ? make('a', { href: siteOf(member) }, member.http) : member.http || null],
+      ['HTTP', served ? make('a', { href: siteOf(member) }, addressOf(member)) : addressOf(member)],
       ['Other nodes', member.peer || null]])),
     make('h3', {}, `Leads ${count(led.length)} range${led.length === 1 ? '' : 's'}`),
     led.length > 0 ? make('p', { class: 'ids' }, listed(led.map((range) => rangeLink(range.id)))) : null,
