@@ -41,7 +41,8 @@ void rejoin_note_peers(struct server *server, const struct folder *folder)
     if (size == 0 || hash == server->peers_hash) return;
     snprintf(path, sizeof path, "%s/peers", folder->path);
     snprintf(fresh, sizeof fresh, "%s/peers.new", folder->path);
-    FILE *file = fopen(fresh, "we");
+    (void)unlink(fresh); /* whatever is there is not written through */
+    FILE *file = fopen(fresh, "wxe");
     bool written = file != NULL && fwrite(text, 1, size, file) == size;
     if (file != NULL) written = fclose(file) == 0 && written;
     /* an older or missing file only makes a later repair need the operator */

@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "storage/cut_off.h"
+#include "storage/folder_guard.h"
 #include "storage/folder_text.h"
 
 /* The identity file decides what a folder is, so it is written completely under another
@@ -342,9 +343,6 @@ static enum err take_lock(
 {
     int fd =
         openat(folder_fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
-    if (fd < 0 && errno == ELOOP)
-        return err_explain(
-            ERR_MISMATCH, detail, detail_size, "%s/lock is a symbolic link; remove it.", path);
     if (fd < 0) {
         bool permission = errno == EACCES || errno == EPERM || errno == EROFS;
         enum err err = permission ? ERR_PERMISSION : err_from_errno(errno);
@@ -417,7 +415,8 @@ static enum err create(int folder_fd, const char *path, const struct folder_iden
         return err_explain(
             ERR_INVALID, detail, detail_size, "The number of ranges must be between 1 and 65534.");
     if (err == OK) err = folder_clear_restore(path);
-    if (err == OK && fchmod(folder_fd, 0700) != 0) err = err_from_errno(errno);
+    /* a volume may be root's: folder_tighten() has said what that means */
+    if (err == OK && fchmod(folder_fd, 0700) != 0 && errno != EPERM) err = err_from_errno(errno);
     /* first: without it an identity says that there was data */
     if (err == OK) err = make_new(folder_fd);
     if (err == OK) err = write_identity(folder_fd, &identity);
@@ -506,8 +505,10 @@ enum err folder_open(const char *path, bool existing, const struct folder_identi
     /* Before the lock, because making the lock file already would change somebody else's folder. */
     bool absent = false;
     enum err err = recognise(fd, path, existing, &folder.identity, &absent, detail, detail_size);
+    if (err == OK) err = folder_check_links(fd, path, detail, detail_size);
     if (err == OK) err = take_lock(fd, path, &folder.lock_fd, detail, detail_size);
     if (err != OK) goto fail;
+    if (!existing) folder_tighten(fd, path); /* who insists on that only has a look */
     if (absent) {
         /* Somebody else may have created it between the look and the lock. */
         err = read_identity(fd, path, &folder.identity, detail, detail_size);

@@ -876,7 +876,7 @@ static enum err databases_open(struct kv *kv, bool grows)
 static enum err mark_check(struct kv *kv)
 {
     char sentence[4400] = "";
-    int mark = openat(kv->folder_fd, MARK_FILE, O_RDONLY | O_CLOEXEC);
+    int mark = openat(kv->folder_fd, MARK_FILE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (mark < 0) return errno == ENOENT ? OK : err_from_errno(errno);
     ssize_t size = read(mark, sentence, sizeof sentence - 1);
     close(mark);
@@ -891,7 +891,7 @@ static enum err mark_check(struct kv *kv)
 static enum err file_prepare(const struct kv *kv)
 {
     bool made = false;
-    int file = openat(kv->folder_fd, FAULT_FILE, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int file = openat(kv->folder_fd, FAULT_FILE, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (file < 0) return err_from_errno(errno);
     enum err err = lmdb_pages_create(file, &made);
     close(file);

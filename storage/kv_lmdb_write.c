@@ -45,7 +45,7 @@ static void condemn(struct kv *kv)
 {
     static const char sentence[] = "a damaged page of " FAULT_FILE " was met by a write\n";
     if (atomic_exchange(&kv->condemned, true)) return;
-    int mark = openat(kv->folder_fd, MARK_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int mark = openat(kv->folder_fd, MARK_FILE, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (mark < 0) return; /* it will be met again */
     (void)!write(mark, sentence, sizeof sentence - 1); /* that it is there says enough */
     (void)fsync(mark);

@@ -18,6 +18,7 @@
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
 #include "storage/folder.h"
+#include "storage/folder_guard.h"
 
 /* Reading a backup, for verification and for restoring: in one pass, with every byte treated as hostile. Memory
  * grows only as bytes really arrive, and never beyond what the format allows for a block.
@@ -567,7 +568,7 @@ static enum err move_in(const char *temporary, const char *target)
     static const char *const parts[] = {"db", "wal", "identity"};
     enum { PARTS = sizeof parts / sizeof *parts };
     char from[4096], to[4096];
-    enum err err = chmod(target, 0700) == 0 ? OK : err_from_errno(errno);
+    enum err err = chmod(target, 0700) == 0 || errno == EPERM ? OK : err_from_errno(errno);
     int moved = 0;
     while (err == OK && moved < PARTS) {
         snprintf(from, sizeof from, "%s/%s", temporary, parts[moved]);
@@ -593,10 +594,12 @@ static int make_temporary(const char *parent, const char *target, bool fresh, ch
     if (fresh) snprintf(front, sizeof front, "%s.", slash == NULL ? target : slash + 1);
     int above = file_open_folder(AT_FDCWD, parent);
     if (above < 0) return -1;
-    if (fresh)
+    if (fresh) {
         cut_off_remove(above, front, false);
-    else
+    } else {
         (void)!folder_clear_restore(target); /* whatever cannot go is in nobody's way */
+        folder_tighten(above, target);
+    }
     close(above);
     if (mkdtemp(temporary) == NULL) return -1;
     int fd = file_open_folder(AT_FDCWD, temporary);

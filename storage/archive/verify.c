@@ -20,6 +20,7 @@
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
 #include "storage/folder.h"
+#include "storage/folder_guard.h"
 #include "storage/kv_check.h"
 #include "storage/range_meta.h"
 
@@ -388,6 +389,10 @@ enum err folder_verify(const char *path, void (*found)(void *ctx, const char *se
     struct folder folder;
     if (!folder_init(&folder, path)) return ERR_INVALID;
     if (!is_folder(path)) return ERR_NOT_FOUND;
+    int fd = file_open_folder(AT_FDCWD, path);
+    enum err err = fd < 0 ? OK : folder_check_links(fd, path, detail, detail_size);
+    if (fd >= 0) close(fd); /* else reading the identity says why not */
+    if (err != OK) return err;
 
     char lock[4100];
     snprintf(lock, sizeof lock, "%s/lock", path);
@@ -398,7 +403,7 @@ enum err folder_verify(const char *path, void (*found)(void *ctx, const char *se
         return ERR_BUSY;
     }
     folder.new = folder_is_new(path);
-    enum err err = folder_read_identity(path, &folder.identity, detail, detail_size);
+    err = folder_read_identity(path, &folder.identity, detail, detail_size);
     if (err == OK) {
         err = inspect_starts(&inspection, path, detail, detail_size);
         if (err == OK) err = inspect_parts(&inspection, &folder, records_out, detail, detail_size);
