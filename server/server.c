@@ -94,10 +94,9 @@ static void wake_loop(void *ctx)
 static void on_turn_begin(void *ctx)
 {
     struct server *server = ctx;
-    uint64_t before_ns = server->now_ns;
     server->op.turn++;
     server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
-    if (server->now_ns - before_ns > USERS_SILENCE_NS / 2) users_doubt(&server->op);
+    users_turn_begins(&server->op);
     node_turn_begin(server->node);
 }
 

@@ -110,6 +110,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
     workload_check_patience(cluster->workload);
     backups_tend(cluster);
     watchers_tend(cluster);
+    operators_tend(cluster);
     restore_tend(cluster);
     tenants_tend(cluster);
     collectors_tend(cluster);
@@ -197,6 +198,18 @@ static void demand_changes(struct sim_cluster *cluster)
     while (going(cluster) && !watchers_done(cluster->watchers, why, sizeof why)) {
         tick(cluster, &ticks);
         if (ticks * 10 > QUIET_MS) stuck(cluster, "watchers do not come to the end", why);
+    }
+}
+
+static void demand_users(struct sim_cluster *cluster)
+{
+    if (cluster->operators == NULL) return;
+    uint64_t ticks = 0;
+    char why[200];
+    operators_rest(cluster->operators);
+    while (going(cluster) && !operators_done(cluster->operators, why, sizeof why)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > QUIET_MS) stuck(cluster, "the nodes do not agree on the users", why);
     }
 }
 
@@ -429,6 +442,7 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     cluster->workload = workload_new(cluster);
     if (cluster->nemesis.scenario.backups) cluster->backups = backups_new(cluster);
     if (cluster->nemesis.scenario.watchers) cluster->watchers = watchers_new(cluster);
+    if (cluster->nemesis.scenario.operators) cluster->operators = operators_new(cluster);
     if (cluster->nemesis.scenario.tenants) cluster->tenants = tenants_new(cluster);
     if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
     if (cluster->nemesis.scenario.workers) cluster->workers = workers_new(cluster);
@@ -457,6 +471,7 @@ static void world_close(struct sim_cluster *cluster)
     workload_free(cluster->workload);
     backups_free(cluster->backups);
     watchers_free(cluster->watchers);
+    free(cluster->operators);
     restore_free(cluster->restore);
     expiry_free(cluster->expiry);
     merges_free(cluster->merges);
@@ -538,6 +553,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     demand_elements(cluster);
     demand_backup(cluster);
     demand_changes(cluster);
+    demand_users(cluster);
     demand_buckets(cluster);
     demand_merges(cluster);
     demand_collections(cluster);

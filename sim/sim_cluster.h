@@ -128,6 +128,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(CHANGES, "changes that watchers were told")                                                  \
     X(RESUMED, "watches that were resumed")                                                        \
     X(RESETS, "watches that were reset")                                                           \
+    X(USERS, "changes of users that were acknowledged")                                            \
     X(RISES, "members that went on to a new level after upgrades")
 
 #define SIM_SEEN_ENUM(name, text) SIM_SEEN_##name,

@@ -128,6 +128,7 @@ struct scenario {
     bool workers; /* others push to a list, and wait for its elements */
     bool brittle; /* connections break when they are used, with requests under way */
     bool watchers; /* others write to a prefix, and watch it */
+    bool operators; /* others change users */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 
@@ -172,6 +173,7 @@ struct restore; /* sim_restore.c */
 struct tenants; /* sim_tenant.c */
 struct watchers; /* sim_watcher.c */
 struct collectors; /* sim_collector.c */
+struct operators; /* sim_users.c */
 struct workers; /* sim_worker.c */
 
 struct sim_cluster {
@@ -203,6 +205,7 @@ struct sim_cluster {
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
     struct collectors *collectors; /* NULL: nobody uses collections */
     struct workers *workers; /* NULL: nobody waits for keys */
+    struct operators *operators; /* NULL: there are no users; else one allocation */
     /* Some machine has run a command, to this answer. NULL: nobody wants to know. */
     void (*ran)(struct sim_cluster *cluster, const struct call *call, struct bytes answer);
 };
@@ -380,6 +383,18 @@ void watchers_process_ends(struct machine *machine);
 /* Nothing more is written, and no watcher lingers. Done: they have seen all. */
 void watchers_rest(struct watchers *all);
 bool watchers_done(const struct watchers *all, char *why, size_t why_size);
+
+/* ---- sim_users.c: what was revoked is gone on every node ---- */
+
+/* Never NULL. */
+struct operators *operators_new(struct sim_cluster *cluster);
+/* As of watchers. */
+void operators_turn(struct machine *machine);
+void operators_turn_end(struct machine *machine);
+void operators_tend(struct sim_cluster *cluster);
+void operators_process_ends(struct machine *machine);
+void operators_rest(struct operators *all);
+bool operators_done(const struct operators *all, char *why, size_t why_size);
 
 /* ---- sim_merge.c: what all nodes write is the same everywhere at last ---- */
 

@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "base/thread.h"
+#include "cluster/call/users.h"
 #include "cluster/op/execute.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
@@ -173,6 +174,7 @@ static void process_ends(struct machine *machine, bool silent)
     sim_net_down(cluster->net, machine->index, silent);
     backups_process_ends(machine);
     watchers_process_ends(machine);
+    operators_process_ends(machine);
     restore_process_ends(machine);
     tenants_process_ends(machine);
     collectors_process_ends(machine);
@@ -249,6 +251,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
     enum err err = node_open(&config, report, &machine->node);
     if (err != OK) machine->node = NULL;
     if (err == OK) door_open(machine);
+    if (err == OK && cluster->operators != NULL) ASSERT(users_open(&machine->op) == OK);
     sim_cluster_trace(cluster, 10 + machine->index, (uint64_t)(int64_t)err);
     if (report->log.torn_tail) cluster->result->seen[SIM_SEEN_TORN_TAILS]++;
     return err;
@@ -654,6 +657,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     workload_turn(machine);
     backups_turn(machine);
     watchers_turn(machine);
+    operators_turn(machine);
     restore_turn(machine);
     tenants_turn(machine);
     collectors_turn(machine);
@@ -669,6 +673,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
         workload_turn_end(machine);
         backups_turn_end(machine);
         watchers_turn_end(machine);
+        operators_turn_end(machine);
         restore_turn_end(machine);
         tenants_turn_end(machine);
         collectors_turn_end(machine);

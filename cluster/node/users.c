@@ -19,6 +19,8 @@ enum {
     CHANGES_BYTES_MAX = 1 << 20, /* beyond that, all are read again */
 };
 
+#define SPEAKS_NS UINT64_C(500000000)
+
 struct ledger {
     uint64_t version;
     uint32_t count, bytes;
@@ -194,7 +196,9 @@ enum node_users_trust node_users_trust(const struct node *node)
 uint16_t node_next_in_reach(const struct node *node, uint16_t after, uint64_t *heard_ns_out)
 {
     for (const struct peer *peer; (peer = peer_after(node, after)) != NULL; after = peer->number) {
-        if (!peer->up || swim_state(&node->membership.swim, peer->number) > SWIM_SUSPECT) continue;
+        bool lives = peer->up && swim_state(&node->membership.swim, peer->number) <= SWIM_SUSPECT;
+        bool speaks = peer->heard_ns != 0 && node->host.now_ns - peer->heard_ns < SPEAKS_NS;
+        if (!peer->addressed || (!lives && !speaks)) continue;
         *heard_ns_out = peer->heard_ns;
         return peer->number;
     }

@@ -33,8 +33,8 @@ enum node_users_trust {
 };
 enum node_users_trust node_users_trust(const struct node *node);
 
-/* The other member with the next higher number that is connected, and not taken for dead; 0: there is none.
- * *heard_ns_out: when something last came from it. */
+/* The other member with the next higher number that is connected and not taken for dead, or has just been heard;
+ * 0: there is none. *heard_ns_out: when something last came from it. */
 uint16_t node_next_in_reach(const struct node *node, uint16_t after, uint64_t *heard_ns_out);
 
 /* ---- for the leader of range 0 ---- */

@@ -26,6 +26,7 @@ struct users_news {
     uint32_t wanting; /* of them */
     struct list spreadings;
     uint64_t told, told_ns; /* the newest version that was spread, and when last */
+    uint64_t turn_ns; /* of the last turn */
     /* since the start, or the last doubt */
     uint64_t doubt_ns, asked_ns;
     struct node_request question;
@@ -39,7 +40,7 @@ static void begin_doubt(struct op_host *host, struct users_news *news)
 {
     if (news->asking) node_request_cancel(host->node, &news->question);
     news->asking = news->answered = news->confirmed = news->resigned = false;
-    news->doubt_ns = host->turn_ns(host->ctx);
+    news->doubt_ns = news->turn_ns = host->turn_ns(host->ctx);
     news->asked_ns = 0;
     host->users->patience_ns = news->doubt_ns + 2 * host->deadline_ns + AGAIN_NS;
     host->users_unsure = !host->users->heedless;
@@ -55,9 +56,19 @@ static struct users_news *news_of(struct op_host *host)
     return users->news;
 }
 
-void users_doubt(struct op_host *host)
+void users_turn_begins(struct op_host *host)
 {
-    if (!node_alone(host->node) && news_of(host) != NULL) begin_doubt(host, host->users->news);
+    struct users_news *news = host->users->news;
+    if (news == NULL) return;
+    uint64_t now_ns = host->turn_ns(host->ctx);
+    if (now_ns - news->turn_ns > USERS_SILENCE_NS / 2 && !node_alone(host->node))
+        begin_doubt(host, news);
+    news->turn_ns = now_ns;
+}
+
+bool users_are_confirmed(const struct op_host *host)
+{
+    return host->users->whole && host->users->news != NULL && host->users->news->confirmed;
 }
 
 void users_news_close(struct op_host *host)
@@ -243,6 +254,7 @@ void users_turn(struct op_host *host)
     struct users_news *news = news_of(host);
     if (news == NULL) return;
     uint64_t now_ns = host->turn_ns(host->ctx);
+    users_turn_begins(host);
     users_refresh(host);
     if (!news->confirmed) confirm(host, news, now_ns);
     bool sure = host->users->whole && (news->confirmed || news->resigned);

@@ -17,8 +17,10 @@ enum { USERS_WORD = 65 }; /* the first byte of what members tell each other */
 
 /* Brings the table up to date, and goes on with all below: after users_open(), and in every turn. */
 void users_turn(struct op_host *host);
-/* The node has stood still. Before any command is taken. */
-void users_doubt(struct op_host *host);
+/* Sees whether the node has stood still: for who takes commands in a turn before users_turn(). */
+void users_turn_begins(struct op_host *host);
+/* The node is not unsure, and that is not only because nobody could be asked. */
+bool users_are_confirmed(const struct op_host *host);
 void users_told(struct op_host *host, uint16_t from, struct bytes message);
 /* Before users_close(), when no spreading is left. */
 void users_news_close(struct op_host *host);
