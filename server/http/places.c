@@ -1,9 +1,10 @@
 /* Who gets one of the door's places, and who has to leave (docs/decisions/0023-who-pays-for-what.md).
  *
- * A connection that waits for its client (for a request, a body, or to be read) has no claim to its place: when all are
- * taken, the one that is furthest behind gives way to the newcomer. Bytes move its `active_ns` on only as far as they are
- * worth, so a trickle does not keep a connection young. While strangers have more than a small part of the places, it is
- * one of them that goes. So few have no such disadvantage, for every connection begins as one, and a health check stays one.
+ * A connection that waits for its client (for a request, a body, or to be read) has no claim to its place: when all
+ * are taken, the one that is furthest behind gives way to the newcomer. Bytes move its `active_ns` on only as far as
+ * they are worth, so a trickle does not keep a connection young. While strangers have more than a small part of the
+ * places, it is one of them that goes. So few have no such disadvantage, for every connection begins as one, and a
+ * health check stays one.
  *
  * If all places are at work, or are streams, a few more are let in, for what needs no password. */
 

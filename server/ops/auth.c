@@ -412,6 +412,7 @@ enum auth_result auth_check(struct server *server, struct auth_client *client,
         enqueue(auth, attempt, now);
         if (source->queue.count == 1) poll_soon(auth);
     }
+    if (client->ended) auth_hurry(server, client);
     return AUTH_WAIT;
 }
 
@@ -419,6 +420,7 @@ void auth_hurry(struct server *server, struct auth_client *client)
 {
     struct auth *auth = server->auth;
     struct auth_attempt *attempt = client->attempt;
+    client->ended = true;
     if (attempt == NULL || attempt == auth->checking) return;
     if (attempt->result == AUTH_WAIT) {
         const struct source *source = attempt->source;
