@@ -18,7 +18,7 @@ layer(cluster_replica
     replica/outgoing.c replica/pace.c replica/moves.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
+  SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/use.c node/quota.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/past.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
 layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/change.c codec/position.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/json_quote.c codec/resp.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
@@ -32,16 +32,17 @@ layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)
 layer(cluster_leaderless
   SOURCES leaderless/leaderless.c leaderless/records.c leaderless/message.c leaderless/operation.c leaderless/exchange.c leaderless/sweep.c leaderless/gossip.c leaderless/hints.c leaderless/listing.c leaderless/tend.c leaderless/clock.c leaderless/sums.c leaderless/doubt.c leaderless/generation.c leaderless/check.c
   USES cluster_codec cluster_quorum cluster_gossip cluster_node)
+layer(cluster_quota SOURCES quota/ledger.c quota/heat.c USES cluster_codec cluster_map)
 layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pubsub/link.c USES cluster_codec)
 layer(cluster_call
   SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/waiter.c call/wait.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/encoding.c call/score.c
-    call/sight.c call/messages.c call/outbox.c call/classes.c call/users.c
-  USES cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
+    call/sight.c call/messages.c call/outbox.c call/classes.c call/quota.c call/quota_book.c call/evict.c call/users.c
+  USES cluster_quota cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
-    op/bucket.c op/bucket_request.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
+    op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c
     op/users_change.c op/users_execute.c op/users_news.c

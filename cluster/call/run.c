@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/wait.h"
 #include "cluster/node/past.h"
 
@@ -81,6 +82,9 @@ void call_run(struct call *call)
     call->outbox_before = host->outbox.size;
     bool signs = call->client->author != 0;
     if (signs) sign(call);
+    struct quota_mark mark;
+    bool limited = host->quotas != NULL;
+    if (limited) quota_before(call, &mark);
     host->depth++;
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
@@ -88,6 +92,7 @@ void call_run(struct call *call)
         call->command->run(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);
+    if (limited) quota_after(call, &mark);
     host->depth--;
     if (host->outbox.size != call->outbox_before) outbox_ran(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
@@ -158,6 +163,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
         node_txn_abort(node);
         answer_back(&call->answer, before);
         call->host->throttled += !command_has(call->command, COMMAND_SCRIPT);
+        quota_tend(call->host);
         return false;
     }
     ticket_t ticket = 0;
@@ -171,5 +177,6 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     }
     *ticket_out = ticket;
     if (ticket == 0) *ticket_out = call_read_ticket(call, NODE_PENDING);
+    quota_tend(call->host);
     return true;
 }

@@ -1,10 +1,12 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/sight.h"
 #include "cluster/command/families.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/own_view.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/together.h"
 
 /* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
@@ -18,6 +20,8 @@ struct bucket_command {
     char name[NODE_BUCKET_NAME_MAX + 1];
     uint16_t bucket; /* whose keys are being counted, in all ranges: */
     uint64_t keys;
+    bool limited; /* and so are its bytes: */
+    int64_t bytes;
     struct scatter scatter;
 };
 
@@ -46,7 +50,7 @@ static void answer_number(struct answer *answer, const char *name, uint64_t numb
     answer_integer(answer, (int64_t)number);
 }
 
-enum { FIGURES = 5, FIGURES_GOSSIP = 2 };
+enum { FIGURES = 5, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
 
 /* How it is used. */
 static void answer_figures(
@@ -76,18 +80,28 @@ static void answer_together(const struct node *node, struct answer *answer, uint
     answer_text(answer, TOGETHER_COST);
 }
 
+static void answer_quota(struct answer *answer, const struct bucket_quota *quota)
+{
+    answer_number(answer, "max_keys", (uint64_t)quota->most.of[QUOTA_KEYS]);
+    answer_number(answer, "max_bytes", (uint64_t)quota->most.of[QUOTA_BYTES]);
+    answer_text(answer, "eviction");
+    answer_text(answer, quota_policy_name(quota->policy));
+}
+
 /* `more` pairs follow. */
 static void answer_bucket(
     const struct node *node, struct answer *answer, uint16_t bucket, uint64_t more)
 {
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
     bool directory = settings->mode == BUCKET_DIRECTORY;
+    if (quota_is_set(&settings->quota)) more += QUOTA_PARTS;
     answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
     answer_text(answer, "name");
     answer_text(answer, node_bucket_name(node, bucket));
     answer_text(answer, "mode");
     answer_text(answer, bucket_mode_name(settings->mode));
     if (settings->together) answer_together(node, answer, bucket);
+    if (quota_is_set(&settings->quota)) answer_quota(answer, &settings->quota);
     if (!directory) return;
     answer_text(answer, "protocol");
     answer_text(answer, bucket_protocol_name(settings->policy));
@@ -97,11 +111,21 @@ static void answer_bucket(
     answer_text(answer, own_tree_name(settings->tree));
 }
 
-static void answer_info(struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys)
+/* `bytes` NULL: as this node has heard. */
+static void answer_info(struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys,
+    const int64_t *bytes)
 {
+    struct quota_figures figures = quota_figures(host, bucket);
+    bool limited = quota_limits(&figures.quota);
     bool gossip = node_bucket_settings(host->node, bucket)->mode == BUCKET_GOSSIP;
-    answer_bucket(host->node, answer, bucket, FIGURES + (gossip ? FIGURES_GOSSIP : 0));
+    answer_bucket(host->node, answer, bucket,
+        FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
     answer_figures(host, answer, bucket, keys);
+    if (!limited) return;
+    answer_number(
+        answer, "bytes", (uint64_t)(bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]));
+    answer_number(answer, "quota_refusals", figures.refusals);
+    answer_number(answer, "evicted_keys", figures.evictions);
 }
 
 static void answer_all(const struct op_client *client, struct answer *answer)
@@ -129,6 +153,10 @@ static struct bucket_command *command_of(struct scatter *scatter)
 static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
     (void)slot;
+    if (command_of(scatter)->limited) {
+        quota_put_look(body, command_of(scatter)->bucket, 0);
+        return;
+    }
     forward_put_head(body, FORWARD_COUNT);
     forward_put_u16(body, command_of(scatter)->bucket);
 }
@@ -137,7 +165,11 @@ static bool take_count(
     struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
 {
     (void)slot;
-    command_of(scatter)->keys += forward_get_u64(reader);
+    struct bucket_command *command = command_of(scatter);
+    struct quota_amount use = {0};
+    if (command->limited) use = quota_get_use(reader);
+    command->keys += command->limited ? (uint64_t)use.of[QUOTA_KEYS] : forward_get_u64(reader);
+    command->bytes += use.of[QUOTA_BYTES];
     return true;
 }
 
@@ -149,7 +181,8 @@ static void on_counted(struct scatter *scatter, const struct answer_failure *fai
     /* as many as this node has are better than none */
     if (failure != NULL) command->keys = op_count_keys(client->host, command->bucket);
     if (node_bucket_name(client->host->node, command->bucket) != NULL)
-        answer_info(client->host, &answer, command->bucket, command->keys);
+        answer_info(client->host, &answer, command->bucket, command->keys,
+            failure == NULL ? &command->bytes : NULL);
     else
         answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
     waiter_finish(&command->waiter);
@@ -159,6 +192,7 @@ static bool count_keys(struct bucket_command *command)
 {
     struct op_host *host = command->waiter.host;
     struct range_run ranges = scatter_ranges(host->node, command->bucket);
+    command->limited = quota_limits(&node_bucket_settings(host->node, command->bucket)->quota);
     command->scatter = (struct scatter){.host = host,
         .first = ranges.first,
         .last = ranges.last,
@@ -237,10 +271,26 @@ static void run_create(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "%s", text);
 }
 
+static void set_quota(struct call *call)
+{
+    struct quota_wish wish = {0};
+    const char *refusal = NULL;
+    for (uint32_t i = 3; i < call->argc && refusal == NULL; i += 2) {
+        refusal = quota_is_property(call->argv[i]) && i + 1 < call->argc
+            ? quota_wish_take(&wish, call->argv[i], call->argv[i + 1])
+            : "all that can be set of a bucket is TOGETHER, or any of MAXKEYS n, MAXBYTES n and "
+              "EVICTION policy";
+    }
+    if (refusal == NULL)
+        quota_change_for(call, call->argv[2], &wish);
+    else
+        answer_error(&call->answer, ANSWER_WRONG, "%s", refusal);
+}
+
 static void run_set(struct call *call)
 {
-    if (!argument_is(call->argv[3], "together")) {
-        answer_error(&call->answer, ANSWER_WRONG, "all that can be set of a bucket is TOGETHER");
+    if (call->argc != 4 || !argument_is(call->argv[3], "together")) {
+        set_quota(call);
         return;
     }
     struct bucket_command *command = command_of_named(call);
@@ -261,7 +311,7 @@ static void run_info(struct call *call)
         start(call, NULL, false);
     } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
         /* a transaction cannot wait for other nodes: it is told what this one has */
-        answer_info(call->host, &call->answer, bucket, op_count_keys(call->host, bucket));
+        answer_info(call->host, &call->answer, bucket, op_count_keys(call->host, bucket), NULL);
     } else {
         answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
     }
@@ -284,12 +334,14 @@ static void run_help(struct call *call)
 {
     static const char *const lines[] = {
         "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
-        "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>]",
+        "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
         "    Make a bucket of a kind.", "DROP <name>", "    Drop a bucket with all it has.",
         "INFO <name>", "    What kind of bucket it is, and how it is used.", "LIST",
-        "    All named buckets, and numbered ones that are together.",
+        "    All named buckets, and numbered ones that are together or have a quota.",
         "SET <name>|<number> TOGETHER",
-        "    Keep all keys of a bucket, which is empty now, in one range.", NULL};
+        "    Keep all keys of a bucket, which is empty now, in one range.",
+        "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
+        "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
     reply_help(call, lines);
 }
 
@@ -405,8 +457,9 @@ const struct command commands_bucket[] = {
         "server", "1.0.0", "O(1)", "What kind of bucket it is", "@slow"},
     {"bucket|list", 2, 0, 0, 0, 0, run_list, "server", "1.0.0", "O(N) with the buckets",
         "All named buckets", "@slow"},
-    {"bucket|set", 4, COMMAND_NO_MULTI | COMMAND_OF_BUCKET, 0, 0, 0, run_set, "server", "1.0.0",
-        "O(N) with the ranges", "Keep all keys of an empty bucket in one range", "@admin @slow"},
+    {"bucket|set", -4, COMMAND_NO_MULTI | COMMAND_OF_BUCKET, 0, 0, 0, run_set, "server", "1.0.0",
+        "O(N) with the ranges", "Set the quota of a bucket, or keep its keys in one range",
+        "@admin @slow"},
     {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS, 0, 0, 0, run_select,
         "connection", "1.0.0", "O(1)",
         "Change the selected database or bucket for the current connection", "@fast @connection"},

@@ -1,4 +1,5 @@
 #include "cluster/call/collections.h"
+#include "cluster/call/quota.h"
 #include "cluster/command/families.h"
 
 /* Commands on keys of any type. */
@@ -154,18 +155,25 @@ static void show_encoding(struct call *call, const struct value *value)
 
 static void show_frequency(struct call *call, const struct value *value)
 {
+    struct heat_use use;
     (void)value;
+    if (quota_key_use(call, call->argv[2], &use)) {
+        answer_integer(&call->answer, use.frequency);
+        return;
+    }
     answer_error(&call->answer, ANSWER_WRONG,
         "An LFU maxmemory policy is not selected, access frequency not tracked. "
         "Please note that when switching between policies at runtime LRU and LFU "
         "data will take some time to adjust.");
 }
 
-/* Reads leave no trace here, so a key is never known to be idle. */
+/* Only in a bucket that evicts do reads leave a trace. */
 static void show_idle(struct call *call, const struct value *value)
 {
+    struct heat_use use = {0};
     (void)value;
-    answer_integer(&call->answer, 0);
+    (void)quota_key_use(call, call->argv[2], &use);
+    answer_integer(&call->answer, (int64_t)(use.idle_ns / 1000000000));
 }
 
 static void show_references(struct call *call, const struct value *value)
@@ -200,9 +208,9 @@ static void run_object_help(struct call *call)
         "ENCODING <key>",
         "    Return the kind of internal representation Redis would choose for the value.",
         "FREQ <key>",
-        "    Access frequencies are not tracked: an error.",
+        "    Return the logarithmic count of its uses, in a bucket that evicts.",
         "IDLETIME <key>",
-        "    Access times are not tracked: always 0.",
+        "    Return the seconds since it was used, in a bucket that evicts; else 0.",
         "REFCOUNT <key>",
         "    Return the number of references of the value: always 1.",
         NULL,

@@ -8,6 +8,7 @@
  *   dropped/ID    u64 when, in milliseconds since 1970
  *   bucket/ID     u32 generation of numbers in which it got its name, or was dropped; absent: 0
  *   bucket/       u32 present generation; absent: 0
+ *   quota/ID      cluster/map/bucket_quota.h; it stays, without limits, when the bucket is dropped
  *   closings      u32 how often buckets were closed (together.c); absent: 0
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
@@ -88,6 +89,7 @@ static void load_name(struct node *node, struct bytes name, struct bytes value)
         bucket = bucket_of_id(node, record.id);
     if (bucket == NULL) return;
     if (record.settings.together) node->membership.tended_epoch = 0; /* leads may be uneven now */
+    record.settings.quota = bucket->settings.quota;
     bool same = bucket->closing == record.closing;
     if (!same) node_wake(node, NODE_AWAITS_OPENING);
     *bucket = (struct named_bucket){.settings = record.settings,
@@ -97,8 +99,19 @@ static void load_name(struct node *node, struct bytes name, struct bytes value)
     memcpy(bucket->name, name.at, name.size);
 }
 
+static void load_quota(struct node *node, struct bytes key, struct bytes value)
+{
+    struct bucket_quota quota;
+    uint16_t id;
+    if (!quota_decode_entry(key, value, NODE_BUCKETS_MAX, &id, &quota)) return;
+    struct named_bucket *bucket =
+        id < NODE_BUCKETS_NUMBERED ? &node->buckets.numbered[id] : bucket_of_id(node, id);
+    bucket->settings.quota = quota;
+}
+
 void bucket_load(struct node *node, struct bytes key, struct bytes value)
 {
+    load_quota(node, key, value);
     size_t dropped = sizeof dropped_prefix - 1, named = sizeof bucket_prefix - 1;
     if (bytes_have_prefix(key, bytes_of(dropped_prefix, dropped)))
         load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
@@ -235,6 +248,31 @@ enum err bucket_count_closing(struct node *node, uint32_t *closing_out)
     return OK;
 }
 
+static enum err read_quota(struct node *node, uint16_t id, struct bucket_quota *quota_out)
+{
+    uint8_t at[NUMBER_KEY_MAX];
+    struct value value;
+    struct bytes key = number_key(at, QUOTA_RECORD_PREFIX, id);
+    TRY(node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value));
+    return quota_decode(value.bytes, quota_out) ? OK : ERR_CORRUPT;
+}
+
+enum err bucket_write_quota(
+    struct node *node, uint16_t id, const struct quota_wish *wish, uint32_t *serial_out)
+{
+    uint8_t key[NUMBER_KEY_MAX];
+    struct bucket_quota quota = {0};
+    enum err err = read_quota(node, id, &quota);
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    quota_wish_apply(wish, &quota);
+    uint8_t *at = node_put_in(node, META_RANGE, META_BUCKET,
+        number_key(key, QUOTA_RECORD_PREFIX, id), QUOTA_RECORD_SIZE, 0);
+    if (at == NULL) return ERR_NOMEM;
+    quota_encode(&quota, at);
+    *serial_out = quota.serial;
+    return OK;
+}
+
 /* What this node has made alone is there at once: commands behind it in the same turn use it. */
 static void show(struct node *node, uint16_t id, struct bytes name,
     const struct bucket_settings *settings, uint32_t generation, bool used)
@@ -269,6 +307,9 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     struct bucket_record record = {.id = id, .settings = *settings};
     if (settings->together) record.settings.slot = together_choose(node, id);
     TRY(put_name(node, name, &record));
+    struct quota_wish wish = {settings->quota, QUOTA_GIVES_ALL};
+    if (quota_is_set(&wish.quota))
+        TRY(bucket_write_quota(node, id, &wish, &record.settings.quota.serial));
     if (!put_generation(node, number_key(at, bucket_prefix, id), generation)) return ERR_NOMEM;
     if (node->membership.alone)
         show(node, id, name, &record.settings, generation, used);
@@ -297,6 +338,10 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
                                 number_key(at, dropped_prefix, bucket), sizeof(uint64_t), 0);
     if (when == NULL) return ERR_NOMEM;
     store_u64(when, (uint64_t)node->now_ms);
+    struct quota_wish none = {.given = QUOTA_GIVES_ALL};
+    struct bucket_quota quota;
+    if (read_quota(node, bucket, &quota) == OK)
+        TRY(bucket_write_quota(node, bucket, &none, &quota.serial));
     node->buckets.dropped_until = group_of(&node->host, META_RANGE)->raft.last + 1;
     return put_generation(node, number_key(at, bucket_prefix, bucket), node->buckets.generation)
         ? OK

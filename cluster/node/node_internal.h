@@ -85,6 +85,9 @@ struct lead {
     uint64_t closings_term; /* slots.c: in which this node has heard of all that the range has */
     /* txn.c */
     uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
+    /* use.c */
+    uint64_t use_term; /* in which this was found out: */
+    uint64_t counts[NODE_BUCKETS_MAX / 64]; /* buckets that the range may count, a bit for each */
 };
 
 struct named_bucket {
@@ -131,6 +134,18 @@ struct node_txn {
     void (*on_end)(void *ctx, bool committed, ticket_t ticket); /* node_txn_follow()'s; or NULL */
     void *follower;
     uint32_t ids; /* of large values, that all transactions have made */
+};
+
+/* use.c: what an effect of the open transaction adds to a bucket that is counted */
+struct use_note {
+    size_t effects; /* before it */
+    uint16_t bucket;
+    bool counted; /* else the walk will get there */
+    struct quota_amount growth;
+};
+struct node_use {
+    ARRAY(struct use_note) notes;
+    struct quota_amount drift[NODE_BUCKETS_MAX];
 };
 
 /* txn.c: keys whose time has passed */
@@ -281,6 +296,7 @@ struct node {
     struct node_mend mend;
     struct node_backups backups;
     struct node_membership membership;
+    struct node_use use;
 };
 
 static inline struct node *node_of(const struct replica_host *host)
@@ -341,6 +357,9 @@ enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *recor
 /* In the open transaction: writes one that was read; counts one more closing, and gives its number. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
 enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
+/* In the open transaction: changes the bucket's quota as the pending view has it. */
+enum err bucket_write_quota(
+    struct node *node, uint16_t id, const struct quota_wish *wish, uint32_t *serial_out) MUST_CHECK;
 
 /* users.c: range 0 has come as a stored record of META_BUCKET, as a whole copy, as an entry */
 void users_loaded(struct node *node, struct bytes key, struct bytes value);

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "cluster/map/map.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/use.h"
 
 /* Transactions: effects collect side by side and become one entry of their range at commit. While this node is alone
  * they may touch several ranges: then the entries share one log record, which is there as a whole or not at all. */
@@ -53,6 +53,7 @@ void node_txn_begin(struct node *node)
     node->host.drafting = true;
     node->txn.effects.count = 0;
     node->txn.touched_count = 0;
+    node->use.notes.count = 0;
     node->txn.bytes = TIME_BYTES;
     node->txn.superseded_bytes = 0;
     node->txn.author = 0;
@@ -108,6 +109,7 @@ void txn_deinit(struct node *node)
     free(node->txn.scratch);
     free(node->txn.touched);
     free(node->txn.effects.at);
+    free(node->use.notes.at);
 }
 
 /* room for one more effect of the transaction in every table; false: refuse it */
@@ -145,16 +147,9 @@ static void supersede(struct node *node, struct txn_effect *newest)
     txn->effects.at[before].size = 0;
 }
 
-static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
+static uint8_t *append(
+    struct node *node, struct group *group, struct effect *effect, size_t value_size)
 {
-    ASSERT(node->host.drafting);
-    struct group *group = group_of(&node->host, effect->range);
-    ASSERT(group != NULL);
-    if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
-        !numbers_enter(node, effect->range, effect->bucket))
-        return NULL;
-    if (effect->kind == EFFECT_PUT && !together_admits(node, effect->range, effect->bucket))
-        return NULL;
     size_t size = effect_size(effect->key.size, value_size);
     if (!reserve_effect(node, group, size)) return NULL;
     uint8_t *at = effect_take(node, size);
@@ -171,11 +166,55 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
         pending_clear(&group->pending, effect->bucket, index);
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
-        if (node_is_of_collections(effect->bucket) || type_is_collection(value_type(effect->flags)))
+        if (node_is_of_collections(effect->bucket) || effect->bucket == USE_BUCKET ||
+            type_is_collection(value_type(effect->flags)))
             supersede(node, entry);
     }
     node->txn.bytes += size;
     return value;
+}
+
+/* With the record that counts the bucket: both or neither. One that cannot be kept up goes, and is made anew. */
+static uint8_t *append_counted(
+    struct node *node, struct group *group, struct effect *effect, size_t value_size)
+{
+    struct use_record record = {0};
+    struct use_note note;
+    uint8_t key[USE_KEY_SIZE];
+    enum err err = use_follow(node, group, effect, value_size, &record, &note);
+    bool same = err == OK && note.growth.of[QUOTA_KEYS] == 0 && note.growth.of[QUOTA_BYTES] == 0;
+    if (same || err == ERR_NOT_FOUND) return append(node, group, effect, value_size);
+    struct node_savepoint before = node_txn_savepoint(node);
+    store_u16_be(key, effect->bucket % NODE_BUCKETS_MAX);
+    struct effect count = {.kind = err == OK ? EFFECT_PUT : EFFECT_DELETE,
+        .range = effect->range,
+        .bucket = USE_BUCKET,
+        .key = bytes_of(key, sizeof key)};
+    uint8_t *at = ARRAY_ROOM(&node->use.notes, 1) ? append(node, group, effect, value_size) : NULL;
+    size_t size = err == OK ? USE_RECORD_HEAD + record.next.size : 0;
+    uint8_t *room = at == NULL ? NULL : append(node, group, &count, size);
+    if (room == NULL) {
+        node_txn_rollback(node, &before);
+        return NULL;
+    }
+    if (err == OK) use_encode(&record, room);
+    if (err == OK) use_note(node, &note);
+    return at;
+}
+
+static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
+{
+    ASSERT(node->host.drafting);
+    struct group *group = group_of(&node->host, effect->range);
+    ASSERT(group != NULL);
+    if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
+        !numbers_enter(node, effect->range, effect->bucket))
+        return NULL;
+    if (effect->kind == EFFECT_PUT && !together_admits(node, effect->range, effect->bucket))
+        return NULL;
+    return use_concerns(node, group, effect->bucket)
+        ? append_counted(node, group, effect, value_size)
+        : append(node, group, effect, value_size);
 }
 
 /* ---- large values ---- */
@@ -273,7 +312,10 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 {
     ASSERT(key.size <= EFFECT_KEY_MAX);
     struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
-    if (node_is_of_collections(bucket)) effect.flags = DELETE_BRIEF;
+    const struct named_bucket *known = bucket_known(node, bucket);
+    bool evicts = known != NULL && quota_evicts(&known->settings.quota) && range != META_RANGE &&
+        range <= node->config.ranges;
+    if (evicts || node_is_of_collections(bucket)) effect.flags = DELETE_BRIEF;
     return replace(node, &effect, bytes_of(NULL, 0)) != NULL;
 }
 
@@ -338,6 +380,7 @@ void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint
         if (last->superseded_size != 0)
             txn->effects.at[last->superseded].size = last->superseded_size;
     }
+    use_undo(node, savepoint->effects);
     txn->bytes = savepoint->bytes;
     txn->superseded_bytes = savepoint->superseded_bytes;
     txn->touched_count = savepoint->touched;
@@ -493,6 +536,7 @@ void node_txn_abort(struct node *node)
     node->host.drafting = false;
     for (uint32_t i = 0; i < node->txn.touched_count; i++)
         pending_undo_all(&group_of(&node->host, node->txn.touched[i])->pending);
+    use_undo(node, 0);
     node->buckets.count = node->txn.buckets_before;
     node->buckets.generation = node->txn.generation_before;
     if (node->txn.bucket_reused != 0)

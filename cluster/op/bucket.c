@@ -7,14 +7,16 @@
 #include "base/check.h"
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/together.h"
 
 /* ---- what is wished ---- */
 
 bool bucket_is_listed(const struct node *node, uint16_t bucket)
 {
-    return bucket < NODE_BUCKETS_NUMBERED ? node_bucket_range(node, bucket) != 0
-                                          : node_bucket_name(node, bucket) != NULL;
+    if (bucket >= NODE_BUCKETS_NUMBERED) return node_bucket_name(node, bucket) != NULL;
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    return settings->together || quota_is_set(&settings->quota);
 }
 
 const char *bucket_mode_name(uint32_t mode)
@@ -103,9 +105,14 @@ bool bucket_wish_take(
         return true;
     }
     if (argument_is(property, "replicas")) return take_replicas(wish, value, text_out);
+    if (quota_is_property(property)) {
+        const char *refusal = quota_wish_take(&wish->quota, property, value);
+        if (refusal != NULL) snprintf(text_out, 160, "%s", refusal);
+        return refusal == NULL;
+    }
     snprintf(text_out, 160,
-        "'%.*s' is no property of a bucket; there is mode, protocol, policy, tree, replicas and "
-        "together",
+        "'%.*s' is no property of a bucket; there is mode, protocol, policy, tree, replicas, "
+        "together, maxkeys, maxbytes and eviction",
         (int)(property.size < 32 ? property.size : 32), (const char *)property.at);
     return false;
 }
@@ -116,7 +123,7 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
     bool directory = wish->settings.mode == BUCKET_DIRECTORY;
     uint8_t policy = wish->settings.policy;
     ASSERT_IF(wish->settings.mode != BUCKET_LEADER, wish->mode);
-    if (!wish->mode) {
+    if (!wish->mode && wish->quota.given == 0) {
         snprintf(
             text_out, 160, "say which MODE the bucket has: leader, directory, quorum or gossip");
         return false;
@@ -135,6 +142,11 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
     bool leads = wish->settings.mode == BUCKET_LEADER;
     if (wish->settings.together && (!leads || node_level(node) < LEVEL_COLLECTIONS)) {
         snprintf(text_out, 160, "%s", leads ? TOGETHER_NEEDS_LEVEL : TOGETHER_NEEDS_LEADER);
+        return false;
+    }
+    wish->settings.quota = wish->quota.quota;
+    if (quota_is_set(&wish->settings.quota) && (!leads || node_level(node) < LEVEL_USERS)) {
+        snprintf(text_out, 160, "%s", leads ? QUOTA_NEEDS_LEVEL : QUOTA_NEEDS_LEADER);
         return false;
     }
     bool arvy = !wish->policy || policy >= DIRECTORY_RANDOM;

@@ -5,19 +5,21 @@
 
 /* Buckets that are made with a kind of their own, and dropped; for clients of any door. */
 
-/* One property of a bucket to be: MODE, PROTOCOL, POLICY, TREE or REPLICAS, in any case, and its value. */
+/* One property of a bucket to be, in any case, and its value: MODE, PROTOCOL, POLICY, TREE, REPLICAS, or one of its
+ * quota. */
 struct bucket_wish {
     struct bucket_settings settings;
     bool mode, protocol, policy, tree; /* it was given */
     uint32_t protocol_number; /* in the order of bucket_protocol_name() */
     int64_t replicas; /* that it needs at least; 0: it was not said */
+    struct quota_wish quota; /* bucket_wish_end() puts it among the settings */
 };
 /* False: there is no such, or it was given already; the text says it. */
 bool bucket_wish_take(
     struct bucket_wish *wish, struct bytes property, struct bytes value, char text_out[160]);
 /* All was given; false: it does not fit together, or this cluster cannot do it. */
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160]);
-/* A list of buckets shows it: it has a name, or is together. */
+/* A list of buckets shows it: it has a name or a quota, or is together. */
 bool bucket_is_listed(const struct node *node, uint16_t bucket);
 /* "leader", "directory" */
 const char *bucket_mode_name(uint32_t mode);

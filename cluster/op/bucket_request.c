@@ -103,7 +103,11 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
         forward_put_u8(&body, bucket->settings.mode);
         forward_put_u8(&body, bucket->settings.policy);
         forward_put_u8(&body, bucket->settings.tree);
-        if (bucket->settings.together) forward_put_u8(&body, true);
+        bool limited = quota_is_set(&bucket->settings.quota);
+        uint8_t quota[QUOTA_RECORD_SIZE];
+        quota_encode(&bucket->settings.quota, quota);
+        if (bucket->settings.together || limited) forward_put_u8(&body, bucket->settings.together);
+        if (limited) forward_put_text(&body, bytes_of(quota, sizeof quota));
     }
     bucket->request = (struct node_request){.done = done,
         .ctx = bucket,

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/block.h"
@@ -11,6 +12,7 @@
 #include "cluster/op/fill.h"
 #include "cluster/op/job.h"
 #include "cluster/op/own.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
@@ -29,7 +31,7 @@ struct context {
     bool disk_full; /* what a transaction may still do is remove */
     bool closed; /* a command was not run, as its bucket is closed */
     bool uncounted; /* or as keys are being counted */
-    bool unprepared; /* or as a script is not ready */
+    bool unprepared; /* or as a script is not ready, or a quota has to be waited for */
     /* the keys are of a directory bucket, and this is what is used of it */
     bool owned;
     struct own_use use;
@@ -351,6 +353,8 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
             steps = call.steps;
             *wrote_out |= command_has(call.command, COMMAND_WRITE);
         }
+        context->unprepared = quota_is_awaited(context->execution);
+        if (context->unprepared) return false;
         const char *text;
         enum answer_error stopped = transaction_stopped(&call, 0, &text);
         if (stopped != ANSWER_SOUND) {
@@ -543,6 +547,7 @@ static bool execute_batch(struct context *context)
         (void)execution_malformed(context->execution);
         return true;
     }
+    if (answered == 0 && quota_is_awaited(execution)) return false;
     if (answered == 0) {
         reply->size = reply->head;
         forward_put_u8(reply, FORWARD_DONE);
@@ -652,6 +657,9 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     case FORWARD_TOGETHER:
         done = together_execute(host, &context.reader, execution);
         break;
+    case FORWARD_QUOTA:
+        done = quota_execute(host, &context.reader, execution);
+        break;
     case FORWARD_CHANGES:
         done = changes_execute(host, &context.reader, execution);
         break;
@@ -669,6 +677,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     }
     forward_arguments_deinit(&context.arguments);
     user_release(context.client.user);
+    quota_tend(host);
     if (!done) execution->reply->size = execution->reply->head;
     return done;
 }

@@ -290,6 +290,8 @@ static bool answer_bucket(
         settings.policy = forward_get_u8(reader);
         settings.tree = forward_get_u8(reader);
         settings.together = !forward_at_end(reader) && forward_get_u8(reader) != 0;
+        if (!forward_at_end(reader) && !quota_decode(forward_get_text(reader), &settings.quota))
+            reader->failed = true;
     }
     uint16_t bucket = 0;
     if (reader->failed || execution->range != META_RANGE || what > BUCKET_DROP)

@@ -52,6 +52,15 @@ static void learn_bucket(struct source *source, const struct backup_entry *entry
     source->collections = source->collections || kind.settings.together;
 }
 
+static void learn_quota(struct source *source, const struct backup_entry *entry)
+{
+    struct bucket_quota quota;
+    uint16_t id;
+    if (load_u16_be(entry->key.at) == 0 &&
+        quota_decode_entry(user_key(entry), entry->value.bytes, NODE_BUCKETS_MAX, &id, &quota))
+        source->buckets[id].quota = quota;
+}
+
 static enum err learn_lane(struct source *source, const struct backup_entry *entry)
 {
     uint16_t from;
@@ -86,6 +95,7 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     }
     if (entry->range == 0) {
         learn_bucket(source, entry);
+        learn_quota(source, entry);
         return OK;
     }
     if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t) &&

@@ -21,6 +21,7 @@ enum source_part {
 struct source_bucket {
     char name[NODE_BUCKET_NAME_MAX + 1]; /* empty: there is none */
     struct bucket_settings settings;
+    struct bucket_quota quota;
     uint32_t generation; /* of numbers, in which it got this one: node_bucket_state() */
     uint16_t there; /* its number in the other cluster: to be filled in */
 };

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/quota.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/op/own.h"
@@ -127,6 +128,15 @@ static struct bytes error_text(const struct answer *answer)
     return piece.text;
 }
 
+static bool run_within_quota(struct call *call, const struct job_work *work, struct buffer *result)
+{
+    struct quota_mark mark;
+    if (call->host->quotas == NULL) return job_perform(call, work, result);
+    quota_before(call, &mark);
+    if (job_perform(call, work, result)) quota_after(call, &mark);
+    return call->answer.error == ANSWER_SOUND;
+}
+
 /* Runs it in the open transaction; false: an error is answered. */
 static bool run(struct call *call, bool sound, enum node_bucket_state state, struct job_work *work,
     struct buffer *result)
@@ -142,7 +152,7 @@ static bool run(struct call *call, bool sound, enum node_bucket_state state, str
             call->range) /* it is from a cluster with fewer ranges, or the keys are together now */
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     else
-        return job_work_of(call, work) && job_perform(call, work, result);
+        return job_work_of(call, work) && run_within_quota(call, work, result);
     return false;
 }
 

@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/users.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
@@ -135,6 +136,18 @@ static bool refuse_write(struct call *call, enum err err)
     return refused(call, before);
 }
 
+/* A transaction cannot begin again, so it waits for the quotas of its buckets before it runs. */
+static bool quotas_are_open(const struct op_client *client)
+{
+    uint16_t bucket = client->bucket;
+    for (const struct queued_command *queued = client->queue; queued != NULL;
+         queued = queued->next) {
+        if (quota_concerns(queued->command) && !quota_is_open(client->host, bucket)) return false;
+        bucket = transaction_bucket_behind(client->host->node, queued, bucket);
+    }
+    return true;
+}
+
 static bool run_write(struct call *call)
 {
     struct op_client *client = call->client;
@@ -145,6 +158,7 @@ static bool run_write(struct call *call)
         enum err err = command_admit(call->node, writer, exec ? client->queue_bytes : call->size);
         if (err != OK) return refuse_write(call, err);
     }
+    if (exec && call->host->quotas != NULL && !quotas_are_open(client)) return false;
     ticket_t ticket;
     ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
     if (!call_transact(call, &ticket)) return false;

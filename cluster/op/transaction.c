@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/watch.h"
 #include "cluster/op/own.h"
 
@@ -176,6 +177,10 @@ enum answer_error transaction_stopped(const struct call *call, size_t mark, cons
     if (call->abort && call->retry) {
         *text_out = "the store is catching up with writes; the transaction was discarded";
         return ANSWER_AGAIN;
+    }
+    if (call->answer.error == ANSWER_OVER_QUOTA && call->host->quotas != NULL) {
+        *text_out = quota_refusal(call->host);
+        return ANSWER_OVER_QUOTA;
     }
     if (call->abort && call->answer.error == ANSWER_FENCED) {
         (void)own_state_error(OWN_FENCED, text_out);

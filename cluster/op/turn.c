@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/leaderless/leaderless.h"
@@ -20,6 +21,7 @@
 void op_turn(struct op_host *host)
 {
     if (host->users != NULL) users_turn(host);
+    quota_turn(host);
     waiters_turn(host);
     if (host->blocks != NULL) blocks_turn(host);
     if (host->messages != NULL) messages_turn(host);
@@ -52,6 +54,8 @@ void op_told(struct op_host *host, uint16_t from, struct bytes message)
         if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
     } else if (message.size > 0 && message.at[0] == USERS_WORD) {
         users_told(host, from, message);
+    } else if (message.size > 0 && message.at[0] == QUOTA_WORD) {
+        quota_told(host, from, message);
     } else if (op_leaderless(host) != NULL) {
         leaderless_told(host->leaderless, from, message);
     }
@@ -71,6 +75,7 @@ bool op_has_spread(const struct op_host *host)
 
 void op_ending(struct op_host *host)
 {
+    quota_tend(host);
     if (host->messages != NULL) pubsub_flush(host->messages->pubsub);
     if (host->leaderless != NULL) leaderless_ending(host->leaderless);
 }
@@ -88,6 +93,7 @@ bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
 void op_close(struct op_host *host)
 {
     waiters_close(host);
+    quota_close(host);
     blocks_close(host);
     messages_close(host);
     if (host->tail != NULL) tail_close(host);

@@ -6,6 +6,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
+#include "cluster/node/quota.h"
 #include "cluster/node/users.h"
 #include "cluster/op/execute.h"
 
@@ -1046,4 +1047,50 @@ enum err node_user_write(struct node *node, struct bytes name, const struct byte
 void node_users_seal(struct node *node)
 {
     (void)node;
+}
+
+/* ---- no bucket has a quota ---- */
+
+enum err node_quota_change(
+    struct node *node, uint16_t bucket, const struct quota_wish *wish, uint32_t *serial_out)
+{
+    (void)node, (void)bucket, (void)wish, (void)serial_out;
+    return ERR_MISMATCH;
+}
+
+bool node_use(struct node *node, uint16_t range, uint16_t bucket, struct quota_amount *use_out)
+{
+    (void)range;
+    *use_out = node_use_drift(node, bucket);
+    return false;
+}
+
+bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t limit)
+{
+    (void)node, (void)range, (void)bucket, (void)limit;
+    return false;
+}
+
+void node_use_tidy(struct node *node)
+{
+    (void)node;
+}
+
+struct quota_amount node_use_drift(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return (struct quota_amount){0};
+}
+
+bool node_txn_mark(const struct node *node, struct node_savepoint *savepoint_out)
+{
+    (void)node, (void)savepoint_out;
+    return false;
+}
+
+uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *savepoint,
+    struct node_growth out[NODE_GROWTHS_MAX])
+{
+    (void)node, (void)savepoint, (void)out;
+    return 0;
 }

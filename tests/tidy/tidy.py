@@ -21,9 +21,10 @@ COLUMNS_MAX = 120
 # here, a whole folder or one header. It may name only what stands above it in this table, so there is no circle.
 STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
-NODE = STORE + CORES + "cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
+NODE = STORE + CORES + "cluster/quota cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
                        "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/acl/acl.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
+               "cluster/node/quota.h cluster/quota " \
                "cluster/node/users.h cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h cluster/acl/acl.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop tls "
 FOLDERS = {
@@ -40,6 +41,7 @@ FOLDERS = {
     "cluster/net": "",
     "cluster/jobs": "",
     "cluster/script": "cluster/codec",
+    "cluster/quota": "cluster/codec cluster/map/bucket_quota.h",
     "cluster/pubsub": "cluster/codec",
     "cluster/acl": "cluster/codec/glob.h",
     "cluster/collection": "storage/effect.h storage/memtable.h",

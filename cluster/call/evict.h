@@ -1,0 +1,39 @@
+#ifndef CLUSTER_CALL_EVICT_H
+#define CLUSTER_CALL_EVICT_H
+
+#include "cluster/call/host.h"
+#include "cluster/quota/heat.h"
+#include "cluster/quota/ledger.h"
+
+/* Which key of a bucket goes next, among those that this node leads; and its removal. */
+
+struct evictor;
+
+/* It borrows all three. NULL: no memory. */
+struct evictor *evictor_new(
+    struct op_host *host, struct heat *heat, const struct ledger *ledger, uint16_t bucket);
+/* NULL is fine. */
+void evictor_free(struct evictor *evictor);
+
+/* A command has found a key, or written it. */
+void evictor_touch(struct evictor *evictor, struct bytes key, bool written);
+struct heat_use evictor_use_of(const struct evictor *evictor, struct bytes key);
+/* Looks at some more keys, and returns the rank of the coldest (cluster/quota/heat.h); 0: none may be evicted. */
+uint64_t evictor_search(struct evictor *evictor);
+/* Evicts the key that the last search has found, in a transaction of its own. False: not now. */
+bool evictor_evict(struct evictor *evictor);
+/* Removes some of what is left of a large collection that was evicted, before anything else has to go for its bytes.
+ * False: there is nothing. */
+bool evictor_sweep(struct evictor *evictor);
+
+static inline bool policy_counts_uses(uint8_t policy)
+{
+    return policy == QUOTA_ALLKEYS_LFU || policy == QUOTA_VOLATILE_LFU;
+}
+
+static inline bool policy_is_volatile(uint8_t policy)
+{
+    return policy >= QUOTA_VOLATILE_LRU;
+}
+
+#endif

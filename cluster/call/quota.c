@@ -1,0 +1,180 @@
+#include "cluster/call/quota.h"
+
+#include <stdio.h>
+
+#include "cluster/call/quota_book.h"
+#include "cluster/node/quota.h"
+
+/* What a command adds is known only when it has run: an overwrite adds no key, RENAME takes one away, a collection
+ * grows by pages. So nothing is guessed from arguments, and no command knows of quotas. */
+
+static struct book *book_of(const struct op_host *host, uint16_t bucket)
+{
+    return host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
+}
+
+/* Who removes may make a collection longer by a page, and who reads a
+ * stream in a group notes what is pending: without either a full bucket could not be emptied. */
+bool quota_concerns(const struct command *command)
+{
+    const uint64_t never = COMMAND_REMOVES | COMMAND_STREAMS | COMMAND_NAMES;
+    return command_has(command, COMMAND_WRITE) &&
+        (!command_has(command, never) || command_has(command, COMMAND_SCRIPT));
+}
+
+void quota_before(struct call *call, struct quota_mark *mark_out)
+{
+    struct op_host *host = call->host;
+    const uint64_t runs_others =
+        COMMAND_EXEC | COMMAND_SCRIPT | COMMAND_WRAPS; /* those are judged */
+    if (host->depth == 0 && call->scripts_ns == NULL) host->quotas->write++;
+    host->quotas->peeks = false;
+    mark_out->outbox = host->outbox.size;
+    mark_out->answer = answer_size(&call->answer);
+    mark_out->keys_found = host->keys_found;
+    mark_out->judged = call->staged == NULL && quota_concerns(call->command) &&
+        !command_has(call->command, runs_others) && node_txn_mark(call->node, &mark_out->node);
+}
+
+static void touch_keys(struct call *call, struct evictor *evictor, const struct quota_mark *mark)
+{
+    const struct command *command = call->command;
+    uint32_t first, last, step;
+    bool writes = command_has(command, COMMAND_WRITE);
+    if (command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES | COMMAND_DELETES) ||
+        (!writes && (call->host->keys_found == mark->keys_found || call->host->quotas->peeks)) ||
+        !command_keys(command, call->argc, call->argv, &first, &last, &step))
+        return;
+    for (uint32_t i = first; i <= last; i += step) {
+        if (call->argv[i].size <= KEY_SIZE_MAX) evictor_touch(evictor, call->argv[i], writes);
+    }
+}
+
+static void take_back(struct call *call, const struct quota_mark *mark)
+{
+    call_rollback(call, &(struct call_savepoint){mark->node, mark->outbox});
+    answer_back(&call->answer, mark->answer);
+}
+
+/* A script or an EXEC waits before its first growth or not at all. */
+static bool has_to_wait(struct call *call, struct book *book, const struct node_growth *growth)
+{
+    uint64_t write = call->host->quotas->write;
+    if (book->passed != write && !book_admits(book, growth->drift)) {
+        book->awaited = true;
+        if (call->execution == NULL || !call->execution->late) return true;
+        book->hurried = true;
+    }
+    book->passed = write;
+    return false;
+}
+
+/* Evictions will make room for it. */
+static bool makes_room(struct book *book, const struct node_growth *growth, int measure)
+{
+    const struct bucket_quota *quota = &book->ledger.quota;
+    uint64_t rank;
+    if (book->evictor == NULL || growth->all.of[measure] > quota->most.of[measure]) return false;
+    return !policy_is_volatile(quota->policy) || ledger_coldest(&book->ledger, &rank) != 0 ||
+        evictor_search(book->evictor) != 0;
+}
+
+/* Returns the measure of which there is too much; QUOTA_MEASURES: none. */
+static int find_excess(struct book *book, const struct node_growth *growth)
+{
+    struct quota_amount total = ledger_total(&book->ledger);
+    quota_add(&total, growth->drift, -1);
+    quota_add(&total, growth->all, 1);
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        int64_t most = book->ledger.quota.most.of[i];
+        if (most != 0 && growth->all.of[i] > 0 && total.of[i] > most &&
+            !makes_room(book, growth, i))
+            return i;
+    }
+    return QUOTA_MEASURES;
+}
+
+static void refuse(struct call *call, struct book *book, int measure)
+{
+    struct quotas *quotas = call->host->quotas;
+    const char *name = node_bucket_name(call->node, book->bucket);
+    snprintf(quotas->refusal, sizeof quotas->refusal,
+        "command not allowed: bucket '%s' would be over its quota of %lld %s%s; nothing was "
+        "changed",
+        name != NULL ? name : "", (long long)book->ledger.quota.most.of[measure],
+        quota_measure_name((enum quota_measure)measure),
+        book->evictor != NULL ? ", whatever is evicted" : "");
+    answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", quotas->refusal);
+    book->refusals++;
+}
+
+static bool grows(const struct book *book, const struct node_growth *growth)
+{
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        if (book->ledger.quota.most.of[i] != 0 && growth->all.of[i] > 0) return true;
+    }
+    return false;
+}
+
+static void judge(struct call *call, const struct quota_mark *mark)
+{
+    struct node_growth growths[NODE_GROWTHS_MAX];
+    uint32_t count = node_txn_growth(call->node, &mark->node, growths);
+    for (const struct node_growth *growth = growths; growth < growths + count; growth++) {
+        struct book *book = book_of(call->host, growth->bucket);
+        if (book == NULL || !grows(book, growth)) continue;
+        book_open(book);
+        if (has_to_wait(call, book, growth)) {
+            take_back(call, mark);
+            call_refuse_no_room(call, ERR_AGAIN);
+            if (call->execution != NULL)
+                call->execution->awaits = book_awaits(book, book->line_end++);
+            return;
+        }
+        int measure = find_excess(book, growth);
+        if (measure == QUOTA_MEASURES) continue;
+        take_back(call, mark);
+        refuse(call, book, measure);
+        return;
+    }
+}
+
+void quota_after(struct call *call, const struct quota_mark *mark)
+{
+    struct book *book = book_of(call->host, call->bucket);
+    if (call->abort || call->answer.error != ANSWER_SOUND) return;
+    if (book != NULL && book->evictor != NULL) touch_keys(call, book->evictor, mark);
+    /* others hear of room at once */
+    if (book != NULL && command_has(call->command, COMMAND_WRITE)) book_open(book);
+    if (mark->judged) judge(call, mark);
+}
+
+const char *quota_refusal(const struct op_host *host)
+{
+    return host->quotas->refusal;
+}
+
+bool quota_is_open(struct op_host *host, uint16_t bucket)
+{
+    struct book *book = book_of(host, bucket);
+    if (book == NULL) return true;
+    book_open(book);
+    if (book_admits(book, (struct quota_amount){0})) return true;
+    book->awaited = true;
+    quota_tend(host);
+    return false;
+}
+
+bool quota_is_awaited(const struct node_execution *execution)
+{
+    return (execution->awaits ^ QUOTA_AWAITS) >> QUOTA_AWAITS_BITS == 0;
+}
+
+bool quota_key_use(struct call *call, struct bytes key, struct heat_use *use_out)
+{
+    const struct book *book = book_of(call->host, call->bucket);
+    if (book == NULL || book->evictor == NULL) return false;
+    call->host->quotas->peeks = true;
+    *use_out = evictor_use_of(book->evictor, key);
+    return true;
+}

@@ -1,0 +1,56 @@
+#ifndef CLUSTER_CALL_QUOTA_H
+#define CLUSTER_CALL_QUOTA_H
+
+#include "cluster/call/call.h"
+#include "cluster/quota/heat.h"
+
+/* Holds commands to the quotas of buckets (docs/QUOTAS.md).
+ *
+ * A command is judged when it has run, by what it has added: it stays, is taken back and refused, or is taken back and
+ * runs again when other leaders have heard of this one's growth. Evictions follow its transaction.
+ *
+ * Functions that are not marked are for hosts whose `quotas` is not NULL. */
+
+enum { QUOTA_WORD = 66 }; /* the first byte of what nodes tell each other */
+
+struct quota_mark {
+    struct node_savepoint node;
+    size_t outbox, answer;
+    uint64_t keys_found;
+    bool judged;
+};
+
+/* It may be refused, or have to wait. */
+bool quota_concerns(const struct command *command);
+/* Around a command's run and the closing of its collections. */
+void quota_before(struct call *call, struct quota_mark *mark_out);
+void quota_after(struct call *call, const struct quota_mark *mark);
+/* The sentence of the last refusal. */
+const char *quota_refusal(const struct op_host *host);
+/* For a transaction, which cannot begin again: it need not wait for this bucket. If it has to, the host is woken. */
+bool quota_is_open(struct op_host *host, uint16_t bucket);
+/* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
+bool quota_is_awaited(const struct node_execution *execution);
+void quota_tend_due(struct op_host *host);
+/* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
+static inline void quota_tend(struct op_host *host)
+{
+    if (host->quotas != NULL) quota_tend_due(host);
+}
+
+/* Any host: as op_turn(), op_told() and op_close(). */
+void quota_turn(struct op_host *host);
+void quota_told(struct op_host *host, uint16_t from, struct bytes message);
+void quota_close(struct op_host *host);
+
+struct quota_figures {
+    struct bucket_quota quota;
+    struct quota_amount use; /* in the cluster, a moment ago; 0 if the quota does not limit */
+    uint64_t refusals, evictions; /* by this node */
+};
+/* Any host, any bucket. */
+struct quota_figures quota_figures(struct op_host *host, uint16_t bucket);
+/* Any host: how a key of the call was used, which this is no use of. False: its bucket does not evict. */
+bool quota_key_use(struct call *call, struct bytes key, struct heat_use *use_out);
+
+#endif

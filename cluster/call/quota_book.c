@@ -1,0 +1,448 @@
+#include "cluster/call/quota_book.h"
+
+#include <stdlib.h>
+
+#include "cluster/node/quota.h"
+
+/* The driver of the ledgers: it gives them the figures of this node's ranges, carries their messages, and evicts.
+ *
+ *   u8 QUOTA_WORD | u16 bucket | u32 generation of its number | the ledger's message */
+
+#define MS UINT64_C(1000000)
+
+enum {
+    SWEEP_MS = 20,
+    ASK_AGAIN_MS = 40,
+    ROUND_MS = 500, /* between rounds that only reports need, */
+    ROUND_MS_EACH = 100, /* or so long for each leader */
+    ROUNDS_AT_ONCE = 8, /* of these, in one sweep */
+    RANKS_MS = 20, /* who evicts wants to know so often whether others have colder keys */
+    TIDY_MS = 2000,
+    COUNT_KEYS = 1000, /* in one transaction */
+    EVICTIONS_LEAST = 1024, /* that make up for writes, even if the turn has no time left */
+    WOKEN_AT_ONCE = 2,
+};
+
+static uint64_t now_ns(const struct op_host *host)
+{
+    return host->turn_ns(host->ctx);
+}
+
+static void put_in(struct list *list, struct book *book)
+{
+    list_remove(&book->link);
+    list_append(list, &book->link);
+}
+
+/* ---- this node's ranges ---- */
+
+static uint64_t term_of(const struct node *node, uint32_t range)
+{
+    return node_serves(node, (uint16_t)range) ? node_term(node, (uint16_t)range) : 0;
+}
+
+static void take_stock(struct book *book)
+{
+    struct node *node = book->host->node;
+    struct ledger *ledger = &book->ledger;
+    book->counts = false;
+    for (uint32_t range = ledger->first; range <= ledger->last; range++) {
+        struct quota_amount use = {0};
+        uint64_t term = term_of(node, range);
+        bool counted = term != 0 && node_use(node, (uint16_t)range, book->bucket, &use);
+        ledger_lead(ledger, (uint16_t)range, term, use, counted);
+        book->counts = book->counts || (term != 0 && !counted);
+    }
+    ledger_add_up(ledger);
+    book->drift = node_use_drift(node, book->bucket);
+    book->turn = book->host->turn;
+}
+
+static bool leads_the_same(const struct book *book)
+{
+    for (uint32_t id = book->ledger.first; id <= book->ledger.last; id++) {
+        const struct ledger_range *range = ledger_range(&book->ledger, (uint16_t)id);
+        if (term_of(book->host->node, id) != (range->own ? range->term : 0)) return false;
+    }
+    return true;
+}
+
+static void follow(struct book *book)
+{
+    if (book->turn != book->host->turn && !leads_the_same(book)) take_stock(book);
+    book->turn = book->host->turn;
+    quota_add(&book->ledger.own, book->drift, -1);
+    book->drift = node_use_drift(book->host->node, book->bucket);
+    quota_add(&book->ledger.own, book->drift, 1);
+}
+
+void book_open(struct book *book)
+{
+    follow(book);
+    put_in(&book->host->quotas->due, book);
+}
+
+bool book_admits(const struct book *book, struct quota_amount growth)
+{
+    uint64_t rank;
+    if (!ledger_is_open(&book->ledger, growth)) return false;
+    if (book->evictor == NULL || ledger_keeps_up(&book->ledger, growth)) return true;
+    return book->coldest == 0 &&
+        ledger_coldest(&book->ledger, &rank) == 0; /* to wait is of no use */
+}
+
+/* Every range begins at once, for writes are seen only from then on. */
+static void count(struct book *book)
+{
+    struct op_host *host = book->host;
+    for (uint32_t id = book->ledger.first; id <= book->ledger.last; id++) {
+        const struct ledger_range *range = ledger_range(&book->ledger, (uint16_t)id);
+        struct quota_amount use;
+        if (!range->own || range->counted || term_of(host->node, id) == 0) continue;
+        if (range->use.of[QUOTA_KEYS] == 0)
+            (void)node_use_count(host->node, (uint16_t)id, book->bucket, 1);
+        while (!node_use(host->node, (uint16_t)id, book->bucket, &use) && op_in_time(host) &&
+            node_use_count(host->node, (uint16_t)id, book->bucket, COUNT_KEYS)) {
+        }
+    }
+    take_stock(book);
+}
+
+/* ---- evicting ---- */
+
+static bool is_positive(struct quota_amount amount)
+{
+    return amount.of[QUOTA_KEYS] > 0 || amount.of[QUOTA_BYTES] > 0;
+}
+
+static bool has_time(struct book *book, uint32_t done)
+{
+    bool owes = ledger_is_above_ceiling(&book->ledger);
+    if ((owes && done < EVICTIONS_LEAST) || op_in_time(book->host)) return true;
+    put_in(&book->host->quotas->later, book);
+    return false;
+}
+
+/* A step towards less, if this node has a key that is nearly as cold as `rival`. False: there was none. */
+static bool shrink(struct book *book, uint64_t rival)
+{
+    enum { QUARTERS = 3 };
+    if (!evictor_sweep(book->evictor)) {
+        book->coldest = evictor_search(book->evictor);
+        if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, QUARTERS)) return false;
+        if (!evictor_evict(book->evictor)) {
+            put_in(&book->host->quotas->later, book);
+            return false;
+        }
+        book->evictions++;
+        book->host->keys_evicted++;
+    }
+    follow(book);
+    return true;
+}
+
+/* Returns who is to go on, as it has colder keys; 0: nobody. */
+static uint16_t evict(struct book *book)
+{
+    struct ledger *ledger = &book->ledger;
+    bool hurried = book->hurried;
+    uint64_t rival;
+    book->hurried = false;
+    if (!ledger->introduced || !is_positive(ledger_excess(ledger))) return 0;
+    uint16_t other = ledger_coldest(ledger, &rival);
+    if (now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MS) book->stale = true;
+    for (uint32_t done = 0; ledger_may_evict(ledger) && has_time(book, done); done++) {
+        if (!shrink(book, hurried ? 0 : rival)) return other;
+    }
+    return 0;
+}
+
+static void evict_for_other(struct book *book, const struct ledger_note *note)
+{
+    struct quota_amount left = note->evict;
+    for (uint32_t done = 0; is_positive(left) && has_time(book, done); done++) {
+        quota_add(&left, book->ledger.own, -1);
+        if (!shrink(book, note->coldest)) return;
+        quota_add(&left, book->ledger.own, 1);
+    }
+}
+
+/* ---- rounds ---- */
+
+static void tell(struct book *book, uint16_t to, struct ledger_note note)
+{
+    struct buffer message = {0};
+    note.coldest = book->coldest;
+    forward_put_u8(&message, QUOTA_WORD);
+    forward_put_u16(&message, book->bucket);
+    forward_put_u32(&message, book->generation);
+    ledger_write(&book->ledger, &note, &message);
+    if (!message.failed) node_tell(book->host->node, to, buffer_view(&message), bytes_of("", 0));
+    buffer_deinit(&message);
+}
+
+static void rank(struct book *book)
+{
+    book->coldest = book->evictor == NULL ? 0 : evictor_search(book->evictor);
+}
+
+struct addressees {
+    uint32_t count;
+    uint16_t at[NODE_MEMBERS_MAX];
+};
+
+static void add_addressee(struct addressees *all, const struct node *node, uint16_t number)
+{
+    if (number == 0 || number == node_number(node) || all->count == NODE_MEMBERS_MAX) return;
+    for (uint32_t i = all->count; i-- > 0;) {
+        if (all->at[i] == number) return;
+    }
+    all->at[all->count++] = number;
+}
+
+/* At first the leaders of all other ranges; `again` whoever may lead those that are still awaited. */
+static void find_addressees(const struct book *book, bool again, struct addressees *out)
+{
+    const struct node *node = book->host->node;
+    out->count = 0;
+    for (uint32_t id = book->ledger.first; id <= book->ledger.last; id++) {
+        const struct ledger_range *range = ledger_range(&book->ledger, (uint16_t)id);
+        if (range->own || (again && !range->awaited)) continue;
+        uint16_t leader = node_range_leader(node, (uint16_t)id);
+        add_addressee(out, node, leader);
+        if (!again && leader != 0) continue;
+        add_addressee(out, node, range->speaker);
+        add_addressee(out, node, node_preferred_leader(node, (uint16_t)id));
+    }
+}
+
+static void ask(struct book *book, uint16_t evictor)
+{
+    struct ledger *ledger = &book->ledger;
+    struct addressees all;
+    take_stock(book);
+    find_addressees(book, ledger->asking, &all);
+    if (all.count > 0) rank(book);
+    if (!ledger->asking) ledger_begin_round(ledger, all.count, now_ns(book->host));
+    book->asked_ns = now_ns(book->host);
+    book->stale = false;
+    for (uint32_t i = 0; i < all.count; i++) {
+        struct ledger_note note = {.asks = true, .round = ledger->round};
+        if (all.at[i] == evictor) note.evict = ledger_portion(ledger);
+        tell(book, all.at[i], note);
+    }
+    ledger_settle(ledger, now_ns(book->host));
+    /* if nobody had to be asked, what has waited for the round goes on */
+    if (!ledger->asking) put_in(&book->host->quotas->later, book);
+}
+
+/* Thousands may wait for the few keys that a round allows: each that has run calls the next ones. */
+static void wake(struct book *book, uint32_t most)
+{
+    struct op_host *host = book->host;
+    while (book->line_first != book->line_end && most > 0) {
+        uint64_t awaits = book_awaits(book, book->line_first++);
+        most -= node_awaited(host->node, awaits);
+        node_wake(host->node, awaits);
+    }
+    book->awaited = book->line_first != book->line_end;
+    host->wake(host->ctx);
+}
+
+static void tend(struct book *book)
+{
+    struct op_host *host = book->host;
+    struct ledger *ledger = &book->ledger;
+    follow(book);
+    if (book->counts) count(book);
+    if (book->counts) put_in(&host->quotas->later, book);
+    ledger_settle(ledger, now_ns(host));
+    uint16_t evictor = book->evictor == NULL ? 0 : evict(book);
+    if (!ledger->asking) {
+        if (evictor != 0 || book->stale || ledger_wants_round(ledger)) ask(book, evictor);
+    } else if (now_ns(host) - book->asked_ns >= ASK_AGAIN_MS * MS) {
+        ask(book, 0);
+    }
+    if (!book->awaited || !book_admits(book, (struct quota_amount){0})) return;
+    wake(book, WOKEN_AT_ONCE);
+}
+
+static void tend_all(struct list *list)
+{
+    for (size_t left = list->count; left > 0; left--) {
+        struct book *book = LIST_HEAD_OF(list, struct book, link);
+        list_remove(&book->link);
+        tend(book);
+    }
+}
+
+void quota_tend_due(struct op_host *host)
+{
+    host->quotas->write++;
+    tend_all(&host->quotas->due);
+}
+
+/* ---- the books ---- */
+
+static void book_free(struct book *book)
+{
+    if (book == NULL) return;
+    list_remove(&book->link);
+    evictor_free(book->evictor);
+    ledger_deinit(&book->ledger);
+    free(book);
+}
+
+static struct book *book_new(struct op_host *host, uint16_t bucket, uint16_t first, uint16_t last)
+{
+    struct book *book = calloc(1, sizeof *book);
+    if (book == NULL ||
+        ledger_init(&book->ledger, first, last, node_starts(host->node) << 40) != OK) {
+        free(book);
+        return NULL;
+    }
+    book->host = host;
+    book->bucket = bucket;
+    book->generation = node_bucket_generation(host->node);
+    take_stock(book);
+    return book;
+}
+
+/* False: no memory. */
+static bool set_quota(struct book *book, const struct bucket_quota *quota)
+{
+    struct op_host *host = book->host;
+    struct heat *heat = &host->quotas->heat;
+    if (quota->serial == book->ledger.quota.serial) return true;
+    evictor_free(book->evictor);
+    book->evictor = NULL;
+    book->coldest = 0;
+    if (quota_evicts(quota)) {
+        if (heat->slots == NULL && heat_init(heat, HEAT_KEYS, host->seed, now_ns(host)) != OK)
+            return false;
+        book->evictor = evictor_new(host, heat, &book->ledger, book->bucket);
+        if (book->evictor == NULL) return false;
+    }
+    ledger_set_quota(&book->ledger, quota);
+    put_in(&host->quotas->due, book);
+    return true;
+}
+
+/* The bucket has a book if its quota limits. False: no memory. */
+static bool follow_bucket(struct op_host *host, uint16_t bucket)
+{
+    struct node *node = host->node;
+    const struct bucket_quota *quota = &node_bucket_settings(node, bucket)->quota;
+    if (host->quotas == NULL && !quota_limits(quota)) return true;
+    if (host->quotas == NULL) host->quotas = calloc(1, sizeof *host->quotas);
+    if (host->quotas == NULL) return false;
+    struct book **book = &host->quotas->books[bucket];
+    uint16_t only = node_bucket_range(node, bucket), first = only != 0 ? only : 1;
+    uint16_t last = only != 0 ? only : (uint16_t)node_ranges(node);
+    if (*book != NULL &&
+        (!quota_limits(quota) || (*book)->ledger.first != first || (*book)->ledger.last != last ||
+            node_bucket_state(node, bucket, (*book)->generation) != NODE_BUCKET_THERE)) {
+        wake(*book, UINT32_MAX);
+        book_free(*book);
+        *book = NULL;
+    }
+    if (!quota_limits(quota)) return true;
+    if (*book == NULL) *book = book_new(host, bucket, first, last);
+    return *book != NULL && set_quota(*book, quota);
+}
+
+/* Without memory it is tried again in the next turn. */
+static void follow_table(struct op_host *host)
+{
+    uint64_t version = node_table_version(host->node);
+    bool whole = true, any = false;
+    if (version == host->quotas_seen) return;
+    for (uint32_t id = 0; id < node_bucket_count(host->node); id++) {
+        whole = follow_bucket(host, (uint16_t)id) && whole;
+        any = any || (host->quotas != NULL && host->quotas->books[id] != NULL);
+    }
+    if (!any) quota_close(host);
+    if (whole) host->quotas_seen = version;
+}
+
+/* Rounds under way are looked after, and those begin that are due. */
+static void sweep(struct op_host *host)
+{
+    struct quotas *quotas = host->quotas;
+    uint32_t buckets = node_bucket_count(host->node), first = quotas->sweep_at, begun = 0;
+    quotas->sweep_ns = now_ns(host) + SWEEP_MS * MS;
+    for (uint32_t i = 1; i <= buckets; i++) {
+        struct book *book = quotas->books[(first + i) % buckets];
+        if (book == NULL) continue;
+        uint64_t pause_ms = (uint64_t)book->ledger.leaders * ROUND_MS_EACH;
+        bool due = !book->ledger.asking && begun < ROUNDS_AT_ONCE &&
+            now_ns(host) - book->ledger.ended_ns >=
+                (pause_ms > ROUND_MS ? pause_ms : ROUND_MS) * MS;
+        if (due) quotas->sweep_at = book->bucket;
+        begun += due;
+        book->stale = book->stale || due;
+        if (due || book->ledger.asking || book->awaited) put_in(&quotas->due, book);
+    }
+}
+
+void quota_turn(struct op_host *host)
+{
+    follow_table(host);
+    if (now_ns(host) >= host->quotas_tidy_ns) {
+        host->quotas_tidy_ns = now_ns(host) + TIDY_MS * MS;
+        node_use_tidy(host->node);
+    }
+    if (host->quotas == NULL) return;
+    if (now_ns(host) >= host->quotas->sweep_ns) sweep(host);
+    tend_all(&host->quotas->later);
+    quota_tend(host);
+}
+
+void quota_told(struct op_host *host, uint16_t from, struct bytes message)
+{
+    struct forward_reader reader = {.rest = bytes_skip(message, 1)};
+    uint16_t bucket = forward_get_u16(&reader);
+    uint32_t generation = forward_get_u32(&reader);
+    struct ledger_note note;
+    follow_table(host);
+    struct book *book =
+        host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
+    if (book == NULL || node_bucket_state(host->node, bucket, generation) != NODE_BUCKET_THERE)
+        return;
+    take_stock(book);
+    if (!ledger_read(&book->ledger, from, &reader, &note)) return;
+    ledger_add_up(&book->ledger);
+    if (note.asks) {
+        if (book->counts) count(book);
+        if (book->evictor != NULL) evict_for_other(book, &note);
+        take_stock(book);
+        rank(book);
+        if (book->ledger.own_count > 0) tell(book, from, (struct ledger_note){.round = note.round});
+    }
+    put_in(&host->quotas->due, book);
+}
+
+void quota_close(struct op_host *host)
+{
+    if (host->quotas == NULL) return;
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
+        book_free(host->quotas->books[id]);
+    heat_deinit(&host->quotas->heat);
+    free(host->quotas);
+    host->quotas = NULL;
+}
+
+struct quota_figures quota_figures(struct op_host *host, uint16_t bucket)
+{
+    const struct bucket_settings *settings = node_bucket_settings(host->node, bucket);
+    struct quota_figures figures = {0};
+    if (settings != NULL) figures.quota = settings->quota;
+    struct book *book =
+        settings == NULL || host->quotas == NULL ? NULL : host->quotas->books[bucket];
+    if (book == NULL) return figures;
+    follow(book);
+    figures.use = ledger_total(&book->ledger);
+    figures.refusals = book->refusals;
+    figures.evictions = book->evictions;
+    return figures;
+}

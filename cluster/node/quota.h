@@ -1,0 +1,37 @@
+#ifndef CLUSTER_NODE_QUOTA_H
+#define CLUSTER_NODE_QUOTA_H
+
+#include "cluster/node/node.h"
+
+/* Quotas of buckets in range 0, and what a bucket uses in each other range: its keys, and their bytes with those of
+ * their values and parts. A range that counts a bucket has the figures among its data, and every transaction there
+ * keeps them exact (cluster/node/use.c). Figures are those of the pending view, for ranges that this node serves. */
+
+/* Within a txn, of range 0. node_bucket_settings() shows it when it is committed. ERR_NOT_FOUND; ERR_MISMATCH: the
+ * bucket is not of mode leader. */
+enum err node_quota_change(struct node *node, uint16_t bucket, const struct quota_wish *wish,
+    uint32_t *serial_out) MUST_CHECK;
+
+/* False: that is only what was counted so far. */
+bool node_use(struct node *node, uint16_t range, uint16_t bucket, struct quota_amount *use_out);
+/* Has the range count the bucket, in a transaction of its own: up to `limit` further keys. False: not now. */
+bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t limit);
+/* Ranges stop counting buckets that have no quota any more. */
+void node_use_tidy(struct node *node);
+/* What transactions of this process have added to the bucket's figures, the open one included. */
+struct quota_amount node_use_drift(const struct node *node, uint16_t bucket);
+
+/* False: no transaction is open. */
+bool node_txn_mark(const struct node *node, struct node_savepoint *savepoint_out);
+/* What the open transaction has added to buckets since a savepoint. Returns their number: of the first ones, as a
+ * command that adds has no more. */
+enum { NODE_GROWTHS_MAX = 2 };
+struct node_growth {
+    uint16_t bucket;
+    struct quota_amount all; /* also where the range has not counted yet */
+    struct quota_amount drift;
+};
+uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *savepoint,
+    struct node_growth out[NODE_GROWTHS_MAX]);
+
+#endif

@@ -1,0 +1,240 @@
+#include "cluster/op/quota.h"
+
+#include <stdlib.h>
+
+#include "cluster/call/quota.h"
+#include "cluster/node/quota.h"
+#include "cluster/op/execute.h"
+
+/* A change has three steps. Range 0 writes it. It is asked once more, which tells all nodes that this is committed.
+ * Then each range is asked, and answers when its leader has heard. */
+
+enum { META_RANGE = 0 };
+enum step { STEP_CHANGE, STEP_LOOK };
+
+struct quota_change {
+    struct op_host *host;
+    bucket_changed *done;
+    void *ctx;
+    struct node_request request;
+    bool asking;
+    struct bucket_change *news;
+    struct scatter scatter;
+    uint16_t bucket;
+    uint32_t serial;
+};
+
+void quota_put_look(struct buffer *body, uint16_t bucket, uint32_t serial)
+{
+    forward_put_head(body, FORWARD_QUOTA);
+    forward_put_u8(body, STEP_LOOK);
+    forward_put_u16(body, bucket);
+    forward_put_u32(body, serial);
+}
+
+struct quota_amount quota_get_use(struct forward_reader *reader)
+{
+    struct quota_amount use;
+    for (int i = 0; i < QUOTA_MEASURES; i++)
+        use.of[i] = (int64_t)(forward_get_u64(reader) % QUOTA_MAX);
+    return use;
+}
+
+/* ---- who asks ---- */
+
+static void ask_range(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+{
+    const struct quota_change *change = CONTAINER_OF(scatter, struct quota_change, scatter);
+    (void)slot;
+    quota_put_look(body, change->bucket, change->serial);
+}
+
+static bool take_range(
+    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+{
+    (void)scatter, (void)slot;
+    (void)quota_get_use(reader);
+    return true;
+}
+
+/* It is committed, whoever has not heard of it yet. */
+static void on_ranges(struct scatter *scatter, const struct answer_failure *failure)
+{
+    struct quota_change *change = CONTAINER_OF(scatter, struct quota_change, scatter);
+    (void)failure;
+    change->done(change->ctx, NULL);
+}
+
+static void on_news(void *ctx, const struct answer_failure *failure)
+{
+    struct quota_change *change = ctx;
+    struct range_run ranges = scatter_ranges(change->host->node, change->bucket);
+    change->scatter = (struct scatter){.host = change->host,
+        .first = ranges.first,
+        .last = ranges.last,
+        .ask = ask_range,
+        .take = take_range,
+        .done = on_ranges};
+    if (failure != NULL || scatter_start(&change->scatter) != OK) change->done(change->ctx, NULL);
+}
+
+static void on_changed(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+{
+    struct quota_change *change = request->ctx;
+    struct forward_reader reader = {.rest = reply};
+    struct answer_failure failure = outcome == NODE_UNAVAILABLE
+        ? answer_failure_of(ANSWER_UNAVAILABLE,
+              "no majority can be reached that could change a bucket; nothing was changed")
+        : answer_failure_of(ANSWER_UNKNOWN, "the quota may or may not have been changed");
+    change->asking = false;
+    if (outcome != NODE_REPLIED || forward_get_u8(&reader) != FORWARD_DONE) {
+        if (outcome == NODE_REPLIED) (void)forward_get_failure(&reader, &failure);
+        change->done(change->ctx, &failure);
+        return;
+    }
+    change->bucket = forward_get_u16(&reader);
+    change->serial = forward_get_u32(&reader);
+    change->news = bucket_find_all(change->host, on_news, change);
+    if (change->news == NULL) change->done(change->ctx, NULL);
+}
+
+struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
+    const struct quota_wish *wish, bucket_changed *done, void *ctx)
+{
+    struct quota_change *change = calloc(1, sizeof *change);
+    struct buffer body = {0};
+    uint8_t record[QUOTA_RECORD_SIZE];
+    if (change == NULL) return NULL;
+    change->host = host;
+    change->done = done;
+    change->ctx = ctx;
+    change->request = (struct node_request){.done = on_changed, .ctx = change, .once = true};
+    quota_encode(&wish->quota, record);
+    forward_put_head(&body, FORWARD_QUOTA);
+    forward_put_u8(&body, STEP_CHANGE);
+    forward_put_text(&body, name);
+    forward_put_u8(&body, wish->given);
+    forward_put_text(&body, bytes_of(record, sizeof record));
+    change->asking = op_request(host, &change->request, META_RANGE, &body) == OK;
+    if (change->asking) return change;
+    free(change);
+    return NULL;
+}
+
+void quota_change_free(struct quota_change *change)
+{
+    if (change == NULL) return;
+    if (change->asking) node_request_cancel(change->host->node, &change->request);
+    bucket_change_free(change->news);
+    scatter_cancel(&change->scatter);
+    free(change);
+}
+
+struct quota_command {
+    struct waiter waiter;
+    struct quota_change *change;
+};
+
+static void command_end(struct waiter *waiter)
+{
+    quota_change_free(((struct quota_command *)waiter)->change);
+}
+
+static void on_command_done(void *ctx, const struct answer_failure *failure)
+{
+    if (failure != NULL) {
+        waiter_fail(ctx, failure);
+        return;
+    }
+    struct call call = waiter_call(ctx);
+    reply_ok(&call);
+    waiter_finish(ctx);
+}
+
+void quota_change_for(struct call *call, struct bytes name, const struct quota_wish *wish)
+{
+    static const struct waiter_kind waits = {.end = command_end};
+    if (node_knows_level(call->node) && node_level(call->node) < LEVEL_USERS) {
+        answer_error(&call->answer, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
+        return;
+    }
+    struct quota_command *command = waiter_new(&waits, sizeof *command, call->host, call->client);
+    if (command != NULL)
+        command->change = quota_change_start(call->host, name, wish, on_command_done, command);
+    waiter_block(call, command, command != NULL && command->change != NULL);
+}
+
+/* ---- who is asked ---- */
+
+static bool refuse_change(struct node_execution *execution, enum err err)
+{
+    if (err == ERR_MISMATCH) return execution_fail(execution, ANSWER_WRONG, QUOTA_NEEDS_LEADER);
+    if (err == ERR_NOT_FOUND || err == ERR_INVALID)
+        return execution_fail(execution, ANSWER_WRONG, BUCKET_NOT_FOUND);
+    return execution_fail(
+        execution, err == ERR_NOMEM ? ANSWER_FAILED : ANSWER_DAMAGED, err_text(err));
+}
+
+static bool execute_change(
+    struct node *node, struct forward_reader *reader, struct node_execution *execution)
+{
+    enum { RECORD_SIZE = 512 };
+    struct bytes name = forward_get_text(reader);
+    struct quota_wish wish = {.given = forward_get_u8(reader)};
+    uint16_t bucket;
+    uint32_t serial;
+    if (!quota_decode(forward_get_text(reader), &wish.quota)) return execution_malformed(execution);
+    if (node_level(node) < LEVEL_USERS)
+        return execution_fail(execution, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
+    /* a lower quota is a way to get room */
+    enum err err = node_admit_removal(node, RECORD_SIZE);
+    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    node_txn_begin(node);
+    err = node_bucket_find(node, name, &bucket);
+    if (err == OK) err = node_quota_change(node, bucket, &wish, &serial);
+    if (err != OK) {
+        node_txn_abort(node);
+        execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
+        return refuse_change(execution, err);
+    }
+    forward_put_u8(execution->reply, FORWARD_DONE);
+    forward_put_u16(execution->reply, bucket);
+    forward_put_u32(execution->reply, serial);
+    node_remember(node, execution);
+    execution->ticket = node_txn_commit(node);
+    return true;
+}
+
+static bool execute_look(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+{
+    struct node *node = host->node;
+    uint16_t bucket = forward_get_u16(reader);
+    uint32_t serial = forward_get_u32(reader);
+    struct quota_amount use;
+    if (reader->failed || bucket >= NODE_BUCKETS_MAX) return execution_malformed(execution);
+    enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
+    if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
+    if (state == NODE_BUCKET_UNHEARD || node_bucket_settings(node, bucket)->quota.serial < serial)
+        return false;
+    quota_turn(host);
+    if (!node_use(node, execution->range, bucket, &use)) {
+        if (!node_counted(node)) return false;
+        use.of[QUOTA_KEYS] = (int64_t)node_count(node, NODE_PENDING, execution->range, bucket);
+    }
+    forward_put_u8(execution->reply, FORWARD_DONE);
+    for (int i = 0; i < QUOTA_MEASURES; i++)
+        forward_put_u64(execution->reply, (uint64_t)use.of[i]);
+    execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
+    return true;
+}
+
+bool quota_execute(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+{
+    uint8_t step = forward_get_u8(reader);
+    if (step != (execution->range == META_RANGE ? STEP_CHANGE : STEP_LOOK))
+        return execution_malformed(execution);
+    return step == STEP_CHANGE ? execute_change(host->node, reader, execution)
+                               : execute_look(host, reader, execution);
+}
