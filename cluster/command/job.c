@@ -311,6 +311,6 @@ const struct command commands_job[] = {
     {"job|submit", -5, COMMAND_WRITE | RUNS, JOB_KEY, JOB_KEY, 1, job_run_submit, "generic",
         "1.0.0", "O(1)", "Have a program run soon, once", "@write @slow @scripting"},
     {"job|wait", 4, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_wait, "generic", "1.0.0", "O(1)",
-        "Wait for the end of a submitted job", "@read @blocking @scripting"},
+        "Wait for the end of a submitted job", "@read @slow @blocking @scripting"},
     {.name = NULL},
 };

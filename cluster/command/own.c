@@ -309,7 +309,7 @@ static void run_fence(struct call *call)
 const struct command commands_own[] = {
     {"own", -2, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_own, "generic", "1.0.0", "O(1)",
         "Wait for the exclusive right to a key of a directory bucket",
-        "@keyspace @write @blocking"},
+        "@keyspace @write @fast @blocking"},
     {"own.check", 3, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_check, "generic", "1.0.0",
         "O(1)", "Whether an epoch has the right to a key now", "@keyspace @read @fast"},
     {"own.info", 2, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_info, "generic", "1.0.0",

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "cluster/op/rights.h"
 #include "cluster/op/users.h"
 #include "server/ops/denials.h"
 
@@ -221,6 +222,33 @@ static void run_cat(struct call *call)
 
 /* Refusals */
 
+static void run_dryrun(struct call *call)
+{
+    const struct user *user = users_find(call->host, call->argv[2]);
+    const struct command *named = command_find(call->argv[3]);
+    if (user == NULL) {
+        resp_error(call->answer.out, "ERR User '%.*s' not found", QUOTED(call->argv[2]));
+        return;
+    }
+    if (named == NULL || !command_is_top_level(named)) {
+        resp_error(call->answer.out, "ERR Command '%.*s' not found", QUOTED(call->argv[3]));
+        return;
+    }
+    struct attempt attempt = {.argc = call->argc - 3,
+        .argv = call->argv + 3,
+        .bucket = sight_bucket(call->node, call->client->bucket)};
+    attempt.command = command_resolve(attempt.argc, attempt.argv, &call->answer);
+    if (attempt.command == NULL) return;
+    struct refusal refusal;
+    if (rights_judge(call->node, user->acl, &attempt, &refusal)) {
+        reply_ok(call);
+        return;
+    }
+    struct buffer text = {0};
+    rights_explain(&refusal, &text);
+    reply_bytes_and_free(call, &text);
+}
+
 static void reply_denial(struct call *call, const struct denial_entry *entry)
 {
     int64_t age_ms = node_now_ms(call->node) - entry->last_ms;
@@ -307,6 +335,8 @@ static void run_help(struct call *call)
         "    List all commands that belong to <category>, or all command categories.",
         "DELUSER <username> [<username> ...]",
         "    Delete users, and close their connections on all nodes.",
+        "DRYRUN <username> <command> [<arg> ...]",
+        "    Say whether the user may give this command. Nothing is run.",
         "GENPASS [<bits>]",
         "    Return a random password, of 256 bits unless another number is given.",
         "GETUSER <username>",
@@ -340,6 +370,8 @@ const struct command commands_acl[] = {
         "List the ACL categories or the commands inside a category", "@slow"},
     {"acl|deluser", -3, OF_MANY(CHANGES, run_deluser, "6.0.0", "users named"), "Delete users",
         ADMIN_SLOW},
+    {"acl|dryrun", -4, OF_MANY(COMMAND_MANY, run_dryrun, "7.0.0", "arguments"),
+        "Say whether a user may give a command", ADMIN_SLOW},
     {"acl|genpass", -2, OF(COMMAND_NO_SCRIPT, run_genpass), "Make a random password", "@slow"},
     {"acl|getuser", 3, OF(COMMAND_ADMIN, run_getuser), "Get the rules of a user", ADMIN_SLOW},
     {"acl|help", 2, OF(0, run_help), "Show helpful text about the different subcommands", "@slow"},

@@ -6,6 +6,7 @@
 #include "cluster/command/families.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/users_news.h"
+#include "server/ops/denials.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -133,6 +134,25 @@ static void on_relayed(
     buckets_failed(ctx, client->bucket);
 }
 
+/* Every refusal for lack of a right ends here. */
+static void on_forbidden(void *ctx, const struct op_client *client, const struct refusal *refusal)
+{
+    static const enum denial_reason reasons[] = {[LACKS_COMMAND] = DENIED_COMMAND,
+        [LACKS_BUCKET] = DENIED_BUCKET,
+        [LACKS_KEY] = DENIED_KEY,
+        [LACKS_ALL_KEYS] = DENIED_KEY,
+        [LACKS_KEYS_OF_PATTERN] = DENIED_KEY,
+        [LACKS_CHANNEL] = DENIED_CHANNEL};
+    static const char *const contexts[] = {
+        [REFUSED_ALONE] = "toplevel", [REFUSED_IN_MULTI] = "multi", [REFUSED_IN_SCRIPT] = "lua"};
+    struct denial denial = {.reason = reasons[refusal->lack],
+        .context = contexts[refusal->context],
+        .object = refusal->lack == LACKS_KEYS_OF_PATTERN ? bytes_of_text("*") : refusal->object,
+        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
+        .client = client};
+    denials_note(ctx, &denial);
+}
+
 static void on_user_changed(void *ctx, struct user *user)
 {
     struct server *server = ctx;
@@ -162,6 +182,7 @@ void operations_open(struct server *server)
         .answer_max = reply_size_max,
         .ran = on_ran,
         .refused = on_refused,
+        .forbidden = on_forbidden,
         .relayed = on_relayed,
         .user_changed = on_user_changed,
         .has_password = auth_required(server),

@@ -74,6 +74,7 @@ void finish(void)
     cr_assert_eq(server->client_bytes, 0);
     loop_close(server->loop);
     op_close(&server->op);
+    denials_close(server);
     fake_node_free(fixture->node);
     free(fixture);
 }

@@ -10,6 +10,7 @@
 
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
+#include "server/ops/denials.h"
 #include "server/redis/command.h"
 #include "tests/temp_folder.h"
 
@@ -217,6 +218,7 @@ static void finish(void)
     while (server->sessions.count > 0)
         turn();
     auth_close(server);
+    denials_close(server);
     cr_assert_eq(server->stranger_bytes, 0);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
