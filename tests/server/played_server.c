@@ -1,6 +1,8 @@
 #define _GNU_SOURCE
 #include "tests/server/played_server.h"
 
+#include "server/ops/denials.h"
+
 #include <stdlib.h>
 #include <sys/socket.h>
 
