@@ -2,10 +2,10 @@ layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c USES tls PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/login.c ops/clients.c
-          ops/buckets.c ops/denials.c ops/share.c
+          ops/buckets.c ops/tls.c ops/denials.c ops/share.c
   USES server_loop cluster_command PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
-  SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/tracking.c
+  SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
           redis/command_acl.c redis/command_watch.c redis/command_tracking.c

@@ -560,6 +560,10 @@ static struct node_config node_config_of(
         .peer = server->peer_text,
         .resp = server->resp_text,
         .http = server->http_text,
+        .tls_resp =
+            server->tls != NULL && server->tls->resp.fd >= 0 ? server->tls->resp.text : NULL,
+        .tls_http =
+            server->tls != NULL && server->tls->http.fd >= 0 ? server->tls->http.text : NULL,
         .zone = config->zone,
         .weight = (uint16_t)config->weight,
         .replace_after_s = config->replace_after_s,

@@ -12,7 +12,6 @@
 #include "server/redis/session.h"
 
 enum {
-    DETAIL_MAX = 768,
     HANDSHAKE_MS = 10000,
     PATIENCE_MS = 1000,
     VISITORS_LEAST = 2,
@@ -26,17 +25,6 @@ enum {
 static bool is_wanted(const struct server_config *config)
 {
     return !address_is_off(config->tls_listen) || !address_is_off(config->tls_http);
-}
-
-static enum err read_files(
-    const struct server_config *config, struct tls_context **context_out, char detail[DETAIL_MAX])
-{
-    struct tls_config files = {.server = true,
-        .cert = config->tls_cert,
-        .key = config->tls_key,
-        .ca = config->tls_ca,
-        .clients_required = config->tls_clients_required};
-    return tls_context_open(&files, context_out, detail, DETAIL_MAX);
 }
 
 /* Two addresses with port 0 are two ports. */
@@ -60,6 +48,8 @@ static int bind_port(struct server *server, struct tls_port *port, const char *f
     bool plain = takes_plain(server, port);
     int code = address_bind(
         server, flag, address, plain, &port->fd, &bound, port->text, sizeof port->text);
+    port->open = strncmp(port->text, "127.", 4) != 0 && strncmp(port->text, "[::1]", 5) != 0 &&
+        port->fd >= 0;
     if (port->shared) snprintf(plain_text_out, sizeof port->text, "%s", plain ? port->text : "off");
     return code;
 }
@@ -67,13 +57,15 @@ static int bind_port(struct server *server, struct tls_port *port, const char *f
 int tls_ports_open(struct server *server)
 {
     const struct server_config *config = &server->config;
-    char detail[DETAIL_MAX];
+    char detail[SERVER_TLS_DETAIL_MAX];
     if (!is_wanted(config)) return 0;
     struct server_tls *tls = server->tls = calloc(1, sizeof *tls);
     if (tls == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     tls->resp.fd = tls->http.fd = -1;
-    if (read_files(config, &tls->context, detail) != OK)
-        return SERVER_FAIL(EXIT_USAGE, "%s", detail);
+    struct tls_rules rules = {
+        .clients = config->tls_ca == NULL ? TLS_CLIENTS_UNASKED : TLS_CLIENTS_OPTIONAL};
+    if (config->tls_clients_required) rules.clients = TLS_CLIENTS_REQUIRED;
+    if (!server_tls_load(server, rules, true, detail)) return SERVER_FAIL(EXIT_USAGE, "%s", detail);
     int code = bind_port(
         server, &tls->resp, "tls-listen", config->tls_listen, config->listen, server->resp_text);
     if (code != 0) return code;
@@ -92,7 +84,6 @@ uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descrip
 
 int tls_ports_listen(struct server *server)
 {
-    static const char resp_refusal[] = "-ERR this port takes TLS only\r\n";
     static const char http_refusal[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
                                        "Content-Length: 27\r\nConnection: close\r\n\r\n"
                                        "this port takes HTTPS only\n";
@@ -109,7 +100,7 @@ int tls_ports_listen(struct server *server)
         .loop = server->loop,
         .doors =
             {
-                {tls->resp.fd, takes_plain(server, &tls->resp), resp_refusal, session_take, server},
+                {tls->resp.fd, takes_plain(server, &tls->resp), NULL, session_take, server},
                 {tls->http.fd, takes_plain(server, &tls->http), http_refusal, http_take, server},
             },
         .source = server_source,
@@ -148,17 +139,12 @@ void tls_ports_tick(struct server *server)
 bool tls_ports_reload(struct server *server, struct buffer *said)
 {
     struct server_tls *tls = server->tls;
-    struct tls_context *context;
-    char detail[DETAIL_MAX];
+    char detail[SERVER_TLS_DETAIL_MAX];
     if (tls == NULL) return true;
-    if (read_files(&server->config, &context, detail) != OK) {
+    if (!server_tls_load(server, tls->rules, true, detail)) {
         buffer_printf(said, "the old certificate stays in use: %s", detail);
         return false;
     }
-    tls_context_close(tls->context);
-    tls->context = context;
-    tls->warned_ns = 0;
-    if (tls->gate != NULL) gate_use(tls->gate, context);
     buffer_printf(said, "the certificate was read again, and is valid for %lld more days",
         (long long)(seconds_left(server) / DAY_S));
     return true;

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/file.h"
 
 /* From files to a context. Each file is opened once and judged by its descriptor, so that what is checked is what is
@@ -15,6 +16,7 @@ enum {
     FILE_MAX = 4 << 20,
     CLOCK_SKEW_S = 300, /* a certificate that was just issued elsewhere may not be valid here yet */
     CHAIN_MAX = 32 << 10, /* bytes of the certificates that a client shows */
+    CHAIN_DEPTH_MAX = 8,
     TICKET_KEYS_SIZE = 80,
     SECURITY_LEVEL = 2, /* 112 bits: RSA of 2048, no SHA-1 */
 };
@@ -23,6 +25,8 @@ enum {
 static const char suites_1_3[] =
     "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 static const char suites_1_2[] = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20";
+/* No finite fields: with those a client could order a tenth of a second of work for nothing. */
+static const char groups[] = "X25519:P-256:P-384:P-521";
 
 struct loading {
     struct tls_context *context;
@@ -189,7 +193,7 @@ static enum err load_authorities(struct loading *loading)
         if (item->x509 == NULL) continue;
         count++;
         added = added && X509_STORE_add_cert(store, item->x509) == 1 &&
-            (!loading->config->server || SSL_CTX_add_client_CA(ssl, item->x509) == 1);
+            SSL_CTX_add_client_CA(ssl, item->x509) == 1;
     }
     sk_X509_INFO_pop_free(items, X509_INFO_free);
     X509_STORE_set_flags(store, flags);
@@ -199,7 +203,7 @@ static enum err load_authorities(struct loading *loading)
     return REFUSE(loading, "%s holds no certificate in PEM form, or a damaged one", path);
 }
 
-static bool set_rules(SSL_CTX *ssl, const struct tls_config *config)
+static bool set_rules(SSL_CTX *ssl, const struct tls_rules *rules)
 {
     static const unsigned char application[] = "duramen";
     SSL_CTX_set_security_level(ssl, SECURITY_LEVEL);
@@ -210,31 +214,35 @@ static bool set_rules(SSL_CTX *ssl, const struct tls_config *config)
     /* sessions are kept by clients alone, in tickets that this context has sealed */
     SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(ssl, 1);
-    if (config->server) SSL_CTX_set_max_cert_list(ssl, CHAIN_MAX);
-    int verify = config->server && config->ca == NULL ? SSL_VERIFY_NONE : SSL_VERIFY_PEER;
-    if (config->clients_required) verify = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+    SSL_CTX_set_max_cert_list(ssl, CHAIN_MAX);
+    SSL_CTX_set_verify_depth(ssl, CHAIN_DEPTH_MAX);
+    int verify = SSL_VERIFY_NONE;
+    if (rules->clients != TLS_CLIENTS_UNASKED) verify |= SSL_VERIFY_PEER;
+    if (rules->clients == TLS_CLIENTS_REQUIRED) verify |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
     SSL_CTX_set_verify(ssl, verify, NULL);
-    return SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1 &&
+    int lowest = rules->no_1_2 ? TLS1_3_VERSION : TLS1_2_VERSION;
+    int highest = rules->no_1_3 ? TLS1_2_VERSION : TLS1_3_VERSION;
+    return SSL_CTX_set_min_proto_version(ssl, lowest) == 1 &&
+        SSL_CTX_set_max_proto_version(ssl, highest) == 1 &&
         SSL_CTX_set_ciphersuites(ssl, suites_1_3) == 1 &&
         SSL_CTX_set_cipher_list(ssl, suites_1_2) == 1 &&
-        SSL_CTX_set_session_id_context(ssl, application, sizeof application) == 1 &&
-        (config->server || config->ca != NULL || SSL_CTX_set_default_verify_paths(ssl) == 1);
+        SSL_CTX_set1_groups_list(ssl, groups) == 1 &&
+        SSL_CTX_set_session_id_context(ssl, application, sizeof application) == 1;
 }
 
 static enum err load(struct loading *loading)
 {
     const struct tls_config *config = loading->config;
     struct tls_context *context = loading->context;
-    if ((config->cert == NULL) != (config->key == NULL) || (config->server && config->cert == NULL))
-        return REFUSE(loading, "a certificate and its key are both needed");
-    context->ssl = SSL_CTX_new(config->server ? TLS_server_method() : TLS_client_method());
+    ASSERT(config->cert != NULL && config->key != NULL);
+    ASSERT(config->ca != NULL || config->rules.clients == TLS_CLIENTS_UNASKED);
+    context->ssl = SSL_CTX_new(TLS_server_method());
     context->transport = tls_transport_open();
-    if (context->ssl == NULL || context->transport == NULL || !set_rules(context->ssl, config))
+    if (context->ssl == NULL || context->transport == NULL ||
+        !set_rules(context->ssl, &config->rules))
         return REFUSE(loading, "OpenSSL cannot be set up: %s", tls_take_reason());
-    if (config->cert != NULL) {
-        TRY(load_chain(loading));
-        TRY(load_key(loading));
-    }
+    TRY(load_chain(loading));
+    TRY(load_key(loading));
     return config->ca == NULL ? OK : load_authorities(loading);
 }
 

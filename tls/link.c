@@ -13,7 +13,7 @@
  * what the caller's receive does. */
 
 enum {
-    HANDSHAKE_BYTES_MAX = 48 << 10, /* that a server reads */
+    HANDSHAKE_BYTES_MAX = 48 << 10, /* that are read */
     KEY_UPDATES_MAX = 4, /* in one read: each costs as much as a hundred small records */
     RECORD_EXTRA = 32, /* header, nonce and tag */
     /* measured with OpenSSL 3.0 */
@@ -40,7 +40,7 @@ struct tls_link {
 
 static int read_socket(BIO *bio, struct tls_link *link, char *at, size_t capacity, size_t *size_out)
 {
-    if (SSL_is_server(link->ssl) && link->handshake_bytes > HANDSHAKE_BYTES_MAX) {
+    if (link->handshake_bytes > HANDSHAKE_BYTES_MAX) {
         link->failure = "the handshake is too long";
         return 0;
     }
@@ -171,15 +171,7 @@ bool tls_has_name(const struct tls_link *link, struct bytes name)
 
 /* ---- life ---- */
 
-static bool expect_host(SSL *ssl, const char *host)
-{
-    if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host) == 1) return true;
-    SSL_set_hostflags(ssl, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    return host[0] != '\0' && SSL_set1_host(ssl, host) == 1 &&
-        SSL_set_tlsext_host_name(ssl, host) == 1;
-}
-
-struct tls_link *tls_link_open(struct tls_context *context, const char *host)
+struct tls_link *tls_link_open(struct tls_context *context)
 {
     struct tls_link *link = calloc(1, sizeof *link);
     if (link == NULL) return NULL;
@@ -187,25 +179,18 @@ struct tls_link *tls_link_open(struct tls_context *context, const char *host)
     link->fd = -1;
     link->ssl = SSL_new(context->ssl);
     BIO *bio = link->ssl == NULL ? NULL : BIO_new(context->transport);
-    bool opened = bio != NULL;
-    if (opened) {
-        BIO_set_data(bio, link);
-        BIO_set_init(bio, 1);
-        SSL_set_bio(link->ssl, bio, bio);
-        SSL_set_msg_callback(link->ssl, on_message);
-        SSL_set_msg_callback_arg(link->ssl, link);
-        if (SSL_is_server(link->ssl)) {
-            SSL_set_accept_state(link->ssl);
-        } else {
-            ASSERT(host != NULL);
-            SSL_set_connect_state(link->ssl);
-            opened = expect_host(link->ssl, host);
-        }
+    if (bio == NULL) {
+        ERR_clear_error();
+        tls_link_close(link);
+        return NULL;
     }
-    ERR_clear_error();
-    if (opened) return link;
-    tls_link_close(link);
-    return NULL;
+    BIO_set_data(bio, link);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(link->ssl, bio, bio);
+    SSL_set_msg_callback(link->ssl, on_message);
+    SSL_set_msg_callback_arg(link->ssl, link);
+    SSL_set_accept_state(link->ssl);
+    return link;
 }
 
 void tls_link_close(struct tls_link *link)
@@ -267,7 +252,8 @@ enum tls_step tls_handshake(struct tls_link *link, int fd)
     } else if (error != SSL_ERROR_WANT_READ) {
         note_failure(link);
     } else if (SSL_get_state(link->ssl) == TLS_ST_SR_CLNT_HELLO) {
-        /* OpenSSL has allocated what nine bytes announced, up to 170 KiB. Clients send a hello as one record. */
+        /* OpenSSL has allocated what nine bytes announced, up to 170 KiB. The records of a hello
+         * come together, and nearly always there is only one. */
         link->failure = "a hello in pieces";
     } else {
         return TLS_WANTS_READ;

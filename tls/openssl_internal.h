@@ -1,9 +1,7 @@
 #ifndef TLS_OPENSSL_INTERNAL_H
 #define TLS_OPENSSL_INTERNAL_H
 
-#include <openssl/bn.h>
 #include <openssl/err.h>
-#include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/ssl.h>
@@ -12,7 +10,7 @@
 
 #include "tls/tls.h"
 
-/* The one place where OpenSSL comes in. Every function of this folder leaves the thread's queue of errors empty:
+/* Where OpenSSL comes in for contexts and links. Every function of theirs leaves the thread's queue of errors empty:
  * OpenSSL would take what is left there for the failure of the next call. */
 
 struct tls_context {

@@ -3,7 +3,7 @@
 
 #include "base/buffer.h"
 
-/* TLS 1.2 and 1.3, for servers and clients, by OpenSSL.
+/* TLS 1.2 and 1.3, by OpenSSL: a server's side. A client's is tls/remote.h.
  *
  * A context is what files say: a certificate with its key, and whom to trust. A link is one connection. Its handshake
  * is made on the socket, and takes no byte from there that is not its own. After that the link does no I/O: bytes that
@@ -22,14 +22,20 @@ enum {
     TLS_HANDSHAKE_MEMORY = 64 << 10, /* what a link holds until its handshake is done */
 };
 
+/* Of clients' certificates: none is asked for; one that is shown must be good; a good one must be shown. */
+enum tls_clients { TLS_CLIENTS_UNASKED, TLS_CLIENTS_OPTIONAL, TLS_CLIENTS_REQUIRED };
+
+struct tls_rules {
+    enum tls_clients clients; /* any but the first needs a CA */
+    bool no_1_2, no_1_3; /* at most one of them */
+};
+
+/* Paths of PEM files. */
 struct tls_config {
-    bool server;
-    /* Paths of PEM files; NULL: none. `cert` has the certificate, then those that lead to its CA. */
-    const char *cert, *key;
-    /* The CAs of the peers, and lists of revoked certificates. Without it a client trusts the system's CAs, and a
-     * server asks for no certificate. */
-    const char *ca;
-    bool clients_required; /* a server refuses clients without a certificate */
+    const char *cert; /* the certificate, then those that lead to its CA */
+    const char *key;
+    const char *ca; /* the CAs of clients, and lists of revoked certificates; NULL: none */
+    struct tls_rules rules;
 };
 
 /* Reads the files. ERR_INVALID, ERR_NOMEM: `detail` has one sentence that names the file and says what to do. */
@@ -46,13 +52,13 @@ int64_t tls_context_expires_s(const struct tls_context *context);
 /* No session of before is resumed, and the key of their tickets is gone. Not during a tls_handshake() of its links. */
 void tls_context_forget_sessions(struct tls_context *context);
 
-/* `host`: for a client, the name or address that the server's certificate must have. NULL: no memory. */
-struct tls_link *tls_link_open(struct tls_context *context, const char *host);
+/* NULL: no memory. */
+struct tls_link *tls_link_open(struct tls_context *context);
 /* Sends nothing. NULL is allowed. */
 void tls_link_close(struct tls_link *link);
 
 enum tls_step { TLS_DONE, TLS_WANTS_READ, TLS_WANTS_WRITE, TLS_FAILED };
-/* Goes on with the handshake as far as the socket lets it: to the end, if that blocks. */
+/* Goes on with the handshake as far as the socket, which does not block, lets it. */
 enum tls_step tls_handshake(struct tls_link *link, int fd);
 /* Why a call has failed, in a few words. */
 const char *tls_failure(const struct tls_link *link);

@@ -128,6 +128,7 @@ export function nodeDetail(cluster, name) {
       ['Zone', member.zone || null],
       ['Redis clients', member.resp || null],
       ['HTTP', served ? make('a', { href: siteOf(member) }, addressOf(member)) : addressOf(member)],
+      ['With TLS', [member.tls_resp, member.tls_http].filter(Boolean).join(', ') || null],
       ['Other nodes', member.peer || null]])),
     make('h3', {}, `Leads ${count(led.length)} range${led.length === 1 ? '' : 's'}`),
     led.length > 0 ? make('p', { class: 'ids' }, listed(led.map((range) => rangeLink(range.id)))) : null,

@@ -18,7 +18,8 @@ enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2 };
  * than a member's: programs before 0.3.0 tell those by what they have, not by the key. */
 enum { LATER_HEAD = 8, PROGRAM_HEAD = LATER_HEAD + 8 };
 
-_Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX < FIXED, "none passes for a member's record");
+_Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX + 2 * MEMBERS_TLS_MAX <= MEMBERS_VALUE_MAX,
+    "a program's record fits");
 
 _Static_assert(
     FIXED + 7 + MEMBERS_NAME_MAX + 3 * MEMBERS_ADDRESS_MAX + MEMBERS_ZONE_MAX <= MEMBERS_VALUE_MAX,
@@ -182,7 +183,21 @@ size_t member_program_encode(const struct member *member, uint8_t *at)
     const struct release *program = &member->program;
     const uint16_t numbers[3] = {program->lowest, program->highest, member->prepared};
     store_u64(at + LATER_HEAD, member->incarnation);
-    return put_later(at, PROGRAM_HEAD, numbers, program->version);
+    uint8_t *end = at + put_later(at, PROGRAM_HEAD, numbers, program->version);
+    if (member->tls_resp[0] != '\0' || member->tls_http[0] != '\0') {
+        end = put_text(end, member->tls_resp, MEMBERS_TLS_MAX);
+        end = put_text(end, member->tls_http, MEMBERS_TLS_MAX);
+    }
+    return (size_t)(end - at);
+}
+
+/* They stand behind the version, where programs without TLS do not look. What is not two addresses means none. */
+static void take_tls(struct bytes value, struct member *member)
+{
+    struct bytes rest = bytes_skip(value, PROGRAM_HEAD + 1u + value.at[PROGRAM_HEAD]);
+    if (!take_text(&rest, member->tls_resp, MEMBERS_TLS_MAX) ||
+        !take_text(&rest, member->tls_http, MEMBERS_TLS_MAX))
+        memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
 }
 
 /* What is known of an earlier start does not hold for this one. */
@@ -201,6 +216,9 @@ static enum err apply_program(struct members *members, uint16_t number, const st
         if (!meant) continue;
         member->program = program;
         member->prepared = numbers[2];
+        memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
+        memset(member->tls_http, 0, MEMBERS_TLS_MAX);
+        if (value != NULL) take_tls(*value, member);
     }
     return OK;
 }
@@ -262,6 +280,8 @@ static enum err apply_member(struct members *members, uint16_t number, const str
     if (known && place->incarnation == member.incarnation) {
         member.program = place->program;
         member.prepared = place->prepared;
+        memcpy(member.tls_resp, place->tls_resp, MEMBERS_TLS_MAX);
+        memcpy(member.tls_http, place->tls_http, MEMBERS_TLS_MAX);
     }
     *place = member;
     return OK;

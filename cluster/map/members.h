@@ -25,6 +25,7 @@ enum {
     MEMBERS_NAME_MAX = 64, /* with the final NUL, like the next two */
     MEMBERS_ADDRESS_MAX = 80,
     MEMBERS_ZONE_MAX = 64,
+    MEMBERS_TLS_MAX = 56, /* an address in numbers */
     MEMBERS_STORE_ID = 16,
     MEMBERS_REPLICAS_MAX = 7,
     MEMBERS_DETAIL_MAX = 256,
@@ -52,6 +53,7 @@ struct member {
     /* A record of its own, which older programs do not know; it holds for this start only. */
     struct release program;
     uint16_t prepared; /* what the folder has may be of this level: node_config.prepare() */
+    char tls_resp[MEMBERS_TLS_MAX], tls_http[MEMBERS_TLS_MAX]; /* in that record, too; "": none */
     uint8_t store_id[MEMBERS_STORE_ID];
     char name[MEMBERS_NAME_MAX];
     char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
@@ -147,7 +149,7 @@ void members_after(const struct members *members, const struct members_decision 
 struct members_identity {
     uint16_t weight; /* in hundredths; 0: PLACE_WEIGHT_ONE */
     const char *name; /* join only; "": made up from the number */
-    const char *zone, *peer, *resp, *http;
+    const char *zone, *peer, *resp, *http, *tls_resp, *tls_http;
     uint8_t store_id[MEMBERS_STORE_ID];
     struct start_history starts; /* of its folder */
     struct release program;

@@ -155,11 +155,13 @@ static bool details_legal(const struct members *members, const struct members_id
     uint16_t weight = identity->weight;
     if (weight != 0 && (weight < PLACE_WEIGHT_LEAST || weight > PLACE_WEIGHT_MOST))
         return refuse(decision, "a weight is from 0.1 to 100");
-    const char *addresses[] = {identity->peer, identity->resp, identity->http};
-    for (uint32_t i = 0; i < 3; i++) {
-        if (!printable(text_or_empty(addresses[i]), MEMBERS_ADDRESS_MAX)) {
-            return refuse(decision, "an address has more than %u characters, or illegal ones",
-                MEMBERS_ADDRESS_MAX - 1u);
+    const char *addresses[] = {
+        identity->peer, identity->resp, identity->http, identity->tls_resp, identity->tls_http};
+    for (uint32_t i = 0; i < 5; i++) {
+        unsigned room = i < 3 ? MEMBERS_ADDRESS_MAX : MEMBERS_TLS_MAX;
+        if (!printable(text_or_empty(addresses[i]), room)) {
+            return refuse(
+                decision, "an address has more than %u characters, or illegal ones", room - 1);
         }
     }
     if (!printable(text_or_empty(identity->zone), MEMBERS_ZONE_MAX)) {
@@ -178,12 +180,15 @@ static void set_details(struct member *member, const struct members_identity *id
     copy_text(member->zone, text_or_empty(identity->zone), MEMBERS_ZONE_MAX);
     member->program = identity->program;
     member->prepared = identity->prepared;
+    copy_text(member->tls_resp, text_or_empty(identity->tls_resp), MEMBERS_TLS_MAX);
+    copy_text(member->tls_http, text_or_empty(identity->tls_http), MEMBERS_TLS_MAX);
 }
 
 static bool same_program(const struct member *a, const struct member *b)
 {
     return a->program.lowest == b->program.lowest && a->program.highest == b->program.highest &&
-        a->prepared == b->prepared && strcmp(a->program.version, b->program.version) == 0;
+        a->prepared == b->prepared && strcmp(a->program.version, b->program.version) == 0 &&
+        strcmp(a->tls_resp, b->tls_resp) == 0 && strcmp(a->tls_http, b->tls_http) == 0;
 }
 
 /* "node-7", or with the next number that is free if somebody is called so already. */

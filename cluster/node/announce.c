@@ -25,6 +25,8 @@ static struct members_identity own_identity(const struct node *node)
         .peer = text_or_empty(node->config.peer),
         .resp = text_or_empty(node->config.resp),
         .http = text_or_empty(node->config.http),
+        .tls_resp = text_or_empty(node->config.tls_resp),
+        .tls_http = text_or_empty(node->config.tls_http),
         .starts = node->config.starts,
         .weight = node->config.weight,
         .program = *node->config.release,
@@ -41,7 +43,9 @@ static bool program_is_told(const struct node *node)
     const struct release *release = node->config.release;
     return self != NULL && self->program.lowest == release->lowest &&
         self->program.highest == release->highest && self->prepared == node->membership.prepared &&
-        strcmp(self->program.version, release->version) == 0;
+        strcmp(self->program.version, release->version) == 0 &&
+        strcmp(self->tls_resp, text_or_empty(node->config.tls_resp)) == 0 &&
+        strcmp(self->tls_http, text_or_empty(node->config.tls_http)) == 0;
 }
 
 /* the record says what this process is */
@@ -87,6 +91,8 @@ static size_t own_question(const struct node *node, uint8_t *at)
     snprintf(question.peer, sizeof question.peer, "%s", identity.peer);
     snprintf(question.resp, sizeof question.resp, "%s", identity.resp);
     snprintf(question.http, sizeof question.http, "%s", identity.http);
+    snprintf(question.tls_resp, sizeof question.tls_resp, "%s", identity.tls_resp);
+    snprintf(question.tls_http, sizeof question.tls_http, "%s", identity.tls_http);
     return join_question_encode(at, &question);
 }
 
@@ -160,6 +166,8 @@ static struct members_identity identity_of(const struct join_question *question)
         .peer = question->peer,
         .resp = question->resp,
         .http = question->http,
+        .tls_resp = question->tls_resp,
+        .tls_http = question->tls_http,
         .starts = question->starts,
         .weight = question->weight,
         .program = question->program,

@@ -56,11 +56,13 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     store_u16(at + 2, question->program.highest);
     store_u16(at + 4, question->prepared);
     at = put_text(at + 6, question->program.version);
+    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0')
+        at = put_text(put_text(at, question->tls_resp), question->tls_http);
     ASSERT(at - start <= JOIN_MESSAGE_MAX);
     return (size_t)(at - start);
 }
 
-/* Older nodes do not say what they speak. */
+/* Older nodes do not say what they speak, nor anything of TLS. */
 static bool take_program(struct bytes rest, struct join_question *question)
 {
     struct release *program = &question->program;
@@ -72,6 +74,9 @@ static bool take_program(struct bytes rest, struct join_question *question)
     bool sound = take_text(&rest, program->version, sizeof program->version);
     for (const char *at = program->version; *at != '\0'; at++)
         sound = sound && *at > 0x20 && *at < 0x7f;
+    if (!take_text(&rest, question->tls_resp, sizeof question->tls_resp) ||
+        !take_text(&rest, question->tls_http, sizeof question->tls_http))
+        memset(question->tls_resp, 0, sizeof question->tls_resp);
     return sound && program->lowest <= program->highest;
 }
 

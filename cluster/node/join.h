@@ -37,6 +37,7 @@ struct join_question {
     struct release program;
     uint16_t prepared; /* as in struct members_identity */
     char name[64], zone[64], peer[80], resp[80], http[80];
+    char tls_resp[80], tls_http[80]; /* "": none; said by members only */
 };
 struct join_result;
 size_t join_question_encode(uint8_t *at, const struct join_question *question);

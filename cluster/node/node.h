@@ -76,6 +76,7 @@ struct node_config {
     uint16_t number; /* of this node in the cluster, never reused; 1 for who starts one */
     struct start_history starts; /* of this folder, this one included */
     const char *peer, *resp, *http, *zone; /* as others reach it; may be NULL when alone */
+    const char *tls_resp, *tls_http; /* NULL: none */
     uint16_t weight; /* its share of copies and leads, in hundredths; 0: 100 */
     uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
     uint32_t replicas; /* wanted per range; 3 */
@@ -148,7 +149,8 @@ struct node_execution {
     uint64_t came_ns; /* by the monotonic clock */
     bool late; /* its time is nearly over: it is to be answered now */
     struct bytes body; /* what node_request_start() got */
-    uint32_t generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */
+    uint32_t
+        generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */
     struct node_receipt receipt;
     bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
     bool remembered; /* the node's: its receipt is written */
@@ -332,6 +334,7 @@ struct node_member {
     struct release program; /* all zero: it does not say */
     char name[64];
     char peer[NODE_TEXT_MAX], resp[NODE_TEXT_MAX], http[NODE_TEXT_MAX], zone[64];
+    char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX]; /* "": none */
     struct node_load load; /* all zero: nothing was heard of that lately */
 };
 /* Returns how many there are; fills at most `max`. */
@@ -351,9 +354,9 @@ struct node_busy node_busy(const struct node *node, uint16_t bucket);
 uint64_t node_hints(const struct node *node);
 const char *node_member_name(const struct node *node, uint16_t number); /* NULL: unknown */
 /* Where a member takes RESP clients and peers, "host:port" or "off"; the texts live until the node's next turn. False:
- * there is no such member. */
-bool node_member_addresses(
-    const struct node *node, uint16_t number, const char **resp_out, const char **peer_out);
+ * there is no such member. `tls`: for clients with TLS. */
+bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
+    const char **resp_out, const char **peer_out);
 /* The protocol that the cluster speaks. What is sent or stored in another way than by programs of an earlier protocol
  * waits for it. It never falls, and may rise a moment later here than elsewhere. */
 uint16_t node_level(const struct node *node);

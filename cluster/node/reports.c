@@ -312,6 +312,17 @@ static struct release program_of(const struct node *node, const struct member *m
     return member->program.highest != 0 || peer == NULL ? member->program : peer->program;
 }
 
+/* Its own it knows also while a leader of an older version keeps them out of the table. */
+static void describe_tls(
+    const struct node *node, const struct member *member, struct node_member *to)
+{
+    bool own = to->number == node->config.number;
+    snprintf(to->tls_resp, sizeof to->tls_resp, "%s",
+        own ? text_or_empty(node->config.tls_resp) : member->tls_resp);
+    snprintf(to->tls_http, sizeof to->tls_http, "%s",
+        own ? text_or_empty(node->config.tls_http) : member->tls_http);
+}
+
 uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max)
 {
     uint32_t count = 0;
@@ -326,6 +337,7 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
         snprintf(to->resp, sizeof to->resp, "%s", text_or_empty(node->config.resp));
         snprintf(to->http, sizeof to->http, "%s", text_or_empty(node->config.http));
         snprintf(to->zone, sizeof to->zone, "%s", text_or_empty(node->config.zone));
+        describe_tls(node, NULL, to);
         to->load = node->load;
     }
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
@@ -343,6 +355,7 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
             snprintf(to->resp, sizeof to->resp, "%s", member->resp);
             snprintf(to->http, sizeof to->http, "%s", member->http);
             snprintf(to->zone, sizeof to->zone, "%s", member->zone);
+            describe_tls(node, member, to);
         }
         count++;
     }
@@ -354,12 +367,12 @@ uint16_t node_joined(const struct node *node)
     return (uint16_t)(node->membership.table.next_number - 1);
 }
 
-bool node_member_addresses(
-    const struct node *node, uint16_t number, const char **resp_out, const char **peer_out)
+bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
+    const char **resp_out, const char **peer_out)
 {
     const struct member *member = members_by_number(&node->membership.table, number);
     if (member == NULL) return false;
-    *resp_out = member->resp;
+    *resp_out = tls ? member->tls_resp : member->resp;
     *peer_out = member->peer;
     return true;
 }

@@ -13,9 +13,9 @@ void request_reload(struct request *request)
     }
     bool good = server->reload(server, &said);
     /* what is said has paths in it, and is too long for the message of an outcome */
-    buffer_printf(out, good ? "{\"done\":" : "{\"error\":\"refused\",\"message\":");
+    buffer_printf(out, good ? "{\"done\":" : "{\"error\":{\"code\":\"refused\",\"message\":");
     (void)!json_quote(out, buffer_view(&said)); /* `out` remembers */
-    buffer_printf(out, "}\n");
+    buffer_printf(out, good ? "}\n" : "}}\n");
     request->outcome = (struct outcome){.status = good ? 200 : 409, .page = true};
     if (out->failed || said.failed) request->outcome = outcome_err(ERR_NOMEM);
     buffer_deinit(&said);

@@ -176,7 +176,7 @@ static void open_link(struct gate *gate, struct visitor *visitor)
         gate->sessions_ns = gate->now_ns;
         tls_context_forget_sessions(context);
     }
-    visitor->link = tls_link_open(context, NULL);
+    visitor->link = tls_link_open(context);
     tls_context_close(context);
     thread_lock(&gate->thread);
     if (visitor->link != NULL) gate->stats.bytes += TLS_HANDSHAKE_MEMORY;
@@ -230,7 +230,7 @@ static bool begins_handshake(struct gate *gate, struct visitor *visitor)
     } else if (visitor->door->plain_too) {
         hand_over(gate, visitor);
     } else {
-        (void)!send(visitor->fd, refusal, strlen(refusal), MSG_NOSIGNAL);
+        if (refusal != NULL) (void)!send(visitor->fd, refusal, strlen(refusal), MSG_NOSIGNAL);
         fail(gate, visitor, "the client does not speak TLS");
     }
     return false;

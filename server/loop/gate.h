@@ -15,7 +15,7 @@ enum { GATE_DOORS = 2 };
 struct gate_door {
     int fd; /* listening, non-blocking, and the caller's; -1: none */
     bool plain_too; /* who does not begin with TLS is let in as he is */
-    const char *refusal; /* or else is told this */
+    const char *refusal; /* or else is told this, unless it is NULL */
     /* From gate_poll(). Takes a descriptor in blocking mode, and `tls`, which is NULL for a plain connection. */
     void (*take)(void *ctx, int fd, struct loop_tls *tls);
     void *ctx;

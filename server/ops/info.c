@@ -10,6 +10,7 @@
 #include "cluster/op/eval.h"
 #include "server/ops/denials.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/tls.h"
 
 /* INFO, as Redis has it. */
 
@@ -56,7 +57,10 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     FIELD("multiplexing_api", "%s", loop_name(server->loop));
     FIELD("process_id", "%ld", (long)getpid());
     FIELD("run_id", "%s", run_id);
-    FIELD("tcp_port", "%d", port_of(server->resp_text));
+    int port = port_of(server->resp_text);
+    int tls_port = server->tls == NULL ? 0 : port_of(server->tls->resp.text);
+    FIELD("tcp_port", "%d", port != 0 ? port : tls_port); /* as in Redis */
+    FIELD("tls_port", "%d", tls_port);
     FIELD("http_address", "%s", server->http_text);
     FIELD("node_name", "%s", node_name(server->node));
     FIELD("cluster_id", "%s", node_cluster_id(server->node));

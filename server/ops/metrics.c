@@ -7,6 +7,7 @@
 #include "cluster/op/eval.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/tls.h"
 
 /* /metrics: Prometheus text. */
 
@@ -133,6 +134,27 @@ static void script_metrics(struct buffer *out, const struct op_host *host)
         out, "scripts_cached", "Scripts whose text this node has in memory.", figures.copy.scripts);
     gauge(out, "script_memory_bytes", "Memory of Lua, and of those texts.",
         figures.memory + figures.copy.script_bytes);
+}
+
+static void metrics_tls(struct buffer *out, const struct server *server)
+{
+    struct gate_stats stats = server_gate_stats(server);
+    gauge(out, "tls_certificate_expiry_seconds",
+        "When the certificate ends, since 1970; 0 without TLS.",
+        server->tls == NULL ? 0 : (uint64_t)tls_context_expires_s(server->tls->context));
+    about(out, "tls_handshakes_total", "counter", "Handshakes that were completed.");
+    sample_of(out, "tls_handshakes_total", "kind", "full", stats.full);
+    sample_of(out, "tls_handshakes_total", "kind", "resumed", stats.resumed);
+    about(out, "tls_handshake_failures_total", "counter", "Handshakes that were not completed.");
+    sample_of(out, "tls_handshake_failures_total", "reason", "failed", stats.failed);
+    sample_of(out, "tls_handshake_failures_total", "reason", "timed_out", stats.timed_out);
+    sample_of(out, "tls_handshake_failures_total", "reason", "pushed_out", stats.pushed_out);
+    gauge(out, "tls_handshakes_under_way", "Connections that are in their handshake.",
+        stats.visitors);
+    counter(out, "reloads_total", "Times the certificate and other files were read again.",
+        server->counters.reloads);
+    counter(out, "reload_failures_total", "Of these, those that found a file wrong.",
+        server->counters.reloads_failed);
 }
 
 static void metrics_clients(struct buffer *out, struct server *server, const struct sample *sample)
@@ -431,6 +453,7 @@ enum err report_metrics(struct server *server, struct buffer *out)
     sample_take(server, &sample);
     metrics_process(out, server, &sample);
     metrics_clients(out, server, &sample);
+    metrics_tls(out, server);
     metrics_commands(out, server);
     metrics_log(out, &sample);
     metrics_storage(out, server, &sample);

@@ -16,6 +16,7 @@
 
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/tls.h"
 
 uint64_t report_now_ns(const struct server *server)
 {
@@ -59,7 +60,8 @@ void sample_take(struct server *server, struct sample *sample)
         sample->cpu_system_us = micros(usage.ru_stime);
     }
     sample->uptime_s = (report_now_ns(server) - server->started_ns) / SECOND;
-    sample->clients = server->client_bytes + server->stranger_bytes + server->http_bytes;
+    sample->clients = server->client_bytes + server->stranger_bytes + server->http_bytes +
+        server_gate_stats(server).bytes;
     sample->used_memory =
         sample->engine.memtable_bytes + sample->engine.sealed_bytes + sample->clients;
     if (sample->used_memory > server->report.memory_peak)

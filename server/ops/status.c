@@ -5,6 +5,7 @@
 #include "cluster/codec/json_quote.h"
 #include "cluster/op/bucket.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/tls.h"
 
 /* /status: the node and its ranges as JSON. */
 
@@ -102,6 +103,8 @@ static void status_members(struct buffer *out, struct server *server)
         text(out, "peer", member->peer);
         text(out, "resp", member->resp);
         text(out, "http", member->http);
+        text(out, "tls_resp", member->tls_resp);
+        text(out, "tls_http", member->tls_http);
         text(out, "zone", member->zone);
         buffer_printf(out, ",\"weight\":%g", member->weight / 100.0);
         text(out, "state", report_state_name(member->state));
@@ -221,6 +224,25 @@ static void status_buckets(struct buffer *out, struct server *server)
     buffer_printf(out, "]");
 }
 
+/* Absent: no port has TLS. */
+static void status_tls(struct buffer *out, const struct server *server)
+{
+    static const char *const clients[] = {"unasked", "optional", "required"};
+    const struct server_tls *tls = server->tls;
+    if (tls == NULL) return;
+    struct gate_stats stats = server_gate_stats(server);
+    buffer_printf(out, ",\"tls\":{");
+    text(out, "resp", tls->resp.text);
+    text(out, "http", tls->http.text);
+    text(out, "certificate", tls_context_name(tls->context));
+    text(out, "clients", clients[tls->rules.clients]);
+    buffer_printf(out,
+        ",\"expires\":%lld,\"handshakes\":%llu,\"resumed\":%llu,\"failures\":%llu,\"under_way\":%"
+        "u}",
+        (long long)tls_context_expires_s(tls->context), U(stats.full + stats.resumed),
+        U(stats.resumed), U(stats.failed + stats.timed_out + stats.pushed_out), stats.visitors);
+}
+
 enum err report_status(struct server *server, struct buffer *out)
 {
     struct sample sample;
@@ -242,6 +264,7 @@ enum err report_status(struct server *server, struct buffer *out)
     buffer_printf(out, ",\"uptime_seconds\":%llu", U(sample.uptime_s));
     buffer_printf(out, ",\"connections\":{\"resp\":%zu,\"http\":%u}", server->sessions.count,
         sample.http.connections);
+    status_tls(out, server);
     status_moves(out, server);
     status_replication(out, server);
     status_storage(out, server, &sample);

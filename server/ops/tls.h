@@ -8,16 +8,25 @@
 
 struct tls_port {
     int fd; /* -1: none */
+    bool open; /* other machines can reach it */
     bool shared; /* it has the address of the plain port, which has no socket of its own then */
     char text[80]; /* "host:port" as served, "off" */
 };
 
 struct server_tls {
     struct tls_context *context; /* of the files as they were last found good */
+    struct tls_rules rules; /* of that */
     struct gate *gate; /* NULL while the node takes no connections */
     struct tls_port resp, http;
     uint64_t warned_ns; /* of the certificate's end */
 };
+
+enum { SERVER_TLS_DETAIL_MAX = 768 };
+
+/* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has changed,
+ * and `detail` says why. */
+bool server_tls_load(
+    struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX]);
 
 /* All zero if there is no gate. */
 static inline struct gate_stats server_gate_stats(const struct server *server)

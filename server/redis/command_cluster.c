@@ -28,6 +28,7 @@ struct arc {
 };
 
 struct topology {
+    const struct session *session; /* who asks */
     struct node_member *members;
     uint32_t member_count;
     uint32_t self;
@@ -45,8 +46,10 @@ bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes
 {
     const char *resp, *peer;
     struct endpoint endpoint;
-    if (!node_member_addresses(client->host->node, leader, &resp, &peer) ||
-        !endpoint_find(session_of_client(client), resp, peer, &endpoint))
+    const struct session *session = session_of_client(client);
+    if (!node_member_addresses(
+            client->host->node, leader, loop_is_encrypted(&session->stream), &resp, &peer) ||
+        !endpoint_find(session, resp, peer, &endpoint))
         return false;
     snprintf(text_out, CLIENT_PLACE_MAX, "%u %s:%u", map_slot(key), endpoint.host, endpoint.port);
     return true;
@@ -67,7 +70,7 @@ static bool can_be_asked(const struct topology *topology, uint32_t place)
     if (place == topology->member_count) return false;
     const struct node_member *member = &topology->members[place];
     return (place == topology->self || member->state == NODE_STATE_ALIVE) &&
-        endpoint_split(member->resp, &endpoint);
+        endpoint_split(endpoint_address(topology->session, member), &endpoint);
 }
 
 static void add_node(struct arc *arc, uint32_t place, uint64_t match)
@@ -173,7 +176,8 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
 {
     struct node *node = call->node;
     uint32_t ranges = node_ranges(node);
-    *topology = (struct topology){.arcs = calloc(ranges, sizeof *topology->arcs)};
+    *topology = (struct topology){
+        .session = call_session(call), .arcs = calloc(ranges, sizeof *topology->arcs)};
     if (topology->arcs == NULL || !take_members(node, topology)) {
         topology_free(topology);
         resp_error(call->answer.out, "ERR out of memory");
@@ -220,7 +224,8 @@ static void reply_id(struct call *call, uint16_t number)
 static struct endpoint endpoint_of(struct call *call, const struct node_member *member)
 {
     struct endpoint endpoint = {0};
-    (void)endpoint_find(call_session(call), member->resp, member->peer, &endpoint);
+    const struct session *session = call_session(call);
+    (void)endpoint_find(session, endpoint_address(session, member), member->peer, &endpoint);
     return endpoint;
 }
 
@@ -257,10 +262,12 @@ static void reply_shard_node(
     struct call *call, const struct node_member *member, bool leads, uint64_t offset)
 {
     struct endpoint endpoint = endpoint_of(call, member);
-    resp_map(call->answer.out, call_version(call), 7);
+    bool tls = loop_is_encrypted(&call_session(call)->stream);
+    resp_map(call->answer.out, call_version(call), tls ? 8 : 7);
     answer_text(&call->answer, "id");
     reply_id(call, member->number);
     reply_integer_field(call, "port", endpoint.port);
+    if (tls) reply_integer_field(call, "tls-port", endpoint.port); /* clients take either */
     reply_text_field(call, "ip", endpoint.host);
     reply_text_field(call, "endpoint", endpoint.host);
     reply_text_field(call, "role", leads ? "master" : "replica");

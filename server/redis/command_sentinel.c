@@ -45,7 +45,8 @@ static void add_other(
     instance->reached = node_reaches(session->server->node, member->number);
     instances->members++;
     instances->reached += instance->reached;
-    instances->count += endpoint_find(session, member->resp, member->peer, &instance->endpoint);
+    instances->count += endpoint_find(
+        session, endpoint_address(session, member), member->peer, &instance->endpoint);
 }
 
 /* The caller frees them. NULL: an error was answered. */

@@ -1,5 +1,7 @@
 #define _GNU_SOURCE
+#include "server/ops/tls.h"
 #include "server/redis/command.h"
+#include "server/redis/config_tls.h"
 #include "server/redis/tracking.h"
 
 #include <errno.h>
@@ -52,7 +54,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 40, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 47, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -199,6 +201,7 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
     struct encoding_limits *limits = &server->op.encodings;
     const struct server_config *config = &server->config;
     const char *colon = strrchr(server->resp_text, ':');
+    const char *tls_colon = server->tls == NULL ? NULL : strrchr(server->tls->resp.text, ':');
     const struct parameter all[] = {
         pubsub_default_parameter(server->op.users),
         {"appendfsync", .text = "always"},
@@ -238,6 +241,16 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         parameter_at("stream-node-max-bytes", &limits->stream_bytes, 0, INT64_MAX),
         parameter_at("stream-node-max-entries", &limits->stream_entries, 0, INT64_MAX),
         {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
+        {"tls-auth-clients", .text = config_tls_clients(server), .take = config_tls_take_clients},
+        {"tls-ca-cert-file", .text = config->tls_ca == NULL ? "" : config->tls_ca,
+            .take = config_tls_take_ca},
+        {"tls-cert-file", .text = config->tls_cert == NULL ? "" : config->tls_cert,
+            .take = config_tls_take_cert},
+        {"tls-key-file", .text = config->tls_key == NULL ? "" : config->tls_key,
+            .take = config_tls_take_key},
+        {"tls-port", .text = tls_colon == NULL ? "0" : tls_colon + 1},
+        {"tls-prefer-server-ciphers", .text = "yes"},
+        {"tls-protocols", .text = config_tls_protocols(server), .take = config_tls_take_protocols},
         {"tracking-table-max-keys", .number = server->tracking_keys_max, .set = set_tracking_keys,
             .most = INT64_MAX},
         parameter_at("zset-max-listpack-entries", &limits->zset_entries, 0, INT64_MAX),
@@ -256,7 +269,7 @@ static struct bytes number_text(int64_t number, char room[NUMBER_SIZE])
 
 static struct bytes parameter_text(const struct parameter *parameter, char room[NUMBER_SIZE])
 {
-    if (parameter->take != NULL) return bytes_of_text(parameter->room);
+    if (parameter->take != NULL && parameter->text == NULL) return bytes_of_text(parameter->room);
     return parameter->text != NULL ? bytes_of_text(parameter->text)
                                    : number_text(parameter->number, room);
 }

@@ -15,6 +15,13 @@ struct endpoint {
 
 /* Of "host:port". False: it is "off", or nothing. */
 bool endpoint_split(const char *address, struct endpoint *out);
+/* The member's address for clients of this one's kind: who came with TLS is never sent to a plain port. */
+static inline const char *endpoint_address(
+    const struct session *session, const struct node_member *member)
+{
+    return loop_is_encrypted(&session->stream) ? member->tls_resp : member->resp;
+}
+
 /* Where the client reaches a member that says so of itself. False: it takes no RESP clients. Who listens on all
  * addresses is found where its peers find it; if that is this machine alone, where the client has found this node. */
 bool endpoint_find(

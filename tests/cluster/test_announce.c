@@ -158,9 +158,9 @@ Test(announce, a_leader_is_named_to_clients_only_while_it_can_be_reached)
     cr_assert_eq(node_range_leader(world.node, 1), 2);
     cr_assert_eq(node_leader_elsewhere(world.node, 1), 2);
     const char *resp, *peer;
-    cr_assert(node_member_addresses(world.node, 2, &resp, &peer));
+    cr_assert(node_member_addresses(world.node, 2, false, &resp, &peer));
     cr_assert_str_eq(resp, "10.0.0.2:2");
-    cr_assert_not(node_member_addresses(world.node, 9, &resp, &peer));
+    cr_assert_not(node_member_addresses(world.node, 9, false, &resp, &peer));
     peer_of(world.node, 2)->up = false;
     cr_assert_eq(node_leader_elsewhere(world.node, 1), 0, "its process may be gone");
 }

@@ -722,9 +722,10 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
     return 0;
 }
 
-bool node_member_addresses(
-    const struct node *node, uint16_t number, const char **resp_out, const char **peer_out)
+bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
+    const char **resp_out, const char **peer_out)
 {
+    (void)tls;
     (void)node;
     *resp_out = number == 2 ? "10.0.0.2:7379" : "off";
     *peer_out = "10.0.0.2:7381";
