@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cluster/call/collections.h"
+#include "cluster/call/sight.h"
 #include "server/redis/command.h"
 
 /* MEMORY: what a key takes, and this node. The figures are those of INFO under the names that Redis has here. */
@@ -49,6 +50,7 @@ static void run_memory_stats(struct call *call)
 {
     struct memory_report memory = report_memory(call_server(call));
     uint64_t dataset = memory.used - memory.clients;
+    if (!client_may_use_all(call->client, ACL_READ)) memory.keys = 0; /* as INFO tells none */
     answer_map(&call->answer, 14);
     reply_integer_field(call, "peak.allocated", (int64_t)memory.peak);
     reply_integer_field(call, "total.allocated", (int64_t)memory.used);
@@ -133,7 +135,7 @@ const struct command commands_memory[] = {
         "Show allocator internal stats", "@slow"},
     {"memory|purge", 2, 0, 0, 0, 0, run_memory_purge, "server", "4.0.0",
         "Depends on how much memory is free", "Ask the allocator to release memory", "@slow"},
-    {"memory|stats", 2, COMMAND_COUNTS | COMMAND_FOLLOWS | COMMAND_ALL_KEYS | COMMAND_ALL_BUCKETS,
-        0, 0, 0, run_memory_stats, "server", "4.0.0", "O(1)", "Show memory usage details", "@slow"},
+    {"memory|stats", 2, COMMAND_COUNTS | COMMAND_FOLLOWS, 0, 0, 0, run_memory_stats, "server",
+        "4.0.0", "O(1)", "Show memory usage details", "@slow"},
     {.name = NULL},
 };

@@ -1,10 +1,10 @@
 #define _GNU_SOURCE
 #include "tests/server/played_server.h"
 
-#include "server/ops/denials.h"
-
 #include <stdlib.h>
 #include <sys/socket.h>
+
+#include "server/ops/denials.h"
 
 struct fixture *fixture;
 
