@@ -60,7 +60,7 @@ static void encode(struct answer *answer, const struct pubsub_message *message)
     answer_bytes(answer, message->payload);
 }
 
-static void give_up(struct op_client *client)
+static void disconnect(struct op_client *client)
 {
     if (client->closing) return;
     client->closing = true;
@@ -76,7 +76,7 @@ static void on_deliver(
     if (!message->again) both[0].size = both[1].size = 0;
     if (!client_may_all(client)) {
         /* it may have become another user since it has subscribed */
-        if (!client_may_subscribe(client, message->kind, message->topic)) give_up(client);
+        if (!client_may_subscribe(client, message->kind, message->topic)) disconnect(client);
         if (client->closing || !client_may_hear(client, message)) return;
     }
     if (encoded->size == 0)
@@ -87,7 +87,7 @@ static void on_deliver(
     }
     /* it shall know that it has missed something */
     buffer_deinit(encoded);
-    give_up(client);
+    disconnect(client);
 }
 
 static void on_setting(void *ctx, uint32_t setting)
@@ -239,7 +239,7 @@ static bool is_allowed(const void *client, enum topic_kind kind, struct bytes na
 static void listener_review(struct waiter *waiter)
 {
     if (!subscriber_has_only(&((struct listener *)waiter)->subscriber, is_allowed, waiter->client))
-        give_up(waiter->client);
+        disconnect(waiter->client);
 }
 
 static const struct waiter_kind listens = {

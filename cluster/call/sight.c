@@ -120,11 +120,17 @@ static bool take_space(struct bytes *channel, const char *space, struct bytes *b
     return true;
 }
 
+bool client_may_know_channel(const struct op_client *client, struct bytes channel)
+{
+    struct sight sight = {.client = client};
+    return !take_space(&channel, "__keyspace@", &sight.bucket) || sight_has_key(&sight, channel);
+}
+
 bool client_may_hear(const struct op_client *client, const struct pubsub_message *message)
 {
     struct sight sight = {.client = client};
-    struct bytes rest = message->channel;
-    if (take_space(&rest, "__keyspace@", &sight.bucket)) return sight_has_key(&sight, rest);
-    return !take_space(&rest, "__keyevent@", &sight.bucket) ||
-        sight_has_key(&sight, message->payload);
+    struct bytes channel = message->channel;
+    if (!take_space(&channel, "__keyevent@", &sight.bucket))
+        return client_may_know_channel(client, channel);
+    return sight_has_key(&sight, message->payload);
 }

@@ -53,6 +53,8 @@ bool client_may_know_key(
 bool client_may_use_all(const struct op_client *client, enum acl_access access);
 bool client_may_know_bucket(const struct op_client *client, struct bytes bucket);
 bool client_may_subscribe(const struct op_client *client, enum topic_kind kind, struct bytes topic);
+/* The channel is not that of the notifications of a key which the client may not read. */
+bool client_may_know_channel(const struct op_client *client, struct bytes channel);
 /* The message is no keyspace notification, or one of a key that the client may read. */
 bool client_may_hear(const struct op_client *client, const struct pubsub_message *message);
 

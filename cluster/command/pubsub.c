@@ -1,4 +1,5 @@
 #include "cluster/call/messages.h"
+#include "cluster/call/sight.h"
 #include "cluster/codec/glob.h"
 #include "cluster/command/families.h"
 
@@ -151,6 +152,7 @@ static bool list_topic(void *ctx, struct bytes name)
 {
     enum { WORK_MAX = 16 * GLOB_WORK_MAX };
     struct listing *listing = ctx;
+    if (listing->call != NULL && !client_may_know_channel(listing->call->client, name)) return true;
     if (listing->pattern == NULL || glob_match(*listing->pattern, name, false, &listing->work)) {
         listing->count++;
         if (listing->call == NULL) return true;

@@ -67,7 +67,7 @@ static struct bytes bucket_used(struct node *node, const struct attempt *attempt
     if (command_has(command, COMMAND_SELECTS)) return bucket_named(node, attempt->argv[1]);
     if (command_has(command, COMMAND_OF_BUCKET))
         return bucket_named(node, attempt->argv[BUCKET_AT]);
-    bool makes = command_has(command, COMMAND_VERSIONED) &&
+    bool makes = command_has(command, COMMAND_VERSIONED) && attempt->argc == VERSIONED_ARITY &&
         versioned_get_request(attempt->argc, attempt->argv, &request) &&
         request.new_bucket.size > 0;
     return makes ? request.new_bucket : attempt->bucket;
