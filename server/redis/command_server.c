@@ -16,6 +16,7 @@
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
 #include "cluster/op/users.h"
+#include "server/ops/denials.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
 
@@ -54,7 +55,7 @@ struct parameter {
     char room[96]; /* for a `text` that is NULL although it has a take() */
 };
 
-enum { PARAMETERS = 47, NUMBER_SIZE = 24 };
+enum { PARAMETERS = 48, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -171,6 +172,14 @@ static struct parameter pubsub_default_parameter(const struct users *users)
     return parameter;
 }
 
+static void set_denials_kept(struct server *server, int64_t value)
+{
+    struct denials *denials = denials_of(server);
+    if (denials == NULL) return;
+    denials->most = value;
+    denials_trim(denials, (uint64_t)value);
+}
+
 static void set_tracking_keys(struct server *server, int64_t value)
 {
     server->tracking_keys_max = value;
@@ -204,6 +213,8 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
     const char *tls_colon = server->tls == NULL ? NULL : strrchr(server->tls->resp.text, ':');
     const struct parameter all[] = {
         pubsub_default_parameter(server->op.users),
+        {"acllog-max-len", .number = server->denials != NULL ? server->denials->most : DENIALS_KEPT,
+            .set = set_denials_kept, .most = DENIALS_KEPT_MAX},
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
         script_timeout(server, "busy-reply-threshold"),
@@ -396,6 +407,7 @@ static void run_config_resetstat(struct call *call)
     (void)command_table(&count);
     server->counters = (struct server_counters){0};
     memset(server->error_counts, 0, sizeof server->error_counts);
+    if (server->denials != NULL) memset(server->denials->counts, 0, sizeof server->denials->counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
