@@ -104,6 +104,12 @@ void users_applied(struct node *node, struct bytes effects)
 
 /* ---- what this node knows ---- */
 
+bool node_may_have_users(const struct node *node)
+{
+    return !node_knows_level(node) || node_level(node) >= LEVEL_USERS ||
+        node->membership.prepared >= LEVEL_USERS;
+}
+
 uint64_t node_users_version(const struct node *node)
 {
     return node->users.version;

@@ -15,6 +15,9 @@ enum {
 
 /* ---- what this node knows ---- */
 
+/* The cluster's level is not known to be below LEVEL_USERS. A node that has just joined may not have come to the entry
+ * that has raised it. */
+bool node_may_have_users(const struct node *node);
 /* Grows with every change of a user, and is the same number on every node. 0: there has been none. */
 uint64_t node_users_version(const struct node *node);
 /* For the node's one reader. OK: each() was given, in their order, the changes since the last such result (record NULL:

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/users.h"
 #include "server/http/internal.h"
 #include "storage/archive/backup_format.h"
 
@@ -273,7 +274,7 @@ static bool takes_users(struct request *request)
     if (!may)
         request_fail(
             request, 403, "forbidden", "a backup with users takes the right to ACL SETUSER");
-    else if (node_level(request->http->server->node) < LEVEL_USERS)
+    else if (!node_may_have_users(request->http->server->node))
         request_fail(request, 409, "refused", USERS_NEED_LEVEL);
     return request->outcome.status == 0;
 }

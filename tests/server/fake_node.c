@@ -994,6 +994,11 @@ void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes b
 
 /* ---- it has no users, and takes none ---- */
 
+bool node_may_have_users(const struct node *node)
+{
+    return node_level(node) >= LEVEL_USERS;
+}
+
 uint64_t node_users_version(const struct node *node)
 {
     (void)node;
