@@ -12,15 +12,19 @@
  *
  * Neighbours are alike: all of "session:" may be hot. So the hand goes further while the pool has nothing that is half
  * as cold as what is usually evicted, and gets used to warmer keys only when several long searches have found no
- * others. */
+ * others.
+ *
+ * A node that begins to lead a range has not seen its uses. So its keys are as if just used, and those that are hot are
+ * used again before their turn comes. Frequencies take longer to grow, so the other replicas are told when one does. */
 
 enum {
     POOL = 16,
-    SAMPLES = 8,
+    SAMPLES = 5,
     SEARCH_MAX = 256, /* keys that one search looks at */
     SEARCHES_IN_VAIN = 8,
     FRUITLESS_MAX = 1 << 16, /* keys without an expiry, one after the other: then none has one */
     CHORE_KEY_SIZE = VALUE_ID_SIZE + 8,
+    NEWS_MAX = 64 << 10, /* bytes; further ones are not told */
 };
 
 struct candidate {
@@ -35,6 +39,8 @@ struct evictor {
     struct heat *heat;
     const struct ledger *ledger;
     uint16_t bucket;
+    uint64_t seed; /* of hashes: the same on all nodes */
+    struct buffer news; /* u64 hash, u8 frequency: of each that has risen */
     struct candidate pool[POOL], *chosen;
     uint64_t usual; /* rank of what was evicted lately */
     uint32_t in_vain;
@@ -53,14 +59,17 @@ struct evictor *evictor_new(
     evictor->heat = heat;
     evictor->ledger = ledger;
     evictor->bucket = bucket;
+    evictor->seed = hash64(bucket, bytes_of_text(node_cluster_id(host->node)));
     evictor->hand.only_range = ledger->first;
     return evictor;
 }
 
 void evictor_free(struct evictor *evictor)
 {
-    for (int i = 0; evictor != NULL && i < POOL; i++)
+    if (evictor == NULL) return;
+    for (int i = 0; i < POOL; i++)
         buffer_deinit(&evictor->pool[i].key);
+    buffer_deinit(&evictor->news);
     free(evictor);
 }
 
@@ -82,18 +91,24 @@ static uint64_t now_ns(const struct evictor *evictor)
 
 static uint64_t hash_of(const struct evictor *evictor, struct bytes key)
 {
-    return hash64(op_hash_seed(evictor->host) + evictor->bucket, key);
+    return hash64(evictor->seed, key);
+}
+
+static struct heat_use use_of(const struct evictor *evictor, uint16_t range, uint64_t hash)
+{
+    uint64_t since_ns = ledger_range(evictor->ledger, range)->since_ns;
+    return heat_of(evictor->heat, hash, since_ns, now_ns(evictor));
 }
 
 /* ---- the pool ---- */
 
-static uint64_t rank_of(const struct evictor *evictor, uint64_t hash, int64_t expires_ms)
+static uint64_t rank_of(
+    const struct evictor *evictor, uint16_t range, uint64_t hash, int64_t expires_ms)
 {
     if (is_random(evictor)) return op_random(evictor->host, UINT32_MAX) + 1;
     if (policy_of(evictor) == QUOTA_VOLATILE_TTL)
         return heat_rank_by_expiry(expires_ms - node_now_ms(evictor->host->node));
-    return heat_rank(
-        heat_of(evictor->heat, hash, now_ns(evictor)), policy_counts_uses(policy_of(evictor)));
+    return heat_rank(use_of(evictor, range, hash), policy_counts_uses(policy_of(evictor)));
 }
 
 static bool may_go(const struct evictor *evictor, const struct value *value)
@@ -103,7 +118,7 @@ static bool may_go(const struct evictor *evictor, const struct value *value)
 
 static void offer(struct evictor *evictor, uint16_t range, struct bytes key, int64_t expires_ms)
 {
-    uint64_t hash = hash_of(evictor, key), rank = rank_of(evictor, hash, expires_ms);
+    uint64_t hash = hash_of(evictor, key), rank = rank_of(evictor, range, hash, expires_ms);
     struct candidate *warmest = evictor->pool;
     evictor->fruitless = 0;
     for (struct candidate *each = evictor->pool; each < evictor->pool + POOL; each++) {
@@ -201,7 +216,8 @@ uint64_t evictor_search(struct evictor *evictor)
     evictor->seen = 0;
     if (keys == 0) return 0;
     for (struct candidate *each = evictor->pool; each < evictor->pool + POOL; each++) {
-        if (each->range != 0) each->rank = rank_of(evictor, each->hash, each->expires_ms);
+        if (each->range != 0)
+            each->rank = rank_of(evictor, each->range, each->hash, each->expires_ms);
     }
     for (bool goes_on = true; goes_on;) {
         goes_on = sample(evictor) && evictor->seen < most;
@@ -216,20 +232,47 @@ uint64_t evictor_search(struct evictor *evictor)
 
 /* ---- keys ---- */
 
+static uint16_t range_of(const struct evictor *evictor, struct bytes key)
+{
+    const struct ledger *ledger = evictor->ledger;
+    if (ledger->first == ledger->last) return ledger->first;
+    return node_range_of(evictor->host->node, evictor->bucket, key);
+}
+
 void evictor_touch(struct evictor *evictor, struct bytes key, bool written)
 {
     struct value value;
-    heat_touch(evictor->heat, hash_of(evictor, key), policy_counts_uses(policy_of(evictor)),
-        now_ns(evictor));
+    uint64_t hash = hash_of(evictor, key);
+    bool counts = policy_counts_uses(policy_of(evictor));
+    uint8_t risen = heat_touch(evictor->heat, hash, counts, now_ns(evictor));
+    if (counts && risen != 0 && evictor->news.size < NEWS_MAX) {
+        forward_put_u64(&evictor->news, hash);
+        forward_put_u8(&evictor->news, risen);
+    }
     if (!written || !policy_is_volatile(policy_of(evictor))) return;
     /* the hand may be far from the few that expire */
-    uint16_t range = node_range_of(evictor->host->node, evictor->bucket, key);
+    uint16_t range = range_of(evictor, key);
     if (look(evictor, range, key, &value)) offer(evictor, range, key, value.expires_ms);
 }
 
 struct heat_use evictor_use_of(const struct evictor *evictor, struct bytes key)
 {
-    return heat_of(evictor->heat, hash_of(evictor, key), now_ns(evictor));
+    return use_of(evictor, range_of(evictor, key), hash_of(evictor, key));
+}
+
+struct buffer *evictor_news(struct evictor *evictor)
+{
+    return &evictor->news;
+}
+
+void evictor_learn(struct evictor *evictor, struct forward_reader *news)
+{
+    for (;;) {
+        uint64_t hash = forward_get_u64(news);
+        uint8_t frequency = forward_get_u8(news);
+        if (news->failed) return;
+        heat_learn(evictor->heat, hash, frequency, now_ns(evictor));
+    }
 }
 
 static void get_used_to(struct evictor *evictor, const struct candidate *victim)

@@ -6,7 +6,9 @@
 
 /* The driver of the ledgers: it gives them the figures of this node's ranges, carries their messages, and evicts.
  *
- *   u8 QUOTA_WORD | u16 bucket | u32 generation of its number | the ledger's message */
+ *   u8 QUOTA_WORD | u16 bucket | u32 generation of its number | u8 enum kind | a ledger's or an evictor's message */
+
+enum kind { KIND_LEDGER, KIND_USES };
 
 #define MS UINT64_C(1000000)
 
@@ -19,7 +21,7 @@ enum {
     RANKS_MS = 20, /* who evicts wants to know so often whether others have colder keys */
     TIDY_MS = 2000,
     COUNT_KEYS = 1000, /* in one transaction */
-    EVICTIONS_LEAST = 1024, /* that make up for writes, even if the turn has no time left */
+    STEPS_LEAST = 64, /* of evicting, in a turn, whatever time it has left */
     WOKEN_AT_ONCE = 2,
 };
 
@@ -50,6 +52,8 @@ static void take_stock(struct book *book)
         struct quota_amount use = {0};
         uint64_t term = term_of(node, range);
         bool counted = term != 0 && node_use(node, (uint16_t)range, book->bucket, &use);
+        struct ledger_range *known = ledger_range(ledger, (uint16_t)range);
+        if (term != 0 && term != known->term) known->since_ns = now_ns(book->host);
         ledger_lead(ledger, (uint16_t)range, term, use, counted);
         book->counts = book->counts || (term != 0 && !counted);
     }
@@ -115,10 +119,12 @@ static bool is_positive(struct quota_amount amount)
     return amount.of[QUOTA_KEYS] > 0 || amount.of[QUOTA_BYTES] > 0;
 }
 
-static bool has_time(struct book *book, uint32_t done)
+/* Writers wait meanwhile, and others have their turn. */
+static bool has_time(struct book *book)
 {
-    bool owes = ledger_is_above_ceiling(&book->ledger);
-    if ((owes && done < EVICTIONS_LEAST) || op_in_time(book->host)) return true;
+    if (book->steps_turn != book->host->turn) book->steps = 0;
+    book->steps_turn = book->host->turn;
+    if (book->steps++ < STEPS_LEAST || op_in_time(book->host)) return true;
     put_in(&book->host->quotas->later, book);
     return false;
 }
@@ -151,7 +157,7 @@ static uint16_t evict(struct book *book)
     if (!ledger->introduced || !is_positive(ledger_excess(ledger))) return 0;
     uint16_t other = ledger_coldest(ledger, &rival);
     if (now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MS) book->stale = true;
-    for (uint32_t done = 0; ledger_may_evict(ledger) && has_time(book, done); done++) {
+    while (ledger_may_evict(ledger) && has_time(book)) {
         if (!shrink(book, hurried ? 0 : rival)) return other;
     }
     return 0;
@@ -160,7 +166,7 @@ static uint16_t evict(struct book *book)
 static void evict_for_other(struct book *book, const struct ledger_note *note)
 {
     struct quota_amount left = note->evict;
-    for (uint32_t done = 0; is_positive(left) && has_time(book, done); done++) {
+    while (is_positive(left) && has_time(book)) {
         quota_add(&left, book->ledger.own, -1);
         if (!shrink(book, note->coldest)) return;
         quota_add(&left, book->ledger.own, 1);
@@ -169,13 +175,19 @@ static void evict_for_other(struct book *book, const struct ledger_note *note)
 
 /* ---- rounds ---- */
 
+static void put_head(const struct book *book, enum kind kind, struct buffer *message)
+{
+    forward_put_u8(message, QUOTA_WORD);
+    forward_put_u16(message, book->bucket);
+    forward_put_u32(message, book->generation);
+    forward_put_u8(message, (uint8_t)kind);
+}
+
 static void tell(struct book *book, uint16_t to, struct ledger_note note)
 {
     struct buffer message = {0};
     note.coldest = book->coldest;
-    forward_put_u8(&message, QUOTA_WORD);
-    forward_put_u16(&message, book->bucket);
-    forward_put_u32(&message, book->generation);
+    put_head(book, KIND_LEDGER, &message);
     ledger_write(&book->ledger, &note, &message);
     if (!message.failed) node_tell(book->host->node, to, buffer_view(&message), bytes_of("", 0));
     buffer_deinit(&message);
@@ -214,6 +226,25 @@ static void find_addressees(const struct book *book, bool again, struct addresse
         add_addressee(out, node, range->speaker);
         add_addressee(out, node, node_preferred_leader(node, (uint16_t)id));
     }
+}
+
+/* To whoever may lead one of its ranges next, or does so while this node serves stale reads. */
+static void tell_uses(struct book *book)
+{
+    struct node *node = book->host->node;
+    struct buffer *news = evictor_news(book->evictor), head = {0};
+    struct addressees all = {0};
+    for (uint32_t id = book->ledger.first; id <= book->ledger.last; id++) {
+        struct node_voters voters;
+        if (!node_voters(node, (uint16_t)id, &voters)) continue;
+        for (uint32_t i = 0; i < voters.count; i++)
+            add_addressee(&all, node, voters.at[i]);
+    }
+    put_head(book, KIND_USES, &head);
+    for (uint32_t i = 0; i < all.count && !head.failed && !news->failed; i++)
+        node_tell(node, all.at[i], buffer_view(&head), buffer_view(news));
+    buffer_deinit(&head);
+    buffer_deinit(news);
 }
 
 static void ask(struct book *book, uint16_t evictor)
@@ -318,8 +349,7 @@ static bool set_quota(struct book *book, const struct bucket_quota *quota)
     book->evictor = NULL;
     book->coldest = 0;
     if (quota_evicts(quota)) {
-        if (heat->slots == NULL && heat_init(heat, HEAT_KEYS, host->seed, now_ns(host)) != OK)
-            return false;
+        if (heat->slots == NULL && heat_init(heat, HEAT_KEYS, host->seed) != OK) return false;
         book->evictor = evictor_new(host, heat, &book->ledger, book->bucket);
         if (book->evictor == NULL) return false;
     }
@@ -374,6 +404,7 @@ static void sweep(struct op_host *host)
     for (uint32_t i = 1; i <= buckets; i++) {
         struct book *book = quotas->books[(first + i) % buckets];
         if (book == NULL) continue;
+        if (book->evictor != NULL && evictor_news(book->evictor)->size > 0) tell_uses(book);
         uint64_t pause_ms = (uint64_t)book->ledger.leaders * ROUND_MS_EACH;
         bool due = !book->ledger.asking && begun < ROUNDS_AT_ONCE &&
             now_ns(host) - book->ledger.ended_ns >=
@@ -403,12 +434,15 @@ void quota_told(struct op_host *host, uint16_t from, struct bytes message)
     struct forward_reader reader = {.rest = bytes_skip(message, 1)};
     uint16_t bucket = forward_get_u16(&reader);
     uint32_t generation = forward_get_u32(&reader);
+    uint8_t kind = forward_get_u8(&reader);
     struct ledger_note note;
     follow_table(host);
     struct book *book =
         host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
     if (book == NULL || node_bucket_state(host->node, bucket, generation) != NODE_BUCKET_THERE)
         return;
+    if (kind == KIND_USES && book->evictor != NULL) evictor_learn(book->evictor, &reader);
+    if (kind != KIND_LEDGER) return;
     take_stock(book);
     if (!ledger_read(&book->ledger, from, &reader, &note)) return;
     ledger_add_up(&book->ledger);

@@ -20,12 +20,12 @@ enum {
 #define TIME_MASK ((UINT64_C(1) << TIME_BITS) - 1)
 #define MINUTE_NS UINT64_C(60000000000)
 
-enum err heat_init(struct heat *heat, uint32_t keys, uint64_t seed, uint64_t now_ns)
+enum err heat_init(struct heat *heat, uint32_t keys, uint64_t seed)
 {
     ASSERT(keys >= WAYS && (keys & (keys - 1)) == 0);
     uint64_t *slots = calloc(keys, sizeof *slots);
     if (slots == NULL) return ERR_NOMEM;
-    *heat = (struct heat){.slots = slots, .set_count = keys / WAYS, .began = now_ns >> TICK_SHIFT};
+    *heat = (struct heat){.slots = slots, .set_count = keys / WAYS};
     prng_init(&heat->random, seed);
     return OK;
 }
@@ -68,11 +68,14 @@ static struct heat_use use_in(uint64_t slot, uint64_t now_ns)
     return use_of(((now_ns >> TICK_SHIFT) - slot) & TIME_MASK, (uint8_t)(slot >> TIME_BITS));
 }
 
-struct heat_use heat_of(const struct heat *heat, uint64_t hash, uint64_t now_ns)
+struct heat_use heat_of(const struct heat *heat, uint64_t hash, uint64_t since_ns, uint64_t now_ns)
 {
     const uint64_t *slot = find(heat, hash);
-    return slot != NULL ? use_in(*slot, now_ns)
-                        : use_of((now_ns >> TICK_SHIFT) - heat->began, FIRST_FREQUENCY);
+    struct heat_use unseen =
+        use_of((now_ns >> TICK_SHIFT) - (since_ns >> TICK_SHIFT), FIRST_FREQUENCY);
+    struct heat_use use = slot != NULL ? use_in(*slot, now_ns) : unseen;
+    if (use.idle_ns > unseen.idle_ns) use.idle_ns = unseen.idle_ns;
+    return use;
 }
 
 static uint64_t *make_room(
@@ -88,18 +91,31 @@ static uint64_t *make_room(
     return coldest;
 }
 
-void heat_touch(struct heat *heat, uint64_t hash, bool by_frequency, uint64_t now_ns)
+static uint64_t slot_of(uint64_t hash, uint64_t frequency, uint64_t now_ns)
 {
-    uint64_t *slot = find(heat, hash), frequency = FIRST_FREQUENCY;
+    return tag_of(hash) << TAG_SHIFT | frequency << TIME_BITS | (now_ns >> TICK_SHIFT & TIME_MASK);
+}
+
+uint8_t heat_touch(struct heat *heat, uint64_t hash, bool by_frequency, uint64_t now_ns)
+{
+    uint64_t *slot = find(heat, hash);
     if (slot == NULL) {
-        slot = make_room(heat, hash, by_frequency, now_ns);
-    } else {
-        frequency = use_in(*slot, now_ns).frequency;
-        uint64_t above = frequency > FIRST_FREQUENCY ? frequency - FIRST_FREQUENCY : 0;
-        frequency += frequency < UINT8_MAX && prng_below(&heat->random, above * STEEPNESS + 1) == 0;
-        if (frequency < FIRST_FREQUENCY) frequency = FIRST_FREQUENCY; /* no worse than a new one */
+        *make_room(heat, hash, by_frequency, now_ns) = slot_of(hash, FIRST_FREQUENCY, now_ns);
+        return 0;
     }
-    *slot = tag_of(hash) << TAG_SHIFT | frequency << TIME_BITS | (now_ns >> TICK_SHIFT & TIME_MASK);
+    uint8_t frequency = use_in(*slot, now_ns).frequency;
+    if (frequency < FIRST_FREQUENCY) frequency = FIRST_FREQUENCY - 1; /* as good as a new one */
+    uint64_t above = frequency > FIRST_FREQUENCY ? frequency - (uint64_t)FIRST_FREQUENCY : 0;
+    bool rises = frequency < UINT8_MAX && prng_below(&heat->random, above * STEEPNESS + 1) == 0;
+    *slot = slot_of(hash, frequency + (uint64_t)rises, now_ns);
+    return rises ? frequency + 1 : 0;
+}
+
+void heat_learn(struct heat *heat, uint64_t hash, uint8_t frequency, uint64_t now_ns)
+{
+    uint64_t *slot = find(heat, hash);
+    if (slot != NULL && use_in(*slot, now_ns).frequency > frequency) return;
+    *(slot != NULL ? slot : make_room(heat, hash, true, now_ns)) = slot_of(hash, frequency, now_ns);
 }
 
 uint64_t heat_rank(struct heat_use use, bool by_frequency)

@@ -73,6 +73,7 @@ void ledger_lead(
     *known = (struct ledger_range){.use = use,
         .term = term,
         .own = true,
+        .since_ns = known->since_ns,
         .counted = counted,
         .awaited = known->awaited && !counted,
         .silent = known->silent && !counted};
@@ -138,15 +139,6 @@ bool ledger_keeps_up(const struct ledger *ledger, struct quota_amount growth)
         if (ledger->quota.most.of[i] != 0 && above > allowance(ledger, i)) return false;
     }
     return true;
-}
-
-bool ledger_is_above_ceiling(const struct ledger *ledger)
-{
-    for (int i = 0; i < QUOTA_MEASURES; i++) {
-        if (ledger->quota.most.of[i] != 0 && ledger_total(ledger).of[i] > ledger->ceiling.of[i])
-            return true;
-    }
-    return false;
 }
 
 /* ---- rounds ---- */

@@ -21,6 +21,7 @@ struct ledger_range {
     struct quota_amount use;
     uint64_t term, serial; /* of the leader that has said so, and of its message */
     uint64_t coldest; /* as that message has it */
+    uint64_t since_ns; /* this node leads it, or has kept this ledger; the driver's */
     uint16_t speaker; /* that leader; 0: this node, or nobody yet */
     bool own; /* this node leads it */
     bool counted; /* `use` is all that it has */
@@ -77,8 +78,6 @@ struct quota_amount ledger_excess(const struct ledger *ledger);
 bool ledger_is_open(const struct ledger *ledger, struct quota_amount growth);
 /* Likewise, for evictions. */
 bool ledger_keeps_up(const struct ledger *ledger, struct quota_amount growth);
-/* Writes have added what evictions have not made up for. */
-bool ledger_is_above_ceiling(const struct ledger *ledger);
 
 /* Others have not heard enough, and no round is under way. */
 bool ledger_wants_round(const struct ledger *ledger);
