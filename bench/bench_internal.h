@@ -179,9 +179,14 @@ struct crew {
     uint64_t end_ns;
     uint64_t requests; /* 0: by time */
     _Atomic bool stop; /* a worker failed */
-    uint32_t running;
+    bool connects; /* its workers call crew_ready(), and time counts from then */
+    bool timed; /* begin_ns and end_ns are final */
+    uint32_t running, ready;
     struct thread watcher; /* never started: the lock of `running`, and where the caller waits */
 };
+
+/* Waits until all workers have connected, or failed to: handshakes are no part of the measured time. */
+void crew_ready(struct crew *crew);
 
 /* Fills the parts of *crew that are not set, runs it, and adds a round to *result. The caller has set
  * options, count, work, keyspace, mix, ctx, servers, label, requests. ERR_NOMEM, ERR_IO (a worker

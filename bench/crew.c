@@ -171,6 +171,33 @@ static enum err make_workers(struct crew *crew)
     return OK;
 }
 
+void crew_ready(struct crew *crew)
+{
+    thread_lock(&crew->watcher);
+    crew->ready++;
+    thread_wake(&crew->watcher);
+    while (!crew->timed)
+        thread_wait(&crew->watcher);
+    thread_unlock(&crew->watcher);
+}
+
+static void set_times(struct crew *crew, double warmup, double seconds)
+{
+    crew->begin_ns = crew->clock.monotonic_ns(crew->clock.ctx) + (uint64_t)(warmup * 1e9);
+    crew->end_ns = crew->requests > 0 ? UINT64_MAX : crew->begin_ns + (uint64_t)(seconds * 1e9);
+}
+
+static void begin_when_ready(struct crew *crew, double warmup, double seconds)
+{
+    thread_lock(&crew->watcher);
+    while (crew->ready < crew->running)
+        thread_wait(&crew->watcher);
+    set_times(crew, warmup, seconds);
+    crew->timed = true;
+    thread_wake(&crew->watcher);
+    thread_unlock(&crew->watcher);
+}
+
 enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_result *result)
 {
     crew->clock = clock_real();
@@ -178,9 +205,7 @@ enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_r
     enum err err = make_workers(crew);
     uint32_t started = 0;
     if (err == OK) {
-        uint64_t now = crew->clock.monotonic_ns(crew->clock.ctx);
-        crew->begin_ns = now + (uint64_t)(warmup * 1e9);
-        crew->end_ns = crew->requests > 0 ? UINT64_MAX : crew->begin_ns + (uint64_t)(seconds * 1e9);
+        set_times(crew, warmup, seconds);
         crew->running = crew->count;
         for (; started < crew->count; started++) {
             struct worker *worker = &crew->workers[started];
@@ -194,6 +219,7 @@ enum err crew_run(struct crew *crew, double warmup, double seconds, struct run_r
             thread_unlock(&crew->watcher);
             err = ERR_NOMEM;
         }
+        if (crew->connects) begin_when_ready(crew, warmup, seconds);
         struct cpu_mark begin;
         struct cpu_mark end;
         watch(crew, &begin, &end);

@@ -629,7 +629,9 @@ static void resp_work(struct worker *worker)
     struct generator generator;
     /* the kernel may otherwise let a timed wait oversleep by 50 µs */
     prctl(PR_SET_TIMERSLACK, 1UL);
-    if (generator_init(&generator, worker)) {
+    bool connected = generator_init(&generator, worker);
+    crew_ready(worker->crew);
+    if (connected) {
         run_loop(&generator);
     } else {
         worker->failed = true;
@@ -651,6 +653,7 @@ static bool load_share(const struct bench_options *loading, uint64_t first, uint
     struct crew crew = {.options = loading,
         .count = 1,
         .work = resp_work,
+        .connects = true,
         .keyspace = &before,
         .mix = &loading->mix,
         .servers = *servers,
@@ -719,6 +722,7 @@ static bool run_rounds(const struct bench_options *options, struct run_result *r
         struct crew crew = {.options = options,
             .count = options->threads < options->clients ? options->threads : options->clients,
             .work = resp_work,
+            .connects = true,
             .keyspace = &keyspace,
             .mix = &options->mix,
             .servers = servers,
