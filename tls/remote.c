@@ -53,10 +53,11 @@ static long control_socket(BIO *bio, int command, long number, void *pointer)
 static bool complain_of_file(char *sentence, const char *flag, const char *path, const char *wanted)
 {
     unsigned long failure = ERR_get_error();
-    if (ERR_SYSTEM_ERROR(failure))
+    if (ERR_SYSTEM_ERROR(failure)) {
         say(sentence, "--%s %s cannot be read: %s", flag, path, reason_of(failure));
-    else
+    } else {
         say(sentence, "--%s %s must have %s (%s)", flag, path, wanted, reason_of(failure));
+    }
     return false;
 }
 
@@ -106,10 +107,11 @@ bool remote_context_init(struct remote_context *context, const struct remote_acc
 {
     *context = (struct remote_context){0};
     if (!remote_encrypts(access)) return true;
-    if (!make_context(context))
+    if (!make_context(context)) {
         say(sentence, "TLS cannot be set up: %s", reason_of(ERR_get_error()));
-    else if (load_files(context->tls, access, sentence))
+    } else if (load_files(context->tls, access, sentence)) {
         return true;
+    }
     remote_context_deinit(context);
     return false;
 }
@@ -178,16 +180,19 @@ static bool say_refusal(const struct remote *remote, const char *address, char *
     bool asked = SSL_get_sigalgs(remote->tls, -1, NULL, NULL, NULL, NULL, NULL) > 0;
     if (verdict != X509_V_OK) return say_distrust(verdict, address, sentence);
     if (remote->failure == 0) return false;
-    if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG)
+    if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG) {
         return say(sentence,
             "%s does not speak TLS; name a TLS port with --node, or leave out --tls and --ca",
             address);
-    if (alert == 0 || !asked)
+    }
+    if (alert == 0 || !asked) {
         return say(sentence, "%s does not agree on TLS (%s); see its log", address,
             reason_of(remote->failure));
-    if (SSL_get_certificate(remote->tls) == NULL)
+    }
+    if (SSL_get_certificate(remote->tls) == NULL) {
         return say(sentence, "%s wants a client certificate; give one with --cert FILE --key FILE",
             address);
+    }
     return say(sentence, "%s refuses the certificate of --cert (%s); give a valid one from its CA",
         address, SSL_alert_desc_string_long(alert));
 }

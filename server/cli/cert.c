@@ -83,10 +83,11 @@ static bool read_file(const struct folder *folder, const char *name, const char 
     if (fd < 0 && errno == ENOENT) return true;
     void *room = fd < 0 ? NULL : buffer_reserve(text, FILE_SIZE_MAX);
     bool done = room != NULL && file_read_all(fd, room, FILE_SIZE_MAX, &size) == OK;
-    if (done)
+    if (done) {
         buffer_wrote(text, size);
-    else
+    } else {
         cli_complain("%s/%s cannot be read: %m", folder->input->dir, file);
+    }
     if (fd >= 0) close(fd);
     *found = true;
     return done;
@@ -204,9 +205,10 @@ static void print_next(const struct cert_input *input, const char *dir, bool ser
             dir, name, dir, name, dir);
     }
     char shown[2 * (PATH_MAX + NAME_SIZE) + 32] = "";
-    if (input->client_count > 0)
+    if (input->client_count > 0) {
         snprintf(
             shown, sizeof shown, " --cert %s/%s.crt --key %s/%s.key", dir, client, dir, client);
+    }
     printf("  duramen status --node 127.0.0.1:7480 --tls --ca %s/ca.crt%s\n", dir, shown);
     printf("  redis-cli -p 7479 --tls --cacert %s/ca.crt%s PING\n", dir, shown);
 }

@@ -60,9 +60,10 @@ static enum outcome resp_error(struct operator_input *input, struct call *call, 
 {
     /* a node with --redis-cluster yes names the key's leader instead of forwarding */
     if (begins(line, "-MOVED ")) (void)operator_add_node(input, bytes_of_text(strrchr(line, ' ')));
-    if (begins(line, "-NOAUTH ") || begins(line, "-WRONGPASS "))
+    if (begins(line, "-NOAUTH ") || begins(line, "-WRONGPASS ")) {
         return fail(
             call, OUTCOME_REFUSED, "wants its password; ", client_advice(&input->login, false));
+    }
     if (begins(line, "-NOPERM ")) {
         char what[256];
         snprintf(what, sizeof what, "answered %.*s; ", (int)strcspn(line + 1, "\r\n"), line + 1);
