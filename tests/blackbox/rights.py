@@ -323,8 +323,10 @@ def all_it_is_told(node, bucket):
     with login(node, "u", "SELECT " + bucket) as client:
         told = client.pipeline(line.split() for line in (
             "GET a", "EXISTS m1 a", "TYPE a", "LPUSH a v", "SETNX a v", "RENAME a m1", "COPY m1 a", "OBJECT ENCODING a", "WATCH a",
-            "SORT m1 GET *", "DBSIZE", "RANDOMKEY", "MEMORY USAGE a", "BUCKET INFO " + bucket, "INFO keyspace", "MEMORY STATS",
+            "SORT m1 GET *", "DBSIZE", "RANDOMKEY", "MEMORY USAGE a", "BUCKET INFO " + bucket, "INFO keyspace",
             "EVAL return(redis.pcall('exists','a')) 0", "CLUSTER GETKEYSINSLOT 15495 9", "CLUSTER COUNTKEYSINSLOT 15495"))
+        stats = client.must("MEMORY", "STATS")
+        told += [stats[stats.index(b"keys.count") + 1], [name for name in stats if str(name).startswith("b'db.")]]
         told += [sorted(client.must("KEYS", "*")), scan(client, "COUNT", 2), scan(client, "COUNT", 1, "MATCH", "x*")]
         check(sorted(key.decode() for _, page in told[-2] for key in page) == sorted(OWN_KEYS), told[-2])
         check(told[-3] == sorted(key.encode() for key in OWN_KEYS), told[-3])

@@ -41,7 +41,7 @@ job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW
 keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here
 dbsize;all R|randomkey;all R|cluster countkeysinslot 0;all R|flushdb;all W|flushall;all W;everywhere
-monitor;all R;everywhere|slowlog get;all R;everywhere|memory stats;all R;everywhere
+monitor;all R;everywhere|slowlog get;all R;everywhere
 select 0;bucket 0|select 1;bucket 1|bucket info 1;bucket 1;all R|bucket drop 1;bucket 1;all W|bucket set 1 x;bucket 1
 bucket create 1 mode x;bucket 1
 publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNEL CHANNEL|psubscribe PATTERN PATTERN
@@ -61,7 +61,7 @@ config: get help resetstat set
 function: delete dump flush help kill list load restore stats
 job: cancel define drop help list names result show wait
 latency: doctor graph help histogram history latest reset
-memory: doctor help malloc-stats purge
+memory: doctor help malloc-stats purge stats
 module: help list
 object: help
 pubsub: channels help numpat numsub shardchannels shardnumsub
