@@ -2,32 +2,32 @@
 
 #include "base/check.h"
 
-static const char *const categories[ACL_CATEGORIES] = {"keyspace", "read", "write", "set",
+static const char *const names[ACL_CATEGORIES] = {"keyspace", "read", "write", "set",
     "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub",
     "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting"};
 
 const char *acl_category_name(uint32_t category)
 {
     ASSERT(category < ACL_CATEGORIES);
-    return categories[category];
+    return names[category];
 }
 
 bool acl_category_find(struct bytes name, uint32_t *category_out)
 {
     for (uint32_t i = 0; i < ACL_CATEGORIES; i++) {
-        if (!bytes_is_word(name, categories[i])) continue;
+        if (!bytes_is_word(name, names[i])) continue;
         *category_out = i;
         return true;
     }
     return false;
 }
 
-void acl_table_add(struct acl_table *table, const char *name, const char *words)
+void acl_table_add(struct acl_table *table, const char *name, const char *categories)
 {
     ASSERT(table->count < ACL_COMMANDS_MAX);
     struct acl_command *command = &table->at[table->count++];
     *command = (struct acl_command){.name = name};
-    for (const char *at = words; at != NULL && (at = strchr(at, '@')) != NULL;) {
+    for (const char *at = categories; at != NULL && (at = strchr(at, '@')) != NULL;) {
         uint32_t category;
         at++;
         bool known = acl_category_find(bytes_of(at, strcspn(at, " ")), &category);

@@ -22,13 +22,16 @@ cache=$build/redis-suite
 units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:26
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
-    unit/scripting:171 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:47
-    unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:50"
+    unit/scripting:173 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:47
+    unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:50
+    unit/acl-v2:30 unit/acl:83 unit/auth:9"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
 # These run in database 0, whose keys are spread over the ranges (but for multi), and without their tests of MOVE and SWAPDB.
-one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi"
+one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi unit/auth"
+# These begin with redis_suite_users.tcl.
+with_users="unit/acl unit/acl-v2 unit/auth"
 
 skip() {
     echo "skipped: $*"
@@ -106,6 +109,12 @@ while read -r unit _ lines; do
     mv "$logs/untagged" "$file"
 done < <(grep '^[^#]' "$here/redis_suite_untagged.txt")
 
+for unit in $with_users; do
+    # there is no MIGRATE, which one test asks ACL DRYRUN about among other commands
+    sed '/DRYRUN command-test MIGRATE/d' "$logs/tree/tests/$unit.tcl" | cat "$here/redis_suite_users.tcl" - >"$logs/unit" &&
+        mv "$logs/unit" "$logs/tree/tests/$unit.tcl" || exit 1
+done
+
 free_port() { # the suite listens on the 32nd port below its --baseport; those that the system hands out are higher
     local port
     while port=$((12000 + RANDOM % 8000)) && grep -qs ":$(printf %04X $((port - 32))) " /proc/net/tcp{,6}; do :; done
@@ -113,7 +122,7 @@ free_port() { # the suite listens on the 32nd port below its --baseport; those t
 }
 
 # Not ours by nature: access to the server's internals (debug), replication, memory limits.
-tags="-needs:debug -needs:repl -needs:config-maxmemory"
+tags="-needs:debug -needs:repl -needs:config-maxmemory -masterauth"
 failed=0
 for entry in $units; do
     unit=${entry%:*} least=${entry#*:}

@@ -208,7 +208,8 @@ Test(acl, patterns_match_as_globs_do)
         size_t size = prng_below(&prng, 20);
         for (size_t i = 0; i < size; i++) {
             key[i] = "ab"[prng_below(&prng, 2)];
-            rule[1 + i] = prng_below(&prng, 16) == 0 ? "*?[]\\"[prng_below(&prng, 5)] : key[i];
+            rule[1 + i] = key[i];
+            if (prng_below(&prng, 16) == 0) rule[1 + i] = "*?[]\\"[prng_below(&prng, 5)];
         }
         if (round % 2 == 0) rule[1 + size] = '*';
         make(rule);
