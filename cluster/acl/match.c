@@ -58,8 +58,8 @@ static bool any_matches(
     const struct acl_patterns *patterns, struct bytes name, enum acl_access access)
 {
     uint64_t first = first_word(name);
-    for (size_t i = 0; i < patterns->list.count; i++) {
-        const struct acl_pattern *pattern = &patterns->list.at[i];
+    const struct acl_pattern *pattern = patterns->list.at;
+    for (size_t left = patterns->list.count; left > 0; left--, pattern++) {
         size_t size = pattern->literal_size;
         if (name.size < size) continue;
         uint64_t word =
