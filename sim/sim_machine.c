@@ -196,7 +196,7 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
         scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
-        seed % NEVER == 0;
+        scenario->operators || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 

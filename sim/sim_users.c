@@ -66,6 +66,31 @@ static struct bytes name_of(char text[NAME_SIZE], const char *kind, unsigned who
     return bytes_of(text, (size_t)snprintf(text, NAME_SIZE, "%s%u-%u", kind, who, round));
 }
 
+/* ---- what must hold ---- */
+
+static uint32_t round_at(struct machine *machine, unsigned who)
+{
+    char name[NAME_SIZE];
+    const struct user *user = users_find(&machine->op, name_of(name, "own", who, 0));
+    return user == NULL ? 0 : user->acl->rate_max;
+}
+
+static void check_node(struct operators *all, struct machine *machine)
+{
+    char name[NAME_SIZE];
+    for (unsigned who = 0; who < OPERATORS && users_are_confirmed(&machine->op); who++) {
+        struct floor *owed = &all->seen[machine->index].owed[who];
+        uint32_t round = round_at(machine, who);
+        if (round < owed->revoked)
+            sim_cluster_violation(all->cluster,
+                "m%u goes by the rights of round %u of operator %u, which round %u has revoked",
+                machine->index, round, who, owed->revoked);
+        if (users_find(&machine->op, name_of(name, "guest", who, owed->deleted)) != NULL)
+            sim_cluster_violation(
+                all->cluster, "m%u has the user %s, who was deleted", machine->index, name);
+    }
+}
+
 /* ---- operators ---- */
 
 static void leave(struct operators *all, struct admin_client *client)
@@ -125,6 +150,10 @@ static void acknowledge(struct operators *all, unsigned who)
         bool told = i == client->machine || away ||
             (calm && !is_connecting(all, i) && !cluster->machines[i].removal_asked);
         if (told) all->seen[i].owed[who] = client->acknowledged;
+        /* a command may come there before anything else does */
+        bool doubts = cluster->now_ns - all->seen[i].turn_ns > USERS_SILENCE_NS / 2;
+        if (told && !doubts && machine_serves(&cluster->machines[i]))
+            check_node(all, &cluster->machines[i]);
     }
 }
 
@@ -141,30 +170,7 @@ static void go_on(struct operators *all, struct admin_client *client, bool done)
     leave(all, client);
 }
 
-/* ---- what must hold ---- */
-
-static uint32_t round_at(struct machine *machine, unsigned who)
-{
-    char name[NAME_SIZE];
-    const struct user *user = users_find(&machine->op, name_of(name, "own", who, 0));
-    return user == NULL ? 0 : user->acl->rate_max;
-}
-
-static void check_node(struct operators *all, struct machine *machine)
-{
-    char name[NAME_SIZE];
-    for (unsigned who = 0; who < OPERATORS && users_are_confirmed(&machine->op); who++) {
-        struct floor *owed = &all->seen[machine->index].owed[who];
-        uint32_t round = round_at(machine, who);
-        if (round < owed->revoked)
-            sim_cluster_violation(all->cluster,
-                "m%u goes by the rights of round %u of operator %u, which round %u has revoked",
-                machine->index, round, who, owed->revoked);
-        if (users_find(&machine->op, name_of(name, "guest", who, owed->deleted)) != NULL)
-            sim_cluster_violation(
-                all->cluster, "m%u has the user %s, who was deleted", machine->index, name);
-    }
-}
+/* ---- turns ---- */
 
 static void look_at_network(struct operators *all)
 {

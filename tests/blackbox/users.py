@@ -10,7 +10,7 @@ import threading
 import time
 
 from cluster import Cluster, can_cut
-from lib import Node, NodeExited, RespError, check, eventually, in_time, main, run, temp_folder
+from lib import ConnectionLost, Node, NodeExited, RespError, check, eventually, in_time, main, run, temp_folder
 
 ALL = ("~*", "&*", "+@all")
 
@@ -29,6 +29,14 @@ def login(node, name, password):
     client = node.client()
     client.must("AUTH", name, password)
     return client
+
+
+def is_closed(client):
+    try:
+        client.cmd("PING")
+    except ConnectionLost:
+        return True
+    return False
 
 
 def basic(text):
@@ -64,7 +72,7 @@ def test_every_way_to_log_in():
             wrong = [client.cmd("AUTH", *words) for words in (("ann", "own:secret"), ("nobody", "x"), ("off", "plain-two"))]
             check(word(wrong[0]) == "WRONGPASS" and wrong[0] == wrong[1] == wrong[2], wrong)
             check(client.cmd("ACL", "WHOAMI") == b"ann", "a login that fails changes nothing")
-            check(admin.cmd("CLIENT", "KILL", "USER", "ann") >= 1 and client.closed_by_server())
+            check(admin.cmd("CLIENT", "KILL", "USER", "ann") >= 1 and is_closed(client))
         for headers in (basic("ann:plain-one"), bearer("ann:plain-one"), bearer("own:secret"), basic("any:own:secret"), basic(":own:secret")):
             check(status(node, headers) == 404, headers)
         for headers in (None, basic("ann:x"), bearer("plain-one"), basic("off:plain-two")):
@@ -77,7 +85,7 @@ def test_every_way_to_log_in():
         stream = socket.create_connection(("127.0.0.1", node.http_port), 60)
         stream.sendall(b"GET /status/stream HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer ann:plain-one\r\n\r\n")
         check(stream.recv(12) == b"HTTP/1.1 200")
-        check(kept.cmd("ACL", "DELUSER", "ann", "nobody") == 1 and kept.closed_by_server() and gone.closed_by_server())
+        check(kept.cmd("ACL", "DELUSER", "ann", "nobody") == 1 and is_closed(kept) and is_closed(gone))
         end = time.monotonic() + 60
         while stream.recv(1 << 16):
             in_time(time.monotonic() < end, "the stream of a deleted user goes on")
@@ -166,7 +174,7 @@ def revoke_through_each(nodes, rounds):
             user = other.read()
             check(user is not None and b"~k%d" % i in user, i, user)
     clients = [login(node, "ann", "p%d" % (rounds - 1)) for node in nodes]
-    check(admins[-1].cmd("ACL", "DELUSER", "ann") == 1 and all(client.closed_by_server() for client in clients))
+    check(admins[-1].cmd("ACL", "DELUSER", "ann") == 1 and all(is_closed(client) for client in clients))
 
 
 def test_a_change_holds_on_every_node_at_once():
