@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/call/sight.h"
-#include "cluster/call/waiter.h"
+#include "cluster/call/slices.h"
 
 /* Drives cluster/pubsub, and makes subscribers of clients.
  *
@@ -17,7 +17,7 @@ enum { ENCODED_KEEP = 16 << 10, PARCEL_BYTES_READY = 32 << 20 };
 struct listener {
     struct waiter waiter;
     struct subscriber subscriber;
-    struct list_link withheld;
+    struct list_link withheld; /* or among the leavers */
     uint64_t changes; /* that are to be confirmed */
     uint32_t turn; /* since which it is withheld */
 };
@@ -72,6 +72,7 @@ static void on_deliver(
 {
     struct op_host *host = ctx;
     struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
+    if (client == NULL) return; /* it has left */
     struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
     if (!message->again) both[0].size = both[1].size = 0;
     if (!client_may_all(client)) {
@@ -206,23 +207,51 @@ static void recount(struct listener *listener)
     client->subscriptions = (uint32_t)count;
 }
 
-static void unsubscribe_all(struct listener *listener)
+/* Ends up to so many subscriptions; true: those were all. */
+static bool unsubscribe_some(struct listener *listener, size_t most)
 {
     struct pubsub *pubsub = listener->waiter.host->messages->pubsub;
     struct bytes name;
     for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
-        while (subscriber_oldest(&listener->subscriber, kind, &name))
+        for (; subscriber_oldest(&listener->subscriber, kind, &name); most--) {
+            if (most == 0) return false;
             pubsub_unsubscribe(pubsub, &listener->subscriber, kind, name);
+        }
     }
-    recount(listener);
+    return true;
+}
+
+/* A listener with very many subscriptions outlives its client, as a waiter of the node's, and ends them in slices. */
+static void leaver_wake(struct waiter *waiter)
+{
+    if (unsubscribe_some((struct listener *)waiter, SLICE_ARGUMENTS)) {
+        waiter_end(waiter);
+    } else {
+        slices_go_on(waiter);
+    }
+}
+
+static void leaver_end(struct waiter *waiter)
+{
+    (void)unsubscribe_some((struct listener *)waiter, SIZE_MAX);
+    list_remove(&((struct listener *)waiter)->withheld);
+    waiter->allocated = true; /* waiter_add() has kept it from being freed the first time */
 }
 
 static void listener_end(struct waiter *waiter)
 {
     struct listener *listener = (struct listener *)waiter;
-    unsubscribe_all(listener);
+    static const struct waiter_kind leaves = {.end = leaver_end, .wake = leaver_wake};
+    struct op_client *client = waiter->client;
+    struct op_host *host = waiter->host;
     list_remove(&listener->withheld);
-    waiter->client->withheld = false;
+    client->withheld = false;
+    client->listens -= client->subscriptions > 0;
+    client->subscriptions = 0;
+    if (unsubscribe_some(listener, SLICE_ARGUMENTS)) return;
+    waiter_add(waiter, &leaves, host, NULL);
+    list_append(&host->messages->leavers, &listener->withheld);
+    slices_go_on(waiter);
 }
 
 static size_t listener_bytes(const struct waiter *waiter)
@@ -290,6 +319,10 @@ bool client_subscribe(struct op_client *client, enum topic_kind kind, struct byt
     if (listener == NULL) return false;
     struct subscriber *subscriber = &listener->subscriber;
     size_t bytes = subscriber->bytes;
+    /* memory that counts for nobody any more is freed at least as fast as new is taken */
+    struct listener *leaver =
+        LIST_HEAD_OF(&client->host->messages->leavers, struct listener, withheld);
+    if (leaver != NULL && unsubscribe_some(leaver, 1)) waiter_end(&leaver->waiter);
     bool done = !client_is_greedy(client, bytes + name.size) &&
         pubsub_subscribe(client->host->messages->pubsub, subscriber, kind, name);
     if (client->door->keeps != NULL) client->door->keeps(client, subscriber->bytes - bytes);
@@ -309,7 +342,12 @@ void client_unsubscribe_all(struct op_client *client)
 {
     struct listener *listener = waiter_find(client, &listens);
     if (listener == NULL) return;
-    unsubscribe_all(listener);
+    if (client->subscriptions > SLICE_ARGUMENTS) {
+        waiter_end(&listener->waiter);
+        client_push(client, bytes_of("", 0));
+        return;
+    }
+    (void)unsubscribe_some(listener, SIZE_MAX);
     withhold(listener);
 }
 

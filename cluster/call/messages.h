@@ -19,6 +19,7 @@ struct messages {
     struct pubsub *pubsub;
     uint32_t classes; /* notify-keyspace-events */
     struct list withheld; /* listeners whose changes other nodes have yet to confirm */
+    struct list leavers; /* whose clients are gone, but not yet all their subscriptions */
     struct buffer encoded[2]; /* the message that is being delivered, in RESP 2 and 3 */
     /* cluster/call/outbox.c's */
     bool follows; /* what is staged ends with the open transaction, of this client and range: */

@@ -4,11 +4,17 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/slices.h"
 
-/* WATCH remembers the version of each key (the index of the entry that wrote it). EXEC compares with what it would read
- * itself, the pending view. Nothing else runs in between, so equal versions mean that nobody wrote the key since WATCH.
- * An absent key has no version, and to be absent again is not to be unchanged: the client may have read it in between.
- * So absent keys (and those that had expired) are entered in a table, and every put marks those of its key. */
+/* WATCH remembers the version of each key (the index of the entry that wrote it). EXEC compares with what it would
+ * read itself, the pending view. Nothing else runs in between, so equal versions mean that nobody wrote the key
+ * since WATCH. An absent key has no version, and to be absent again is not to be unchanged: the client may have read
+ * it in between. So absent keys (and those that had expired) are entered in a table, and every put marks those of
+ * its key.
+ *
+ * A long list of keys that a client lets go of is freed a slice in each turn. Until then its entries stay in the
+ * tables, where they match nothing, for the client's next list has another number. Each new watch frees one of them
+ * too, so they never take more memory than clients were allowed before. */
 
 enum { REMOTE_WATCHES = 4096 };
 
@@ -16,7 +22,8 @@ struct watch {
     struct watched_key base; /* the client links these */
     struct table_link absent; /* in watches.absent, if `entered` */
     struct table_link known; /* in watches.known, unless it is for another node */
-    const struct op_client *client;
+    uint64_t list; /* the number of its client's list */
+    struct watch *next_abandoned; /* at the front of an abandoned list: that of the next */
     uint64_t term; /* of an absent key's range */
     bool entered;
     bool touched;
@@ -24,7 +31,9 @@ struct watch {
 
 struct watches {
     struct table absent; /* keys that had no version, by bucket and key */
-    struct table known; /* all that clients watch, by client, bucket and key */
+    struct table known; /* all that clients watch, by list, bucket and key */
+    uint64_t lists; /* so many were begun */
+    struct watch *abandoned;
     /* For clients of other nodes, by token. The oldest make room for new ones, and a client whose watch is gone has
      * lost its transaction, as after any change. */
     struct watch *remote;
@@ -37,10 +46,13 @@ static struct watches *watches_of(struct op_host *host)
     return host->watches;
 }
 
+static void free_abandoned(struct watches *watches, uint32_t most);
+
 void watches_close(struct op_host *host)
 {
     struct watches *watches = host->watches;
     if (watches == NULL) return;
+    free_abandoned(watches, UINT32_MAX);
     for (uint32_t i = 0; watches->remote != NULL && i < REMOTE_WATCHES; i++) {
         buffer_deinit(&watches->remote[i].base.key);
     }
@@ -112,6 +124,38 @@ void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
 
 /* ---- for this node's clients ---- */
 
+static struct watch *watch_of(struct watched_key *key)
+{
+    return CONTAINER_OR_NULL(key, struct watch, base);
+}
+
+/* `watches` NULL: the host is closed. */
+static void watch_free(struct watches *watches, struct watch *watch)
+{
+    if (watches != NULL) {
+        watch_leave(watches, watch);
+        table_remove(&watches->known, &watch->known);
+    }
+    buffer_deinit(&watch->base.key);
+    free(watch);
+}
+
+static void free_abandoned(struct watches *watches, uint32_t most)
+{
+    for (; most > 0 && watches->abandoned != NULL; most--) {
+        struct watch *watch = watches->abandoned, *next = watch_of(watch->base.next);
+        if (next != NULL) next->next_abandoned = watch->next_abandoned;
+        watches->abandoned = next != NULL ? next : watch->next_abandoned;
+        watch_free(watches, watch);
+    }
+}
+
+void watches_turn(struct op_host *host)
+{
+    free_abandoned(host->watches, SLICE_ARGUMENTS);
+    if (host->watches->abandoned != NULL) host->wake(host->ctx);
+}
+
 /* Counts at once, not at the end of the command: a single one may bring a million keys. */
 static void count_watch(struct op_client *client, const struct watch *watch, bool more)
 {
@@ -127,13 +171,15 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
     struct watches *watches = watches_of(client->host);
     *known_out = false;
     if (watches == NULL || client_is_greedy(client, client->watched_bytes)) return NULL;
+    free_abandoned(watches, 1);
+    uint64_t list = client->watched == NULL ? ++watches->lists : watch_of(client->watched)->list;
     /* without the client's share all who watch one key would be in one chain */
     uint64_t hash =
-        watch_hash(client->host, client->bucket, key) + client->id * UINT64_C(0x9e3779b97f4a7c15);
+        watch_hash(client->host, client->bucket, key) + list * UINT64_C(0x9e3779b97f4a7c15);
     struct table_link *link = table_find(&watches->known, hash);
     for (; link != NULL && !*known_out; link = table_next(link)) {
         const struct watch *watch = CONTAINER_OF(link, struct watch, known);
-        *known_out = watch->client == client && watch_is(watch, client->bucket, key);
+        *known_out = watch->list == list && watch_is(watch, client->bucket, key);
     }
     struct watch *watch = *known_out ? NULL : calloc(1, sizeof *watch);
     if (watch == NULL) return NULL;
@@ -143,7 +189,7 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
         free(watch);
         return NULL;
     }
-    watch->client = client;
+    watch->list = list;
     watch->base.bucket = client->bucket;
     watch->base.next = client->watched;
     client->watched = &watch->base;
@@ -151,13 +197,25 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
     return watch;
 }
 
-bool watch_key(struct op_client *client, struct bytes key)
+static bool watch_key(struct op_client *client, struct bytes key)
 {
     bool known;
     struct watch *watch = watch_new(client, key, &known);
     if (watch == NULL) return known;
     watch->base.version = watch_version(client->host->node, client->bucket, key);
     return watch->base.version != 0 || watch_enter(client->host, watch);
+}
+
+bool watch_keys(
+    struct op_client *client, uint32_t count, const struct bytes *keys, uint32_t *watched)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct watched_key *newest = client->watched;
+        bool done = watch_key(client, keys[i]);
+        *watched += client->watched != newest;
+        if (!done) return false;
+    }
+    return true;
 }
 
 struct watched_key *watch_remote(struct op_client *client, struct bytes key, bool *failed_out)
@@ -171,18 +229,33 @@ struct watched_key *watch_remote(struct op_client *client, struct bytes key, boo
 void watch_forget(struct op_client *client, uint32_t newest)
 {
     for (; newest > 0 && client->watched != NULL; newest--) {
-        struct watches *watches = client->host->watches;
-        struct watch *watch = CONTAINER_OF(client->watched, struct watch, base);
-        ASSERT(watch->client == client);
+        struct watch *watch = watch_of(client->watched);
         client->watched = watch->base.next;
         count_watch(client, watch, false);
-        if (watches != NULL) {
-            watch_leave(watches, watch);
-            table_remove(&watches->known, &watch->known);
-        }
-        buffer_deinit(&watch->base.key);
-        free(watch);
+        watch_free(client->host->watches, watch);
     }
+}
+
+void watch_forget_all(struct op_client *client)
+{
+    struct op_host *host = client->host;
+    if (client->watched == NULL) return;
+    watch_forget(client, host->watches != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
+    struct watch *rest = watch_of(client->watched);
+    if (rest == NULL) return;
+    rest->next_abandoned = host->watches->abandoned;
+    host->watches->abandoned = rest;
+    client->watched = NULL;
+    if (client->door != NULL && client->door->keeps != NULL)
+        client->door->keeps(client, 0 - client->watched_bytes);
+    client->watched_bytes = 0;
+    host->wake(host->ctx);
+}
+
+void watch_spoil(struct op_client *client)
+{
+    ASSERT(client->watched != NULL);
+    client->watched->version = UINT64_MAX - 1; /* no entry has it, and no damaged value */
 }
 
 bool watched_changed(const struct op_client *client)

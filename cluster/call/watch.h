@@ -5,12 +5,17 @@
 
 /* Keys that clients WATCH, here or through another node. */
 
-/* Watches a key that this node leads. False: no memory. */
-bool watch_key(struct op_client *client, struct bytes key);
+/* Watches keys that this node leads, and adds to *watched how many were new. False: no memory for the rest. */
+bool watch_keys(
+    struct op_client *client, uint32_t count, const struct bytes *keys, uint32_t *watched);
 /* Enters a key whose version another node will tell. NULL: watched already, or (*failed_out) no memory. */
 struct watched_key *watch_remote(struct op_client *client, struct bytes key, bool *failed_out);
 /* Forgets the newest so many watched keys. */
 void watch_forget(struct op_client *client, uint32_t newest);
+/* Forgets all at once; the memory of very many is freed in later turns. */
+void watch_forget_all(struct op_client *client);
+/* The client watches something, and its next EXEC is to find it changed. */
+void watch_spoil(struct op_client *client);
 /* One of the client's keys was written since. */
 bool watched_changed(const struct op_client *client);
 
@@ -24,6 +29,8 @@ bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, stru
 uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key);
 /* Marks the watches of an absent key. Needed where a key is written other than through call_put(). */
 void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key);
+/* In every turn, if the host has watches. */
+void watches_turn(struct op_host *host);
 void watches_close(struct op_host *host);
 
 #endif

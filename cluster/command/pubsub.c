@@ -1,5 +1,6 @@
 #include "cluster/call/messages.h"
 #include "cluster/call/sight.h"
+#include "cluster/call/slices.h"
 #include "cluster/codec/glob.h"
 #include "cluster/command/families.h"
 
@@ -53,22 +54,22 @@ static bool may_subscribe(struct call *call)
     return !call->retry && call_messages(call) != NULL;
 }
 
-static void subscribe(struct call *call, enum topic_kind kind)
+/* False: there is no room for the rest, which is said. */
+static bool subscribe_each(struct confirmations *all, uint32_t count, const struct bytes *names)
 {
-    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
-    if (!may_subscribe(call)) return;
-    for (uint32_t i = 1; i < call->argc && !call->client->closing; i++) {
-        if (!client_subscribe(call->client, kind, call->argv[i])) {
+    struct call *call = all->call;
+    for (uint32_t i = 0; i < count && !call->client->closing; i++) {
+        if (!client_subscribe(call->client, all->kind, names[i])) {
             struct answer refusal = call->answer;
-            if (!call->in_exec) refusal.out = &all.push; /* behind the names before it */
+            if (!call->in_exec) refusal.out = &all->push; /* behind the names before it */
             answer_error(&refusal, ANSWER_NO_ROOM, OVER_BUDGET);
-            if (all.push.size > 0) client_push(call->client, buffer_view(&all.push));
-            break;
+            if (all->push.size > 0) client_push(call->client, buffer_view(&all->push));
+            return false;
         }
-        struct answer answer = begin_confirmation(&all, &call->argv[i]);
-        end_confirmation(&all, &answer);
+        struct answer answer = begin_confirmation(all, &names[i]);
+        end_confirmation(all, &answer);
     }
-    buffer_deinit(&all.push);
+    return true;
 }
 
 static void unsubscribe_one(struct confirmations *all, const struct bytes *name)
@@ -78,17 +79,110 @@ static void unsubscribe_one(struct confirmations *all, const struct bytes *name)
     end_confirmation(all, &answer);
 }
 
+static void unsubscribe_oldest(struct confirmations *all, size_t most)
+{
+    for (struct bytes name;
+         most > 0 && client_oldest_subscription(all->call->client, all->kind, &name); most--)
+        unsubscribe_one(all, &name);
+}
+
+/* One of these commands, for very many names. */
+struct sliced {
+    struct waiter waiter;
+    struct slices names; /* none: all that the client has of the kind */
+    const struct command *command;
+    enum topic_kind kind;
+    bool subscribes;
+};
+
+static void take_slice(struct waiter *waiter)
+{
+    struct sliced *sliced = (struct sliced *)waiter;
+    struct op_client *client = waiter->client;
+    if (client->closing) return;
+    struct call call = client_call(client, sliced->command, 0, NULL);
+    struct confirmations all = {.call = &call, .kind = sliced->kind, .word = sliced->command->name};
+    const struct bytes *names;
+    uint32_t count = slices_next(&sliced->names, &names);
+    bool done = slices_done(&sliced->names);
+    if (sliced->subscribes) {
+        done |= !subscribe_each(&all, count, names);
+    } else if (count == 0) {
+        unsubscribe_oldest(&all, SLICE_ARGUMENTS);
+        done = client_subscriptions(client, sliced->kind) == 0;
+    } else {
+        for (uint32_t i = 0; i < count; i++)
+            unsubscribe_one(&all, &names[i]);
+    }
+    buffer_deinit(&all.push);
+    if (!done) {
+        slices_go_on(waiter);
+        return;
+    }
+    (void)waiter_call(waiter); /* the pushes were its answer */
+    waiter_finish(waiter);
+}
+
+static void sliced_end(struct waiter *waiter)
+{
+    slices_deinit(&((struct sliced *)waiter)->names);
+}
+
+/* As for those that it has already, there is no other way to say so. */
+static void sliced_review(struct waiter *waiter)
+{
+    const struct sliced *sliced = (const struct sliced *)waiter;
+    struct op_client *client = waiter->client;
+    for (uint32_t i = sliced->names.taken; sliced->subscribes && i < sliced->names.count; i++) {
+        if (client->closing || client_may_subscribe(client, sliced->kind, sliced->names.argv[i]))
+            continue;
+        client->closing = true;
+        client->door->give_up(client);
+    }
+}
+
+static size_t sliced_bytes(const struct waiter *waiter)
+{
+    return sizeof(struct sliced) + ((const struct sliced *)waiter)->names.bytes;
+}
+
+/* False: there is no memory for that, so it is done at once, or refused name by name. */
+static bool begin_slices(struct call *call, enum topic_kind kind, bool subscribes)
+{
+    static const struct waiter_kind waits = {
+        .end = sliced_end, .wake = take_slice, .review = sliced_review, .bytes = sliced_bytes};
+    struct sliced *sliced = waiter_new(&waits, sizeof *sliced, call->host, call->client);
+    if (sliced == NULL) return false;
+    if (!slices_init(&sliced->names, call)) {
+        waiter_end(&sliced->waiter);
+        return false;
+    }
+    sliced->command = call->command;
+    sliced->kind = kind;
+    sliced->subscribes = subscribes;
+    waiter_block(call, sliced, true);
+    slices_go_on(&sliced->waiter);
+    return true;
+}
+
+static void subscribe(struct call *call, enum topic_kind kind)
+{
+    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    if (!may_subscribe(call) || (slices_wanted(call) && begin_slices(call, kind, true))) return;
+    (void)subscribe_each(&all, call->argc - 1, call->argv + 1);
+    buffer_deinit(&all.push);
+}
+
 static void unsubscribe(struct call *call, enum topic_kind kind)
 {
     struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
     if (!may_subscribe(call)) return;
+    size_t count = call->argc > 1 ? call->argc - 1 : client_subscriptions(call->client, kind);
+    if (count > SLICE_ARGUMENTS && slices_possible(call) && begin_slices(call, kind, false)) return;
     for (uint32_t i = 1; i < call->argc; i++)
         unsubscribe_one(&all, &call->argv[i]);
-    if (call->argc == 1 && client_subscriptions(call->client, kind) == 0)
-        unsubscribe_one(&all, NULL);
-    for (struct bytes name;
-         call->argc == 1 && client_oldest_subscription(call->client, kind, &name);)
-        unsubscribe_one(&all, &name);
+    if (count == 0) unsubscribe_one(&all, NULL);
+    if (call->argc == 1) unsubscribe_oldest(&all, SIZE_MAX);
     buffer_deinit(&all.push);
 }
 

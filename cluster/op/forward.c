@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/waiter.h"
+#include "cluster/call/slices.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/own.h"
@@ -22,7 +22,11 @@ struct forwarded {
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
     uint32_t generation; /* of the numbers of buckets in the body */
     uint64_t epoch; /* that was given for the client */
-    uint32_t watched; /* WATCH: so many at the front of the client's list wait for their versions */
+    uint32_t
+        watched; /* WATCH: so many at the front of the client's list wait for their versions, */
+    uint32_t watched_before; /* and so many behind them have theirs, from earlier slices of: */
+    struct slices keys;
+    uint16_t range;
     struct buffer body;
 };
 
@@ -69,7 +73,8 @@ static void forget(struct forwarded *forwarded)
 {
     struct op_client *client = forwarded->waiter.client;
     if (forwarded->kind == FORWARD_EXEC) transaction_discard(client);
-    if (forwarded->kind == FORWARD_WATCH) watch_forget(client, forwarded->watched);
+    if (forwarded->kind == FORWARD_WATCH)
+        watch_forget(client, forwarded->watched_before + forwarded->watched);
 }
 
 static bool has_keys(const struct queued_command *queued)
@@ -119,20 +124,25 @@ static void take_exec(
     }
 }
 
-static void take_watch(
-    struct forwarded *forwarded, struct answer *answer, struct forward_reader *reader)
+static void take_versions(struct forwarded *forwarded, struct forward_reader *reader)
 {
     struct watched_key *key = forwarded->waiter.client->watched;
-    if (forward_get_u8(reader) != FORWARD_DONE) {
-        answer_failure(answer, reader);
-        forget(forwarded);
-        return;
-    }
     for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next) {
         ASSERT(key != NULL);
         key->version = forward_get_u64(reader);
         key->token = forward_get_u64(reader);
     }
+}
+
+static void take_watch(
+    struct forwarded *forwarded, struct answer *answer, struct forward_reader *reader)
+{
+    if (forward_get_u8(reader) != FORWARD_DONE) {
+        answer_failure(answer, reader);
+        forget(forwarded);
+        return;
+    }
+    take_versions(forwarded, reader);
     answer_status(answer, "OK");
 }
 
@@ -196,6 +206,56 @@ static bool send_to_vertex(struct forwarded *forwarded)
     return send(forwarded, forwarded->vertex) == OK;
 }
 
+/* Enters keys in the client's list, and asks for those that were not there. */
+static void put_watched(struct forwarded *forwarded, uint32_t count, const struct bytes *keys)
+{
+    struct op_client *client = forwarded->waiter.client;
+    struct buffer *body = &forwarded->body;
+    bool failed = body->failed;
+    for (uint32_t i = 0; i < count && !failed; i++) {
+        if (watch_remote(client, keys[i], &failed) != NULL) forwarded->watched++;
+    }
+    forward_put_u16(body, client->bucket);
+    if (forwarded->watched == 0) {
+        /* a request names a key, and that of a slice lets others go first; its answer is not used */
+        forward_put_arguments(body, 1, keys);
+    } else {
+        forward_put_u32(body, forwarded->watched);
+    }
+    /* newest first, as in the client's list */
+    const struct watched_key *key = client->watched;
+    for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next)
+        forward_put_text(body, buffer_view(&key->key));
+    if (failed) body->failed = true;
+}
+
+static void put_next_watched(struct forwarded *forwarded)
+{
+    const struct bytes *keys;
+    uint32_t count = slices_next(&forwarded->keys, &keys);
+    put_watched(forwarded, count, keys);
+}
+
+/* A WATCH of many keys is a request for each slice, one after the other. False: this reply is its last. */
+static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
+{
+    struct forward_reader reader = {.rest = reply};
+    if (slices_done(&forwarded->keys) || forward_get_u8(&reader) != FORWARD_DONE) return false;
+    take_versions(forwarded, &reader);
+    forwarded->watched_before += forwarded->watched;
+    forwarded->watched = 0;
+    forward_put_signed(&forwarded->body, forwarded->waiter.client->author, FORWARD_WATCH);
+    put_next_watched(forwarded);
+    enum err err = send(forwarded, forwarded->range);
+    if (err == OK) return true;
+    const char *text;
+    enum answer_error error = forward_start_error(err, &text);
+    struct answer_failure failure = answer_failure_of(error, text);
+    forget(forwarded);
+    waiter_fail(&forwarded->waiter, &failure);
+    return true;
+}
+
 static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct forwarded *forwarded = request->ctx;
@@ -204,6 +264,9 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     if (forwarded->writes) op_client_writes(forwarded->waiter.client);
     bool known = forwarded->kind == FORWARD_NEW_KEY && outcome == NODE_REPLIED && reply.size == 0;
     if (known && send_to_vertex(forwarded)) return;
+    if (forwarded->kind == FORWARD_WATCH && outcome == NODE_REPLIED &&
+        watch_goes_on(forwarded, reply))
+        return;
     struct answer answer = waiter_call(&forwarded->waiter).answer;
     if (outcome == NODE_REPLIED) {
         on_reply(forwarded, &answer, reply);
@@ -221,12 +284,14 @@ static void forwarded_end(struct waiter *waiter)
     struct forwarded *forwarded = (struct forwarded *)waiter;
     if (forwarded->active) node_request_cancel(waiter->host->node, &forwarded->request);
     buffer_deinit(&forwarded->body);
+    slices_deinit(&forwarded->keys);
 }
 
 static size_t forwarded_bytes(const struct waiter *waiter)
 {
     const struct forwarded *forwarded = (const struct forwarded *)waiter;
-    return sizeof *forwarded + forwarded->body.capacity + forwarded->request.body.capacity;
+    return sizeof *forwarded + forwarded->body.capacity + forwarded->request.body.capacity +
+        forwarded->keys.bytes;
 }
 
 /* Answers a command that is not sent after all: with an error, or (ANSWER_SOUND) a status. */
@@ -287,21 +352,16 @@ void forward_watch(struct call *call)
     ASSERT(!call->client->in_multi && call->epoch == 0);
     struct forwarded *forwarded = begin(call, FORWARD_WATCH);
     if (forwarded == NULL) return;
-    struct buffer *body = &forwarded->body;
-    size_t place = body->size;
-    forward_put_u16(body, call->bucket);
-    forward_put_u32(body, 0);
-    bool failed = body->failed;
-    for (uint32_t i = 1; i < call->argc && !failed; i++) {
-        if (watch_remote(call->client, call->argv[i], &failed) != NULL) forwarded->watched++;
+    forwarded->range = call->range;
+    if (!slices_wanted(call)) {
+        put_watched(forwarded, call->argc - 1, call->argv + 1);
+    } else if (slices_init(&forwarded->keys, call)) {
+        put_next_watched(forwarded);
+    } else {
+        forwarded->body.failed = true;
     }
-    /* newest first, as in the client's list */
-    const struct watched_key *key = call->client->watched;
-    for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next)
-        forward_put_text(body, buffer_view(&key->key));
-    if (failed) body->failed = true;
-    if (!body->failed) store_u32(body->at + place + 2, forwarded->watched);
-    if (forwarded->watched == 0 && !body->failed) { /* all were watched before */
+    /* all were watched before */
+    if (forwarded->watched == 0 && slices_done(&forwarded->keys) && !forwarded->body.failed) {
         waiter_end(&forwarded->waiter);
         answer_here(call, ANSWER_SOUND, "OK");
         return;

@@ -4,8 +4,10 @@
 
 #include "base/check.h"
 #include "cluster/call/quota.h"
+#include "cluster/call/slices.h"
 #include "cluster/call/watch.h"
 #include "cluster/op/own.h"
+#include "cluster/op/watch_slices.h"
 
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *
@@ -54,7 +56,7 @@ void transaction_discard(struct op_client *client)
     client->queue_count = 0;
     client->queue_bytes = client->queue_memory = 0;
     client->in_multi = client->spoiled = false;
-    watch_forget(client, UINT32_MAX);
+    watch_forget_all(client);
     ASSERT(client->watched_bytes == 0);
 }
 
@@ -85,12 +87,12 @@ static void run_watch(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "WATCH inside MULTI is not allowed");
         return;
     }
+    if (slices_wanted(call)) {
+        watch_in_slices(call);
+        return;
+    }
     uint32_t watched = 0;
-    for (uint32_t i = 1; i < call->argc; i++) {
-        const struct watched_key *newest = call->client->watched;
-        bool done = watch_key(call->client, call->argv[i]);
-        watched += call->client->watched != newest;
-        if (done) continue;
+    if (!watch_keys(call->client, call->argc - 1, call->argv + 1, &watched)) {
         watch_forget(call->client, watched);
         answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
         return;
@@ -103,7 +105,7 @@ static void run_watch(struct call *call)
 
 static void run_unwatch(struct call *call)
 {
-    watch_forget(call->client, UINT32_MAX);
+    watch_forget_all(call->client);
     reply_ok(call);
 }
 

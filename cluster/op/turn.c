@@ -24,6 +24,7 @@ void op_turn(struct op_host *host)
     quota_turn(host);
     waiters_turn(host);
     if (host->blocks != NULL) blocks_turn(host);
+    if (host->watches != NULL) watches_turn(host);
     if (host->messages != NULL) messages_turn(host);
     if (op_own(host) != NULL) own_turn(host->own, host->turn_ns(host->ctx));
     if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));

@@ -240,7 +240,8 @@ static void enqueue(struct auth *auth, struct auth_attempt *attempt, uint64_t no
 
 static void hold(struct auth_attempt *attempt, enum auth_result result, uint64_t now)
 {
-    uint64_t hold_ms = result == AUTH_LIMITED ? (uint64_t)attempt->source->attempts * HOLD_MS : 0;
+    bool held = result == AUTH_LIMITED && !attempt->client->ended;
+    uint64_t hold_ms = held ? (uint64_t)attempt->source->attempts * HOLD_MS : 0;
     attempt->result = result;
     attempt->due_ns = now + (hold_ms < HOLD_MAX_MS ? hold_ms : HOLD_MAX_MS) * MILLISECOND;
     list_remove(&attempt->link);
