@@ -18,8 +18,8 @@ bool inbox_has_room(const struct inbox *inbox)
 
 bool inbox_push(struct inbox *inbox, const struct item *item)
 {
-    bool frames = item->envelope.kind == ENVELOPE_FRAMES;
-    int lane = frames ? item->envelope.lane : NET_CONTROL;
+    bool frames = item->packet.envelope.kind == ENVELOPE_FRAMES;
+    int lane = frames ? item->packet.envelope.lane : NET_CONTROL;
     struct item *place = RING_ADD(&inbox->rings[lane]);
     if (place == NULL) return false;
     *place = *item;

@@ -89,12 +89,10 @@ static bool keep_rest(struct lane *lane, struct bytes tail, size_t wrote)
         buffer_append(&lane->rest, tail.at + of_tail, tail.size - of_tail) == OK;
 }
 
-/* Sends a packet whose body is `head`, then `tail`, or breaks the link. False: no memory now, and nothing was done. */
-static bool send_packet(
-    struct lane *lane, struct envelope *envelope, struct bytes head, struct bytes tail)
+/* Sends transport->out, then `tail`, or breaks the link. */
+static void send_out(struct lane *lane, struct bytes tail)
 {
     struct transport *transport = lane->transport;
-    if (!packet_make(transport, envelope, head, &tail)) return false;
     size_t size = transport->out.size + tail.size, wrote;
     COUNT(transport, packets_sent, 1);
     COUNT(transport, bytes_sent, size);
@@ -107,10 +105,21 @@ static bool send_packet(
     } else if (wrote < size) {
         send_rest(lane);
     }
+}
+
+/* Sends a packet whose body is `head`, then `tail`. False: no memory now, and nothing was done. */
+static bool send_packet(
+    struct lane *lane, struct envelope *envelope, struct bytes head, struct bytes tail)
+{
+    const struct session *session = lane->link->session;
+    ASSERT(session == NULL || session->now.secret != 0);
+    const uint8_t *key = session == NULL ? NULL : session->now.key;
+    if (!packet_make(lane->transport, key, envelope, head, &tail)) return false;
+    send_out(lane, tail);
     return true;
 }
 
-static bool send_hello(struct lane *lane)
+static bool send_plain_hello(struct lane *lane)
 {
     struct envelope envelope = lane->stamp;
     envelope.kind = ENVELOPE_HELLO;
@@ -118,6 +127,28 @@ static bool send_hello(struct lane *lane)
     struct bytes body = bytes_of(lane->transport->trust.self.store_id, ENVELOPE_GREETING_SIZE);
     if (!send_packet(lane, &envelope, body, bytes_of(NULL, 0))) return false;
     lane->nonce = envelope.seq;
+    return true;
+}
+
+static bool send_sealed_hello(struct lane *lane)
+{
+    struct transport *transport = lane->transport;
+    struct link *link = lane->link;
+    if (link->session == NULL) link->session = session_new();
+    uint8_t *at = packet_room(transport, SESSION_SAID_MAX);
+    if (link->session == NULL || at == NULL) return false;
+    buffer_wrote(&transport->out,
+        session_greet(
+            link->session, &transport->seal, &lane->stamp, transport->trust.self.store_id, at));
+    lane->nonce = link->session->hello.seq;
+    send_out(lane, bytes_of(NULL, 0));
+    return true;
+}
+
+static bool send_hello(struct lane *lane)
+{
+    if (!(lane->transport->seal.on ? send_sealed_hello(lane) : send_plain_hello(lane)))
+        return false;
     lane->hello_due = false;
     lane->hello_ms = now_ms();
     return true;

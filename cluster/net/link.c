@@ -1,5 +1,6 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -30,23 +31,52 @@ static bool goes_this_way(const struct link *link, const struct envelope *envelo
     return to_us == (link->lane == NULL);
 }
 
-/* Takes `size` bytes out of what was read. False: no memory. */
-static bool cut_packet(struct link *link, size_t size, struct item *out)
+void link_warn(const struct link *link, uint64_t *told_ms, const char *message, const char *more)
+{
+    enum { AGAIN_MS = 600 * 1000 };
+    uint64_t now = now_ms();
+    if (*told_ms != 0 && now - *told_ms < AGAIN_MS) return;
+    *told_ms = now;
+    nng_sockaddr address = {0};
+    char host[INET6_ADDRSTRLEN] = "?";
+    (void)nng_stream_get_addr(link->stream, NNG_OPT_REMADDR, &address);
+    if (address.s_family == NNG_AF_INET)
+        inet_ntop(AF_INET, &address.s_in.sa_addr, host, sizeof host);
+    if (address.s_family == NNG_AF_INET6)
+        inet_ntop(AF_INET6, address.s_in6.sa_addr, host, sizeof host);
+    log_warn(message, "from=%s%s", host, more);
+}
+
+/* Takes `size` bytes out of what was read, and returns them. NULL: no memory. */
+static uint8_t *cut_packet(struct link *link, size_t size, struct item *out)
 {
     struct bytes rest = buffer_view(&link->in);
     *out = (struct item){.link = link, .size = size};
     if (size == rest.size && size >= LARGE) {
+        uint8_t *packet = link->in.at + link->in.head;
         out->memory = link->in.at;
-        out->packet = link->in.at + link->in.head;
         link->in = (struct buffer){0};
-        return true;
+        return packet;
     }
-    out->memory = out->packet = malloc(size);
-    if (out->packet == NULL) return false;
-    memcpy(out->packet, rest.at, size);
+    out->memory = malloc(size);
+    if (out->memory == NULL) return NULL;
+    memcpy(out->memory, rest.at, size);
     buffer_consume(&link->in, size);
     if (buffer_view(&link->in).size == 0) buffer_reset(&link->in, ROOM_MAX);
-    return true;
+    return out->memory;
+}
+
+/* ERR_PERMISSION: the link is to end. */
+static enum err drop_unauthentic(struct link *link, const struct envelope *envelope)
+{
+    COUNT(link->transport, dropped_unauthentic, 1);
+    if (envelope->kind == ENVELOPE_HELLO)
+        link_warn(link, &link->transport->unknown_ms,
+            "a node calls with a secret that this one does not accept, or only one of the two has "
+            "a secret: compare what `duramen secret show` says of their files",
+            "");
+    /* the ends do not agree on the key, and only a new connection can mend that */
+    return envelope->kind == ENVELOPE_FRAMES && link->session != NULL ? ERR_PERMISSION : OK;
 }
 
 /* Checks a packet and hands it on; what is not ours is dropped. */
@@ -54,20 +84,23 @@ static enum err hand_on(struct link *link, size_t size)
 {
     struct transport *transport = link->transport;
     struct item item;
-    if (!cut_packet(link, size, &item)) return ERR_NOMEM;
-    enum err err = seal_open(&transport->seal, item.packet, size, &item.envelope);
+    const struct envelope *envelope = &item.packet.envelope;
+    uint8_t *packet = cut_packet(link, size, &item);
+    if (packet == NULL) return ERR_NOMEM;
+    enum err err = session_open(link->session, &transport->seal, packet, size, &item.packet);
     if (err == ERR_PERMISSION) {
-        COUNT(transport, dropped_unauthentic, 1);
-    } else if (err != OK || !goes_this_way(link, &item.envelope)) {
+        err = drop_unauthentic(link, envelope);
+    } else if (err != OK || !goes_this_way(link, envelope)) {
         COUNT(transport, dropped_malformed, 1);
+        err = OK;
     } else if (inbox_push(&transport->inbox, &item)) {
+        if (envelope->kind == ENVELOPE_HELLO) link->newest_hello = envelope->seq;
         return OK;
     } else {
-        free(item.memory);
-        return ERR_NOMEM;
+        err = ERR_NOMEM;
     }
     free(item.memory);
-    return OK;
+    return err;
 }
 
 /* Hands on what has come as a whole. */
@@ -107,22 +140,13 @@ static int do_now(struct link *link, void (*operation)(nng_stream *, nng_aio *),
 /* Each side calls the other dead, so people have to be told why; but not with each attempt to connect. */
 static void tell_version(struct link *link)
 {
-    enum { AGAIN_MS = 600 * 1000 };
-    struct transport *transport = link->transport;
-    uint64_t now = now_ms();
-    if (transport->foreign_ms != 0 && now - transport->foreign_ms < AGAIN_MS) return;
-    transport->foreign_ms = now;
-    nng_sockaddr address = {0};
-    char host[INET6_ADDRSTRLEN] = "?";
-    (void)nng_stream_get_addr(link->stream, NNG_OPT_REMADDR, &address);
-    if (address.s_family == NNG_AF_INET)
-        inet_ntop(AF_INET, &address.s_in.sa_addr, host, sizeof host);
-    if (address.s_family == NNG_AF_INET6)
-        inet_ntop(AF_INET6, address.s_in6.sa_addr, host, sizeof host);
-    log_warn("a node speaks another version of the protocol between nodes, and neither understands "
-             "the other: install versions of Duramen that follow each other",
-        "from=%s its_version=%u own_version=%u", host, envelope_version(buffer_view(&link->in).at),
-        ENVELOPE_VERSION);
+    char versions[48];
+    (void)snprintf(versions, sizeof versions, " its_version=%u own_version=%u",
+        envelope_version(buffer_view(&link->in).at), ENVELOPE_VERSION);
+    link_warn(link, &link->transport->foreign_ms,
+        "a node speaks another version of the protocol between nodes, and neither understands the "
+        "other: install versions of Duramen that follow each other",
+        versions);
 }
 
 void link_read(struct link *link)
@@ -222,6 +246,8 @@ void link_close(struct link *link)
     link->closed = true;
     stream_drop(link->stream);
     buffer_deinit(&link->in);
+    session_free(link->session);
+    link->session = NULL;
     link->lane = NULL;
     if (link->packets == 0) free(link); /* else with the last of them */
 }

@@ -15,6 +15,8 @@
 enum {
     TICK_MS = 250,
     HELLO_AGAIN_MS = 500,
+    RENEW_MS = 120 * 1000,
+    RENEW_AGAIN_MS = 2000, /* its hello may wait behind much data, and the next one makes it void */
     GREET_MS = 20, /* a hello may still be answered */
     REDIAL_MS = 5000, /* an attempt to connect has come to nothing */
     HANDLED_MAX = 4096, /* packets of one poll */
@@ -48,13 +50,18 @@ void stamp_identity(const struct transport *transport, struct envelope *envelope
     envelope->from_boot = transport->boot;
 }
 
-bool packet_make(
-    struct transport *transport, struct envelope *envelope, struct bytes head, struct bytes *tail)
+uint8_t *packet_room(struct transport *transport, size_t size)
+{
+    buffer_reset(&transport->out, OUT_KEEP);
+    return buffer_reserve(&transport->out, size);
+}
+
+bool packet_make(struct transport *transport, const uint8_t *key, struct envelope *envelope,
+    struct bytes head, struct bytes *tail)
 {
     struct seal *seal = &transport->seal;
     size_t copied = head.size + (seal->on ? tail->size : 0), size = seal_packet_size(seal, copied);
-    buffer_reset(&transport->out, OUT_KEEP);
-    uint8_t *packet = buffer_reserve(&transport->out, size);
+    uint8_t *packet = packet_room(transport, size);
     if (packet == NULL) return false;
     buffer_wrote(&transport->out, size);
     if (seal->on) envelope->flags |= ENVELOPE_SEALED;
@@ -65,7 +72,7 @@ bool packet_make(
         memcpy(packet + ENVELOPE_SIZE + head.size, tail->at, tail->size);
         tail->size = 0;
     }
-    seal_close(seal, packet, copied);
+    seal_close(seal, key, packet, copied);
     if (tail->size > 0) envelope_sum_more(packet, *tail);
     return true;
 }
@@ -140,20 +147,37 @@ static void accepted(void *arg)
     accept_next(transport);
 }
 
-static void answer_hello(struct transport *transport, const struct envelope *hello,
+/* Into transport->out. False: not now. */
+static bool make_answer(struct transport *transport, const struct session_packet *hello,
+    struct link *link, struct envelope *answer)
+{
+    struct seal *seal = &transport->seal;
+    const uint8_t *store_id = transport->trust.self.store_id;
+    bool welcome = answer->kind == ENVELOPE_WELCOME;
+    if (!welcome || !seal->on) {
+        struct bytes body = bytes_of(store_id, welcome ? ENVELOPE_GREETING_SIZE : 0), none = {0};
+        return packet_make(transport, seal_key(seal, hello->secret), answer, body, &none);
+    }
+    uint8_t *at = packet_room(transport, SESSION_SAID_MAX);
+    if (at == NULL) return false;
+    buffer_wrote(
+        &transport->out, session_welcome(link->session, seal, hello, answer, store_id, at));
+    return transport->out.size > 0;
+}
+
+static void answer_hello(struct transport *transport, const struct session_packet *hello,
     struct link *link, enum envelope_kind kind)
 {
-    size_t size = kind == ENVELOPE_WELCOME ? ENVELOPE_GREETING_SIZE : 0;
-    struct bytes body = bytes_of(transport->trust.self.store_id, size), none = {0};
+    struct bytes none = {0};
     struct envelope envelope = {
-        .lane = hello->lane,
+        .lane = hello->envelope.lane,
         .kind = (uint8_t)kind,
-        .to = hello->from,
-        .to_boot = hello->from_boot,
-        .seq = hello->seq,
+        .to = hello->envelope.from,
+        .to_boot = hello->envelope.from_boot,
+        .seq = hello->envelope.seq,
     };
     stamp_identity(transport, &envelope);
-    if (!packet_make(transport, &envelope, body, &none)) return; /* it will say hello again */
+    if (!make_answer(transport, hello, link, &envelope)) return; /* it will say hello again */
     struct bytes packet = buffer_view(&transport->out);
     size_t wrote;
     /* whoever does not read his answers has no use for the connection */
@@ -321,26 +345,44 @@ static void transport_set_identity(void *ctx, const struct net_identity *self)
 
 /* ---- what comes in ---- */
 
-/* `link`: NULL if it is closed. */
-static void handle_hello(struct transport *transport, const struct item *item, struct link *link)
+static bool is_to_be_answered(
+    struct transport *transport, const struct session_packet *hello, struct link *link)
 {
-    const struct envelope *hello = &item->envelope;
+    if (!transport->seal.on) return true;
+    /* the caller wants no other answer; and hellos that were recorded cost one exchange a read, however many come */
+    if (hello->envelope.seq != link->newest_hello) return false;
+    if (link->session == NULL) link->session = session_new();
+    if (link->session == NULL) return false;
+    enum session_verdict verdict = session_judge(link->session, &transport->seal, hello);
+    if (verdict == SESSION_TOO_OLD)
+        link_warn(link, &transport->older_ms,
+            "a node calls that has no ephemeral keys, and the cluster's level needs them: install "
+            "Duramen 0.6.0 or later there",
+            "");
+    return verdict == SESSION_ANSWER;
+}
+
+/* `link`: NULL if it is closed. */
+static void handle_hello(
+    struct transport *transport, const struct session_packet *packet, struct link *link)
+{
+    const struct envelope *hello = &packet->envelope;
     if (link == NULL) return; /* nobody there any more to be welcomed */
-    enum trust_verdict verdict =
-        trust_hello(&transport->trust, hello, item->packet + ENVELOPE_SIZE, now_ms());
+    if (!is_to_be_answered(transport, packet, link)) return;
+    enum trust_verdict verdict = trust_hello(&transport->trust, hello, packet->body, now_ms());
     switch (verdict) {
     case TRUST_OK:
-        answer_hello(transport, hello, link, ENVELOPE_WELCOME);
+        answer_hello(transport, packet, link, ENVELOPE_WELCOME);
         if (number_of(hello->from) != 0) peer_greet(transport->peers[hello->from]);
         return;
     case TRUST_REFUSED_CLUSTER:
         COUNT(transport, refused_cluster, 1);
-        answer_hello(transport, hello, link, ENVELOPE_REFUSED_CLUSTER);
+        answer_hello(transport, packet, link, ENVELOPE_REFUSED_CLUSTER);
         if (hello->to != 0) tell(transport, hello->to, NET_MISTAKEN);
         return;
     case TRUST_REFUSED_CLONE:
         COUNT(transport, refused_clone, 1);
-        answer_hello(transport, hello, link, ENVELOPE_REFUSED_CLONE);
+        answer_hello(transport, packet, link, ENVELOPE_REFUSED_CLONE);
         return;
     case TRUST_SENSELESS:
     case TRUST_STALE:
@@ -353,9 +395,16 @@ static void handle_hello(struct transport *transport, const struct item *item, s
 }
 
 static void handle_welcome(
-    struct transport *transport, struct lane *lane, const struct envelope *answer)
+    struct transport *transport, struct lane *lane, const struct session_packet *packet)
 {
+    const struct envelope *answer = &packet->envelope;
     struct peer *peer = transport->peers[lane->node];
+    struct session *session = lane->link->session;
+    if (transport->seal.on &&
+        (session == NULL || !session_welcomed(session, &transport->seal, packet))) {
+        COUNT(transport, dropped_stale, 1);
+        return;
+    }
     lane_welcomed(lane, answer->from_boot);
     if (lane->kind != NET_CONTROL) return;
     if (peer->boot != answer->from_boot) peer_is_down(transport, peer);
@@ -366,8 +415,9 @@ static void handle_welcome(
 }
 
 static void handle_answer(
-    struct transport *transport, const struct envelope *answer, struct lane *lane)
+    struct transport *transport, const struct session_packet *packet, struct lane *lane)
 {
+    const struct envelope *answer = &packet->envelope;
     enum trust_verdict verdict =
         trust_answer(&transport->trust, answer, number_of(lane->node), lane->nonce);
     if (verdict == TRUST_STALE) {
@@ -375,7 +425,7 @@ static void handle_answer(
     } else if (verdict != TRUST_OK) {
         COUNT(transport, dropped_stranger, 1);
     } else if (answer->kind == ENVELOPE_WELCOME) {
-        handle_welcome(transport, lane, answer);
+        handle_welcome(transport, lane, packet);
     } else {
         COUNT(transport, was_refused, 1);
         if (lane->kind != NET_CONTROL) return; /* said once is enough */
@@ -387,9 +437,10 @@ static void handle_answer(
 /* True: the packet is in hand to be delivered. */
 static bool handle_frames(struct transport *transport, const struct item *item, uint32_t link)
 {
+    const struct envelope *envelope = &item->packet.envelope;
     uint32_t old_link;
     enum trust_verdict verdict = trust_frames(
-        &transport->trust, &item->envelope, link, now_ms(), &transport->current_from, &old_link);
+        &transport->trust, envelope, link, now_ms(), &transport->current_from, &old_link);
     struct link *old = old_link == 0 ? NULL : inbound_find(transport, old_link);
     switch (verdict) {
     case TRUST_OK:
@@ -397,7 +448,7 @@ static bool handle_frames(struct transport *transport, const struct item *item, 
         COUNT(transport, packets_received, 1);
         COUNT(transport, bytes_received, item->size);
         transport->current = *item;
-        transport->current_rest = bytes_of(item->packet + ENVELOPE_SIZE, item->envelope.body_size);
+        transport->current_rest = bytes_of(item->packet.body, envelope->body_size);
         return true;
     case TRUST_STALE:
         COUNT(transport, dropped_stale, 1);
@@ -424,12 +475,12 @@ static void handle_item(struct transport *transport, const struct item *item)
         link = NULL;
     }
     bool kept = false;
-    if (item->envelope.kind == ENVELOPE_HELLO) {
-        handle_hello(transport, item, link);
-    } else if (item->envelope.kind == ENVELOPE_FRAMES) {
+    if (item->packet.envelope.kind == ENVELOPE_HELLO) {
+        handle_hello(transport, &item->packet, link);
+    } else if (item->packet.envelope.kind == ENVELOPE_FRAMES) {
         kept = handle_frames(transport, item, link == NULL ? 0 : link->id);
     } else if (link != NULL) {
-        handle_answer(transport, &item->envelope, link->lane);
+        handle_answer(transport, &item->packet, link->lane);
     }
     if (!kept) free(item->memory);
 }
@@ -441,8 +492,8 @@ static int deliver(struct transport *transport, int limit)
     struct bytes frame;
     while (delivered < limit && envelope_next_frame(&transport->current_rest, &frame) == OK) {
         delivered++;
-        transport->on_frame(
-            transport->receiver, &transport->current_from, transport->current.envelope.lane, frame);
+        transport->on_frame(transport->receiver, &transport->current_from,
+            transport->current.packet.envelope.lane, frame);
     }
     COUNT(transport, frames_received, (uint64_t)delivered);
     if (transport->current_rest.size == 0) {
@@ -500,14 +551,25 @@ void tick_by(struct transport *transport, uint64_t due_ms)
     (void)timerfd_settime(transport->timer, 0, &time, NULL); /* cannot fail */
 }
 
-/* Says hello again where the answer got lost, dials anew where nothing comes of it. */
+/* How long after its last hello a lane that is connected says the next. */
+static uint64_t hello_interval_ms(const struct lane *lane)
+{
+    const struct session *session = lane->link->session;
+    if (!lane->welcomed) return HELLO_AGAIN_MS;
+    if (session == NULL) return UINT64_MAX;
+    if (session->waits || session->now.secret != lane->transport->seal.secrets[0].fingerprint)
+        return RENEW_AGAIN_MS;
+    return session->now.ephemeral ? lane->transport->renew_ms : UINT64_MAX;
+}
+
+/* Says hello again where the answer got lost or keys are old, dials anew where nothing comes of it. */
 static void lane_watch(struct lane *lane)
 {
     uint64_t now = now_ms();
     lane_expire(lane);
     if (lane->link == NULL && lane->waits == LANE_DIALS && now - lane->changed_ms >= REDIAL_MS) {
         lane_redial(lane);
-    } else if (lane->link != NULL && !lane->welcomed && now - lane->hello_ms >= HELLO_AGAIN_MS) {
+    } else if (lane->link != NULL && now - lane->hello_ms >= hello_interval_ms(lane)) {
         lane->hello_due = true;
     }
     lane_pump(lane);
@@ -690,14 +752,14 @@ static void transport_free(struct transport *transport)
     free(transport);
 }
 
-static struct transport *transport_new(struct bytes secret)
+static struct transport *transport_new(const struct net_nng_config *config)
 {
     struct transport *transport = calloc(1, sizeof *transport);
     if (transport == NULL) return NULL;
     while (transport->boot == 0) {
         randombytes_buf(&transport->boot, sizeof transport->boot);
     }
-    seal_init(&transport->seal, secret);
+    transport->renew_ms = config->renew_ms != 0 ? config->renew_ms : RENEW_MS;
     transport->peers = calloc(NODES, sizeof(struct peer *));
     transport->due_ms = UINT64_MAX;
     struct epoll_event event = {.events = EPOLLIN},
@@ -707,7 +769,9 @@ static struct transport *transport_new(struct bytes secret)
     bool ready = notices_init(&transport->notices) && transport->ready >= 0 &&
         epoll_ctl(transport->ready, EPOLL_CTL_ADD, transport->notices.file, &event) == 0 &&
         epoll_ctl(transport->ready, EPOLL_CTL_ADD, transport->timer, &due) == 0;
-    if (ready && transport->peers != NULL && trust_init(&transport->trust, transport->boot) == OK &&
+    if (ready && transport->peers != NULL &&
+        seal_init(&transport->seal, config->secret, config->other_secret) == OK &&
+        trust_init(&transport->trust, transport->boot) == OK &&
         nng_aio_alloc(&transport->accept_aio, accepted, transport) == 0 &&
         nng_aio_alloc(&transport->now_aio, NULL, NULL) == 0)
         return transport;
@@ -728,7 +792,7 @@ enum err net_nng_open(
         (void)snprintf(detail, detail_size, "the crypto library does not start");
         return ERR_UNSUPPORTED;
     }
-    struct transport *transport = transport_new(config->secret);
+    struct transport *transport = transport_new(config);
     if (transport == NULL) {
         (void)snprintf(detail, detail_size, "out of memory");
         return ERR_NOMEM;

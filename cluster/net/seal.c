@@ -5,20 +5,51 @@
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_NPUBBYTES == ENVELOPE_NONCE_SIZE, "nonce");
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_ABYTES == ENVELOPE_TAG_SIZE, "tag");
 
-void seal_init(struct seal *seal, struct bytes secret)
+void seal_derive(struct bytes secret, struct seal_secret *out)
 {
     static const uint8_t context[] = "duramen: key of the transport, 1";
-    *seal = (struct seal){.on = secret.size > 0};
-    if (!seal->on) return;
+    static const uint8_t purpose[] = "duramen: fingerprint of a secret, 1";
+    uint8_t hash[crypto_generichash_BYTES];
     int result = crypto_generichash(
-        seal->key, sizeof seal->key, secret.at, secret.size, context, sizeof context - 1);
+        out->key, sizeof out->key, secret.at, secret.size, context, sizeof context - 1);
+    result |= crypto_generichash(
+        hash, sizeof hash, purpose, sizeof purpose - 1, out->key, sizeof out->key);
     ASSERT(result == 0);
+    out->fingerprint = load_u64_be(hash) | 1;
+}
+
+enum err seal_init(struct seal *seal, struct bytes used, struct bytes other)
+{
+    *seal = (struct seal){.on = used.size > 0};
+    if (!seal->on) return OK;
+    seal->secrets = sodium_allocarray(SEAL_SECRETS_MAX, sizeof *seal->secrets);
+    if (seal->secrets == NULL) return ERR_NOMEM;
     randombytes_buf(seal->nonce_prefix, sizeof seal->nonce_prefix);
+    seal_set(seal, used, other);
+    return OK;
 }
 
 void seal_deinit(struct seal *seal)
 {
-    sodium_memzero(seal, sizeof *seal);
+    sodium_free(seal->secrets);
+    *seal = (struct seal){0};
+}
+
+void seal_set(struct seal *seal, struct bytes used, struct bytes other)
+{
+    ASSERT(seal->on && used.size > 0);
+    sodium_memzero(seal->secrets, SEAL_SECRETS_MAX * sizeof *seal->secrets);
+    seal->count = 0;
+    seal_derive(used, &seal->secrets[seal->count++]);
+    if (other.size > 0) seal_derive(other, &seal->secrets[seal->count++]);
+}
+
+const uint8_t *seal_key(const struct seal *seal, uint64_t fingerprint)
+{
+    for (size_t i = 0; i < seal->count; i++) {
+        if (seal->secrets[i].fingerprint == fingerprint) return seal->secrets[i].key;
+    }
+    return NULL;
 }
 
 size_t seal_packet_size(const struct seal *seal, size_t body_size)
@@ -26,8 +57,9 @@ size_t seal_packet_size(const struct seal *seal, size_t body_size)
     return ENVELOPE_SIZE + body_size + (seal->on ? (size_t)ENVELOPE_TAG_SIZE : 0);
 }
 
-void seal_close(struct seal *seal, uint8_t *packet, size_t body_size)
+void seal_close(struct seal *seal, const uint8_t *key, uint8_t *packet, size_t body_size)
 {
+    ASSERT(seal->on == (key != NULL));
     if (!seal->on) {
         envelope_sum(packet, ENVELOPE_SIZE + body_size);
         return;
@@ -37,19 +69,22 @@ void seal_close(struct seal *seal, uint8_t *packet, size_t body_size)
     store_u64(nonce + sizeof seal->nonce_prefix, seal->nonces++);
     uint8_t *body = packet + ENVELOPE_SIZE;
     (void)crypto_aead_xchacha20poly1305_ietf_encrypt(
-        body, NULL, body, body_size, packet, ENVELOPE_PUBLIC_SIZE, NULL, nonce, seal->key);
+        body, NULL, body, body_size, packet, ENVELOPE_PUBLIC_SIZE, NULL, nonce, key);
 }
 
-enum err seal_open(const struct seal *seal, uint8_t *packet, size_t size, struct envelope *out)
+static bool decrypt(uint8_t *target, const uint8_t *key, const uint8_t *packet, size_t size)
 {
-    struct bytes whole = bytes_of(packet, size);
-    if (envelope_decode(whole, out) != OK) return ERR_CORRUPT;
-    if (((out->flags & ENVELOPE_SEALED) != 0) != seal->on) return ERR_PERMISSION;
-    uint8_t *body = packet + ENVELOPE_SIZE;
-    if (seal->on &&
-        crypto_aead_xchacha20poly1305_ietf_decrypt(body, NULL, NULL, body, size - ENVELOPE_SIZE,
-            packet, ENVELOPE_PUBLIC_SIZE, packet + ENVELOPE_PUBLIC_SIZE, seal->key) != 0)
-        return ERR_PERMISSION;
-    if (!seal->on && envelope_check_sum(whole) != OK) return ERR_CORRUPT;
-    return envelope_check_body(out, bytes_of(body, out->body_size));
+    return crypto_aead_xchacha20poly1305_ietf_decrypt(target, NULL, NULL, packet + ENVELOPE_SIZE,
+               size - ENVELOPE_SIZE, packet, ENVELOPE_PUBLIC_SIZE, packet + ENVELOPE_PUBLIC_SIZE,
+               key) == 0;
+}
+
+bool seal_fits(const uint8_t *key, const uint8_t *packet, size_t size)
+{
+    return decrypt(NULL, key, packet, size);
+}
+
+bool seal_open(const uint8_t *key, uint8_t *packet, size_t size)
+{
+    return decrypt(packet + ENVELOPE_SIZE, key, packet, size);
 }

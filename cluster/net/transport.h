@@ -13,7 +13,7 @@
 #include "base/ring.h"
 #include "cluster/net/envelope.h"
 #include "cluster/net/nng.h"
-#include "cluster/net/seal.h"
+#include "cluster/net/session.h"
 #include "cluster/net/trust.h"
 
 /* What the parts of the transport share.
@@ -21,7 +21,7 @@
  * A lane is what goes to one peer with one urgency (lane.c); it has at most one link, a TCP connection that carries
  * packets (link.c). Frames flow from the node that connected to the one that accepted; only answers to hellos come
  * back. A link begins with a hello, answered by a welcome that tells which process listens; frames wait for it, because
- * they must name that process.
+ * they must name that process. With a secret the two also make the link's keys (cluster/net/session.h).
  *
  * Threads. Everything belongs to the owner, who also reads and writes: neither costs a change of thread. NNG's threads
  * connect, accept, and finish packets that the system did not take as a whole; what they have done they leave as a
@@ -78,6 +78,8 @@ struct link {
     size_t usual; /* room for a read, by how much came lately */
     size_t room; /* of the next read */
     size_t packets; /* of it, in the inbox */
+    struct session *session; /* NULL: there is no secret, or no hello yet */
+    uint64_t newest_hello; /* the nonce of the last that was read */
     bool believed; /* an authentic packet came from it */
     bool ended; /* nothing comes any more */
     bool closed; /* by us */
@@ -96,6 +98,8 @@ void link_read(struct link *link);
 bool link_write(struct link *link, struct bytes head, struct bytes tail, size_t *wrote_out);
 /* Notes that it is over; the next poll tells of it, behind the packets that have come. */
 void link_end(struct link *link);
+/* Logs what is wrong with the node at its other end, unless that was done lately, at *told_ms. */
+void link_warn(const struct link *link, uint64_t *told_ms, const char *message, const char *more);
 
 /* ---- lane.c: what goes to one peer with one urgency ---- */
 
@@ -150,9 +154,8 @@ void lane_reconnect(struct lane *lane);
 struct item {
     struct link *link;
     void *memory; /* that the packet lies in, to be freed */
-    uint8_t *packet; /* opened and checked */
     size_t size;
-    struct envelope envelope;
+    struct session_packet packet; /* opened and checked */
 };
 
 struct inbox {
@@ -233,7 +236,9 @@ struct transport {
     size_t inbound_count;
     uint32_t links; /* the id of the newest */
     uint64_t seq[NET_LANES]; /* of the last packet of frames */
-    uint64_t foreign_ms; /* when another version was last met and told of; 0: never */
+    /* when another version, another secret, a program without ephemeral keys was last told of; 0: never */
+    uint64_t foreign_ms, unknown_ms, older_ms;
+    uint64_t renew_ms; /* the life of a session's keys */
     struct buffer out; /* the packet being sent, or its begin: packet_make() */
 
     struct inbox inbox;
@@ -271,8 +276,10 @@ void stamp_identity(const struct transport *transport, struct envelope *envelope
 /* The node number that a peer's packets are addressed to; 0 for peers known only by address. */
 uint16_t number_of(uint16_t node);
 /* Makes a packet whose body is `head`, then *tail. On the wire it is transport->out, then *tail: that is not copied,
- * unless it must be encrypted, and is empty then. False: no memory. */
-bool packet_make(
-    struct transport *transport, struct envelope *envelope, struct bytes head, struct bytes *tail);
+ * unless it must be encrypted with `key`, and is empty then. False: no memory. */
+bool packet_make(struct transport *transport, const uint8_t *key, struct envelope *envelope,
+    struct bytes head, struct bytes *tail);
+/* Empties transport->out, and returns room in it for so many bytes. NULL: no memory. */
+uint8_t *packet_room(struct transport *transport, size_t size);
 
 #endif

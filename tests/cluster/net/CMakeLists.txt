@@ -1,6 +1,8 @@
 unit_test(test_message USES cluster_message SUITES message)
 unit_test(test_envelope USES cluster_net SUITES envelope)
 unit_test(test_trust USES cluster_net SUITES trust)
+unit_test(test_session_keys USES cluster_net SUITES session_keys)
+unit_test(test_rotation USES cluster_net SUITES secrets rotation)
 unit_test(test_net_nng SOURCES test_net_nng.c net_world.c counters.c nng_excuse.c USES cluster_net SUITES net_nng)
 unit_test(test_net_hostile SOURCES test_net_hostile.c net_world.c counters.c nng_excuse.c USES cluster_net SUITES net_hostile)
 plain_test(test_net_churn SOURCES test_net_churn.c net_world.c counters.c nng_excuse.c USES cluster_net)

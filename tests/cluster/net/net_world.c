@@ -68,6 +68,11 @@ void end_open_at(
     }
     if (result != OK) fprintf(stderr, "%s\n", detail);
     ASSERT(result == OK);
+    end_start(end, self);
+}
+
+void end_start(struct end *end, const struct net_identity *self)
+{
     end->self = *self;
     (void)snprintf(end->address, sizeof end->address, "%s", net_nng_address(&end->net));
     end->net.start(end->net.ctx, self, end, on_frame, on_event);

@@ -39,6 +39,8 @@ void end_open(struct end *end, const struct net_identity *self, const char *secr
 /* The same on a port of loopback that may still be taken for a moment. */
 void end_open_at(
     struct end *end, const struct net_identity *self, const char *secret, const char *port);
+/* Starts one whose net the caller has opened. */
+void end_start(struct end *end, const struct net_identity *self);
 void end_close(struct end *end);
 /* Polls all ends until `done` holds; false after `ms`. */
 bool wait_for(struct end *ends[], size_t count, bool (*done)(void *ctx), void *ctx);

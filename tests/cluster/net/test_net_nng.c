@@ -429,13 +429,16 @@ static void recorded_words_mean_nothing(const char *secret)
     cr_assert(wait_count(&b.frames, 200));
     play_again(&relay, b.address);
     cr_assert_eq(b.frames, 200);
-    cr_assert_geq(counters_of(&b).dropped_duplicate, 2);
+    /* with a secret they do not get so far: the keys were those of another connection */
+    struct net_nng_counters counters = counters_of(&b);
+    cr_assert_geq(secret != NULL ? counters.dropped_unauthentic : counters.dropped_duplicate, 2);
     /* nor to the next process of the node */
     second.incarnation++;
     end_open(&c, &second, secret);
     play_again(&relay, c.address);
     cr_assert_eq(c.frames, 0);
-    cr_assert_geq(counters_of(&c).dropped_stale, 2);
+    counters = counters_of(&c);
+    cr_assert_geq(secret != NULL ? counters.dropped_unauthentic : counters.dropped_stale, 2);
     end_close(&a);
     end_close(&b);
     end_close(&c);
@@ -450,6 +453,63 @@ Test(net_nng, what_was_recorded_cannot_be_played_again)
 Test(net_nng, sealed_or_not)
 {
     recorded_words_mean_nothing("secret");
+}
+
+static void set_secrets(struct end *end, const char *used, const char *other)
+{
+    net_nng_set_secrets(&end->net, bytes_of_text(used), bytes_of_text(other));
+}
+
+static bool talks_and_settles(void *ctx)
+{
+    uint64_t *sent = ctx;
+    for (int lane = 0; lane < NET_LANES; lane++) {
+        ++*sent;
+        send_patiently(all, 3, &a, 2, (enum net_lane)lane, bytes_of(sent, sizeof *sent));
+    }
+    return b.frames > 0 && net_nng_is_settled(&a.net) && net_nng_is_settled(&b.net);
+}
+
+Test(net_nng, a_change_of_the_secret_loses_nothing_and_shuts_the_old_one_out)
+{
+    uint64_t sent = 0;
+    open_pair("old");
+    cr_assert(wait_for(all, 3, talks_and_settles, &sent));
+    uint64_t before = net_nng_protection(&a.net, 2).secret;
+    set_secrets(&b, "old", "new");
+    set_secrets(&a, "new", "old");
+    cr_assert_not(net_nng_is_settled(&a.net));
+    cr_assert(wait_for(all, 3, talks_and_settles, &sent));
+    cr_assert(wait_count(&b.frames, sent));
+    cr_assert_neq(net_nng_protection(&a.net, 2).secret, before);
+    cr_assert_eq(a.events[NET_PEER_DOWN] + b.events[NET_PEER_DOWN], 0);
+    cr_assert(wait_count(&b.events[NET_PEER_UP], 1));
+    set_secrets(&b, "old", "");
+    cr_assert(wait_count(&a.events[NET_PEER_DOWN], 1));
+    cr_assert_eq(net_nng_protection(&b.net, 1).keys, NET_KEYS_EPHEMERAL);
+    end_close(&a);
+    end_close(&b);
+}
+
+Test(net_nng, keys_are_renewed_on_a_connection_that_stays)
+{
+    char detail[200];
+    struct net_identity first = identity_of('c', 1, 1), second = identity_of('c', 2, 1);
+    struct net_nng_config config = {
+        .listen = "127.0.0.1:0", .secret = bytes_of_text("secret"), .renew_ms = 1};
+    cr_assert_eq(net_nng_open(&config, &a.net, detail, sizeof detail), OK);
+    end_start(&a, &first);
+    end_open(&b, &second, "secret");
+    connect_ends(&a, 2, &b);
+    cr_assert(wait_count(&a.events[NET_PEER_UP], 1));
+    /* two lanes, two forms of a hello in one write, and nothing else to send */
+    while (counters_of(&a).packets_sent < 6)
+        run_for(all, 3, 10);
+    send_text(&a, 2, NET_DATA, "under the third key");
+    cr_assert(wait_count(&b.frames, 1));
+    cr_assert_eq(a.events[NET_PEER_DOWN] + counters_of(&b).dropped_unauthentic, 0);
+    end_close(&a);
+    end_close(&b);
 }
 
 static uint64_t last_number[NET_LANES];
