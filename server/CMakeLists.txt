@@ -2,8 +2,8 @@ layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c USES tls PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/metrics.c ops/status.c ops/info.c ops/auth.c ops/login.c ops/clients.c
-          ops/buckets.c ops/tls.c ops/denials.c ops/share.c
-  USES server_loop cluster_command PkgConfig::JANSSON PkgConfig::SODIUM)
+          ops/buckets.c ops/tls.c ops/secret.c ops/secret_file.c ops/denials.c ops/share.c
+  USES server_loop cluster_command cluster_net PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
   SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
@@ -12,7 +12,7 @@ layer(server_redis
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c
-  http/own.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/places.c ../web/assets.c
+  http/own.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/secret.c http/places.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
@@ -21,6 +21,6 @@ set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${P
 layer(server_errand SOURCES jobs/run.c jobs/errand.c USES server_jobs server_ops)
 layer(server_lib SOURCES server.c address.c tls_ports.c reload.c peer.c seeds.c rejoin.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_errand server_redis server_http cluster_net)
 layer(server_config SOURCES cli/config.c cli/config_file.c cli/machine.c cli/paths.c USES cluster_map)
-add_executable(duramen cli/main.c cli/cli.c cli/password.c cli/cert.c cli/serve.c cli/reload.c cli/keys.c cli/operator.c cli/move.c cli/route.c cli/bucket.c cli/own.c cli/guard.c cli/directory.c cli/folder.c cli/fill.c cli/completion.c cli/client_http.c)
+add_executable(duramen cli/main.c cli/cli.c cli/password.c cli/cert.c cli/serve.c cli/reload.c cli/keys.c cli/operator.c cli/move.c cli/route.c cli/secret.c cli/bucket.c cli/own.c cli/guard.c cli/directory.c cli/folder.c cli/fill.c cli/completion.c cli/client_http.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

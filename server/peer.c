@@ -2,26 +2,23 @@
 #include "server/peer.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/file.h"
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "server/address.h"
+#include "server/ops/secret.h"
+#include "server/ops/secret_file.h"
 #include "server/rejoin.h"
 #include "server/seeds.h"
 
 enum {
-    SECRET_MIN = 16,
-    SECRET_MAX = 4096,
     SEEDS_MAX = 16,
     JOIN_POLL_MS = 10,
     JOIN_SAY_MS = 5000,
@@ -39,13 +36,6 @@ static bool is_set(const char *text)
     return text != NULL && text[0] != '\0';
 }
 
-/* Nobody but its owner can read it, or root's group: so Kubernetes mounts secrets. */
-static bool is_private(const struct stat *status)
-{
-    mode_t forbidden = status->st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO;
-    return (status->st_mode & forbidden) == 0;
-}
-
 /* The bytes are the key, whatever they are; but those that nobody sees may be missing in the files of other nodes. */
 static void warn_of_unseen(const char *path, struct bytes secret)
 {
@@ -57,29 +47,19 @@ static void warn_of_unseen(const char *path, struct bytes secret)
         "cluster-secret-file=%s", path);
 }
 
-/* The file's bytes without the line end; others must not be able to read it. */
-static int read_secret(const char *path, uint8_t *at, size_t *size_out)
+/* Leaves them with server->secret. */
+static int read_secrets(struct server *server, struct net_nng_config *net_config)
 {
-    struct stat status;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    size_t size = 0;
-    bool read =
-        fd >= 0 && fstat(fd, &status) == 0 && file_read_all(fd, at, SECRET_MAX, &size) == OK;
-    if (!read) server_complain("--cluster-secret-file %s cannot be read: %m", path);
-    if (fd >= 0) close(fd);
-    if (!read) return EXIT_USAGE;
-    if (!is_private(&status))
-        return SERVER_FAIL(EXIT_USAGE,
-            "--cluster-secret-file %s can be read by other users; make it private: chmod 600 %s",
-            path, path);
-    struct bytes secret = text_without_end(bytes_of(at, size));
-    if (secret.size < SECRET_MIN)
-        return SERVER_FAIL(EXIT_USAGE,
-            "--cluster-secret-file %s must hold at least %d bytes; make one with: head "
-            "-c 32 /dev/urandom | base64 > %s",
-            path, SECRET_MIN, path);
-    warn_of_unseen(path, secret);
-    *size_out = secret.size;
+    const char *path = server->config.cluster_secret_file;
+    char why[SECRET_WHY_SIZE];
+    struct secrets *secrets = secrets_new();
+    if (secrets == NULL || !secret_open(server, secrets))
+        return SERVER_FAIL(EXIT_FAILED, "out of memory");
+    if (!secret_file_read(path, secrets, why))
+        return SERVER_FAIL(EXIT_USAGE, "--cluster-secret-file %s %s", path, why);
+    net_config->secret = secret_bytes(&secrets->used);
+    net_config->other_secret = secret_bytes(&secrets->other);
+    warn_of_unseen(path, net_config->secret);
     return 0;
 }
 
@@ -133,10 +113,9 @@ int peer_open(struct server *server)
             "--peer %s: other nodes have to be told an address that they reach this one "
             "by; write that instead",
             text);
-    uint8_t secret[SECRET_MAX];
-    size_t secret_size = 0;
+    struct net_nng_config net_config = {.listen = text};
     if (is_set(config->cluster_secret_file)) {
-        code = read_secret(config->cluster_secret_file, secret, &secret_size);
+        code = read_secrets(server, &net_config);
     } else if (!loopback) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--peer %s can be reached from other machines, so it needs a secret that all "
@@ -147,8 +126,6 @@ int peer_open(struct server *server)
     }
     if (code == 0) {
         char detail[256] = "";
-        struct net_nng_config net_config = {
-            .listen = text, .secret = bytes_of(secret, secret_size)};
         enum err err = net_nng_open(&net_config, &server->io.net, detail, sizeof detail);
         if (err == ERR_BUSY) {
             server_complain(
@@ -160,7 +137,6 @@ int peer_open(struct server *server)
         }
         code = err == OK ? 0 : EXIT_FAILED;
     }
-    explicit_bzero(secret, sizeof secret);
     if (code == 0)
         snprintf(
             server->peer_text, sizeof server->peer_text, "%s", net_nng_address(&server->io.net));
@@ -171,6 +147,7 @@ void peer_close(struct server *server)
 {
     if (server->io.net.ctx != NULL) net_nng_close(&server->io.net);
     server->io.net.ctx = NULL;
+    secret_close(server);
     if (server->peers == NULL) return;
     free(server->peers->text);
     free(server->peers);

@@ -27,6 +27,7 @@
 #include "server/jobs/errand.h"
 #include "server/opening.h"
 #include "server/ops/login.h"
+#include "server/ops/secret.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -269,6 +270,7 @@ static void on_tick(void *ctx)
     /* often: a member may be damaged in its first second, and needs them then */
     if (server->ticks % TICKS_PER_ROUND == 0) {
         rejoin_note_peers(server, server->folder);
+        secret_tick(server);
         leave_if_removed(server);
         login_tick(server);
         errands_collect_others(server);
@@ -503,7 +505,8 @@ static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
     struct server *server = ctx;
-    if (server->op.node != NULL && !errands_told(server, from, message))
+    if (server->op.node != NULL && !secret_told(server, from, message) &&
+        !errands_told(server, from, message))
         op_told(&server->op, from, message);
 }
 
@@ -642,6 +645,7 @@ static int open_node(struct server *server, struct folder *folder)
     }
     opening_ends(opening);
     server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    secret_tick(server);
     operations_open(server);
     if (server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");

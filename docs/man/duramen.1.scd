@@ -92,6 +92,12 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	writes those that fail to sim-failures.txt. Exit status 1: a guarantee was broken; 3: no progress after the faults ended. *--scenario chord* simulates the ring of
 	*--routing chord* with up to 100,000 nodes that come and go (*--churn*), and tells hops, wrong and late lookups; *--scenario directory* the trees by which the right to a key will travel.
 
+*secret* rotate [FILE] [--until STEP] | status
+	Changes the secret of all members while they run, to a random one or that of FILE; or shows the fingerprints of what each uses and accepts.
+
+*secret* new FILE | show FILE | combine FILE --use FILE [--new FILE | --old FILE]
+	Makes a secret file, shows its fingerprints, or writes one with two secrets, which a node reads at SIGHUP.
+
 *passwd*
 	Reads a password and prints its argon2id hash, which _requirepass_ and password files take.
 

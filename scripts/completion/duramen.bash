@@ -4,7 +4,7 @@ _duramen()
     local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} words
     COMPREPLY=()
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd cert config completion version help --help --version'
+        words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
         serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
@@ -25,6 +25,7 @@ _duramen()
         bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --help' ;;
+        secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --json --until --use --new --old --help' ;;
         cert) words=' --dir --host --name --client --days --force --help' ;;
         config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --user --seccomp --core-dumps --config --help' ;;
         completion) words='bash zsh fish --help' ;;

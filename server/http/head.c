@@ -40,6 +40,10 @@ static const struct route routes[] = {
     {"/restore/", AT_ROOT, TAIL_ID, "POST, PUT", request_run_restore, ROUTE_PUTS | ROUTE_EVERYWHERE,
         0, {.write = "bucket|create BUCKET, restore"}},
     {"/admin/compact", AT_ROOT, TAIL_NONE, "POST", request_compact, 0, 0, {.write = "config|set"}},
+    {"/admin/secret", AT_ROOT, TAIL_NONE, READ, request_show_secret, 0, 0, {.read = "config|get"}},
+    /* who chooses the secret can be a node, and so may do all that any user may */
+    {"/admin/secret/rotate", AT_ROOT, TAIL_NONE, "POST, PUT", request_rotate_secret, ROUTE_PUTS, 0,
+        {.write = "config|set, acl|setuser"}},
     {"/admin/reload", AT_ROOT, TAIL_NONE, "POST", request_reload, 0, 0, {.write = "config|set"}},
     {"/admin/member/remove", AT_ROOT, TAIL_NONE, "POST", request_run_admin, 0, NODE_MEMBER_REMOVE,
         {.write = "cluster|forget"}},

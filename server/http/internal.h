@@ -442,6 +442,10 @@ void request_run_restore(struct request *request);
 void request_run_watch(struct request *request);
 void request_tell_way(struct request *request);
 
+/* server/http/secret.c */
+void request_show_secret(struct request *request);
+void request_rotate_secret(struct request *request);
+
 /* server/http/channels.c */
 void request_publish(struct request *request);
 void request_subscribe(struct request *request);

@@ -209,6 +209,7 @@ struct server {
     uint64_t hand_over_by_ns; /* before that: others lead what this node led; 0: not stopping yet */
     struct ticket_waiter *waiters;
     struct peers *peers; /* server/peer.c's */
+    struct secret_state *secret; /* server/ops/secret.c's; NULL: the nodes share none */
     struct server_counters counters;
     struct bucket_counters buckets[NODE_BUCKETS_MAX];
     uint64_t started_ns;

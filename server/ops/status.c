@@ -5,6 +5,7 @@
 #include "cluster/codec/json_quote.h"
 #include "cluster/op/bucket.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/secret.h"
 #include "server/ops/tls.h"
 
 /* /status: the node and its ranges as JSON. */
@@ -110,6 +111,7 @@ static void status_members(struct buffer *out, struct server *server)
         text(out, "state", report_state_name(member->state));
         status_program(out, &member->program);
         status_load(out, &member->load);
+        secret_status_member(server, member->number, out);
         buffer_printf(out, "}");
     }
 }
@@ -252,6 +254,7 @@ enum err report_status(struct server *server, struct buffer *out)
     text(out, "cluster_id", node_cluster_id(server->node));
     text(out, "version", release_own.version);
     buffer_printf(out, ",\"level\":%u", node_level(server->node));
+    secret_status(server, out);
     buffer_printf(out, ",\"members\":[");
     status_members(out, server);
     buffer_printf(out, "],\"ranges\":[");

@@ -34,6 +34,7 @@ set -e -o pipefail
 duramen() {
     case $1 in
     status|member|leader|move|backup) command "$PROGRAM" "$@" --node "$NODE" ;;
+    secret|config) case $2 in rotate|status|reload) set -- "$@" --node "$NODE" ;; esac; command "$PROGRAM" "$@" ;;
     *) command "$PROGRAM" "$@" ;;
     esac
 }

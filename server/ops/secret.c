@@ -1,0 +1,508 @@
+#include "server/ops/secret.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/logger.h"
+#include "cluster/codec/json_quote.h"
+#include "cluster/net/nng.h"
+#include "server/ops/secret_file.h"
+
+/* The file comes first: what a node accepts, uses and tells others is what it would have after a restart.
+ *
+ * Any message may be lost. Nothing here repeats an order; the operator's command asks for the next step until there is
+ * none, and gets the same one again if a member has not taken it. */
+
+enum { SECRET_WORD = 96 }; /* the first byte of what members tell each other */
+enum { ASK_AGAIN_MS = 100 };
+
+/* The second byte. docs/formats/wire.md has the rest. */
+enum kind { KIND_QUESTION = 1, KIND_ANSWER, KIND_ORDER, KIND_GIVE };
+enum { AT_KIND = 1, AT_STEP = 2, AT_FLAGS = 3, AT_NUMBER = 4, HEAD_SIZE = 12 };
+enum { FLAG_CHOSEN = 1, FLAG_SETTLED = 2, FLAG_WRITABLE = 4 };
+enum { AT_OTHER = 8, AT_JOINED = 16, AT_TROUBLE = 18 }; /* behind the head of an answer */
+
+struct answer_of {
+    uint16_t number;
+    uint64_t asked_ns; /* when the question was put; 0: there is no answer */
+    struct rotation_member has;
+    bool writable;
+    char trouble[SECRET_WHY_SIZE];
+};
+
+struct secret_state {
+    struct secrets *secrets;
+    char trouble[SECRET_WHY_SIZE]; /* why the file did not take the last order */
+    uint64_t asked_ns;
+    uint16_t joined; /* node_joined() as of the last question */
+    size_t count; /* of the members then */
+    struct answer_of *answers;
+};
+
+static const char *path_of(const struct server *server)
+{
+    return server->config.cluster_secret_file;
+}
+
+static const char *other_word(enum secrets_stage stage)
+{
+    return stage == SECRETS_NEW ? "new" : "old";
+}
+
+bool secret_open(struct server *server, struct secrets *secrets)
+{
+    server->secret = calloc(1, sizeof *server->secret);
+    if (server->secret == NULL) {
+        secrets_free(secrets);
+        return false;
+    }
+    server->secret->secrets = secrets;
+    return true;
+}
+
+void secret_close(struct server *server)
+{
+    if (server->secret == NULL) return;
+    secrets_free(server->secret->secrets);
+    free(server->secret->answers);
+    free(server->secret);
+    server->secret = NULL;
+}
+
+void secret_tick(struct server *server)
+{
+    if (server->secret != NULL && node_level(server->node) >= LEVEL_USERS)
+        net_nng_require_ephemeral(&server->io.net);
+}
+
+/* ---- changes here ---- */
+
+static bool are_same(const struct secrets *one, const struct secrets *other)
+{
+    return one->stage == other->stage && one->used.fingerprint == other->used.fingerprint &&
+        one->other.fingerprint == other->other.fingerprint;
+}
+
+static bool accepts(const struct secrets *secrets, const struct secret *secret)
+{
+    return secret->size > 0 &&
+        (secret->fingerprint == secrets->used.fingerprint ||
+            secret->fingerprint == secrets->other.fingerprint);
+}
+
+/* Takes over what the file has now. */
+static void take(struct server *server, struct secrets *secrets)
+{
+    struct secret_state *state = server->secret;
+    char used[SECRET_NAME_SIZE], other[SECRET_NAME_SIZE];
+    secrets_free(state->secrets);
+    state->secrets = secrets;
+    state->trouble[0] = '\0';
+    net_nng_set_secrets(
+        &server->io.net, secret_bytes(&secrets->used), secret_bytes(&secrets->other));
+    log_info("the cluster's secret has changed here", "uses=%s %s=%s",
+        secret_name(secrets->used.fingerprint, used), other_word(secrets->stage),
+        secrets->stage == SECRETS_ONE ? "none" : secret_name(secrets->other.fingerprint, other));
+}
+
+bool secret_reload(struct server *server, struct buffer *said)
+{
+    if (server->secret == NULL) return true;
+    const struct secrets *before = server->secret->secrets;
+    char why[SECRET_WHY_SIZE] = "cannot be read: out of memory";
+    struct secrets *secrets = secrets_new();
+    bool read = secrets != NULL && secret_file_read(path_of(server), secrets, why);
+    if (!read) {
+        buffer_printf(said, "the secret stays as it was: %s %s", path_of(server), why);
+    } else if (are_same(before, secrets)) {
+        buffer_printf(said, "the secret is the same");
+    } else {
+        bool shared = accepts(secrets, &before->used) || accepts(secrets, &before->other);
+        buffer_printf(said, "the secret was read again%s",
+            shared ? "" : ", and members that have only the former one are cut off from this node");
+        take(server, secrets);
+        return true;
+    }
+    secrets_free(secrets);
+    return read;
+}
+
+/* False: it was to be done, and could not; state->trouble says why. */
+static bool follow(
+    struct server *server, const struct rotation_order *order, const struct secret *fresh)
+{
+    struct secret_state *state = server->secret;
+    struct secrets *next = secrets_new();
+    if (next == NULL) {
+        snprintf(state->trouble, sizeof state->trouble, "cannot be written: out of memory");
+        return false;
+    }
+    *next = *state->secrets;
+    bool changed = rotation_follow(next, order, fresh);
+    if (changed && secret_file_write(path_of(server), next, true, state->trouble)) {
+        take(server, next);
+        return true;
+    }
+    secrets_free(next);
+    if (changed)
+        log_warn("the secret stays as it is", "cluster-secret-file=%s why=\"%s\"", path_of(server),
+            state->trouble);
+    return !changed;
+}
+
+/* ---- between members ---- */
+
+static void tell(struct server *server, uint16_t to, enum kind kind, unsigned step, unsigned flags,
+    uint64_t number, struct bytes body)
+{
+    uint8_t head[HEAD_SIZE] = {SECRET_WORD, (uint8_t)kind, (uint8_t)step, (uint8_t)flags};
+    store_u64(head + AT_NUMBER, number);
+    node_tell(server->node, to, bytes_of(head, sizeof head), body);
+}
+
+static bool has_the_new(const struct rotation_member *member, uint64_t to)
+{
+    return member->stage != SECRETS_ONE &&
+        to == (member->stage == SECRETS_NEW ? member->other : member->used);
+}
+
+static struct rotation_member own_secrets(const struct server *server)
+{
+    const struct secrets *secrets = server->secret->secrets;
+    return (struct rotation_member){.stage = secrets->stage,
+        .used = secrets->used.fingerprint,
+        .other = secrets->other.fingerprint,
+        .settled = net_nng_is_settled(&server->io.net)};
+}
+
+static void send_order(struct server *server, uint16_t to, const struct rotation_order *order)
+{
+    const struct secrets *secrets = server->secret->secrets;
+    uint8_t wrapped[SECRET_WRAPPED_MAX];
+    size_t size = 0;
+    if (order->step == ROTATION_ACCEPT) {
+        struct rotation_member own = own_secrets(server);
+        if (!has_the_new(&own, order->to)) return;
+        size = secrets->stage == SECRETS_NEW
+            ? secret_wrap(&secrets->other, &secrets->used, wrapped)
+            : secret_wrap(&secrets->used, &secrets->other, wrapped);
+    }
+    tell(server, to, KIND_ORDER, order->step, order->chosen ? FLAG_CHOSEN : 0, order->to,
+        bytes_of(wrapped, size));
+}
+
+static void on_order(struct server *server, const struct rotation_order *order, struct bytes body)
+{
+    if (order->step != ROTATION_ACCEPT) {
+        (void)follow(server, order, NULL); /* the next answer tells of it */
+        return;
+    }
+    struct secrets *room = secrets_new();
+    if (room != NULL && secret_unwrap(body, &server->secret->secrets->used, &room->used))
+        (void)follow(server, order, &room->used);
+    secrets_free(room);
+}
+
+static void on_question(struct server *server, uint16_t from, uint64_t asked_ns)
+{
+    uint8_t body[AT_TROUBLE + SECRET_WHY_SIZE];
+    struct rotation_member own = own_secrets(server);
+    struct bytes trouble = bytes_of_text(server->secret->trouble);
+    unsigned flags = (own.settled ? FLAG_SETTLED : 0u) |
+        (secret_file_is_writable(path_of(server)) ? FLAG_WRITABLE : 0u);
+    store_u64(body, own.used);
+    store_u64(body + AT_OTHER, own.other);
+    store_u16(body + AT_JOINED, node_joined(server->node));
+    memcpy(body + AT_TROUBLE, trouble.at, trouble.size);
+    tell(server, from, KIND_ANSWER, own.stage, flags, asked_ns,
+        bytes_of(body, AT_TROUBLE + trouble.size));
+}
+
+static struct answer_of *find_answer(const struct secret_state *state, uint16_t number)
+{
+    for (size_t i = 0; i < state->count; i++) {
+        if (state->answers[i].number == number) return &state->answers[i];
+    }
+    return NULL;
+}
+
+static void on_answer(struct server *server, uint16_t from, struct bytes message)
+{
+    struct answer_of *answer = find_answer(server->secret, from);
+    uint64_t asked_ns = load_u64(message.at + AT_NUMBER);
+    struct bytes body = bytes_skip(message, HEAD_SIZE);
+    uint8_t stage = message.at[AT_STEP], flags = message.at[AT_FLAGS];
+    if (answer == NULL || body.size < AT_TROUBLE || stage < SECRETS_ONE || stage > SECRETS_OLD)
+        return;
+    if (asked_ns < answer->asked_ns || asked_ns > server->secret->asked_ns) return;
+    /* it knows of a member that was not asked, and would be left behind: the table here has to catch up first */
+    if (load_u16(body.at + AT_JOINED) > server->secret->joined) return;
+    answer->asked_ns = asked_ns;
+    answer->has = (struct rotation_member){.stage = stage,
+        .used = load_u64(body.at),
+        .other = load_u64(body.at + AT_OTHER),
+        .settled = (flags & FLAG_SETTLED) != 0};
+    answer->writable = (flags & FLAG_WRITABLE) != 0;
+    snprintf(answer->trouble, sizeof answer->trouble, "%.*s", (int)(body.size - AT_TROUBLE),
+        (const char *)body.at + AT_TROUBLE);
+}
+
+bool secret_told(struct server *server, uint16_t from, struct bytes message)
+{
+    if (message.size == 0 || message.at[0] != SECRET_WORD) return false;
+    if (message.size < HEAD_SIZE || server->secret == NULL) return true;
+    uint64_t number = load_u64(message.at + AT_NUMBER);
+    struct rotation_order order = {.step = message.at[AT_STEP],
+        .to = number,
+        .chosen = (message.at[AT_FLAGS] & FLAG_CHOSEN) != 0};
+    uint8_t kind = message.at[AT_KIND];
+    if (kind == KIND_QUESTION) on_question(server, from, number);
+    if (kind == KIND_ANSWER) on_answer(server, from, message);
+    if (kind == KIND_ORDER) on_order(server, &order, bytes_skip(message, HEAD_SIZE));
+    if (kind == KIND_GIVE && order.step == ROTATION_ACCEPT) send_order(server, from, &order);
+    return true;
+}
+
+/* ---- what all members have ---- */
+
+const char *secret_hindrance(const struct server *server)
+{
+    if (server->secret == NULL)
+        return "this node has no cluster secret in use; to give the nodes one, stop all of them "
+               "and set cluster-secret-file";
+    if (node_level(server->node) < LEVEL_USERS)
+        return "the cluster is between versions, or this node does not know its level yet; all "
+               "members must run Duramen 0.6.0 or later";
+    return NULL;
+}
+
+/* Makes the list that of all members, those who are leaving too, with the answers that there are. False: no memory. */
+static bool list_members(struct server *server)
+{
+    struct secret_state *state = server->secret;
+    uint32_t most = node_members(server->node, NULL, 0) + 1; /* its own may not be listed yet */
+    struct node_member *members = calloc(most, sizeof *members);
+    struct answer_of *answers = calloc(most, sizeof *answers);
+    if (members == NULL || answers == NULL) {
+        free(members);
+        free(answers);
+        return false;
+    }
+    size_t count = 0;
+    uint32_t all = node_members(server->node, members, most);
+    for (uint32_t i = 0; i < all && i < most; i++) {
+        const struct answer_of *known = find_answer(state, members[i].number);
+        answers[count++] = known != NULL ? *known : (struct answer_of){.number = members[i].number};
+    }
+    free(members);
+    free(state->answers);
+    state->answers = answers;
+    state->count = count;
+    state->joined = node_joined(server->node);
+    return true;
+}
+
+static void ask_all(struct server *server)
+{
+    struct secret_state *state = server->secret;
+    state->asked_ns = server->now_ns;
+    for (size_t i = 0; i < state->count; i++) {
+        struct answer_of *answer = &state->answers[i];
+        if (answer->number != node_number(server->node)) {
+            tell(server, answer->number, KIND_QUESTION, 0, 0, state->asked_ns, bytes_of(NULL, 0));
+            continue;
+        }
+        answer->asked_ns = state->asked_ns;
+        answer->has = own_secrets(server);
+        answer->writable = secret_file_is_writable(path_of(server));
+        memcpy(answer->trouble, state->trouble, sizeof answer->trouble);
+    }
+}
+
+static const struct answer_of *find_silent(const struct secret_state *state, uint64_t since_ns)
+{
+    for (size_t i = 0; i < state->count; i++) {
+        if (state->answers[i].asked_ns < since_ns) return &state->answers[i];
+    }
+    return NULL;
+}
+
+bool secret_survey(struct server *server, uint64_t since_ns)
+{
+    struct secret_state *state = server->secret;
+    if (state->count > 0 && find_silent(state, since_ns) == NULL) return true;
+    bool due = state->asked_ns < since_ns ||
+        server->now_ns - state->asked_ns >= ASK_AGAIN_MS * UINT64_C(1000000);
+    if (due && list_members(server)) ask_all(server);
+    return state->count > 0 && find_silent(state, since_ns) == NULL;
+}
+
+static const char *name_of(const struct server *server, const struct answer_of *answer)
+{
+    const char *name = node_member_name(server->node, answer->number);
+    return name == NULL ? "?" : name;
+}
+
+static void show_secrets(const struct rotation_member *has, struct buffer *out)
+{
+    char name[SECRET_NAME_SIZE];
+    buffer_printf(out, "\"uses\":\"%s\"", secret_name(has->used, name));
+    if (has->stage != SECRETS_ONE)
+        buffer_printf(out, ",\"%s\":\"%s\"", other_word(has->stage), secret_name(has->other, name));
+}
+
+void secret_show(struct server *server, uint64_t since_ns, struct buffer *out)
+{
+    const struct secret_state *state = server->secret;
+    buffer_printf(out, "[");
+    for (size_t i = 0; i < state->count; i++) {
+        const struct answer_of *answer = &state->answers[i];
+        buffer_printf(out, "%s{\"name\":", i == 0 ? "" : ",");
+        (void)!json_quote(out, bytes_of_text(name_of(server, answer))); /* `out` remembers */
+        if (answer->asked_ns < since_ns) {
+            buffer_printf(out, ",\"away\":true}");
+            continue;
+        }
+        buffer_printf(out, ",\"away\":false,");
+        show_secrets(&answer->has, out);
+        buffer_printf(out,
+            ",\"settled\":%s,\"writable\":%s,\"trouble\":", answer->has.settled ? "true" : "false",
+            answer->writable ? "true" : "false");
+        (void)!json_quote(out, bytes_of_text(answer->trouble));
+        buffer_printf(out, "}");
+    }
+    buffer_printf(out, "]");
+}
+
+void secret_status(const struct server *server, struct buffer *out)
+{
+    if (server->secret == NULL) return;
+    struct rotation_member own = own_secrets(server);
+    buffer_printf(out, ",\"secret\":{");
+    show_secrets(&own, out);
+    buffer_printf(out, "}");
+}
+
+void secret_status_member(const struct server *server, uint16_t number, struct buffer *out)
+{
+    static const char *const words[] = {[NET_KEYS_DOWN] = "down",
+        [NET_KEYS_NONE] = "none",
+        [NET_KEYS_STATIC] = "static",
+        [NET_KEYS_EPHEMERAL] = "ephemeral"};
+    char name[SECRET_NAME_SIZE];
+    if (server->io.net.ctx == NULL || number == node_number(server->node)) return;
+    struct net_nng_protection protection = net_nng_protection(&server->io.net, number);
+    buffer_printf(out, ",\"link\":{\"keys\":\"%s\"", words[protection.keys]);
+    if (protection.secret != 0)
+        buffer_printf(out, ",\"secret\":\"%s\"", secret_name(protection.secret, name));
+    buffer_printf(out, "}");
+}
+
+/* ---- the next step ---- */
+
+/* False: `why` has a sentence. */
+static bool plan(struct server *server, uint64_t since_ns, uint64_t wanted,
+    struct rotation_order *order_out, char *why, size_t why_size)
+{
+    const struct secret_state *state = server->secret;
+    const struct answer_of *silent = find_silent(state, since_ns);
+    if (silent != NULL) {
+        snprintf(why, why_size,
+            "%s does not answer, and would be locked out; start it, or remove it from the cluster, "
+            "and rotate again",
+            name_of(server, silent));
+        return false;
+    }
+    struct rotation_member *members =
+        state->count == 0 ? NULL : calloc(state->count, sizeof *members);
+    if (members == NULL) {
+        snprintf(why, why_size, "the members cannot be listed now; try again");
+        return false;
+    }
+    for (size_t i = 0; i < state->count; i++)
+        members[i] = state->answers[i].has;
+    *order_out = rotation_plan(members, state->count, wanted);
+    free(members);
+    char name[SECRET_NAME_SIZE];
+    if (order_out->step == ROTATION_OTHER)
+        snprintf(why, why_size,
+            "a rotation to the secret %s is under way; finish it with `duramen secret rotate`, "
+            "without a file",
+            secret_name(order_out->to, name));
+    if (order_out->step == ROTATION_MIXED)
+        snprintf(why, why_size,
+            "the members have secrets of different rotations, see `duramen secret status`; give "
+            "them the same file, and reload it");
+    return order_out->step <= ROTATION_DONE;
+}
+
+static bool can_all_write(struct server *server, uint64_t to, char *why, size_t why_size)
+{
+    const struct secret_state *state = server->secret;
+    for (size_t i = 0; i < state->count; i++) {
+        const struct answer_of *answer = &state->answers[i];
+        if (answer->writable || (answer->has.stage == SECRETS_ONE && answer->has.used == to))
+            continue;
+        snprintf(why, why_size,
+            "%s cannot replace its secret file; let it write the file and its folder, or change "
+            "the files yourself: see `duramen secret --help`",
+            name_of(server, answer));
+        return false;
+    }
+    return true;
+}
+
+/* This node is the first to accept the new secret. */
+static bool begin(struct server *server, const struct secret *given, struct rotation_order *order)
+{
+    struct secrets *room = given == NULL ? secrets_new() : NULL;
+    if (room != NULL) secret_draw(&room->used);
+    const struct secret *fresh = room != NULL ? &room->used : given;
+    if (fresh == NULL) return false;
+    *order = (struct rotation_order){.step = ROTATION_ACCEPT, .to = fresh->fingerprint};
+    bool done = follow(server, order, fresh);
+    secrets_free(room);
+    return done;
+}
+
+/* If this node lacks the new secret, it asks for it instead. */
+static void spread(struct server *server, const struct rotation_order *order)
+{
+    const struct secret_state *state = server->secret;
+    struct rotation_member own = own_secrets(server);
+    bool lacks = order->step == ROTATION_ACCEPT && !has_the_new(&own, order->to);
+    for (size_t i = 0; i < state->count; i++) {
+        const struct answer_of *answer = &state->answers[i];
+        if (answer->number == node_number(server->node)) continue;
+        if (!lacks) {
+            send_order(server, answer->number, order);
+        } else if (has_the_new(&answer->has, order->to)) {
+            tell(server, answer->number, KIND_GIVE, order->step, order->chosen ? FLAG_CHOSEN : 0,
+                order->to, bytes_of(NULL, 0));
+        }
+    }
+}
+
+bool secret_step(struct server *server, uint64_t since_ns, const struct secret_wish *wish,
+    struct rotation_order *order_out, char *why, size_t why_size)
+{
+    struct rotation_order order;
+    uint64_t wanted = wish->given != NULL ? wish->given->fingerprint : wish->to;
+    if (!plan(server, since_ns, wanted, &order, why, why_size)) return false;
+    if (order.step > wish->until) order.step = ROTATION_DONE;
+    if (order.step != ROTATION_DONE && !can_all_write(server, order.to, why, why_size))
+        return false;
+    if (order.step == ROTATION_BEGIN && wish->given == NULL && wanted != 0) {
+        snprintf(why, why_size, "somebody else has changed the secret meanwhile");
+        return false;
+    }
+    bool here = order.step == ROTATION_USE || order.step == ROTATION_DROP;
+    if ((order.step == ROTATION_BEGIN && !begin(server, wish->given, &order)) ||
+        (here && !follow(server, &order, NULL))) {
+        snprintf(why, why_size, "%s %s", path_of(server), server->secret->trouble);
+        return false;
+    }
+    if (here || order.step == ROTATION_ACCEPT) spread(server, &order);
+    *order_out = order;
+    return true;
+}
