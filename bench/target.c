@@ -111,7 +111,7 @@ static bool say_hello(
     bool refused = is_refused(remote, &command, text, sizeof text);
     buffer_deinit(&command);
     if (!refused) return true;
-    bool unclear = text[0] == 0 || strncmp(text, "ERR ", 4) == 0;
+    bool unclear = text[0] == 0 || strstr(text, "TLS") != NULL;
     if (unclear && remote_refused(remote, node, sentence))
         fprintf(stderr, "duramen bench: %s\n", sentence);
     else if (needless && text[0] != 0)

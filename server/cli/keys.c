@@ -217,7 +217,9 @@ static enum outcome ask_door(struct operator_input *input, struct call *call, FI
     if (known && first == '-' && (begins(line, "ERR unknown") || begins(line, "NOAUTH ")))
         return over_resp(input, call, stream);
     if (known && begins(line, "TTP/1.") && is_node_over_http(stream)) return over_http(call);
-    if (!late && remote_refused(&call->remote, call->http.node, call->http.detail)) {
+    /* a port may take both kinds, so an error that is about something else stands */
+    bool other = known && first == '-' && strstr(line, "TLS") == NULL;
+    if (!late && !other && remote_refused(&call->remote, call->http.node, call->http.detail)) {
         call->advised = true;
     } else if (first == EOF) {
         fail(call, outcome, "did not answer: ", reason);
