@@ -1,5 +1,8 @@
 script_test(cli.py LABELS quick)
 script_test(get_set.py LABELS quick)
+script_test(tls_cli.py ARGS test_cert_makes_what_is_missing_and_keeps_the_rest test_a_node_is_verified
+  test_each_refusal_says_what_to_do LABELS once)
+script_test(tls_cli.py NAME tls_cli_cluster ARGS test_every_command_on_three_nodes LABELS "cluster;once;long")
 script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits
   test_they_expire_in_memory_and_in_the_store LABELS quick)
 script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
