@@ -8,3 +8,6 @@ endforeach()
 script_test(queues.py NAME queue_spared ARGS test_nothing_is_lost_or_doubled_when_the_leader_is_another_node
   LABELS "cluster;once;long")
 script_test(suites.py NAME library_suites LABELS "once;long")
+script_test(tls_clients.py ARGS test_a_sample LABELS once)
+script_test(tls_clients.py NAME tls_clients_all LABELS "cluster;once;long")
+script_test(rights.py NAME apps_as_users LABELS "cluster;once;long")
