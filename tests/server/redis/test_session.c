@@ -89,6 +89,7 @@ static void on_wake(void *ctx)
 {
     struct server *server = ctx;
     cr_assert_eq(node_poll(server->node), OK);
+    op_turn(&server->op);
     auth_poll(server);
     sessions_retry(server);
 }
@@ -906,6 +907,33 @@ Test(session, watched_keys_count_against_the_memory_of_clients)
     /* a failed WATCH watches nothing, and those before it still count */
     say(fd, "SET other00000001 v\r\nMULTI\r\nPING\r\nEXEC\r\n");
     expect(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+    close(fd);
+}
+
+Test(session, very_many_keys_are_watched_a_slice_in_each_turn)
+{
+    int fd = dial();
+    const struct op_client *client =
+        &LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client;
+    say_many(fd, "WATCH", "k", 3000, true);
+    while (client->watched == NULL)
+        turn();
+    uint64_t first = client->watched_bytes;
+    expect(fd, "+OK\r\n");
+    cr_assert_gt(client->watched_bytes, 5 * first);
+    close(fd);
+}
+
+Test(session, a_pipeline_has_one_slice_in_a_turn_however_it_is_delivered)
+{
+    int fd = dial();
+    struct session *session = LIST_HEAD_OF(&fixture->server.sessions, struct session, link);
+    turn();
+    fixture->step_ns = 5000000; /* each command takes so long */
+    for (int i = 0; i < 3; i++)
+        session->stream.ops->on_data(&session->stream, bytes_of_text("PING\r\n"));
+    cr_assert_eq(session->client.commands, 1);
+    expect(fd, "+PONG\r\n+PONG\r\n+PONG\r\n");
     close(fd);
 }
 
