@@ -22,6 +22,7 @@ script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_comman
 script_test(rights.py NAME rights_all ARGS test_the_whole_matrix_on_every_node test_the_table_is_that_of_redis
   test_ways_that_last_on_one_node LABELS "cluster;long")
 script_test(auth.py LABELS quick)
+script_test(acl.py LABELS quick)
 script_test(users.py ARGS test_every_way_to_log_in test_the_password_of_the_node_is_not_dropped_by_accident
   test_who_is_locked_out_gets_in_at_the_machine test_users_are_in_backups test_a_change_holds_on_every_node_at_once
   test_a_certificate_names_the_user LABELS "cluster;once")
