@@ -70,9 +70,11 @@ void place_count_memory(struct connection *connection)
     size_t held = connection->in.capacity + connection->out.capacity;
     for (size_t i = 0; i < HTTP_KEPT_COUNT; i++)
         held += connection->parser.kept[i].capacity;
-    http->server->http_bytes += held;
+    /* that of TLS is not held against a stranger: a login needs it, and the places bound it */
+    size_t tls = list_is_linked(&connection->link) ? loop_stream_bytes(&connection->stream) : 0;
+    http->server->http_bytes += held + tls;
     http->server->http_bytes -= connection->counted;
-    connection->counted = held;
+    connection->counted = held + tls;
 
     size_t before = connection->counted_as_stranger;
     connection->counted_as_stranger = held > LITTLE && is_stranger(connection) ? held : 0;

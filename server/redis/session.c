@@ -108,9 +108,13 @@ static bool session_greedy(const struct session *session, uint64_t held)
     return held > CLIENT_LITTLE && clients_over_budget(session->server);
 }
 
+/* A login with TLS needs the memory of that, too: up to half of all that clients may have. */
 static bool holds_more_than_a_login(const struct session *session)
 {
-    return session->counted_bytes > sizeof *session + STRANGER_LITTLE;
+    const struct server *server = session->server;
+    bool room = server->stranger_bytes <= server->config.client_memory / 2;
+    size_t tls = room ? loop_stream_bytes(&session->stream) : 0;
+    return session->counted_bytes > sizeof *session + STRANGER_LITTLE + tls;
 }
 
 /* This stranger may have got more memory. A quarter of the budget is freed at a time, so that the search is rare. */
