@@ -33,6 +33,7 @@ static const char allowed[] =
     "exit exit_group prctl rseq rt_sigaction rt_sigprocmask rt_sigreturn sched_getaffinity "
     "sched_setaffinity sched_setscheduler sched_yield set_robust_list setpriority sigaltstack "
     "signalfd4 tgkill "
+    "getpriority sched_setattr "
     /* what it asks about itself and the machine */
     "clock_gettime getcpu getegid geteuid getgid getgroups getpid getrandom getrusage gettid "
     "gettimeofday getuid prlimit64 sysinfo time uname";

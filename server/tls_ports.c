@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "server/tls_ports.h"
 
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -82,6 +83,13 @@ uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descrip
     return most < VISITORS_LEAST ? VISITORS_LEAST : (uint32_t)most;
 }
 
+static bool has_few_processors(void)
+{
+    cpu_set_t allowed;
+    return sched_getaffinity(0, sizeof allowed, &allowed) == 0 &&
+        CPU_COUNT(&allowed) <= FEW_PROCESSORS;
+}
+
 int tls_ports_listen(struct server *server)
 {
     static const char http_refusal[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
@@ -89,9 +97,10 @@ int tls_ports_listen(struct server *server)
                                        "this port takes HTTPS only\n";
     struct server_tls *tls = server->tls;
     if (tls == NULL) return 0;
-    if (tls->resp.fd >= 0 && listen(tls->resp.fd, SOMAXCONN) != 0)
+    if (tls->resp.fd >= 0 && listen(tls->resp.fd, SOMAXCONN) != 0) {
         return SERVER_FAIL(
             EXIT_FAILED, "--tls-listen %s cannot be listened on: %m", tls->resp.text);
+    }
     if (tls->http.fd >= 0 &&
         (listen(tls->http.fd, SOMAXCONN) != 0 ||
             (server->http == NULL && http_open(server, -1) != OK)))
@@ -107,7 +116,7 @@ int tls_ports_listen(struct server *server)
         .visitors_max = server->handshakes_max,
         .deadline_ms = HANDSHAKE_MS,
         .patience_ms = PATIENCE_MS,
-        .frugal = sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS,
+        .frugal = has_few_processors(),
     };
     enum err err = gate_open(&config, tls->context, &tls->gate);
     return err == OK ? 0 : SERVER_FAIL(EXIT_FAILED, "TLS cannot be served: %s", err_text(err));

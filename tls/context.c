@@ -110,12 +110,14 @@ static enum err check_dates(struct loading *loading, const X509 *certificate, bo
     time_t until_s = seconds_of(X509_get0_notAfter(certificate), until);
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    if (now.tv_sec > until_s)
+    if (now.tv_sec > until_s) {
         return REFUSE(
             loading, "%s %s expired on %s; get a new one", which, loading->config->cert, until);
-    if (now.tv_sec < early_s)
+    }
+    if (now.tv_sec < early_s) {
         return REFUSE(loading, "%s %s is not valid before %s; is this machine's clock right?",
             which, loading->config->cert, from);
+    }
     if (first || until_s < loading->context->expires_s) loading->context->expires_s = until_s;
     return OK;
 }
@@ -126,9 +128,10 @@ static enum err use_certificate(struct loading *loading, X509 *certificate, bool
     TRY(check_dates(loading, certificate, first));
     long used = first ? SSL_CTX_use_certificate(ssl, certificate)
                       : SSL_CTX_add1_chain_cert(ssl, certificate);
-    if (used != 1)
+    if (used != 1) {
         return REFUSE(loading, "the certificate %s cannot be used: %s", loading->config->cert,
             tls_take_reason());
+    }
     if (first && !tls_certificate_name(certificate, loading->context->name))
         loading->context->name[0] = '\0';
     return OK;
@@ -160,10 +163,11 @@ static enum err load_key(struct loading *loading)
     EVP_PKEY *key =
         text == NULL ? NULL : PEM_read_bio_PrivateKey(text, NULL, refuse_passphrase, &asked);
     BIO_free(text);
-    if (key == NULL && asked)
+    if (key == NULL && asked) {
         return REFUSE(loading,
             "the key %s is encrypted; write it without a passphrase: openssl pkey -in %s -out FILE",
             path, path);
+    }
     if (key == NULL)
         return REFUSE(loading, "%s holds no private key in PEM form, or a damaged one", path);
     bool fits = X509_check_private_key(SSL_CTX_get0_certificate(ssl), key) == 1 &&

@@ -16,7 +16,7 @@ enum {
     HANDSHAKE_BYTES_MAX = 48 << 10, /* that are read */
     KEY_UPDATES_MAX = 4, /* in one read: each costs as much as a hundred small records */
     RECORD_EXTRA = 32, /* header, nonce and tag */
-    /* measured with OpenSSL 3.0 */
+    /* estimates of what OpenSSL 3.0 holds */
     STATE_BYTES = 14 << 10,
     CERTIFICATE_BYTES = 4 << 10,
     HALF_RECORD_BYTES = 17 << 10,
@@ -134,9 +134,10 @@ bool tls_certificate_name(const X509 *certificate, char name_out[TLS_NAME_MAX])
 {
     const X509_NAME *subject = X509_get_subject_name(certificate);
     int index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-    if (index >= 0)
+    if (index >= 0) {
         return X509_NAME_get_index_by_NID(subject, NID_commonName, index) < 0 &&
             take_name(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index)), name_out);
+    }
     GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
     bool found = false;
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -31,7 +33,8 @@ enum {
     EVENTS = 64,
     ACCEPTS_MAX = 64, /* between two steps */
     LOOK_AGAIN_MS = 20,
-    NICE = 5,
+    NICE = 3,
+    SLICE_MS = 10,
     FRUGAL_PART = 4,
     FRUGAL_BURST_MS = 2000,
     SESSIONS_S = 2 * 60 * 60, /* the life of the key that seals tickets */
@@ -357,9 +360,26 @@ static void handle_events(struct gate *gate, int timeout_ms)
     }
 }
 
+/* The thread keeps its share of a processor, but never takes one from the loop by waking up. And since Linux 6.12 one
+ * with a long slice loses its processor at once to one that wakes up with the usual. SCHED_IDLE would do both, and leave
+ * a busy node without handshakes. */
+static void give_way(void)
+{
+    struct {
+        uint32_t size, policy;
+        uint64_t flags;
+        int32_t nice;
+        uint32_t priority;
+        uint64_t runtime_ns, deadline_ns, period_ns;
+    } wish = {sizeof wish, SCHED_BATCH, .nice = getpriority(PRIO_PROCESS, 0) + NICE,
+        .runtime_ns = SLICE_MS * MILLISECOND};
+    (void)syscall(SYS_sched_setattr, 0, &wish, 0); /* else it is a thread like any other */
+}
+
 static void run(void *ctx)
 {
     struct gate *gate = ctx;
+    give_way();
     for (int timeout_ms = -1; !atomic_load(&gate->thread.stop);) {
         handle_events(gate, timeout_ms);
         end_late_visits(gate);
@@ -373,8 +393,6 @@ static void run(void *ctx)
             gate->now_ns = read_clock(CLOCK_MONOTONIC);
         }
         if (gate->turns.count > 0) take_turn(gate);
-        /* a thread that runs keeps its processor for some milliseconds, even if the loop waits for it */
-        if (gate->turns.count > 0) sched_yield();
         bool timed = gate->visitors.count > 0 || gate->deaf_until_ns != 0;
         timeout_ms = gate->turns.count > 0 ? 0 : timed ? LOOK_AGAIN_MS : -1;
     }
@@ -398,7 +416,7 @@ enum err gate_open(
         struct gate_door *door = &gate->config.doors[i];
         watched = door->fd < 0 || watch(gate, EPOLL_CTL_ADD, door->fd, EPOLLIN, door);
     }
-    struct thread_config thread = {.name = "handshake", .run = run, .ctx = gate, .nice = NICE};
+    struct thread_config thread = {.name = "handshake", .run = run, .ctx = gate};
     enum err err = watched ? thread_start(&gate->thread, thread) : err_from_errno(errno);
     if (err != OK) {
         gate_close(gate);

@@ -23,8 +23,8 @@ struct server_tls {
 
 enum { SERVER_TLS_DETAIL_MAX = 768 };
 
-/* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has changed,
- * and `detail` says why. */
+/* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has
+ * changed, and `detail` says why. */
 bool server_tls_load(
     struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX]);
 
