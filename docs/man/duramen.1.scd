@@ -19,7 +19,8 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 
 *serve*
 	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
-	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP and others are logged and change nothing.
+	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
+	With TLS the line ends with _tls-resp=... tls-http=..._.
 
 *get* KEY, *set* KEY VALUE [--ttl _TIME_]
 	Prints the value of a key and a line end; stores a value and prints _OK_. *--node* _HOST:PORT_[,...], or DURAMEN_NODE, names
@@ -108,6 +109,10 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *config* check|show|list
 	check: reports wrong settings. show: prints every setting and where it came from; the output is a valid
 	configuration file. list: prints all settings that exist.
+
+*config reload* [--node _HOST:HTTPPORT_]
+	Makes one node read its certificate, key, CA file and cluster secret again. No connection ends. If a file is wrong, the node
+	keeps what it has, and the exit code is 1.
 
 *completion* bash|zsh|fish
 	Prints the completions of a shell.

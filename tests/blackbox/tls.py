@@ -12,8 +12,8 @@ import subprocess
 import threading
 import time
 
-from lib import (EXIT_FAILED, EXIT_USAGE, Client, ConnectionLost, Node, RespError, check, encode, eventually, main, run,
-                 temp_folder)
+from lib import (EXIT_FAILED, EXIT_USAGE, PATIENCE, Client, ConnectionLost, Node, RespError, check, encode, eventually,
+                 main, run, temp_folder)
 
 SMALL = ["--ranges", "4", "--log-bytes", "256MiB"]
 KINDS = {"ec": ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"], "rsa": ["rsa:2048"], "weak": ["rsa:1024"],
@@ -117,7 +117,7 @@ def shown_name(node):
 
 
 def refused(*args, says):
-    result = run("serve", "--data", path("never"), "--peer", "off", *args, timeout=20)
+    result = run("serve", "--data", path("never"), "--peer", "off", *args, timeout=max(PATIENCE, 5))
     lines = [line for line in result.err.splitlines() if not line.startswith("time=")]
     check(result.code == EXIT_USAGE and len(lines) == 1 and says in lines[0], args, result)
 
@@ -258,7 +258,7 @@ def test_a_reload_loses_no_connection():
 
         put("renewed")
         node.signal(signal.SIGHUP)
-        eventually(lambda: shown_name(node) == "renewed", what="the new certificate")
+        eventually(lambda: shown_name(node) == "renewed", seconds=10, what="the new certificate")
         shutil.copy(path("server.key"), path("live.key"))
         result = run("config", "reload", "--node", node.http_address)
         check(result.code == EXIT_FAILED and "old certificate stays" in result.err and "does not belong" in result.err, result)
@@ -390,6 +390,23 @@ def test_silent_connections_keep_nobody_out():
         check(json.loads(node.http("GET", "/status")[2])["tls"]["under_way"] <= 8)
         for sock in silent:
             check(read_to_end(sock) == b"", "each is ended, at the latest by the deadline")
+
+
+def test_a_pool_may_connect_before_it_logs_in():
+    """Together they hold more than the budget of strangers. It is counted, and given back."""
+    with tls_node("--client-memory", "16MiB", "--requirepass", "secret") as node, node.client() as watcher:
+        def counted():
+            return int(watcher.must("INFO", "memory").split(b"mem_clients_normal:")[1].split()[0])
+
+        watcher.must("AUTH", "secret")
+        using = context()
+        pool = [connect(node, using) for _ in range(100)]
+        check(all(client.cmd("AUTH", "secret") == "OK" for client in pool))
+        pool += [connect(node, using, door="http") for _ in range(50)]
+        eventually(lambda: counted() > 150 * (14 << 10), seconds=5, what="the memory of all is counted")
+        for client in pool:
+            client.close()
+        eventually(lambda: counted() < 100 << 10, what="it is given back")
 
 
 def test_an_open_plain_address_is_warned_of():
