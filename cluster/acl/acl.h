@@ -121,6 +121,10 @@ bool acl_password_fits(const struct acl_user *user, struct bytes password);
 /* `first` is the argument behind the command's name, for rules such as +select|0; NULL: there is none. */
 bool acl_may_run(const struct acl_selector *selector, uint32_t place, const struct bytes *first);
 bool acl_may_use_key(const struct acl_selector *selector, struct bytes key, enum acl_access access);
+/* Both, without rules about first arguments. It begins with the pattern at *hint, which may be any number, and leaves
+ * that of the one that fits there. */
+bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, struct bytes key,
+    enum acl_access access, uint16_t *hint);
 /* A pattern, as PSUBSCRIBE takes it, must be one of the selector's, letter by letter. */
 bool acl_may_use_channel(const struct acl_selector *selector, struct bytes channel, bool pattern);
 /* The name of a numbered bucket is its number in decimal. */

@@ -54,26 +54,38 @@ static bool pattern_matches(const struct acl_pattern *pattern, struct bytes name
     return glob_match(pattern->text, name, false, &work);
 }
 
-static bool any_matches(
+/* Returns the place of the first pattern that matches; their number, if none does. */
+static size_t first_match(
     const struct acl_patterns *patterns, struct bytes name, enum acl_access access)
 {
     uint64_t first = first_word(name);
-    const struct acl_pattern *pattern = patterns->list.at;
-    for (size_t left = patterns->list.count; left > 0; left--, pattern++) {
+    for (size_t i = 0; i < patterns->list.count; i++) {
+        const struct acl_pattern *pattern = &patterns->list.at[i];
         size_t size = pattern->literal_size;
         if (name.size < size) continue;
         uint64_t word =
             size > PROBE_SIZE ? load_u64(name.at + size - PROBE_SIZE) : first & pattern->probe_mask;
         if (word != pattern->probe || (pattern->access & access) != access) continue;
-        if (pattern_matches(pattern, name)) return true;
+        if (pattern_matches(pattern, name)) return i;
     }
-    return false;
+    return patterns->list.count;
+}
+
+static bool any_matches(
+    const struct acl_patterns *patterns, struct bytes name, enum acl_access access)
+{
+    return first_match(patterns, name, access) < patterns->list.count;
+}
+
+static bool has_place(const struct acl_selector *selector, uint32_t place)
+{
+    ASSERT(place < ACL_COMMANDS_MAX);
+    return selector->commands[place / 64] >> place % 64 & 1;
 }
 
 bool acl_may_run(const struct acl_selector *selector, uint32_t place, const struct bytes *first)
 {
-    ASSERT(place < ACL_COMMANDS_MAX);
-    if (selector->commands[place / 64] >> place % 64 & 1) return true;
+    if (has_place(selector, place)) return true;
     for (size_t i = 0; first != NULL && i < selector->firsts.count; i++) {
         const struct acl_first *allowed = &selector->firsts.at[i];
         if (allowed->place == place && bytes_equal_nocase(allowed->argument, *first)) return true;
@@ -84,6 +96,21 @@ bool acl_may_run(const struct acl_selector *selector, uint32_t place, const stru
 bool acl_may_use_key(const struct acl_selector *selector, struct bytes key, enum acl_access access)
 {
     return any_matches(&selector->keys, key, access);
+}
+
+bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, struct bytes key,
+    enum acl_access access, uint16_t *hint)
+{
+    const struct acl_patterns *keys = &selector->keys;
+    if (!has_place(selector, place)) return false;
+    if (*hint < keys->list.count) {
+        const struct acl_pattern *pattern = &keys->list.at[*hint];
+        if (pattern->form == ACL_PREFIX && (pattern->access & access) == access &&
+            bytes_have_prefix(key, bytes_of(pattern->text.at, pattern->literal_size)))
+            return true;
+    }
+    *hint = (uint16_t)first_match(keys, key, access);
+    return *hint < keys->list.count;
 }
 
 bool acl_may_use_prefix(

@@ -103,6 +103,7 @@ struct op_client {
     const struct command *last_command; /* NULL: none yet */
     struct list waiters; /* what it waits for: cluster/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */
+    uint16_t key_pattern; /* of its user's, the one to try first: cluster/op/rights.c */
     uint16_t place; /* while it runs in a directory bucket: call.place */
 };
 

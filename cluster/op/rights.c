@@ -264,16 +264,17 @@ __attribute__((noinline)) static bool judge_in_full(
     return allowed;
 }
 
-/* Most commands have one key, and most users one selector, with all buckets. Both rights are enough for any key. */
+/* Most commands have one key, most users one selector, with all buckets, and most clients keep to one pattern for a
+ * while. Both rights are enough for any key. */
 bool rights_judge_call(const struct call *call, struct refusal *refusal_out)
 {
     const uint64_t more = COMMAND_COUNTED | COMMAND_STORES | COMMAND_PATTERNS | COMMAND_VERSIONED;
     const struct command *command = call->command;
     const struct acl_selector *selector = call->client->user->acl->selectors.at;
     if (command->last_key == 1 && !command_has(command, more) && !selector->buckets_named &&
-        acl_may_run(selector, command_place(command), NULL) &&
-        acl_may_use_key(selector, call->argv[1],
-            command_has(command, COMMAND_WRITE) ? ACL_READ_WRITE : ACL_READ))
+        acl_may_run_on_key(selector, command_place(command), call->argv[1],
+            command_has(command, COMMAND_WRITE) ? ACL_READ_WRITE : ACL_READ,
+            &call->client->key_pattern))
         return true;
     return judge_in_full(call, refusal_out);
 }
