@@ -40,7 +40,9 @@ struct call {
 static enum outcome fail(struct call *call, enum outcome outcome, const char *what, const char *why)
 {
     char *detail = call->http.detail;
-    snprintf(detail, sizeof call->http.detail, "%s %s%.300s", call->http.node, what, why);
+    snprintf(detail, sizeof call->http.detail, "%.96s %s", call->http.node, what);
+    size_t used = strlen(detail);
+    snprintf(detail + used, sizeof call->http.detail - used, "%.300s", why);
     detail[strcspn(detail, "\r\n")] = '\0';
     return outcome;
 }
