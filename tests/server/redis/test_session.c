@@ -220,7 +220,6 @@ static void finish(void)
         turn();
     auth_close(server);
     denials_close(server);
-    cr_assert_eq(server->stranger_bytes, 0);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
     node_close(server->node, false);
@@ -504,6 +503,21 @@ Test(session, every_command_behind_a_password_is_answered)
     expect(fd, WRONG WRONG "-NOAUTH Authentication required.\r\n");
     say(fd, "HELLO 3 AUTH default bad\r\nAUTH bad\r\nAUTH default bad\r\nAUTH right\r\nPING\r\n");
     expect(fd, WRONG WRONG WRONG "+OK\r\n+PONG\r\n");
+    close(fd);
+}
+
+Test(session, who_logs_in_or_leaves_gives_the_budget_of_strangers_back)
+{
+    want_password("right");
+    int fd = dial(), other = dial();
+    say(other, "*2\r\n$4\r\nAUTH\r\n$100\r\nhalf");
+    say(fd, "AUTH right\r\n");
+    expect(fd, "+OK\r\n");
+    cr_assert_gt(fixture->server.stranger_bytes, 0);
+    close(other);
+    while (fixture->server.sessions.count > 1)
+        turn();
+    cr_assert_eq(fixture->server.stranger_bytes, 0);
     close(fd);
 }
 
