@@ -1,6 +1,7 @@
 #include "server/reload.h"
 
 #include "base/logger.h"
+#include "server/ops/audit.h"
 #include "server/ops/secret.h"
 #include "server/tls_ports.h"
 
@@ -8,6 +9,7 @@
  * old. One that fails does not keep the others from their work. */
 static bool (*const steps[])(struct server *server, struct buffer *said) = {
     tls_ports_reload,
+    audit_reload,
     secret_reload,
 };
 

@@ -26,6 +26,7 @@
 #include "server/http/http.h"
 #include "server/jobs/errand.h"
 #include "server/opening.h"
+#include "server/ops/audit.h"
 #include "server/ops/login.h"
 #include "server/ops/secret.h"
 #include "server/peer.h"
@@ -266,7 +267,10 @@ static void on_tick(void *ctx)
     node_idle(server->node);
     sessions_retry(server);
     hand_over(server);
-    if (server->ticks % TICKS_PER_SECOND == 0) report_tick(server);
+    if (server->ticks % TICKS_PER_SECOND == 0) {
+        report_tick(server);
+        audit_tick(server);
+    }
     /* often: a member may be damaged in its first second, and needs them then */
     if (server->ticks % TICKS_PER_ROUND == 0) {
         rejoin_note_peers(server, server->folder);
@@ -696,6 +700,10 @@ static int serve(struct server *server)
     if (server->exposed != NULL && has_users && login_is_open(server))
         return address_refuse_exposed(server->exposed, server->exposed_address);
     login_tick(server);
+    if (audit_open(server) != OK)
+        return SERVER_FAIL(EXIT_USAGE,
+            "--audit-log %s cannot be opened (%m); name a file that the node's user may write",
+            server->config.audit_log);
     int code = start_listening(server);
     if (code != 0) return code;
     server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
@@ -724,6 +732,7 @@ static void close_all(struct server *server, bool checkpoint)
     if (server->http != NULL) http_close(server);
     if (server->auth != NULL) auth_close(server);
     login_close(server);
+    audit_close(server);
     errands_close(server);
     /* first: its threads wake the node */
     peer_close(server);

@@ -47,6 +47,9 @@ struct op_host {
     /* A client gives a command, which is not looked up yet; told once, however often it has to come again. NULL:
      * nobody wants to know. */
     void (*given)(void *ctx, const struct call *call);
+    /* A client may give this command, and the next answer that it gets is to that; told each time that it comes. NULL:
+     * likewise. */
+    void (*admitted)(void *ctx, const struct call *call);
     /* The form that the answers to clients of this dialect have, here and on their way from other nodes. */
     const struct answer_format *(*format)(int dialect);
     /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is

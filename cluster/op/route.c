@@ -782,6 +782,7 @@ static bool submit(struct call *call)
         !command_keys_fit(command, call->argc, call->argv, most))
         return refuse_key(call, most);
     client->last_command = command;
+    if (call->host->admitted != NULL) call->host->admitted(call->host->ctx, call);
     return dispatch(call);
 }
 

@@ -299,6 +299,9 @@ value may stand in quotes.
 *--log-format* FORMAT, DURAMEN_LOG_FORMAT, default logfmt
 	logfmt or json, one line an event on standard error
 
+*--audit-log* FILE|syslog, DURAMEN_AUDIT_LOG
+	where a line is written for each login, refusal and change; none if not given
+
 *--user* USER[:GROUP], DURAMEN_USER
 	user of the machine that the node becomes, without capabilities, when it has bound its ports and read its keys
 

@@ -143,6 +143,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "debug, info, warn or error", .words = "debug|info|warn|error"},
     {"log-format", "FORMAT", OPTION_CHOICE, FIELD(server.log_json), "logfmt",
         "logfmt or json, one line an event on standard error", .words = "logfmt|json"},
+    {"audit-log", "FILE|syslog", OPTION_TEXT, FIELD(server.audit_log), "",
+        "where a line is written for each login, refusal and change; none if not given"},
     {"user", "USER[:GROUP]", OPTION_TEXT, FIELD(server.user), "",
         "user of the machine that the node becomes, without capabilities, when it has bound its "
         "ports and read its keys"},

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/codec/resp_answer.h"
 #include "server/http/internal.h"
+#include "server/ops/audit_commands.h"
 
 static struct request *request_of(const struct op_client *client)
 {
@@ -14,7 +15,8 @@ static struct request *request_of(const struct op_client *client)
 static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
 {
     struct commands *commands = &request_of(client)->commands;
-    (void)before;
+    struct server *server = request_of(client)->http->server;
+    if (server->audit != NULL) audit_answered(server, client, before);
     ASSERT(commands->submitted && !commands->answered);
     commands->answered = true;
     commands->ticket = ticket;
@@ -60,7 +62,7 @@ struct op_client *request_client(struct request *request)
         .out = &commands->reply,
         .dialect = RESP_EXACT,
         .id = ++server->next_session_id,
-        .address = "http",
+        .address = connection_of(request)->address,
         .name = "",
         .bucket = request->bucket,
         .generation = node_bucket_generation(server->node)};
@@ -104,6 +106,8 @@ void request_close_client(struct request *request)
 {
     struct commands *commands = &request->commands;
     if (commands->client.host == NULL) return;
+    if (request->http->server->audit != NULL)
+        audit_abandoned(request->http->server, &commands->client);
     op_client_close(&commands->client);
     buffer_deinit(&commands->reply);
     *commands = (struct commands){0};

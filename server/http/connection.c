@@ -354,6 +354,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     connection->http = http;
     connection->spare = connection->last = place == HTTP_PLACE_SPARE;
     connection->auth.source = source;
+    server_describe_address(&peer, connection->address, sizeof connection->address);
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);

@@ -106,6 +106,7 @@ struct request {
     struct list_link link; /* among the deferred, or the followers of the status */
     bool uses_body;
     bool runnable;
+    bool audited; /* it has its line */
     bool judged; /* request_has_rights() was asked */
     bool counts_itself; /* it has become a command, which is counted in its bucket */
     bool remote_active;
@@ -176,6 +177,7 @@ struct connection {
     bool ends_with_client; /* the request is given up then */
     struct auth_client auth;
     struct share share;
+    char address[64]; /* the client's */
     struct sockaddr_storage local; /* the address that the client has reached */
     struct buffer in, out;
     struct bytes body; /* follows `out`; borrowed until the request ends */
@@ -445,6 +447,9 @@ void request_tell_way(struct request *request);
 /* server/http/secret.c */
 void request_show_secret(struct request *request);
 void request_rotate_secret(struct request *request);
+
+/* server/http/audit.c; only while the audit is on. Status 0: the request ends without an answer. */
+void request_audit(struct request *request, unsigned status);
 
 /* server/http/channels.c */
 void request_publish(struct request *request);

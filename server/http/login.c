@@ -56,7 +56,8 @@ enum auth_result request_log_in(struct request *request)
 {
     struct server *server = request->http->server;
     struct connection *connection = connection_of(request);
-    struct login_client client = {server, &connection->stream, &connection->auth, "http", NULL};
+    struct login_client client = {
+        server, &connection->stream, &connection->auth, connection->address, NULL};
     struct bytes field = request->head->authorization;
     enum users_state state = users_state(&server->op);
     request->awaits_users = state == USERS_AWAITED;

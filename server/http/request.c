@@ -137,6 +137,7 @@ void request_end(struct request *request)
 {
     struct http *http = request->http;
     if (http == NULL) return;
+    if (http->server->audit != NULL) request_audit(request, 0);
     if (request->waits_for_ticket) server_unwait(http->server, &request->waiter);
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
     bucket_request_cancel(&request->bucket_request);

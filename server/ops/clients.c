@@ -1,3 +1,5 @@
+#include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -114,4 +116,23 @@ bool server_is_loopback(const struct sockaddr *address)
     if (address->sa_family != AF_INET6) return false;
     const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
     return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
+}
+
+void server_describe_address(const struct sockaddr_storage *address, char *text, size_t size)
+{
+    char host[INET6_ADDRSTRLEN] = "?";
+    if (address->ss_family == AF_INET) {
+        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
+        inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
+        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
+    } else if (address->ss_family == AF_INET6) {
+        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
+        /* who listens on [::] hears IPv4 clients, too, who want to be told what they know */
+        bool four = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
+        inet_ntop(
+            four ? AF_INET : AF_INET6, in6->sin6_addr.s6_addr + (four ? 12 : 0), host, sizeof host);
+        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
+    } else {
+        snprintf(text, size, "?:0");
+    }
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
+#include "server/ops/audit.h"
 #include "server/ops/auth.h"
 #include "server/ops/denials.h"
 
@@ -25,14 +26,24 @@ struct attempt {
 static void login_note(
     const struct login_client *client, struct bytes name, const struct user *user, const char *how)
 {
-    (void)how;
+    /* a name that is nobody's may be a password */
+    bool named = user != NULL || users_find(&client->server->op, name) != NULL;
+    audit_note(client->server,
+        &(struct audit_event){.kind = user != NULL ? AUDIT_LOGIN : AUDIT_LOGIN_FAILED,
+            .user = user != NULL ? user->acl->name
+                : named          ? name
+                                 : (struct bytes){0},
+            .address = client->address,
+            .request = bytes_of_text(how),
+            .result = bytes_of_text(user != NULL ? "ok" : "WRONGPASS"),
+            .repeats = user != NULL && client->client == NULL});
     if (user != NULL) return;
     struct denial denial = {.reason = DENIED_AUTH,
         .context = "toplevel",
         .object = bytes_of_text("AUTH"),
         .user = name,
         .client = client->client,
-        .address = client->door};
+        .address = client->address};
     denials_note(client->server, &denial);
 }
 

@@ -12,7 +12,7 @@ struct login_client {
     struct server *server;
     const struct loop_stream *stream;
     struct auth_client *auth;
-    const char *door; /* "resp", "http" */
+    const char *address;
     const struct op_client *client; /* NULL: it is none yet */
 };
 

@@ -6,6 +6,7 @@
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
 #include "cluster/op/job.h"
+#include "server/ops/audit.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
 
@@ -187,6 +188,8 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "protocol_errors_total", "Connections closed for malformed input.",
         counters->protocol_errors);
     counter(out, "auth_failures_total", "Wrong or refused passwords.", counters->auth_failures);
+    counter(
+        out, "audit_omitted_total", "Events that got no line in the audit.", audit_omitted(server));
     counter(out, "slow_readers_total", "Connections dropped for not reading their replies.",
         counters->slow_readers);
     counter(out, "throttled_total", "Times a client had to wait for room.", server->op.throttled);

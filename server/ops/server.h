@@ -228,6 +228,7 @@ struct server {
     struct errands *errands; /* server/jobs/errand.c's */
     struct auth *auth; /* server/ops/auth.c's */
     struct audit *audit; /* server/ops/audit.c's; NULL: off */
+    struct list audit_changes; /* that wait for their answers: server/ops/audit_commands.c */
     struct denials *denials; /* server/ops/denials.c's; NULL: none yet */
     struct user *rescuer; /* server/ops/login.c's: `default` under config.rescue; else NULL */
     uint64_t warn_ns; /* likewise: no warning before then */
@@ -307,5 +308,7 @@ enum err report_info(struct server *server, const struct op_client *client, uint
 bool server_is_loopback(const struct sockaddr *address);
 /* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */
 uint32_t server_source(const struct sockaddr_storage *peer);
+/* "host:port", as clients know themselves. */
+void server_describe_address(const struct sockaddr_storage *address, char *text, size_t size);
 
 #endif

@@ -1,5 +1,4 @@
 #define _GNU_SOURCE
-#include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,25 +8,6 @@
 
 /* A new connection becomes a session, or is turned away. When all connections are taken, the oldest one that has not
  * given the password makes room. */
-
-static void describe_address(const struct sockaddr_storage *address, char *text, size_t size)
-{
-    char host[INET6_ADDRSTRLEN] = "?";
-    if (address->ss_family == AF_INET) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
-        inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
-        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
-    } else if (address->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
-        /* who listens on [::] hears IPv4 clients, too, who want to be told what they know */
-        bool four = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
-        inet_ntop(
-            four ? AF_INET : AF_INET6, in6->sin6_addr.s6_addr + (four ? 12 : 0), host, sizeof host);
-        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
-    } else {
-        snprintf(text, size, "?:0");
-    }
-}
 
 static void reject(struct server *server, int fd, struct loop_tls *tls, const char *text)
 {
@@ -88,10 +68,10 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
     struct sockaddr_storage address = {0};
     socklen_t size = sizeof address;
     if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
-    describe_address(&address, session->address, sizeof session->address);
+    server_describe_address(&address, session->address, sizeof session->address);
     session->auth.source = server_source(&address);
     size = sizeof address;
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
-    describe_address(&address, session->local_address, sizeof session->local_address);
+    server_describe_address(&address, session->local_address, sizeof session->local_address);
     session_start(session, fd, tls);
 }

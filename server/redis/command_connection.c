@@ -21,7 +21,7 @@
 static struct login_client login_client_of(struct session *session)
 {
     return (struct login_client){
-        session->server, &session->stream, &session->auth, "resp", &session->client};
+        session->server, &session->stream, &session->auth, session->address, &session->client};
 }
 
 void session_log_in(struct session *session)

@@ -6,6 +6,7 @@
 #include "cluster/command/families.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/users_news.h"
+#include "server/ops/audit_commands.h"
 #include "server/ops/denials.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
@@ -114,7 +115,9 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
     if (server->latency_threshold_ms != 0 &&
         spent_ns / 1000000 >= (uint64_t)server->latency_threshold_ms)
         latency_record(server, call, spent_ns / 1000000);
-    if (call->in_script && server->monitors.count > 0) monitor_show(server, call, "lua");
+    if (!call->in_script) return;
+    if (server->monitors.count > 0) monitor_show(server, call, "lua");
+    if (server->audit != NULL) audit_ran_in_script(server, call, before);
 }
 
 static void on_refused(void *ctx, const struct op_client *client, const struct command *command,
@@ -150,7 +153,9 @@ static void on_forbidden(void *ctx, const struct op_client *client, const struct
         .object = refusal->lack == LACKS_KEYS_OF_PATTERN ? bytes_of_text("*") : refusal->object,
         .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
         .client = client};
-    denials_note(ctx, &denial);
+    struct server *server = ctx;
+    denials_note(server, &denial);
+    if (server->audit != NULL) audit_refusal(server, client, refusal);
 }
 
 static void on_user_changed(void *ctx, struct user *user)
@@ -180,6 +185,7 @@ void operations_open(struct server *server)
         .deadline_ns = server->config.deadline_ms * UINT64_C(1000000),
         .wake = on_wake,
         .answer_max = reply_size_max,
+        .admitted = server->config.audit_log != NULL ? audit_admitted : NULL,
         .ran = on_ran,
         .refused = on_refused,
         .forbidden = on_forbidden,

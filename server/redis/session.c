@@ -5,6 +5,7 @@
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "cluster/op/users.h"
+#include "server/ops/audit_commands.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -646,6 +647,7 @@ static void on_closed(struct loop_stream *stream)
     connection_reset(session);
     tracking_forget(session);
     session_count(session, 0 - session->counted_bytes);
+    if (session->server->audit != NULL) audit_abandoned(session->server, &session->client);
     op_client_close(&session->client);
     resp_parser_deinit(&session->parser);
     buffer_deinit(&session->in);
@@ -669,6 +671,7 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
 {
     struct session *session = session_of_client(client);
     uint32_t flags = session->flags;
+    if (session->server->audit != NULL) audit_answered(session->server, client, before);
     if ((flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT)) != 0) {
         if ((flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0)
             session->out.size = session->out.head + before;

@@ -21,6 +21,7 @@ script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_comman
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys LABELS "cluster;once")
 script_test(rights.py NAME rights_all ARGS test_the_whole_matrix_on_every_node test_the_table_is_that_of_redis
   test_ways_that_last_on_one_node LABELS "cluster;long")
+script_test(audit.py LABELS quick)
 script_test(auth.py LABELS quick)
 script_test(acl.py LABELS quick)
 script_test(users.py ARGS test_every_way_to_log_in test_the_password_of_the_node_is_not_dropped_by_accident

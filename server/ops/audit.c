@@ -1,0 +1,218 @@
+#define _GNU_SOURCE /* gmtime_r */
+#include "server/ops/audit.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/array.h"
+#include "base/hash.h"
+#include "cluster/codec/json_quote.h"
+#include "server/ops/audit_sink.h"
+
+/* A budget is kept as the time at which it is full again. Users and sources share a fixed number of them by a seeded
+ * hash, so nobody can make the audit remember more. */
+
+#define SECOND UINT64_C(1000000000)
+enum { SLOTS = 1024, TEXT_MAX = 4096, MINUTE_S = 60 };
+
+struct allowance {
+    uint64_t at_once, then_every_ns;
+};
+static const struct allowance of_user = {10000, SECOND / 100};
+static const struct allowance of_source = {30, 60 * SECOND};
+static const struct allowance of_strangers = {200, 10 * SECOND};
+
+struct audit {
+    struct audit_sink sink;
+    uint64_t users_ns[SLOTS], sources_ns[SLOTS], strangers_ns;
+    struct {
+        uint64_t hash, until_ns;
+    } repeated[SLOTS];
+    uint64_t untold[AUDIT_REFUSED + 1], omitted, tell_ns;
+    bool knows_members;
+    ARRAY(bool) present; /* members, by their numbers from 1 */
+};
+
+static const char *const kind_names[] = {"login", "login-failed", "refused", "change", "node"};
+
+/* ---- lines ---- */
+
+static void put_field(struct buffer *line, bool json, const char *name, struct bytes text)
+{
+    buffer_printf(line, json ? ",\"%s\":" : " %s=", name);
+    bool plain = !json && text.size > 0 && text.size <= TEXT_MAX;
+    for (size_t i = 0; plain && i < text.size; i++)
+        plain = text.at[i] > ' ' && text.at[i] <= '~' && strchr("\"=\\", text.at[i]) == NULL;
+    if (text.size > TEXT_MAX) text.size = TEXT_MAX;
+    (void)!(plain ? buffer_append(line, text.at, text.size) : json_quote(line, text)); /* failed */
+}
+
+static void write_line(struct server *server, const struct audit_event *event)
+{
+    bool json = server->config.log_json;
+    int64_t now_ms = server->io.clock.wall_ms(server->io.clock.ctx);
+    char stamp[32] = "";
+    struct tm day;
+    if (gmtime_r(&(time_t){now_ms / 1000}, &day) != NULL)
+        (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &day);
+    struct buffer line = {0};
+    buffer_printf(
+        &line, json ? "{\"time\":\"%s.%03dZ\"" : "time=%s.%03dZ", stamp, (int)(now_ms % 1000));
+    put_field(&line, json, "event", bytes_of_text(kind_names[event->kind]));
+    put_field(&line, json, "user", event->user);
+    put_field(&line, json, "address", bytes_of_text(event->address != NULL ? event->address : ""));
+    put_field(&line, json, "request", event->request);
+    put_field(&line, json, "result", event->result);
+    buffer_printf(&line, json ? "}\n" : "\n");
+    audit_sink_put(&server->audit->sink, &line, event->kind >= AUDIT_CHANGE);
+    buffer_deinit(&line);
+}
+
+static void write_own(struct server *server, const char *request, const char *result)
+{
+    write_line(server,
+        &(struct audit_event){.kind = AUDIT_NODE,
+            .request = bytes_of_text(request),
+            .result = bytes_of_text(result)});
+}
+
+/* ---- budgets ---- */
+
+static bool spend(uint64_t *full_ns, const struct allowance *allowance, uint64_t now_ns)
+{
+    uint64_t then_ns = (*full_ns > now_ns ? *full_ns : now_ns) + allowance->then_every_ns;
+    if (then_ns - now_ns > allowance->at_once * allowance->then_every_ns) return false;
+    *full_ns = then_ns;
+    return true;
+}
+
+static bool is_affordable(struct server *server, const struct audit_event *event)
+{
+    struct audit *audit = server->audit;
+    uint64_t now_ns = server->now_ns, seed = server->io.seed + event->kind;
+    if (event->kind >= AUDIT_CHANGE) return true;
+    if (event->kind != AUDIT_LOGIN_FAILED)
+        return spend(&audit->users_ns[hash64(seed, event->user) % SLOTS], &of_user, now_ns);
+    const char *port = strrchr(event->address, ':');
+    struct bytes host =
+        bytes_of(event->address, port == NULL ? 0 : (size_t)(port - event->address));
+    return spend(&audit->sources_ns[hash64(seed, host) % SLOTS], &of_source, now_ns) &&
+        spend(&audit->strangers_ns, &of_strangers, now_ns);
+}
+
+static bool is_repeated(struct server *server, const struct audit_event *event)
+{
+    struct audit *audit = server->audit;
+    uint64_t hash = hash64(hash64(server->io.seed, bytes_of_text(event->address)), event->user);
+    size_t slot = hash % SLOTS;
+    if (audit->repeated[slot].hash == hash && server->now_ns < audit->repeated[slot].until_ns)
+        return true;
+    audit->repeated[slot].hash = hash;
+    audit->repeated[slot].until_ns = server->now_ns + MINUTE_S * SECOND;
+    return false;
+}
+
+void audit_note(struct server *server, const struct audit_event *event)
+{
+    if (server->audit == NULL || (event->repeats && is_repeated(server, event))) return;
+    if (is_affordable(server, event)) {
+        write_line(server, event);
+    } else {
+        server->audit->untold[event->kind]++;
+        server->audit->omitted++;
+    }
+}
+
+static void tell_omitted(struct server *server)
+{
+    struct audit *audit = server->audit;
+    char counts[160];
+    uint64_t lost = audit_sink_take_lost(&audit->sink), *untold = audit->untold;
+    if (lost + untold[AUDIT_LOGIN] + untold[AUDIT_LOGIN_FAILED] + untold[AUDIT_REFUSED] == 0)
+        return;
+    snprintf(counts, sizeof counts,
+        "%llu logins, %llu failed logins, %llu refusals; %llu lines lost",
+        (unsigned long long)untold[AUDIT_LOGIN], (unsigned long long)untold[AUDIT_LOGIN_FAILED],
+        (unsigned long long)untold[AUDIT_REFUSED], (unsigned long long)lost);
+    write_own(server, "omitted", counts);
+    memset(audit->untold, 0, sizeof audit->untold);
+    audit->omitted += lost;
+    audit->tell_ns = server->now_ns + MINUTE_S * SECOND;
+}
+
+uint64_t audit_omitted(const struct server *server)
+{
+    return server->audit != NULL ? server->audit->omitted : 0;
+}
+
+/* ---- the node ---- */
+
+/* Nodes join without any client. Those that are there at the start are no news. */
+static void tell_members(struct server *server)
+{
+    struct audit *audit = server->audit;
+    for (uint32_t number = 1; number <= node_joined(server->node); number++) {
+        struct node_load load;
+        const char *name = node_member_name(server->node, (uint16_t)number);
+        bool present = name != NULL &&
+            node_member_state(server->node, (uint16_t)number, &load) != NODE_STATE_LEFT;
+        if (number > audit->present.count) {
+            if (!ARRAY_ROOM(&audit->present, 1)) return;
+            audit->present.at[audit->present.count++] = false;
+        }
+        if (present != audit->present.at[number - 1] && audit->knows_members)
+            write_own(server, present ? "member joins" : "member leaves", name != NULL ? name : "");
+        audit->present.at[number - 1] = present;
+    }
+    audit->knows_members = audit->present.count > 0;
+}
+
+void audit_tick(struct server *server)
+{
+    if (server->audit == NULL) return;
+    tell_members(server);
+    if (server->now_ns >= server->audit->tell_ns) tell_omitted(server);
+}
+
+enum err audit_open(struct server *server)
+{
+    if (server->config.audit_log == NULL) return OK;
+    struct audit *audit = calloc(1, sizeof *audit);
+    enum err err =
+        audit == NULL ? ERR_NOMEM : audit_sink_open(&audit->sink, server->config.audit_log);
+    if (err != OK) {
+        free(audit);
+        return err;
+    }
+    server->audit = audit;
+    write_own(server, server->config.rescue ? "start with --rescue" : "start", release_own.version);
+    tell_members(server);
+    return OK;
+}
+
+bool audit_reload(struct server *server, struct buffer *said)
+{
+    if (server->audit == NULL) return true;
+    bool opened = audit_sink_reopen(&server->audit->sink) == OK;
+    if (opened) {
+        buffer_printf(said, "the audit goes on in %s", server->config.audit_log);
+    } else {
+        buffer_printf(said, "%s cannot be opened (%s); the audit goes on in the file that was open",
+            server->config.audit_log, strerror(errno));
+    }
+    write_own(server, "reload", "");
+    return opened;
+}
+
+void audit_close(struct server *server)
+{
+    if (server->audit == NULL) return;
+    tell_omitted(server);
+    write_own(server, "stop", "");
+    audit_sink_close(&server->audit->sink);
+    free(server->audit->present.at);
+    free(server->audit);
+    server->audit = NULL;
+}

@@ -1,0 +1,148 @@
+#!/usr/bin/env python3
+"""The audit: one line for each event, with user, address and request; no values, no passwords, and little of strangers."""
+
+import base64
+import json
+import os
+import shlex
+import signal
+import socket
+import subprocess
+
+import lib
+from lib import Node, NodeExited, check, eventually, main, run, temp_folder
+
+PASSWORD, VALUE = "a-password-of-alice", "a-value-that-is-private"
+
+
+class Audited(Node):
+    def __init__(self, *args):
+        self.audit = os.path.join(temp_folder(), "audit.log")
+        super().__init__(args=["--audit-log", self.audit, *args])
+
+    def text(self, path=None):
+        with open(path or self.audit, encoding="utf-8") as file:
+            return file.read()
+
+    def events(self):
+        """After the node has stopped."""
+        check(self.term() == 0)
+        lines = self.text().splitlines()
+        return [json.loads(line) if line[0] == "{" else dict(f.split("=", 1) for f in shlex.split(line)) for line in lines]
+
+
+def basic(user, password):
+    return {"Authorization": "Basic " + base64.b64encode(("%s:%s" % (user, password)).encode()).decode()}
+
+
+def test_each_event_has_its_line():
+    with Audited() as node:
+        admin, alice = node.client(), node.client()
+        admin.pipeline([
+            ("SET", "k", VALUE), ("GET", "k"), ("ACL", "SETUSER", "alice", "on", ">" + PASSWORD, "~a:*", "+set", "+eval"),
+            ("ACL", "SETUSER", "alice", PASSWORD), ("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 3), ("FLUSHDB",),
+            ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
+            ("MULTI",), ("SET", "k", VALUE), ("FLUSHALL",), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0)])
+        alice.pipeline([
+            ("AUTH", "alice", VALUE), ("AUTH", PASSWORD, "alice"), ("AUTH", "alice", PASSWORD), ("SET", "a:1", VALUE),
+            ("SET", "b\nevent=change", VALUE), ("FLUSHALL",), ("EVAL", "redis.call('set', 'c', ARGV[1])", 0, VALUE)])
+        connection = node.http_connection()
+        for key in ("a:1", "a:2", "d"):
+            connection.request("PUT", "/kv/" + key, VALUE, basic("alice", PASSWORD))
+            connection.getresponse().read()
+        node.http("DELETE", "/buckets/b")
+        node.http("GET", "/status")
+        check(run("backup", "--node", node.http_address, "--out", os.path.join(temp_folder(), "backup")).code == 0)
+        node.http("POST", "/admin/member/remove?name=nobody")
+        admin.must("ACL", "DELUSER", "alice")
+        addresses = ["127.0.0.1:%d" % each.getsockname()[1] for each in (admin.socket, alice.socket, connection.sock)]
+        events = node.events()
+        check(PASSWORD not in node.text() and VALUE not in node.text(), node.text())
+        check(os.stat(node.audit).st_mode & 0o777 == 0o600)
+    check(all(event["address"].startswith("127.0.0.1:") for event in events if event["event"] != "node"), events)
+    told = [(e["event"], e["user"], addresses.index(e["address"]) if e["address"] in addresses else None, e["request"],
+             e["result"]) for e in events]
+    check(told[0][3] == "start" and told[-1][3] == "stop", told)
+    wanted = [
+        ("change", "default", 0, "ACL SETUSER alice on (redacted) ~a:* +set +eval", "ok"),
+        ("change", "default", 0, "ACL SETUSER alice", "ERR"),
+        ("change", "default", 0, "CONFIG SET slowlog-max-len 7", "ok"),
+        ("change", "default", 0, "FLUSHDB in bucket 3", "ok"),
+        ("change", "default", 0, "BUCKET CREATE b MODE leader", "ok"),
+        ("change", "default", 0, "FLUSHALL", "ran in EXEC"),
+        ("change", "default", 0, "flushall", "ok"),
+        ("login-failed", "alice", 1, "password", "WRONGPASS"),
+        ("login-failed", "", 1, "password", "WRONGPASS"),
+        ("login", "alice", 1, "password", "ok"),
+        ("refused", "alice", 1, "set", "NOPERM: the key b\\u000aevent=change"),
+        ("refused", "alice", 1, "flushall", "NOPERM: the command"),
+        ("refused", "alice", 1, "set", "NOPERM in a script: the key c"),
+        ("login", "alice", 2, "password", "ok"),
+        ("refused", "alice", 2, "set", "NOPERM: the key d"),
+        ("change", "default", None, "DELETE /buckets/b", "204"),
+        ("change", "default", None, "GET /backup", "200"),
+        ("change", "default", None, "POST /admin/member/remove?name=nobody", "409"),
+        ("change", "default", 0, "ACL DELUSER alice", "ok")]
+    check(told[1:-1] == wanted, [pair for pair in zip(told[1:], wanted) if pair[0] != pair[1]][:2], len(told))
+
+
+def test_strangers_do_not_fill_it():
+    with Audited("--log-format", "json") as node:
+        admin = node.client()
+        admin.must("ACL", "SETUSER", "default", ">" + PASSWORD)
+        for source in range(2, 62):  # each within the guesses that are answered at once
+            with socket.create_connection(("127.0.0.1", node.resp_port), source_address=("127.0.0.%d" % source, 0)) as guesser:
+                guesser.sendall(lib.encode(("AUTH", "x" * 4000, "y")) * 8 + lib.encode(("FLUSHALL",)) * 9 + lib.encode(("QUIT",)))
+                while guesser.recv(65536):
+                    pass
+        admin.must("FLUSHALL")
+        events = node.events()
+        failed = sum(event["event"] == "login-failed" for event in events)
+        omitted = sum(int(event["result"].split()[2]) for event in events if event["request"] == "omitted")
+        check(200 <= failed < 230 and failed + omitted == 480 and len(node.text()) < 50000, failed, omitted)
+        check([e["request"] for e in events if e["event"] == "change"] == ["ACL SETUSER default (redacted)", "FLUSHALL"])
+
+
+def test_the_file_is_rotated_and_members_are_told():
+    with Audited() as node:
+        client = node.client()
+        client.must("FLUSHALL")
+        eventually(lambda: "FLUSHALL" in node.text(), what="the line")
+        os.rename(node.audit, node.audit + ".1")
+        node.signal(signal.SIGHUP)
+        eventually(lambda: os.path.exists(node.audit) and "reload" in node.text(), what="a new file")
+        with Node(args=["--name", "second", "--join", "127.0.0.1:%d" % node.peer_port]):
+            eventually(lambda: 'request="member joins" result=second' in node.text(), what="the join")
+        check("FLUSHALL" not in node.text() and "member" not in node.text(node.audit + ".1"))
+
+
+def test_a_target_that_fails_stops_no_client():
+    try:
+        Node(args=["--audit-log", os.path.join(temp_folder(), "absent", "audit.log")])
+        check(False, "the node started")
+    except NodeExited as exited:
+        check(exited.code == 2 and "audit-log" in exited.stderr, exited)
+    with Node(args=["--audit-log", "/dev/full"]) as node:
+        node.client().must("FLUSHALL")
+        eventually(lambda: b"\nduramen_audit_omitted_total 0" not in node.http("GET", "/metrics")[2], what="the count")
+        check("the audit cannot be written" in node.stderr())
+
+
+def test_syslog():
+    """In a mount namespace whose /dev/log is the test's."""
+    if subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL).returncode != 0:
+        print("skipped: no mount namespace")
+        return
+    folder = temp_folder()
+    path = os.path.join(folder, "log")
+    script = 'cp -a /dev/null /dev/urandom "$0" && mkdir "$0/shm" && mount --bind /dev/shm "$0/shm" && mount --rbind "$0" /dev'
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as log:
+        log.bind(path)
+        log.settimeout(60)
+        with Node(args=["--audit-log", "syslog"], wrapper=["unshare", "-m", "sh", "-c", script + ' && exec "$@"', folder]) as node:
+            node.client().must("FLUSHALL")
+            lines = [log.recv(9000), log.recv(9000)]
+    check(lines[1].startswith(b"<85>") and b"duramen-audit" in lines[1] and lines[1].endswith(b"request=FLUSHALL result=ok"), lines)
+
+
+main()
