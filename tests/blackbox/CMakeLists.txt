@@ -23,6 +23,12 @@ script_test(rights.py NAME rights_all ARGS test_the_whole_matrix_on_every_node t
   test_ways_that_last_on_one_node LABELS "cluster;long")
 script_test(audit.py LABELS quick)
 script_test(auth.py LABELS quick)
+script_test(tls.py ARGS test_both_doors_work_as_without_tls test_versions_and_client_certificates
+  test_a_certificate_names_the_user test_wrong_files_and_settings_get_one_sentence test_a_reload_loses_no_connection
+  test_one_port_for_both_and_none_without_tls test_clients_with_tls_are_told_addresses_with_tls LABELS "cluster;once")
+script_test(tls.py NAME tls_all LABELS "cluster;long")
+script_test(tls_flood.py SERIAL LABELS long)
+script_test(redis_suite_tls.py LABELS long)
 script_test(acl.py LABELS quick)
 script_test(users.py ARGS test_every_way_to_log_in test_the_password_of_the_node_is_not_dropped_by_accident
   test_who_is_locked_out_gets_in_at_the_machine test_users_are_in_backups test_a_change_holds_on_every_node_at_once

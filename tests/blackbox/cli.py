@@ -105,7 +105,7 @@ def test_missing_flag():
     refused(2, "backup", says="--out FILE")
     refused(2, "restore", "--in", "x", says="--data DIR")
     refused(2, "verify", says="data folder or a backup file")
-    refused(2, "config", says="check, show or list")
+    refused(2, "config", says="check, show, list or reload")
     refused(2, "completion", says="bash, zsh or fish")
     refused(2, "completion", "tcsh", says="tcsh")
     refused(2, "member", says="member list")
