@@ -468,10 +468,10 @@ static void add_command(struct buffer *body)
         "{\"base64\":\"/w==\"}"};
     uint32_t count;
     const struct command *table = command_table(&count), *command = NULL;
-    /* the fake node cannot walk over all of its ranges at once */
+    /* the fake node cannot walk over all of its ranges at once, nor wait for the leases of functions */
     uint32_t unwanted = fixture->node->alone ? COMMAND_KEYSPACE : 0;
     while (command == NULL || !command_is_of_keys(command) || command->run == NULL ||
-        (command->flags & unwanted) != 0)
+        (command->flags & unwanted) != 0 || strncmp(command->name, "function|", 9) == 0)
         command = &table[below(count)];
     char name[64];
     snprintf(name, sizeof name, "[\"%s\"", command->name);
