@@ -12,7 +12,7 @@ bool secret_open(struct server *server, struct secrets *secrets) MUST_CHECK;
 void secret_close(struct server *server);
 /* Several times a second: tells the net of the cluster's level. */
 void secret_tick(struct server *server);
-/* Reads the file again, and appends a sentence without its full stop. False: it is of no use, and all stays as it was. */
+/* Reads the file again, and appends a sentence without its full stop. False: it is of no use, and nothing changes. */
 bool secret_reload(struct server *server, struct buffer *said);
 /* Another member has said something; false: it is not about this. */
 bool secret_told(struct server *server, uint16_t from, struct bytes message);

@@ -5,8 +5,6 @@
 
 /* The handshake of one connection, with the test as the wire between its ends. */
 
-TestSuite(session_keys, .timeout = 600);
-
 static const char old_secret[] = "the secret that was used", new_secret[] = "the secret that comes";
 static const uint8_t store_id[16] = {'s'};
 
@@ -47,7 +45,7 @@ static void teardown(void)
     session_free(listener.session);
 }
 
-#define SESSION_TEST(name) Test(session_keys, name, .init = setup, .fini = teardown)
+TestSuite(session_keys, .init = setup, .fini = teardown, .timeout = 600);
 
 /* Returns how many forms the hello has. */
 static size_t greet(struct packet forms[2 * SEAL_SECRETS_MAX])
@@ -133,7 +131,7 @@ static struct packet older(struct side *side, enum envelope_kind kind, uint64_t 
     return sealed(side, side->seal.secrets[0].key, envelope, bytes_of(store_id, sizeof store_id));
 }
 
-SESSION_TEST(the_secret_does_not_open_frames_and_what_would_is_wiped)
+Test(session_keys, the_secret_does_not_open_frames_and_what_would_is_wiped)
 {
     cr_assert(welcomed(answer(hello())));
     struct packet recorded = frames();
@@ -147,7 +145,7 @@ SESSION_TEST(the_secret_does_not_open_frames_and_what_would_is_wiped)
     cr_assert_not(arrives(recorded), "the keys before are gone");
 }
 
-SESSION_TEST(a_recorded_connection_is_of_no_use_to_either_end)
+Test(session_keys, a_recorded_connection_is_of_no_use_to_either_end)
 {
     struct packet first = hello(), welcome = answer(first);
     cr_assert(welcomed(welcome));
@@ -161,7 +159,7 @@ SESSION_TEST(a_recorded_connection_is_of_no_use_to_either_end)
     cr_assert_not(welcomed(welcome));
 }
 
-SESSION_TEST(a_welcome_proves_that_both_have_the_same_keys)
+Test(session_keys, a_welcome_proves_that_both_have_the_same_keys)
 {
     struct packet greeting = hello(), welcome = answer(greeting);
     struct session_packet opened;
@@ -182,7 +180,7 @@ SESSION_TEST(a_welcome_proves_that_both_have_the_same_keys)
     cr_assert(arrives(frames()));
 }
 
-SESSION_TEST(taking_the_better_hello_away_gains_nothing)
+Test(session_keys, taking_the_better_hello_away_gains_nothing)
 {
     struct packet forms[2 * SEAL_SECRETS_MAX];
     cr_assert_eq(greet(forms), 2);
@@ -192,7 +190,7 @@ SESSION_TEST(taking_the_better_hello_away_gains_nothing)
     cr_assert(caller.session->now.ephemeral);
 }
 
-SESSION_TEST(older_members_have_the_static_key_until_the_level_forbids_it)
+Test(session_keys, older_members_have_the_static_key_until_the_level_forbids_it)
 {
     const uint8_t *static_key = caller.seal.secrets[0].key;
     hello();
@@ -214,7 +212,7 @@ SESSION_TEST(older_members_have_the_static_key_until_the_level_forbids_it)
         answer(older(&caller, ENVELOPE_HELLO, 9)).size, 0, "who wants to join hears why not");
 }
 
-SESSION_TEST(the_best_secret_that_both_have_is_taken_and_ends_its_sessions)
+Test(session_keys, the_best_secret_that_both_have_is_taken_and_ends_its_sessions)
 {
     struct packet forms[2 * SEAL_SECRETS_MAX];
     side_open(&caller, 1, new_secret, old_secret);
@@ -238,7 +236,7 @@ SESSION_TEST(the_best_secret_that_both_have_is_taken_and_ends_its_sessions)
 }
 
 /* Hellos and welcomes are lost, repeated and late; frames keep their place behind the hello, as on a connection. */
-SESSION_TEST(no_frame_is_lost_while_keys_are_renewed)
+Test(session_keys, no_frame_is_lost_while_keys_are_renewed)
 {
     enum { HELD = 4 };
     struct packet welcomes[HELD] = {0};
