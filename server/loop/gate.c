@@ -361,8 +361,8 @@ static void handle_events(struct gate *gate, int timeout_ms)
 }
 
 /* The thread keeps its share of a processor, but never takes one from the loop by waking up. And since Linux 6.12 one
- * with a long slice loses its processor at once to one that wakes up with the usual. SCHED_IDLE would do both, and leave
- * a busy node without handshakes. */
+ * with a long slice loses its processor at once to one that wakes up with the usual. SCHED_IDLE would do both, and
+ * leave a busy node without handshakes. */
 static void give_way(void)
 {
     struct {
