@@ -93,9 +93,15 @@ static bool may_be_pushed_out(const struct connection *connection)
     return connection->request.read == NULL && loop_sending(&connection->stream);
 }
 
+/* A stranger who has hung up on its password goes before those who wait for theirs. */
+static uint64_t active_ns(const struct connection *connection)
+{
+    return connection->ended && connection->auth.attempt != NULL ? 0 : connection->active_ns;
+}
+
 static void take_if_further_behind(struct connection **choice, struct connection *connection)
 {
-    if (*choice == NULL || connection->active_ns < (*choice)->active_ns) *choice = connection;
+    if (*choice == NULL || active_ns(connection) < active_ns(*choice)) *choice = connection;
 }
 
 /* Among those of `source`, unless that is NULL. Returns how many of them are left. */

@@ -425,7 +425,9 @@ void auth_hurry(struct server *server, struct auth_client *client)
     if (attempt == NULL || attempt == auth->checking) return;
     if (attempt->result == AUTH_WAIT) {
         const struct source *source = attempt->source;
-        if (source->queue.count <= VERDICTS_BURST || source->mistakes_paid_ns <= now_ns(auth))
+        uint64_t now = now_ns(auth);
+        bool crowded = source->queue.count > VERDICTS_BURST && source->mistakes_paid_ns > now;
+        if (!crowded && has_one(source->verdicts_paid_ns, now, VERDICTS_BURST / 2, VERDICT_MS))
             return;
         hold(attempt, AUTH_LIMITED, 0);
     }

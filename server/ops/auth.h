@@ -51,7 +51,7 @@ bool auth_required(const struct server *server);
  * auth_poll() or auth_cancel(). */
 enum auth_result auth_check(struct server *server, struct auth_client *client,
     struct auth_claim claim, void (*on_done)(void *ctx, enum auth_result result), void *ctx);
-/* The client sends no more, and has probably left: in a long queue of guesses it gets AUTH_LIMITED, unchecked. */
+/* The client sends no more, and has probably left: if it waits among guesses, it gets AUTH_LIMITED unchecked. */
 void auth_hurry(struct server *server, struct auth_client *client);
 /* Its connection has ended: if it waits, on_done is called now, with AUTH_BUSY. */
 void auth_cancel(struct auth_client *client);

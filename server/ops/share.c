@@ -13,10 +13,10 @@ enum {
     SLICE_US = 250, /* if another client was active within: */
     COMPANY_US = 100000,
     HEAVY_US = 1000, /* beyond the slice */
-    MEASURED_RUNS = 16,
+    MEASURED_RUNS = 64,
     REST_FACTOR = 3, /* it gets a quarter of the loop */
     REST_MAX_US = 1000000,
-    QUIET_US = 5000, /* nobody has asked for so long: a rest is of no use */
+    QUIET_US = 20000, /* nobody has asked for so long: a rest is of no use */
 };
 
 uint64_t share_slice_ns(const struct server *server, uint64_t session_id)
@@ -60,8 +60,8 @@ void share_end(struct server *server, struct share *share, uint64_t spent_ns, ui
     uint64_t used_ns = server->op.processor_ns() - share->began_ns;
     if (used_ns < certain_ns) used_ns = certain_ns;
     if (used_ns <= heavy_ns) {
-        /* the pieces of a long command come between those that run */
-        if (spent_ns > 0) share->measured--;
+        /* the pieces of a long command, or the slices of a transaction, come between those that count */
+        if (spent_ns > 0 && spent_ns < SLICE_US * MICROSECOND) share->measured--;
         return;
     }
     uint64_t rest_ns = used_ns * REST_FACTOR, most_ns = REST_MAX_US * MICROSECOND;

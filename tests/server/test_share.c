@@ -84,7 +84,7 @@ Test(share, nobody_rests_for_nobody)
     run(&modest, 1000, 1000);
     run(&heavy, 20 * MILLISECOND, 20 * MILLISECOND);
     cr_assert(share_rests(server, &heavy));
-    server->now_ns = wall += 5 * MILLISECOND;
+    server->now_ns = wall += 20 * MILLISECOND;
     cr_assert_not(share_rests(server, &heavy), "the other has gone quiet");
 }
 
