@@ -143,7 +143,9 @@ def test_a_password_shows_nowhere():
         monitor.must("MONITOR")
         client.pipeline([
             ("AUTH", SECRET), ("AUTH", "default", SECRET), ("AUTH", SECRET, "swapped"), ("HELLO", 2, "AUTH", "default", SECRET),
-            ("ECHO", "the end")])
+            ("ACL", "SETUSER", "u", ">" + SECRET), ("ACL", "SETUSER", "u", "<" + SECRET, "nonsense"),
+            ("MULTI",), ("ACL", "SETUSER", "v", ">" + SECRET), ("EXEC",), ("CONFIG", "SET", "requirepass", SECRET),
+            ("CONFIG", "SET", "slowlog-max-len", 99, "REQUIREPASS", SECRET), ("ECHO", "the end")])
         shown = [monitor.read()]
         while "the end" not in shown[-1]:
             shown.append(monitor.read())
