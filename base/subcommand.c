@@ -10,15 +10,16 @@
 #include "base/suggest.h"
 #include "base/text.h"
 
-/* Flags are parsed by glibc's argp, which gives --help, --usage and wrapping. Added here: -h, exit status 2, "did you
- * mean", and negative numbers as words. */
+/* Flags are parsed by glibc's argp, which gives --usage. Added here: exit status 2, "did you mean", negative numbers as
+ * words, and --help: argp's misplaces a line wherever its buffer happens to end. */
 
-enum { ROWS_MAX = 64, HELP_SIZE = 320, KEY_ROW = 0x1000 };
+enum { ROWS_MAX = 64, HELP_SIZE = 320, KEY_USAGE = 0xfff, KEY_ROW = 0x1000 };
+enum { HELP_COLUMN = 29, COLUMNS = 79 };
 
 struct parser {
     struct command_line line;
     int count; /* of rows */
-    struct argp_option options[ROWS_MAX + 2]; /* the rows, -h, the end */
+    struct argp_option options[ROWS_MAX + 4]; /* the rows, --help, -?, --usage, the end */
     char helps[ROWS_MAX][HELP_SIZE];
 };
 
@@ -57,7 +58,65 @@ static void describe_rows(struct parser *parser)
         snprintf(parser->helps[index], HELP_SIZE, "%s (default %s)", spec->help, spec->fallback);
         option->doc = parser->helps[index];
     }
-    parser->options[parser->count] = (struct argp_option){.key = 'h', .flags = OPTION_HIDDEN};
+    struct argp_option *more = &parser->options[parser->count];
+    more[0] = (struct argp_option){.name = "help", .key = 'h'};
+    more[1] = (struct argp_option){.key = '?', .flags = OPTION_HIDDEN};
+    more[2] = (struct argp_option){.name = "usage", .key = KEY_USAGE};
+}
+
+/* Prints lines that begin at `indent`; of the first, `column` places are taken. Indented ones are examples, and stay
+ * whole. */
+static void print_wrapped(struct bytes text, int column, int indent)
+{
+    for (struct bytes line; text_line(&text, &line); column = 0) {
+        bool whole = line.size > 0 && line.at[0] == ' ';
+        while (!whole && line.size > (size_t)(COLUMNS - indent)) {
+            const uint8_t *blank = memrchr(line.at, ' ', (size_t)(COLUMNS - indent) + 1);
+            if (blank == NULL) break;
+            int size = (int)(blank - line.at);
+            printf("%*s%.*s\n", indent - column, "", size, (const char *)line.at);
+            line = bytes_of(blank + 1, line.size - (size_t)size - 1);
+            column = 0;
+        }
+        printf("%*s%.*s\n", indent - column, "", (int)line.size, (const char *)line.at);
+    }
+}
+
+static void print_flag(const struct argp_option *option, const char *help)
+{
+    bool optional = (option->flags & OPTION_ARG_OPTIONAL) != 0;
+    int column = option->key < KEY_USAGE ? printf("  -%c, ", option->key) : printf("      ");
+    column += printf("--%s", option->name);
+    if (option->arg != NULL) column += printf(optional ? "[=%s]" : "=%s", option->arg);
+    if (column >= HELP_COLUMN) putchar('\n');
+    print_wrapped(bytes_of_text(help), column >= HELP_COLUMN ? 0 : column, HELP_COLUMN);
+}
+
+static _Noreturn void print_help(const struct parser *parser)
+{
+    const struct subcommand *command = parser->line.command;
+    struct bytes forms = bytes_of_text(command->usage != NULL ? command->usage : "\n"), form;
+    for (const char *head = "Usage:"; text_line(&forms, &form); head = "  or: ") {
+        printf("%s duramen %s [OPTION...]%s%.*s\n", head, command->name, form.size > 0 ? " " : "",
+            (int)form.size, (const char *)form.at);
+    }
+    const char *doc = command->doc != NULL ? command->doc : "";
+    size_t before = strcspn(doc, "\v");
+    print_wrapped(bytes_of(doc, before), 0, 0);
+    for (int i = 0; i < parser->count; i++) {
+        const struct argp_option *option = &parser->options[i];
+        if (option->name == NULL || i == 0) putchar('\n');
+        if (option->name == NULL) printf(" %s\n", option->doc);
+        if (option->name != NULL) print_flag(option, option->doc);
+    }
+    if (parser->count == 0) putchar('\n');
+    print_flag(&parser->options[parser->count], "this text");
+    print_flag(&parser->options[parser->count + 2], "the flags alone");
+    if (doc[before] != '\0') {
+        putchar('\n');
+        print_wrapped(bytes_of_text(doc + before + 1), 0, 0);
+    }
+    exit(EXIT_SUCCESS);
 }
 
 /* Returns whether the argument behind --flag is its value. Like getopt, takes a prefix for the name. */
@@ -128,7 +187,9 @@ static error_t parse_flag(int key, char *argument, struct argp_state *state)
 {
     struct parser *parser = state->input;
     struct command_line *line = &parser->line;
-    if (key == 'h') argp_state_help(state, state->out_stream, ARGP_HELP_STD_HELP);
+    if (key == 'h' || key == '?') print_help(parser);
+    if (key == KEY_USAGE)
+        argp_state_help(state, state->out_stream, ARGP_HELP_USAGE | ARGP_HELP_EXIT_OK);
     if (key == ARGP_KEY_ARG) {
         subcommand_refuse(line,
             "'%s' is not a flag; flags take their values as --flag=VALUE or --flag VALUE",
@@ -192,7 +253,8 @@ int subcommand_run(const struct subcommand *command, int argc, char **argv)
     line->words = calloc((size_t)argc, sizeof *line->words);
     int code = EXIT_FAILURE;
     if (line->values != NULL && line->words != NULL &&
-        argp_parse(&argp, take_words(&parser, argc, argv), argv, 0, NULL, &parser) == 0) {
+        argp_parse(&argp, take_words(&parser, argc, argv), argv, ARGP_NO_HELP, NULL, &parser) ==
+            0) {
         check_words(line);
         if (command->take == NULL) take_defaults(&parser);
         code = command->run(line);
