@@ -98,8 +98,8 @@ enum notify_class {
     NOTIFY_EXPIRED = 1 << 9,
     NOTIFY_NEW = 1 << 10,
     NOTIFY_MISS = 1 << 11,
-    NOTIFY_EVICTED = 1 << 12, /* these two can be set, and have no events */
-    NOTIFY_MODULE = 1 << 13,
+    NOTIFY_EVICTED = 1 << 12,
+    NOTIFY_MODULE = 1 << 13, /* it can be set, and has no events */
 };
 
 void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key);

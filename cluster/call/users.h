@@ -18,6 +18,10 @@ struct user {
     bool unreadable;
     bool
         takes_node_password; /* only `default`: the node's own password, if it has one, is one of its passwords */
+    /* server/ops/quotas.c's */
+    uint32_t connections;
+    uint64_t requests_paid_ns, refusals_paid_ns, rests_until_ns;
+    uint64_t requests_refused, connections_refused;
     /* the table's */
     struct table_link by_name;
     struct list_link link;

@@ -40,5 +40,8 @@ bool level_is_used(struct node *node, uint16_t range)
 
 bool level_has_users(struct node *node)
 {
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        if (bucket_known(node, (uint16_t)id)->settings.quota.serial != 0) return true;
+    }
     return users_exist(node);
 }

@@ -15,7 +15,7 @@ _duramen()
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --json --all --at-once --help' ;;
         route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --help' ;;
+        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --json --bucket --help' ;;
         backup) words=' --node --password-file --user --tls --ca --cert --key --out --local --help' ;;

@@ -43,6 +43,19 @@ int operator_directory_path(
     return CLI_USAGE;
 }
 
+static void print_quota(const json_t *bucket)
+{
+    static const char *const measures[][2] = {{"keys", "max_keys"}, {"bytes", "max_bytes"}};
+    if (json_object_get(bucket, "eviction") == NULL) return;
+    printf("%-24s quota:", "");
+    for (size_t i = 0; i < sizeof measures / sizeof *measures; i++) {
+        long long used = json_integer_value(json_object_get(bucket, measures[i][0]));
+        long long most = json_integer_value(json_object_get(bucket, measures[i][1]));
+        if (most != 0) printf(" %lld of %lld %s,", used, most, measures[i][0]);
+    }
+    printf(" %s\n", text_of(bucket, "eviction"));
+}
+
 static void print_bucket(const json_t *bucket)
 {
     json_int_t range = json_integer_value(json_object_get(bucket, "range"));
@@ -52,6 +65,7 @@ static void print_bucket(const json_t *bucket)
     else
         printf("%-10s %-14s %s\n", text_of(bucket, "protocol"), text_of(bucket, "policy"),
             text_of(bucket, "tree"));
+    print_quota(bucket);
 }
 
 /* Prints a list of buckets, or one. */
@@ -77,6 +91,24 @@ static int change(
     return CLI_DONE;
 }
 
+/* Adds what is given of a quota to the settings; returns how many parts that is. */
+static size_t add_quota(const struct command_line *line, json_t *settings)
+{
+    const struct operator_input *input = line->values;
+    size_t before = json_object_size(settings);
+    uint64_t bytes;
+    if (input->max_bytes != NULL) {
+        if (option_size(input->max_bytes, &bytes) != OK || bytes > INT64_MAX)
+            subcommand_refuse(line, "--max-bytes is a size, such as 64MiB");
+        json_object_set_new(settings, "max_bytes", json_integer((json_int_t)bytes));
+    }
+    if (input->max_keys != NULL)
+        json_object_set_new(settings, "max_keys", json_string(input->max_keys));
+    if (input->eviction != NULL)
+        json_object_set_new(settings, "eviction", json_string(input->eviction));
+    return json_object_size(settings) - before;
+}
+
 static int run_bucket(const struct command_line *line)
 {
     enum { CREATE, LIST, INFO, DROP, SET };
@@ -85,14 +117,16 @@ static int run_bucket(const struct command_line *line)
     char path[9 + BUCKET_ROOM + 1] = "/buckets/";
     json_t *settings = json_pack("{s:s*,s:s*,s:s*,s:s*,s:s*}", "mode", input->mode, "protocol",
         input->protocol, "policy", input->policy, "tree", input->tree, "replicas", input->replicas);
-    bool sets = input->together && json_object_size(settings) == 0;
+    bool plain = json_object_size(settings) == 0, limits = add_quota(line, settings) > 0;
+    bool sets = plain && (input->together || limits);
     if (input->together) json_object_set_new(settings, "together", json_true());
     bool given = json_object_size(settings) > 0;
     char body[1024] = "";
     size_t size = json_dumpb(settings, body, sizeof body - 1, JSON_COMPACT);
     json_decref(settings);
     if (size == 0 || size >= sizeof body) subcommand_refuse(line, "a setting is no short text");
-    if (line->action == SET && !sets) subcommand_refuse(line, "set takes --together and no more");
+    if (line->action == SET && (!sets || (input->together && limits)))
+        subcommand_refuse(line, "set takes --together and no more, or the parts of a quota");
     if (line->action == CREATE && sets) subcommand_refuse(line, "create needs --mode leader, too");
     if (given && line->action != CREATE && line->action != SET)
         subcommand_refuse(line, "%s takes no settings", action);
@@ -103,7 +137,10 @@ static int run_bucket(const struct command_line *line)
         subcommand_refuse(line, "'%.80s' is no name of a bucket", name);
     if (line->action == INFO) return operator_show(input, path, print_buckets);
     if (line->action == DROP) return change(line, path, NULL, "gone");
-    return change(line, path, body, line->action == SET ? "together" : "there");
+    return change(line, path, body,
+        line->action != SET ? "there"
+            : limits        ? "changed"
+                            : "together");
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
@@ -121,10 +158,20 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "create: refused if the cluster keeps fewer copies"},
     {"together", NULL, OPTION_SWITCH, INPUT(together), "",
         "create, set: all its keys are in one range, so that any of them go into one transaction"},
+    {"max-keys", "N", OPTION_TEXT, INPUT(max_keys), "",
+        "create, set: keys that it may have; 0: any"},
+    {"max-bytes", "SIZE", OPTION_TEXT, INPUT(max_bytes), "",
+        "create, set: bytes that its keys and values may have; 0: any"},
+    {"eviction", "POLICY", OPTION_TEXT, INPUT(eviction), "",
+        "create, set: what happens at the quota, as in Redis: noeviction, allkeys-lru, "
+        "allkeys-lfu, "
+        "volatile-ttl and others"},
     {0}};
 
 const struct subcommand cli_bucket = {"bucket", "make, show and drop buckets of a kind", run_bucket,
-    OPERATOR(options), "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --together",
+    OPERATOR(options),
+    "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --together\n"
+    "set NAME [--max-keys N] [--max-bytes SIZE] [--eviction POLICY]",
     1, 2, .actions = "create|list|info|drop|set",
     .missing = "write what to do: bucket create NAME --mode MODE, bucket list, bucket info NAME or "
                "bucket drop NAME",

@@ -337,6 +337,27 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
     return true;
 }
 
+/* Last, so that nothing is evicted before all is compared. */
+static bool set_quotas(struct fill_run *run, char *detail, size_t detail_size)
+{
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        const struct source_bucket *bucket = &run->source.buckets[id];
+        const struct bucket_quota *quota = &bucket->quota;
+        char number[12], parameters[200];
+        uint64_t done;
+        if (!quota_is_set(quota)) continue;
+        snprintf(number, sizeof number, "%u", id);
+        snprintf(parameters, sizeof parameters,
+            "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
+            id < NODE_BUCKETS_NUMBERED ? number : bucket->name,
+            (long long)quota->most.of[QUOTA_KEYS], (long long)quota->most.of[QUOTA_BYTES],
+            quota_policy_name(quota->policy));
+        if (ask_patiently(run, parameters, (struct bytes){0}, &done, detail, detail_size) != 200)
+            return false;
+    }
+    return true;
+}
+
 /* All buckets can be as they were, and all ranges join. */
 static bool begin(struct fill_run *run, char *detail, size_t detail_size)
 {
@@ -427,6 +448,7 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
         if (run->source.parts[part_of(pass)] > 0 && begun < entries)
             err = send_pass(run, pass, begun, file, checked, detail, sizeof detail);
     }
+    if (err == OK && !set_quotas(run, detail, sizeof detail)) err = ERR_CLOSED;
     snprintf(parameters, sizeof parameters, "step=end&done=%llu",
         SOURCE_PARTS * (unsigned long long)entries);
     /* with the last request, for they may not allow another */

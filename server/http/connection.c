@@ -43,6 +43,7 @@ static void enter(struct connection *connection, enum phase phase)
 void connection_close(struct connection *connection)
 {
     if (connection->phase == PHASE_CLOSED) return;
+    seat_leave(&connection->seat);
     connection->phase = PHASE_CLOSED;
     connection->http->stats.connections--;
     loop_close_stream(&connection->stream);

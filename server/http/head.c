@@ -231,11 +231,24 @@ static void check_browser(struct request *request)
             request, outcome_of(403, "foreign_origin", "writes from another origin are refused"));
 }
 
+static void check_quotas(struct request *request)
+{
+    struct user *user = request->user;
+    bool seated = seat_take(&connection_of(request)->seat, user);
+    if (seated && rate_take(user, request->http->server->now_ns) == RATE_WITHIN) return;
+    struct answer_failure failure = seated ? rate_refusal(user) : seat_refusal(user);
+    if (request->outcome.status == 0)
+        request_refuse(
+            request, outcome_of_answer(request, failure.error, bytes_of_text(failure.text)));
+}
+
 void request_take_auth(struct request *request, enum auth_result result)
 {
     request->auth = result;
     switch (result) {
     case AUTH_OK:
+        check_quotas(request);
+        return;
     case AUTH_WAIT:
         return;
     case AUTH_WRONG:

@@ -10,9 +10,11 @@
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/page.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/users.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
+#include "server/ops/quotas.h"
 #include "web/assets.h"
 
 /* The parts of the HTTP door (server/http/http.c has the map). All of it belongs to the loop's thread. */
@@ -141,6 +143,7 @@ struct request {
     bool own_acquires; /* it waits for the right */
     struct own_view_request *own_view;
     struct bucket_change *bucket_change;
+    struct quota_change *quota_change;
     uint32_t admin_range, admin_last; /* still to be asked: these */
     uint32_t admin_done;
     struct outcome outcome;
@@ -175,6 +178,7 @@ struct connection {
     bool streamed; /* nothing more is to be pulled for this response */
     bool ended; /* the client sends no more */
     bool ends_with_client; /* the request is given up then */
+    struct user_seat seat; /* of who has sent its last request */
     struct auth_client auth;
     struct share share;
     char address[64]; /* the client's */

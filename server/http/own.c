@@ -14,6 +14,8 @@ void request_cancel_own(struct request *request)
     own_request_free(request->own);
     own_view_free(request->own_view);
     bucket_change_free(request->bucket_change);
+    quota_change_free(request->quota_change);
+    request->quota_change = NULL;
     request->own = NULL;
     request->own_view = NULL;
     request->bucket_change = NULL;
@@ -118,7 +120,7 @@ static struct outcome bad_settings(const char *message)
     return outcome_of(400, "bad_settings", message);
 }
 
-/* {"mode":"directory",...}, or {"together":true} alone; false: the outcome is decided. */
+/* {"mode":"directory",...}; {"together":true} alone, or a quota alone. False: the outcome is decided. */
 static bool read_wish(struct request *request, struct bucket_wish *wish)
 {
     enum { BODY_MAX = 4096 };
@@ -136,7 +138,11 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
     bool fits = json_is_object(settings);
     json_object_foreach(settings, name, value)
     {
-        if (strcmp(name, "together") != 0) {
+        if (json_is_integer(value) && quota_is_property(bytes_of_text(name))) {
+            char number[24];
+            snprintf(number, sizeof number, "%lld", (long long)json_integer_value(value));
+            fits = fits && bucket_wish_take(wish, bytes_of_text(name), bytes_of_text(number), text);
+        } else if (strcmp(name, "together") != 0) {
             fits = fits && json_is_string(value) &&
                 bucket_wish_take(
                     wish, bytes_of_text(name), bytes_of_text(json_string_value(value)), text);
@@ -187,6 +193,20 @@ static void on_together(void *ctx, const struct answer_failure *failure)
     finish(request);
 }
 
+static void on_quota_changed(void *ctx, const struct answer_failure *failure)
+{
+    struct request *request = ctx;
+    request->outcome = (struct outcome){.status = 204};
+    if (failure != NULL) {
+        request->outcome = outcome_of_failure(request, failure);
+        if (strcmp(failure->text, BUCKET_NOT_FOUND) == 0)
+            request->outcome = outcome_no_bucket();
+        else if (failure->error == ANSWER_WRONG)
+            request->outcome = bad_settings(request->message);
+    }
+    finish(request);
+}
+
 static void make_bucket(struct request *request)
 {
     struct server *server = request->http->server;
@@ -197,8 +217,18 @@ static void make_bucket(struct request *request)
     if (err == ERR_INVALID) request->outcome = outcome_bad_bucket();
     if (err == ERR_INVALID || !read_wish(request, &wish)) return;
     /* a numbered one is always there, so it cannot be meant to be made */
-    bool sets =
-        wish.settings.together && (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+    bool sets = (wish.settings.together || wish.quota.given != 0) &&
+        (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+    if (sets && wish.quota.given != 0) {
+        if (wish.settings.together) {
+            request->outcome = bad_settings("together and a quota are set one after the other");
+            return;
+        }
+        request->quota_change =
+            quota_change_start(&server->op, name, &wish.quota, on_quota_changed, request);
+        if (request->quota_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+        return;
+    }
     if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     if (err == OK && !sets) {
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);

@@ -13,6 +13,7 @@
  *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes]    {"done":N}: where to go on; the cluster's
  *                                             time and epochs go on from there
  *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER
+ *     POST /restore/ID?step=quota&bucket=NAME&max_keys=N&max_bytes=N&eviction=POLICY      likewise, for its quota
  *     PUT  /restore/ID?done=N[&ranges=N]      entries, as blocks of a backup have them, of a cluster with so many
  *                                             ranges
  *     PUT  /restore/ID?done=N&bucket=N&key=KEY&expires_ms=N&type=N      one entry, whose value is the body
@@ -37,6 +38,9 @@ enum {
     AT_RANGES,
     AT_CHECK,
     AT_COLLECTIONS,
+    AT_MAX_KEYS,
+    AT_MAX_BYTES,
+    AT_EVICTION,
     AT_USERS,
     PARAMETERS
 };
@@ -146,11 +150,11 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
         request->outcome = outcome_err(ERR_NOMEM);
 }
 
-static void on_together(void *ctx, const struct answer_failure *failure)
+static void on_set(void *ctx, const struct answer_failure *failure)
 {
     struct request *request = ctx;
     if (failure == NULL) {
-        take_number(request, "together", 1);
+        take_number(request, request->quota_change != NULL ? "quota" : "together", 1);
     } else {
         take_failure(request, failure);
     }
@@ -165,9 +169,24 @@ static void put_together(struct request *request, struct bytes name)
         request_fail(request, 400, "bad_bucket", "this is no name of a bucket");
         return;
     }
-    request->bucket_change =
-        bucket_put_together(&request->http->server->op, name, on_together, request);
+    request->bucket_change = bucket_put_together(&request->http->server->op, name, on_set, request);
     if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+}
+
+static void set_quota(struct request *request, const struct parameter *parameters)
+{
+    struct quota_wish wish = {0};
+    for (const struct parameter *each = parameters + AT_MAX_KEYS; each <= parameters + AT_EVICTION;
+         each++) {
+        if (each->found &&
+            quota_wish_take(&wish, bytes_of_text(each->name), parameter_value(each)) == NULL)
+            continue;
+        bad_query(request);
+        return;
+    }
+    request->quota_change = quota_change_start(&request->http->server->op,
+        parameter_value(&parameters[AT_BUCKET]), &wish, on_set, request);
+    if (request->quota_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 static bool is_type(uint16_t bucket, uint8_t flags)
@@ -311,7 +330,7 @@ void request_run_restore(struct request *request)
         {.name = "done"}, {.name = "key", .key_at = key_at}, {.name = "expires_ms"},
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
         {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
-        {.name = "users"}};
+        {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];
@@ -330,6 +349,8 @@ void request_run_restore(struct request *request)
             start(request, FILL_BEGIN, parameters);
     } else if (posts && parameter_is(step, "together") && parameters[AT_BUCKET].found) {
         put_together(request, parameter_value(&parameters[AT_BUCKET]));
+    } else if (posts && parameter_is(step, "quota") && parameters[AT_BUCKET].found) {
+        set_quota(request, parameters);
     } else if (posts && parameter_is(step, "end")) {
         start(request, FILL_END, parameters);
     } else if (posts && !step->found && parameters[AT_BUCKET].found &&

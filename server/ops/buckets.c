@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/call/quota.h"
 #include "cluster/op/together.h"
 #include "server/ops/report_internal.h"
 
@@ -55,16 +56,31 @@ void buckets_tell(struct server *server, double seconds)
     node_set_busy(server->node, busiest, count);
 }
 
+static void report_quota(const struct quota_figures *figures, struct buffer *out)
+{
+    const struct bucket_quota *quota = &figures->quota;
+    if (quota_is_set(quota))
+        buffer_printf(out, ",\"max_keys\":%llu,\"max_bytes\":%llu,\"eviction\":\"%s\"",
+            U(quota->most.of[QUOTA_KEYS]), U(quota->most.of[QUOTA_BYTES]),
+            quota_policy_name(quota->policy));
+    if (quota_limits(quota))
+        buffer_printf(out, ",\"bytes\":%llu,\"quota_refusals\":%llu,\"evicted_keys\":%llu",
+            U(figures->use.of[QUOTA_BYTES]), U(figures->refusals), U(figures->evictions));
+}
+
 void report_bucket(struct server *server, uint16_t bucket, struct buffer *out)
 {
     const struct bucket_settings *settings = node_bucket_settings(server->node, bucket);
     struct node_busy busy = node_busy(server->node, bucket);
+    struct quota_figures figures = quota_figures(&server->op, bucket);
     report_count_keys(server);
     buffer_printf(out,
         "\"keys\":%llu,\"replicas\":%u,\"reads_per_second\":%u,\"writes_per_second\":%u,"
         "\"errors_per_second\":%u",
-        U(server->report.keys[bucket]), server->report.replicas, busy.reads, busy.writes,
-        busy.errors);
+        quota_limits(&figures.quota) ? U(figures.use.of[QUOTA_KEYS])
+                                     : U(server->report.keys[bucket]),
+        server->report.replicas, busy.reads, busy.writes, busy.errors);
+    report_quota(&figures, out);
     uint16_t range = node_bucket_range(server->node, bucket);
     if (range != 0)
         buffer_printf(out, ",\"together\":true,\"range\":%u,\"cost\":\"" TOGETHER_COST "\"", range);

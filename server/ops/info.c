@@ -84,7 +84,11 @@ static void info_clients(struct buffer *out, struct server *server, const struct
 
 static void info_memory(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    bytes_field(out, "used_memory", sample->used_memory);
+    const struct quota_figures *quota = &sample->quota;
+    uint64_t most = U(quota->quota.most.of[QUOTA_BYTES]);
+    /* whoever finds a maxmemory compares this with it */
+    bytes_field(
+        out, "used_memory", most != 0 ? U(quota->use.of[QUOTA_BYTES]) : sample->used_memory);
     bytes_field(out, "used_memory_rss", sample->rss);
     bytes_field(out, "used_memory_peak", server->report.memory_peak);
     FIELD("used_memory_peak_perc", "%.2f%%",
@@ -94,8 +98,8 @@ static void info_memory(struct buffer *out, struct server *server, const struct 
         U(sample->engine.memtable_bytes + sample->engine.sealed_bytes));
     FIELD("total_system_memory", "%llu", U(sysconf(_SC_PHYS_PAGES)) * U(sysconf(_SC_PAGESIZE)));
     /* as CONFIG says: data does not have to fit. --memory is memtable_limit below */
-    bytes_field(out, "maxmemory", 0);
-    FIELD("maxmemory_policy", "%s", "noeviction");
+    bytes_field(out, "maxmemory", most);
+    FIELD("maxmemory_policy", "%s", quota_policy_name(quota->quota.policy));
     FIELD("mem_fragmentation_ratio", "%.2f", percent(sample->rss, sample->used_memory) / 100);
     FIELD(
         "mem_fragmentation_bytes", "%lld", (long long)sample->rss - (long long)sample->used_memory);
@@ -138,7 +142,7 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("instantaneous_output_kbps", "%.2f", server->report.out_per_s / 1024);
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
     FIELD("expired_keys", "%llu", U(node_expired_count(server->node)));
-    FIELD("evicted_keys", "%d", 0);
+    FIELD("evicted_keys", "%llu", U(server->op.keys_evicted));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
     struct pubsub_stats pubsub = messages_stats(&server->op);
@@ -377,6 +381,7 @@ enum err report_info(struct server *server, const struct op_client *client, uint
         wanted |= info_meant(names[i]);
     sample_take(server, &sample);
     sample.client = client;
+    sample.quota = quota_figures(&server->op, client->bucket);
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {
         const struct info_section *entry = &info_sections[i];
         if ((wanted & (UINT32_C(1) << i)) == 0) continue;

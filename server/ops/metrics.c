@@ -462,6 +462,7 @@ enum err report_metrics(struct server *server, struct buffer *out)
     metrics_storage(out, server, &sample);
     metrics_cluster(out, server);
     metrics_buckets(out, server);
+    metrics_quotas(out, server);
     metrics_quorum(out, server);
     metrics_moves(out, server);
     return out->failed ? ERR_NOMEM : OK;

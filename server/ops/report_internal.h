@@ -1,7 +1,7 @@
 #ifndef SERVER_OPS_REPORT_INTERNAL_H
 #define SERVER_OPS_REPORT_INTERNAL_H
 
-#include "cluster/call/host.h"
+#include "cluster/call/quota.h"
 #include "cluster/op/leaderless.h"
 #include "server/ops/server.h"
 
@@ -24,6 +24,7 @@ struct sample {
     uint64_t uptime_s;
     uint64_t used_memory;
     uint64_t clients; /* of this, in buffers of connections */
+    struct quota_figures quota; /* only for INFO: of the bucket of who asks */
 };
 void sample_take(struct server *server, struct sample *sample);
 
@@ -37,6 +38,9 @@ const char *report_state_name(enum node_state state);
 struct leaderless_stats report_quorum(const struct server *server);
 /* buckets.c: takes the rates of the last seconds, and tells the other members. */
 void buckets_tell(struct server *server, double seconds);
+
+/* metrics_quotas.c */
+void metrics_quotas(struct buffer *out, struct server *server);
 
 enum { MOVES_SHOWN = 1024 };
 

@@ -301,7 +301,8 @@ void buckets_ran(struct server *server, uint16_t bucket, bool writes);
 void buckets_failed(struct server *server, uint16_t bucket);
 /* Appends what is to be told of a bucket beside its name and kind, as members of a JSON object. */
 void report_bucket(struct server *server, uint16_t bucket, struct buffer *out);
-/* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones. */
+/* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones.
+ * What is said of maxmemory is about the client's bucket. */
 enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
     const struct bytes *names, struct buffer *out) MUST_CHECK;
 

@@ -27,8 +27,11 @@ static struct login_client login_client_of(struct session *session)
 void session_log_in(struct session *session)
 {
     struct login_client client = login_client_of(session);
-    if (!session->server->op.users_unsure)
-        client_set_user(&session->client, login_without_password(&client));
+    if (session->server->op.users_unsure) return;
+    struct user *user = login_without_password(&client);
+    client_set_user(&session->client, user);
+    /* without a seat it can still say that it is another */
+    if (user != NULL) (void)seat_take(&session->seat, user);
 }
 
 void connection_reset(struct session *session)
@@ -78,6 +81,7 @@ static void run_quit(struct call *call)
 static void run_reset(struct call *call)
 {
     connection_reset(call_session(call));
+    seat_leave(&call_session(call)->seat);
     client_set_user(call->client, NULL);
     session_log_in(call_session(call));
     resp_simple(call->answer.out, "RESET");
@@ -144,6 +148,10 @@ static void conclude(
 {
     switch (result) {
     case AUTH_OK:
+        if (!seat_take(&call_session(call)->seat, user)) {
+            answer_error(&call->answer, ANSWER_OVER_RATE, "%s", seat_refusal(user).text);
+            break;
+        }
         client_set_user(call->client, user);
         finish_hello(call, hello);
         break;
@@ -590,7 +598,7 @@ static void run_client_reply(struct call *call)
     }
 }
 
-/* Nothing is evicted and reads leave no trace, so both switches hold already. */
+/* No client is evicted anyway. Reads leave a trace only in buckets that evict, and there whatever a client says. */
 static void run_client_switch(struct call *call)
 {
     if (argument_is(call->argv[2], "on") || argument_is(call->argv[2], "off")) {

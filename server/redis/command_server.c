@@ -12,9 +12,11 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/users.h"
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/users.h"
 #include "server/ops/denials.h"
 
@@ -102,27 +104,10 @@ static bool next_word(struct bytes *rest, struct bytes *word_out)
     return word_out->size > 0;
 }
 
-/* As Redis writes them: 32mb is 32 MiB, 32m is 32 millions. */
 static bool next_amount(struct bytes *rest, uint64_t *amount_out)
 {
-    static const struct {
-        const char *word;
-        uint64_t bytes;
-    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1000000}, {"mb", 1 << 20},
-        {"g", 1000000000}, {"gb", 1 << 30}};
     struct bytes word;
-    size_t digits = 0;
-    if (!next_word(rest, &word)) return false;
-    while (digits < word.size && word.at[digits] >= '0' && word.at[digits] <= '9')
-        digits++;
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
-        if (!argument_is(bytes_skip(word, digits), units[i].word)) continue;
-        if (!bytes_decimal(bytes_of(word.at, digits), INT64_MAX / units[i].bytes, amount_out))
-            break;
-        *amount_out *= units[i].bytes;
-        return true;
-    }
-    return false;
+    return next_word(rest, &word) && quota_number(word, amount_out);
 }
 
 /* Those of other classes are taken and have no effect: their output is bounded anyway, or there are no such clients. */
@@ -204,9 +189,69 @@ static struct parameter script_timeout(const struct server *server, const char *
         name, .number = server->op.script_timeout_ms, .set = set_script_timeout, .most = INT64_MAX};
 }
 
-/* Fills in all parameters with their present values. */
-static void parameters_take(struct server *server, struct parameter out[PARAMETERS])
+/* maxmemory and its policy are the quota of the selected bucket: range 0 sets them, after all other parameters. */
+
+/* What a bucket without a quota has anyway is set without asking anybody, in any mode and in a transaction. */
+static bool changes_quota(const struct call *call, const struct quota_wish *wish)
 {
+    return quota_is_set(&wish->quota) ||
+        (wish->given != 0 && quota_figures(call->host, call->bucket).quota.serial != 0);
+}
+
+static const char *quota_refusal_of(struct call *call, const char *name, struct bytes value)
+{
+    struct quota_wish wish = {0};
+    const char *refusal = quota_wish_take(&wish, bytes_of_text(name), value);
+    if (refusal != NULL || !changes_quota(call, &wish)) return refusal;
+    if (call->in_exec) return "a quota is not changed inside a transaction";
+    if (node_bucket_state(call->node, call->bucket, call->client->generation) != NODE_BUCKET_THERE)
+        return BUCKET_GONE_TEXT;
+    if (node_bucket_settings(call->node, call->bucket)->mode != BUCKET_LEADER)
+        return QUOTA_NEEDS_LEADER;
+    return node_level(call->node) < LEVEL_USERS ? QUOTA_NEEDS_LEVEL : NULL;
+}
+
+static const char *take_maxmemory(struct call *call, struct bytes value, bool sets)
+{
+    return sets ? NULL : quota_refusal_of(call, "maxmemory", value);
+}
+
+static const char *take_policy(struct call *call, struct bytes value, bool sets)
+{
+    return sets ? NULL : quota_refusal_of(call, "maxmemory-policy", value);
+}
+
+static struct parameter maxmemory_parameter(const struct bucket_quota *quota)
+{
+    struct parameter parameter = {"maxmemory", .take = take_maxmemory};
+    snprintf(parameter.room, sizeof parameter.room, "%lld", (long long)quota->most.of[QUOTA_BYTES]);
+    return parameter;
+}
+
+static struct parameter policy_parameter(const struct bucket_quota *quota)
+{
+    struct parameter parameter = {"maxmemory-policy", .take = take_policy};
+    snprintf(parameter.room, sizeof parameter.room, "%s", quota_policy_name(quota->policy));
+    return parameter;
+}
+
+/* Answers a CONFIG SET whose arguments are sound. */
+static void set_quota(struct call *call)
+{
+    struct quota_wish wish = {0};
+    for (uint32_t i = 2; i < call->argc; i += 2)
+        (void)quota_wish_take(&wish, call->argv[i], call->argv[i + 1]);
+    if (changes_quota(call, &wish))
+        quota_change_for(call, bytes_of_text(node_bucket_name(call->node, call->bucket)), &wish);
+    else
+        reply_ok(call);
+}
+
+/* Fills in all parameters with their present values. */
+static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
+{
+    struct server *server = call_server(call);
+    struct bucket_quota quota = quota_figures(call->host, call->bucket).quota;
     struct encoding_limits *limits = &server->op.encodings;
     const struct server_config *config = &server->config;
     const char *colon = strrchr(server->resp_text, ':');
@@ -234,8 +279,8 @@ static void parameters_take(struct server *server, struct parameter out[PARAMETE
         parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
         script_timeout(server, "lua-time-limit"),
         {"maxclients", .number = config->connections_max},
-        {"maxmemory", .number = 0},
-        {"maxmemory-policy", .text = "noeviction"},
+        maxmemory_parameter(&quota),
+        policy_parameter(&quota),
         classes_parameter(server),
         {"port", .text = colon == NULL ? "0" : colon + 1},
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
@@ -290,7 +335,7 @@ static void run_config_get(struct call *call)
     struct bytes names[PARAMETERS] = {{0}}; /* a name given whole is shown as it was spelled */
     uint64_t count = 0, work = 0;
     struct parameter parameters[PARAMETERS];
-    parameters_take(call_server(call), parameters);
+    parameters_take(call, parameters);
     for (size_t i = 0; i < PARAMETERS; i++) {
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
@@ -359,7 +404,7 @@ static void run_config_set(struct call *call)
     /* first all are checked, then all are set: a command that fails has changed nothing */
     struct parameter parameters[PARAMETERS];
     uint32_t chosen[PARAMETERS] = {0}; /* the argument that has its value */
-    parameters_take(call_server(call), parameters);
+    parameters_take(call, parameters);
     if (call->argc % 2 != 0) {
         reply_syntax_error(call);
         return;
@@ -397,7 +442,7 @@ static void run_config_set(struct call *call)
         if (parameters[i].set != NULL) parameters[i].set(call_server(call), parameters[i].number);
         if (parameters[i].take != NULL) (void)parameters[i].take(call, call->argv[chosen[i]], true);
     }
-    reply_ok(call);
+    set_quota(call);
 }
 
 static void run_config_resetstat(struct call *call)
@@ -409,6 +454,7 @@ static void run_config_resetstat(struct call *call)
     memset(server->error_counts, 0, sizeof server->error_counts);
     if (server->denials != NULL) memset(server->denials->counts, 0, sizeof server->denials->counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
+    server->op.keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
         stats->calls = stats->failed = stats->rejected = stats->ns = 0;

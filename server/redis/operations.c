@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "cluster/call/quota.h"
 #include "cluster/codec/resp_answer.h"
 #include "cluster/command/families.h"
 #include "cluster/op/rights.h"
@@ -194,4 +195,5 @@ void operations_open(struct server *server)
         .has_password = auth_required(server),
         .format = resp_format};
     if (users_open(&server->op) == OK) users_turn(&server->op);
+    quota_turn(&server->op);
 }

@@ -2,6 +2,7 @@
 #define SERVER_REDIS_SESSION_H
 
 #include "base/ring.h"
+#include "server/ops/quotas.h"
 #include "server/ops/server.h"
 
 /* A client's RESP connection.
@@ -39,6 +40,7 @@ struct session {
     struct list_link in_monitors, in_visited;
     uint64_t id;
     uint32_t flags;
+    struct user_seat seat;
     struct auth_client auth;
     struct share share;
     uint32_t turn; /* of the loop, in which its commands have taken: */

@@ -360,7 +360,7 @@ struct target {
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
 };
 
-/* Of the system's range, what belongs to the data: the buckets' names, numbers that are not to be used again yet, and
+/* Of the system's range, what belongs to the data: the buckets' names and quotas, numbers that are not to be used again yet, and
  * how often buckets were closed, which ranges want their leaders to know. The level, if the data
  * needs it. The users, and what the operator has set for moves. */
 static bool taken_over(const struct target *target, const struct backup_entry *entry)
@@ -371,6 +371,7 @@ static bool taken_over(const struct target *target, const struct backup_entry *e
         return target->users;
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
+        bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
         (target->collections &&
             bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||

@@ -1,0 +1,70 @@
+#include "server/ops/quotas.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define REST_NS UINT64_C(20000000)
+
+enum { REFUSALS_MAX = 10000 }; /* a second */
+
+bool seat_take(struct user_seat *seat, struct user *user)
+{
+    uint32_t most = user->acl->connections_max;
+    if (seat->user == user) return true;
+    if (most != 0 && user->connections >= most) return false;
+    seat_leave(seat);
+    seat->user = user_hold(user);
+    user->connections++;
+    return true;
+}
+
+void seat_leave(struct user_seat *seat)
+{
+    if (seat->user == NULL) return;
+    ASSERT(seat->user->connections > 0);
+    seat->user->connections--;
+    user_release(seat->user);
+    seat->user = NULL;
+}
+
+static struct answer_failure refusal(const struct user *user, uint32_t most, const char *unit)
+{
+    struct answer_failure failure = {.error = ANSWER_OVER_RATE};
+    snprintf(failure.text, sizeof failure.text,
+        "user '%.100s' is at its quota of %u %s on this node", user->name, most, unit);
+    return failure;
+}
+
+struct answer_failure seat_refusal(struct user *user)
+{
+    user->connections_refused++;
+    return refusal(user, user->acl->connections_max, "connections");
+}
+
+/* The generic cell rate algorithm: one number says until when all that was taken is paid for. */
+static bool take(uint64_t *paid_ns, uint32_t each_second, uint64_t now_ns)
+{
+    uint64_t until_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + SECOND_NS / each_second;
+    if (until_ns > now_ns + SECOND_NS) return false;
+    *paid_ns = until_ns;
+    return true;
+}
+
+enum rate_verdict rate_take(struct user *user, uint64_t now_ns)
+{
+    uint32_t most = user->acl->rate_max;
+    if (most == 0) return RATE_WITHIN;
+    if (now_ns < user->rests_until_ns) return RATE_FAR_OVER;
+    if (take(&user->requests_paid_ns, most, now_ns)) return RATE_WITHIN;
+    if (take(&user->refusals_paid_ns, REFUSALS_MAX, now_ns)) return RATE_OVER;
+    user->rests_until_ns = now_ns + REST_NS;
+    return RATE_FAR_OVER;
+}
+
+struct answer_failure rate_refusal(struct user *user)
+{
+    user->requests_refused++;
+    return refusal(user, user->acl->rate_max, "requests a second");
+}
