@@ -1,0 +1,1 @@
+unit_test(test_quota USES cluster_quota SUITES ledger heat)
