@@ -21,7 +21,7 @@ uint64_t op_random(struct op_host *host, uint64_t most)
 
 bool op_in_time(struct op_host *host)
 {
-    enum { WALK_NS = 2000000 };
+    enum { WALK_NS = 500000 };
     uint64_t now = op_clock_ns(host);
     if (host->walk_turn != host->turn || host->walk_until_ns == 0) {
         host->walk_turn = host->turn;

@@ -109,7 +109,7 @@ static inline bool op_client_wrote(const struct op_client *client)
     const struct op_host *host = client->host;
     return client->wrote_ns != 0 && host->turn_ns(host->ctx) - client->wrote_ns < host->deadline_ns;
 }
-/* Walks over many keys, of all clients together, get 2 ms of a turn: whether some of it is left. If not, the host is
+/* Walks over many keys, of all clients together, get 0.5 ms of a turn: whether some of it is left. If not, the host is
  * woken for another turn. */
 bool op_in_time(struct op_host *host);
 /* A number below `most`, or 0. */

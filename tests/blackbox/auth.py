@@ -159,8 +159,7 @@ def test_guessing_is_limited():
         check(statuses.count(401) <= allowed, allowed, statuses)
         status, headers, _ = node.http("GET", "/status", None, bearer("one more"))
         check(status in (401, 429))
-        # even the right one has to wait, for a moment: or guessing would not be slow at all
-        eventually(lambda: node.http("GET", "/status", None, bearer(PASSWORD))[0] == 200, what="the limit ends")
+        check(node.http("GET", "/status", None, bearer(PASSWORD))[0] == 200, "the right one is refused")
 
 
 def test_resp_needs_it_too():
