@@ -81,13 +81,15 @@ static void check_node(struct operators *all, struct machine *machine)
     for (unsigned who = 0; who < OPERATORS && users_are_confirmed(&machine->op); who++) {
         struct floor *owed = &all->seen[machine->index].owed[who];
         uint32_t round = round_at(machine, who);
-        if (round < owed->revoked)
+        if (round < owed->revoked) {
             sim_cluster_violation(all->cluster,
                 "m%u goes by the rights of round %u of operator %u, which round %u has revoked",
                 machine->index, round, who, owed->revoked);
-        if (users_find(&machine->op, name_of(name, "guest", who, owed->deleted)) != NULL)
+        }
+        if (users_find(&machine->op, name_of(name, "guest", who, owed->deleted)) != NULL) {
             sim_cluster_violation(
                 all->cluster, "m%u has the user %s, who was deleted", machine->index, name);
+        }
     }
 }
 
@@ -98,7 +100,8 @@ static void leave(struct operators *all, struct admin_client *client)
     connection_leave(client->connection);
     client->connection = NULL;
     client->machine = (unsigned)prng_below(&all->prng, all->cluster->machine_count);
-    client->next_ns = all->cluster->now_ns + prng_below(&all->prng, THINK_MS * MILLISECOND);
+    client->next_ns =
+        all->cluster->now_ns + prng_below(&all->prng, (uint64_t)THINK_MS * MILLISECOND);
 }
 
 static void ask(struct operators *all, unsigned who, struct machine *machine)

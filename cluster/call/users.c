@@ -173,9 +173,10 @@ static enum err parse(struct op_host *host, struct user *user, struct bytes byte
         acl_user_release(acl);
         return ERR_NOMEM;
     }
-    if (err != OK)
+    if (err != OK) {
         log_error("the record of a user cannot be read; it may nothing until it is set again",
             "user=%s", user->name);
+    }
     buffer_deinit(&user->record);
     user->record = kept;
     user->unreadable = err != OK;

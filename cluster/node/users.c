@@ -150,9 +150,10 @@ static enum err read_all(struct node *node, struct reading *reading)
     struct ledger ledger;
     if (node->users.version == 0) return OK;
     if (node->users.version == UINT64_MAX) return ERR_CORRUPT;
-    if (node->users.in_copy)
+    if (node->users.in_copy) {
         return copy.size == 0 ? ERR_AGAIN
                               : read_effects(bytes_skip(copy, sizeof(uint64_t)), reading);
+    }
     if (meta == NULL || !group_readable(meta)) return ERR_AGAIN;
     TRY(ledger_read(node, NODE_COMMITTED, &ledger));
     if (ledger.version != node->users.version) return ERR_AGAIN;

@@ -120,10 +120,11 @@ static void on_stored(struct node_request *request, enum node_outcome outcome, s
 static bool may_change(struct call *call)
 {
     const char *text = NULL;
-    if (call->in_exec || call->client->door == NULL)
+    if (call->in_exec || call->client->door == NULL) {
         text = "users cannot be changed inside a transaction or a script";
-    else if (!node_may_have_users(call->node))
+    } else if (!node_may_have_users(call->node)) {
         text = USERS_NEED_LEVEL;
+    }
     if (text != NULL) answer_error(&call->answer, ANSWER_WRONG, "%s", text);
     return text == NULL;
 }

@@ -138,12 +138,14 @@ static enum err apply(struct work *work, enum users_ask what, struct forward_rea
 static bool fail(struct node_execution *execution, const struct work *work, enum err err)
 {
     _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
-    if (err == ERR_INVALID)
+    if (err == ERR_INVALID) {
         return execution_fail(execution, ANSWER_WRONG,
             work->error[0] != '\0' ? work->error : "these are no users; nothing was changed");
-    if (err == ERR_FULL)
+    }
+    if (err == ERR_FULL) {
         return execution_fail(execution, ANSWER_WRONG,
             "there can be 10000 users, with 8 MiB of names and rules; nothing was changed");
+    }
     if (err == ERR_NOMEM) return execution_fail(execution, ANSWER_FAILED, "out of memory");
     return execution_fail(execution, ANSWER_DAMAGED, "the records of the users cannot be read");
 }

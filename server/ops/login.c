@@ -136,9 +136,10 @@ static enum auth_result conclude(
 {
     if (result == AUTH_OK && !still_holds(attempt)) result = AUTH_WRONG;
     *user_out = result == AUTH_OK ? attempt->user : NULL;
-    if (result != AUTH_BUSY)
+    if (result != AUTH_BUSY) {
         login_note(
             &attempt->client, bytes_of(attempt->name, attempt->name_size), *user_out, "password");
+    }
     acl_user_release(attempt->acl);
     user_release(attempt->user);
     free(attempt);
@@ -173,7 +174,7 @@ enum auth_result login_with_password(const struct login_client *client, struct l
     bool secret = claim.of_default.at == claim.name.at && find(client->server, claim.name) == NULL;
     struct bytes name = secret ? bytes_of_text(ACL_DEFAULT_NAME) : claim.name;
     attempt->name_size = name.size < ACL_NAME_MAX ? name.size : ACL_NAME_MAX;
-    if (name.size > 0) memcpy(attempt->name, name.at, attempt->name_size);
+    if (name.at != NULL) memcpy(attempt->name, name.at, attempt->name_size);
     enum auth_result result =
         auth_check(client->server, client->auth, compared, on_verdict, attempt);
     return result == AUTH_WAIT ? result : conclude(attempt, result, user_out);
