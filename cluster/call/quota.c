@@ -66,6 +66,7 @@ static bool has_to_wait(struct call *call, struct book *book, const struct node_
         book->hurried = true;
     }
     book->passed = write;
+    book->grown_ns = call->host->turn_ns(call->host->ctx);
     return false;
 }
 

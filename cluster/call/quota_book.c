@@ -114,6 +114,8 @@ static void count(struct book *book)
 
 /* ---- evicting ---- */
 
+enum { NEARLY_AS_COLD = 3, AS_COLD = 4, MUCH_COLDER = 32 }; /* in quarters */
+
 static bool is_positive(struct quota_amount amount)
 {
     return amount.of[QUOTA_KEYS] > 0 || amount.of[QUOTA_BYTES] > 0;
@@ -129,13 +131,12 @@ static bool has_time(struct book *book)
     return false;
 }
 
-/* A step towards less, if this node has a key that is nearly as cold as `rival`. False: there was none. */
-static bool shrink(struct book *book, uint64_t rival)
+/* A step towards less, if this node has a key that is so many quarters as cold as `rival`. False: there was none. */
+static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
 {
-    enum { QUARTERS = 3 };
     if (!evictor_sweep(book->evictor)) {
         book->coldest = evictor_search(book->evictor);
-        if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, QUARTERS)) return false;
+        if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, quarters)) return false;
         if (!evictor_evict(book->evictor)) {
             put_in(&book->host->quotas->later, book);
             return false;
@@ -147,6 +148,16 @@ static bool shrink(struct book *book, uint64_t rival)
     return true;
 }
 
+static bool is_far_over(const struct ledger *ledger)
+{
+    enum { PART = 20 };
+    struct quota_amount excess = ledger_excess(ledger);
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        if (excess.of[i] > ledger->quota.most.of[i] / PART + ledger->leaders) return true;
+    }
+    return false;
+}
+
 /* Returns who is to go on, as it has colder keys; 0: nobody. */
 static uint16_t evict(struct book *book)
 {
@@ -156,9 +167,12 @@ static uint16_t evict(struct book *book)
     book->hurried = false;
     if (!ledger->introduced || !is_positive(ledger_excess(ledger))) return 0;
     uint16_t other = ledger_coldest(ledger, &rival);
+    /* who only hears of a small excess leaves it to the writers: all that it has may be hot */
+    bool writes = now_ns(book->host) - book->grown_ns < RANKS_MS * MS;
+    uint32_t quarters = writes || is_far_over(ledger) ? NEARLY_AS_COLD : MUCH_COLDER;
     if (now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MS) book->stale = true;
     while (ledger_may_evict(ledger) && has_time(book)) {
-        if (!shrink(book, hurried ? 0 : rival)) return other;
+        if (!shrink(book, hurried ? 0 : rival, quarters)) return other;
     }
     return 0;
 }
@@ -168,7 +182,7 @@ static void evict_for_other(struct book *book, const struct ledger_note *note)
     struct quota_amount left = note->evict;
     while (is_positive(left) && has_time(book)) {
         quota_add(&left, book->ledger.own, -1);
-        if (!shrink(book, note->coldest)) return;
+        if (!shrink(book, note->coldest, AS_COLD)) return;
         quota_add(&left, book->ledger.own, 1);
     }
 }

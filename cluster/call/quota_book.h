@@ -21,6 +21,7 @@ struct book {
     bool counts; /* some of these have not counted all */
     uint64_t coldest; /* as the last search has found it */
     uint64_t asked_ns;
+    uint64_t grown_ns; /* when a write has last added here */
     uint32_t steps, steps_turn; /* of evicting, in that turn */
     uint64_t passed; /* the last write that need not wait */
     bool awaited; /* some write waits */

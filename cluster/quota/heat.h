@@ -29,7 +29,7 @@ struct heat_use {
 /* `keys`: a power of two, from 8. ERR_NOMEM. */
 enum err heat_init(struct heat *heat, uint32_t keys, uint64_t seed) MUST_CHECK;
 void heat_deinit(struct heat *heat);
-/* `by_frequency`: what decides which key is forgotten for a new one. Returns its frequency if that has risen, else 0. */
+/* `by_frequency`: what decides which key is forgotten for a new one. Returns its frequency if that rises, else 0. */
 uint8_t heat_touch(struct heat *heat, uint64_t hash, bool by_frequency, uint64_t now_ns);
 /* Its frequency has risen to this on another node. */
 void heat_learn(struct heat *heat, uint64_t hash, uint8_t frequency, uint64_t now_ns);

@@ -50,6 +50,9 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *bucket* create NAME --mode leader|directory|quorum|gossip [--replicas N] [--protocol arrow|ivy|arvy] [--policy _POLICY_] [--tree _TREE_]
 	Makes a bucket of a kind. In a _directory_ the exclusive right to a key, and its value, move to whoever uses the key.
 
+*bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
+	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
+
 *bucket* list [--json], *bucket* info NAME [--json], *bucket* drop NAME
 	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
 

@@ -34,6 +34,34 @@ void session_log_in(struct session *session)
     if (user != NULL) (void)seat_take(&session->seat, user);
 }
 
+/* What follows it would mean something else without it: it would run outside its transaction, or in another bucket. */
+static bool is_never_too_many(const struct command *command)
+{
+    return command != NULL &&
+        command_has(command, COMMAND_NO_AUTH | COMMAND_IN_MULTI | COMMAND_SELECTS);
+}
+
+bool session_admit(struct session *session, struct bytes name, bool *done_out)
+{
+    struct user *user = session->client.user;
+    struct answer_failure failure;
+    enum rate_verdict verdict = rate_take(user, session->server->now_ns);
+    bool seated = seat_take(&session->seat, user);
+    *done_out = verdict != RATE_FAR_OVER;
+    if (verdict == RATE_FAR_OVER) return false;
+    if (seated && verdict == RATE_WITHIN) return true;
+    const struct command *command = command_find(name);
+    if (seated ? is_never_too_many(command)
+               : command != NULL && command_has(command, COMMAND_NO_AUTH))
+        return true;
+    failure = seated ? rate_refusal(user) : seat_refusal(user);
+    char text[sizeof failure.text + 16];
+    snprintf(text, sizeof text, "%s %s", answer_word(failure.error), failure.text);
+    if (session->tracker != NULL) session->tracker->taken++;
+    op_refuse(&session->client, text);
+    return false;
+}
+
 void connection_reset(struct session *session)
 {
     transaction_discard(&session->client);

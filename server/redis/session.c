@@ -1,4 +1,3 @@
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -423,35 +422,6 @@ static bool stopped(const struct session *session)
     return session->client.blocked || (session->flags & STOP) != 0;
 }
 
-/* What follows it would mean something else without it: it would run outside its transaction, or in another bucket. */
-static bool is_never_too_many(const struct command *command)
-{
-    return command != NULL &&
-        command_has(command, COMMAND_NO_AUTH | COMMAND_IN_MULTI | COMMAND_SELECTS);
-}
-
-/* Holds a command to the quotas of its user. False: it does not run now, and *done_out is as of op_submit(). */
-static bool admit(struct session *session, struct bytes name, bool *done_out)
-{
-    struct user *user = session->client.user;
-    struct answer_failure failure;
-    enum rate_verdict verdict = rate_take(user, session->server->now_ns);
-    bool seated = seat_take(&session->seat, user);
-    *done_out = verdict != RATE_FAR_OVER;
-    if (verdict == RATE_FAR_OVER) return false;
-    if (seated && verdict == RATE_WITHIN) return true;
-    const struct command *command = command_find(name);
-    if (seated ? is_never_too_many(command)
-               : command != NULL && command_has(command, COMMAND_NO_AUTH))
-        return true;
-    failure = seated ? rate_refusal(user) : seat_refusal(user);
-    char text[sizeof failure.text + 16];
-    snprintf(text, sizeof text, "%s %s", answer_word(failure.error), failure.text);
-    if (session->tracker != NULL) session->tracker->taken++;
-    op_refuse(&session->client, text);
-    return false;
-}
-
 static bool submit(struct session *session, uint32_t argc, const struct bytes *argv)
 {
     size_t size = session->parser.total;
@@ -463,7 +433,7 @@ static bool submit(struct session *session, uint32_t argc, const struct bytes *a
     const struct user *user = session->client.user;
     bool done;
     if (user != NULL && (user != session->seat.user || user->acl->rate_max != 0) &&
-        !session->client.comes_again && !admit(session, argv[0], &done))
+        !session->client.comes_again && !session_admit(session, argv[0], &done))
         return done;
     return session->tracker == NULL ? op_submit(&session->client, argc, argv, size)
                                     : tracking_submit(session, argc, argv, size);

@@ -116,4 +116,7 @@ void sessions_tick(struct server *server);
 void sessions_end(struct server *server, bool late);
 void sessions_close_all(struct server *server);
 
+/* Holds a command to the quotas of its user. False: it does not run now, and *done_out is as of op_submit(). */
+bool session_admit(struct session *session, struct bytes name, bool *done_out);
+
 #endif

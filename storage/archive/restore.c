@@ -360,9 +360,9 @@ struct target {
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
 };
 
-/* Of the system's range, what belongs to the data: the buckets' names and quotas, numbers that are not to be used again yet, and
- * how often buckets were closed, which ranges want their leaders to know. The level, if the data
- * needs it. The users, and what the operator has set for moves. */
+/* Of the system's range, what belongs to the data: the buckets' names and quotas, numbers that are not to be used
+ * again yet, and how often buckets were closed, which ranges want their leaders to know. The level, if the data needs
+ * it. The users, and what the operator has set for moves. */
 static bool taken_over(const struct target *target, const struct backup_entry *entry)
 {
     struct bytes name, ledger = bytes_of(BACKUP_USERS_KEY, sizeof BACKUP_USERS_KEY - 1);
