@@ -73,7 +73,8 @@ def test_every_way_to_log_in():
             check(word(wrong[0]) == "WRONGPASS" and wrong[0] == wrong[1] == wrong[2], wrong)
             check(client.cmd("ACL", "WHOAMI") == b"ann", "a login that fails changes nothing")
             check(admin.cmd("CLIENT", "KILL", "USER", "ann") >= 1 and is_closed(client))
-        for headers in (basic("ann:plain-one"), bearer("ann:plain-one"), X                        basic("any:own:secret"), basic(":own:secret")):
+        for headers in (basic("ann:plain-one"), bearer("ann:plain-one"), bearer("own:secret"),
+                        basic("any:own:secret"), basic(":own:secret")):
             check(status(node, headers) == 404, headers)
         for headers in (None, basic("ann:x"), bearer("plain-one"), basic("off:plain-two")):
             check(status(node, headers) == 401, headers)
