@@ -10,15 +10,15 @@
 
 static bool is_audited(const struct request *request)
 {
-    const struct route *route = request->route;
+    const char *path = request->route->path;
     struct bytes query = request->head->target.query;
-    if (route->run == request_run_backup) return true;
+    if (strcmp(path, "/backup") == 0) return true;
     /* its steps, not each piece of data */
-    if (route->run == request_run_restore)
+    if (strcmp(path, "/restore/") == 0)
         return query.size > 0 && memmem(query.at, query.size, "step=", 5) != NULL;
+    bool of_bucket = path[0] == '\0';
     return request_changes_state(request) &&
-        (route->run == request_run_bucket ||
-            bytes_have_prefix(bytes_of_text(route->path), bytes_of_text("/admin/")));
+        (of_bucket || bytes_have_prefix(bytes_of_text(path), bytes_of_text("/admin/")));
 }
 
 void request_audit(struct request *request, unsigned status)
