@@ -181,8 +181,8 @@ static bool sample(struct evictor *evictor)
     struct node *node = evictor->host->node;
     struct node_position *hand = &evictor->hand;
     uint64_t before = evictor->seen;
-    for (int steps = ledger->last - ledger->first + SAMPLES;
-         steps > 0 && evictor->seen < before + SAMPLES; steps--) {
+    for (int ranges = ledger->last - ledger->first + 2;
+         ranges > 0 && evictor->seen < before + SAMPLES;) {
         struct quota_amount use = {0};
         bool done = true;
         if (node_serves(node, hand->only_range))
@@ -193,6 +193,7 @@ static bool sample(struct evictor *evictor)
             done = done || (err != OK && err != ERR_CORRUPT);
         }
         if (!done) continue;
+        ranges--;
         hand->only_range = hand->only_range == ledger->last ? ledger->first : hand->only_range + 1;
         hand->range = 0;
     }
@@ -244,7 +245,10 @@ void evictor_touch(struct evictor *evictor, struct bytes key, bool written)
     struct value value;
     uint64_t hash = hash_of(evictor, key);
     bool counts = policy_counts_uses(policy_of(evictor));
-    uint8_t risen = heat_touch(evictor->heat, hash, counts, now_ns(evictor));
+    /* a batch that was cut short is run twice */
+    bool repeats =
+        written && counts && heat_of(evictor->heat, hash, 0, now_ns(evictor)).idle_ns == 0;
+    uint8_t risen = repeats ? 0 : heat_touch(evictor->heat, hash, counts, now_ns(evictor));
     if (counts && risen != 0 && evictor->news.size < NEWS_MAX) {
         forward_put_u64(&evictor->news, hash);
         forward_put_u8(&evictor->news, risen);

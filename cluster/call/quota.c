@@ -144,10 +144,11 @@ void quota_after(struct call *call, const struct quota_mark *mark)
 {
     struct book *book = book_of(call->host, call->bucket);
     if (call->abort || call->answer.error != ANSWER_SOUND) return;
-    if (book != NULL && book->evictor != NULL) touch_keys(call, book->evictor, mark);
     /* others hear of room at once */
     if (book != NULL && command_has(call->command, COMMAND_WRITE)) book_open(book);
     if (mark->judged) judge(call, mark);
+    if (book != NULL && book->evictor != NULL && call->answer.error == ANSWER_SOUND)
+        touch_keys(call, book->evictor, mark);
 }
 
 const char *quota_refusal(const struct op_host *host)

@@ -208,7 +208,7 @@ def test_the_bound_through_three_nodes():
         check(sum(hammer(cluster, "cache", lambda n, c: fill(c, names(150, f"c{n}-")), 9)) == 9 * 150)
         check(fill(client, names(400, "{one}")) == 400)
         eventually(lambda: 290 <= client.must("DBSIZE") <= 300, what="it is at its quota")
-        check(client.must("EXISTS", *hot) == 30, "hot keys were evicted")
+        check(client.must("EXISTS", *hot) == 30, "hot keys were evicted", client.must("EXISTS", *hot))
 
 
 def test_all_ways_of_writing_through_three_nodes():
