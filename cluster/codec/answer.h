@@ -34,6 +34,7 @@ enum answer_error {
     ANSWER_NO_SCRIPT, /* there is none with this SHA-1 */
     ANSWER_NOT_BUSY, /* no script is running */
     ANSWER_NOT_KNOWN, /* who asks has not said who it is */
+    ANSWER_FORBIDDEN, /* its user lacks a right; nothing was changed */
     ANSWER_UNBLOCKED, /* its wait for keys was ended; nothing was changed */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */
     ANSWER_OVER_RATE, /* its user has asked too often, or has too many connections; not run */
@@ -45,9 +46,7 @@ enum answer_error {
     ANSWER_BAD_KEY,
     ANSWER_BAD_CONDITION,
     ANSWER_BUCKET_GONE,
-    /* Later kinds, since nodes know each by its number. */
-    ANSWER_FORBIDDEN, /* the user lacks a right; nothing was changed */
-    ANSWER_ERROR_LAST = ANSWER_FORBIDDEN,
+    ANSWER_ERROR_LAST = ANSWER_BUCKET_GONE,
 };
 
 /* The word that names it to clients of RESP; nodes tell each other "WORD text". Some share ERR. */

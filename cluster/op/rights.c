@@ -158,9 +158,10 @@ static bool has_data(struct node *node, const struct acl_selector *selector,
         return true;
     if (!has_bucket(selector, bucket_used(node, attempt), refusal)) return false;
     if (command_has(command, COMMAND_LISTS)) return true;
-    if (command_has(command, all) || (attempt->everywhere && command_has(command, named)))
+    if (command_has(command, all) || (attempt->everywhere && command_has(command, named))) {
         return acl_has_all_keys(selector, access_of(attempt, true)) ||
             lacks(refusal, LACKS_ALL_KEYS, ALL, 0);
+    }
     if (!command_has(command, named)) return true;
     if (!has_keys(selector, attempt, refusal)) return false;
     if (command_has(command, COMMAND_PATTERNS))

@@ -26,10 +26,11 @@ static struct attempt take_attempt(
     do {
         struct bytes word = bytes_of(*needs, strcspn(*needs, "| ,"));
         *needs += word.size;
-        if (bytes_equal(word, bytes_of_text("KEY")))
+        if (bytes_equal(word, bytes_of_text("KEY"))) {
             word = bytes_of(request->key, request->key_size);
-        else if (bytes_equal(word, bytes_of_text("BUCKET")))
+        } else if (bytes_equal(word, bytes_of_text("BUCKET"))) {
             word = attempt.bucket;
+        }
         ASSERT(attempt.argc < WORDS_MAX);
         argv[attempt.argc++] = word;
     } while (**needs != '\0' && *(*needs)++ != ',');

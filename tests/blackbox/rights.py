@@ -283,7 +283,8 @@ def test_each_route_needs_its_rights():
     missing = [path for path in paths if not any(path in tried for _, tried, _ in ROUTES)]
     check(len(paths) > 20 and not missing, "say what these routes need:", missing)
     with Node() as node, node.client() as admin:
-        admin.pipeline([("BUCKET", "CREATE", "b", "MODE", "leader"), ("BUCKET", "CREATE", "d", "MODE", "directory"), ("HSET", "hash", "f", "v")])
+        admin.pipeline([("BUCKET", "CREATE", "b", "MODE", "leader"), ("BUCKET", "CREATE", "d", "MODE", "directory")])
+        admin.must("HSET", "hash", "f", "v")
         for method, path, needs in ROUTES:
             for lacking in needs.split():
                 # all that a user can have but for this one
@@ -427,7 +428,8 @@ def replies_and_jobs(admin, node):
             unknown = other.cmd("JOB", words[0], job[:-1] + b"x", *words[1:])
             check(isinstance(unknown, RespError) and other.cmd("JOB", words[0], job, *words[1:]) == unknown, words)
         check(other.must("JOB", "LIST") == [])
-        check(isinstance(mine.cmd("JOB", "RUN", b"\0\1\0\0\0x\x08\0\0\0return 1", "KEYS", 1, "{t}a"), RespError), "a job that nobody has defined")
+        text = b"\0\1\0\0\0x\x08\0\0\0return 1"  # as nodes put it in the place of a name
+        check(isinstance(mine.cmd("JOB", "RUN", text, "KEYS", 1, "{t}a"), RespError), "a job that nobody has defined")
 
 
 def waiting(admin, node):
