@@ -250,10 +250,19 @@ static bool has_held(const struct node *node)
     return true;
 }
 
+/* Programs before LEVEL_USERS would ignore something of range 0. */
+static bool has_users_or_quotas(struct node *node)
+{
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        if (bucket_known(node, (uint16_t)id)->settings.quota.serial != 0) return true;
+    }
+    return users_exist(node);
+}
+
 static void note_place(struct node *node, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
-    range->users = range->id == META_RANGE && level_has_users(node);
+    range->users = range->id == META_RANGE && has_users_or_quotas(node);
     range->collections = range->users || level_is_used(node, range->id);
     uint64_t keys = image_estimate(node->backups.share->image, range->id);
     uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);

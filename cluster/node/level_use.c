@@ -37,11 +37,3 @@ bool level_is_used(struct node *node, uint16_t range)
     return says_used(node, NODE_COMMITTED, range) ||
         says_used(node, NODE_COMMITTED, node_local_range(node));
 }
-
-bool level_has_users(struct node *node)
-{
-    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        if (bucket_known(node, (uint16_t)id)->settings.quota.serial != 0) return true;
-    }
-    return users_exist(node);
-}

@@ -425,8 +425,6 @@ enum err level_open(struct node *node, char *detail, size_t detail_size) MUST_CH
 bool level_note_use(struct node *node, uint16_t range);
 /* The range has had one, or the records of this node have; range 0: a bucket that is together, or was closed. */
 bool level_is_used(struct node *node, uint16_t range);
-/* Range 0, which is led here, has something of LEVEL_USERS now. */
-bool level_has_users(struct node *node);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
 void membership_table_changed(struct node *node);
 /* This node leads the table of members, and a member speaks that is not in it: the folder is an old copy. */
