@@ -40,15 +40,6 @@ static void enter(struct connection *connection, enum phase phase)
     connection->since_ns = connection->active_ns = connection->http->server->now_ns;
 }
 
-void connection_close(struct connection *connection)
-{
-    if (connection->phase == PHASE_CLOSED) return;
-    seat_leave(&connection->seat);
-    connection->phase = PHASE_CLOSED;
-    connection->http->stats.connections--;
-    loop_close_stream(&connection->stream);
-}
-
 /* ---- output ---- */
 
 static void send_bytes(struct connection *connection, struct bytes bytes)

@@ -282,7 +282,6 @@ void connection_accept(void *ctx, int fd);
 void connection_advance(struct connection *connection);
 void connection_on_verdict(void *ctx, enum auth_result result);
 void connection_check_time(struct connection *connection);
-void connection_close(struct connection *connection);
 
 /* ---- server/http/places.c ---- */
 
@@ -391,6 +390,8 @@ void copy_text(char *target, size_t size, struct bytes text);
 
 /* The connection advances at the end of the turn. */
 void connection_wake(struct connection *connection);
+/* Without a response, or the rest of it. */
+void connection_close(struct connection *connection);
 /* Tells request->outcome. */
 void request_answer(struct request *request);
 /* Likewise a 200 or 304 that caches may keep; `body` outlives the request. */

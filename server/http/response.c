@@ -97,6 +97,15 @@ void connection_wake(struct connection *connection)
         list_append(&connection->http->ready, &connection->ready);
 }
 
+void connection_close(struct connection *connection)
+{
+    if (connection->phase == PHASE_CLOSED) return;
+    seat_leave(&connection->seat);
+    connection->phase = PHASE_CLOSED;
+    connection->http->stats.connections--;
+    loop_close_stream(&connection->stream);
+}
+
 /* The response is in `out` and `body`. */
 static void connection_respond(struct connection *connection)
 {
