@@ -31,6 +31,9 @@ const char *quota_refusal(const struct op_host *host);
 bool quota_is_open(struct op_host *host, uint16_t bucket);
 /* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
 bool quota_is_awaited(const struct node_execution *execution);
+/* Finds the buckets that are to be tended although no command has written there: keys have expired, or were cleared;
+ * rounds are due, or under way. */
+void quota_sweep(struct op_host *host);
 void quota_tend_due(struct op_host *host);
 /* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
 static inline void quota_tend(struct op_host *host)

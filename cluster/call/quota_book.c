@@ -409,8 +409,13 @@ static void follow_table(struct op_host *host)
     if (whole) host->quotas_seen = version;
 }
 
-/* Rounds under way are looked after, and those begin that are due. */
-static void sweep(struct op_host *host)
+static bool has_drifted(const struct book *book)
+{
+    struct quota_amount drift = node_use_drift(book->host->node, book->bucket);
+    return memcmp(&drift, &book->drift, sizeof drift) != 0;
+}
+
+void quota_sweep(struct op_host *host)
 {
     struct quotas *quotas = host->quotas;
     uint32_t buckets = node_bucket_count(host->node), first = quotas->sweep_at, begun = 0;
@@ -426,7 +431,8 @@ static void sweep(struct op_host *host)
         if (due) quotas->sweep_at = book->bucket;
         begun += due;
         book->stale = book->stale || due;
-        if (due || book->ledger.asking || book->awaited) put_in(&quotas->due, book);
+        if (due || book->ledger.asking || book->awaited || has_drifted(book))
+            put_in(&quotas->due, book);
     }
 }
 
@@ -438,7 +444,7 @@ void quota_turn(struct op_host *host)
         node_use_tidy(host->node);
     }
     if (host->quotas == NULL) return;
-    if (now_ns(host) >= host->quotas->sweep_ns) sweep(host);
+    if (now_ns(host) >= host->quotas->sweep_ns) quota_sweep(host);
     tend_all(&host->quotas->later);
     quota_tend(host);
 }

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/quota.h"
 #include "cluster/codec/glob.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/node/users.h"
@@ -396,6 +397,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     case FORWARD_CLEAR:
         done = answer_clear(host, bucket, execution);
         if (done) execution_cleared(host, execution, id);
+        if (done && host->quotas != NULL) quota_sweep(host);
         break;
     case FORWARD_PAGE:
         done = answer_page(host, bucket, reader, execution);

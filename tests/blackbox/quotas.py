@@ -199,6 +199,10 @@ def test_the_bound_through_three_nodes():
         client.must("DEL", *client.must("KEYS", "*")[:20])
         eventually(lambda: fill(client, names(100, "{one}")) >= 0 and client.must("DBSIZE") >= 100)
         near(client.must("DBSIZE"), 100)
+        statuses = {node.http("PUT", f"/buckets/small/kv/new{i}", "v")[0] for node in cluster for i in range(4)}
+        check(507 in statuses and statuses <= {201, 204, 507}, statuses)
+        client.must("FLUSHDB")
+        eventually(lambda: fill(client, names(90)) == 90, what="there is room again")
 
         client.must("BUCKET", "CREATE", "cache", "MAXKEYS", "300", "EVICTION", "allkeys-lfu")
         client.must("SELECT", "cache")
