@@ -54,15 +54,17 @@ static enum err check_entry(
             strerror(errno));
     }
     if (S_ISREG(entry.st_mode) || S_ISDIR(entry.st_mode)) return OK;
-    if (!S_ISLNK(entry.st_mode))
+    if (!S_ISLNK(entry.st_mode)) {
         return err_explain(ERR_MISMATCH, detail, detail_size,
             "%s/%s is a pipe, a socket or a device, where a file should be; remove it.", path,
             name);
-    if (!top || !is_part(name))
+    }
+    if (!top || !is_part(name)) {
         return err_explain(ERR_MISMATCH, detail, detail_size,
             "%s/%s is a symbolic link, which is not followed; remove it, or put the file itself "
             "there.",
             path, name);
+    }
     if (is_trusted(folder_fd, entry.st_uid)) return OK;
     return err_explain(ERR_MISMATCH, detail, detail_size,
         "%s/%s is a symbolic link that another user (%u) has made; remove it, or make it anew.",

@@ -198,7 +198,7 @@ Test(auth, guessers_who_wait_for_answers_delay_nobody)
         pass_ms(50);
         cr_assert_eq(own.result, AUTH_OK, "at tick %d", tick);
     }
-    cr_assert_lt(server->counters.auth_failures, 50 * SECONDS);
+    cr_assert_lt(server->counters.auth_failures, UINT64_C(50) * SECONDS);
     cancel_all(guesses, GUESSERS);
 }
 

@@ -13,7 +13,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import check, encode, eventually
+from lib import check, encode, eventually  # noqa: E402
 
 PASSWORD = "open sesame"
 CONNECTIONS = 400  # of RESP, for strangers to exceed

@@ -140,7 +140,9 @@ static const char *heard(int fd)
     size_t size = 0;
     for (int quiet = 0; quiet < 10; turn()) {
         ssize_t got = recv(fd, text + size, sizeof text - 1 - size, MSG_DONTWAIT);
-        quiet = got > 0 ? 0 : quiet + 1;
+        const struct op_host *host = &fixture->server.op;
+        bool slices = host->sleepers.count > 0 && host->sleepers_due_ns == 0; /* are being taken */
+        quiet = got > 0 || slices ? 0 : quiet + 1;
         if (got > 0) size += (size_t)got;
     }
     text[size] = '\0';
