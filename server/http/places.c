@@ -93,10 +93,10 @@ static bool may_be_pushed_out(const struct connection *connection)
     return connection->request.read == NULL && loop_sending(&connection->stream);
 }
 
-/* A stranger who has hung up on its password goes before those who wait for theirs. */
+/* A stranger who has hung up goes before those who wait for the verdict on their password. */
 static uint64_t active_ns(const struct connection *connection)
 {
-    return connection->ended && connection->auth.attempt != NULL ? 0 : connection->active_ns;
+    return connection->ended && is_stranger(connection) ? 0 : connection->active_ns;
 }
 
 static void take_if_further_behind(struct connection **choice, struct connection *connection)

@@ -173,7 +173,8 @@ static void remove_source(struct loop *loop, int fd)
 
 void loop_accept(struct loop *loop, struct loop_source *source)
 {
-    for (int i = 0; i < 64 && !source->gone; i++) {
+    enum { ACCEPTS = 8 }; /* in a turn: a flood of connections shall not make it long */
+    for (int i = 0; i < ACCEPTS && !source->gone; i++) {
         int fd = accept4(source->fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd >= 0) {
             source->on_accept(source->ctx, fd);

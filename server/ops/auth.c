@@ -432,6 +432,7 @@ void auth_hurry(struct server *server, struct auth_client *client)
         hold(attempt, AUTH_LIMITED, 0);
     }
     attempt->due_ns = 0;
+    poll_soon(auth);
 }
 
 void auth_cancel(struct auth_client *client)
