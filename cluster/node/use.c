@@ -22,9 +22,10 @@ static enum err get(struct node *node, const struct group *group, enum node_view
         ? PENDING_MISS
         : pending_find(&group->pending, group->id, bucket, key, &entry);
     if (found == PENDING_GONE) return ERR_NOT_FOUND;
-    if (found == PENDING_MISS)
+    if (found == PENDING_MISS) {
         TRY(engine_get(
             node->host.engine, group->id, effect_stored_key(stored, bucket, key), &value));
+    }
     *value_out = found == PENDING_VALUE ? entry->effect.value : value.bytes;
     return OK;
 }
