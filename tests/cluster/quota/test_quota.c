@@ -32,9 +32,10 @@ static uint32_t below(struct world *world, uint32_t most)
 static struct ledger *stock(struct world *world, uint16_t node)
 {
     struct ledger *ledger = &world->ledgers[node];
-    for (uint16_t range = 1; range <= RANGES; range++)
+    for (uint16_t range = 1; range <= (uint16_t)RANGES; range++) {
         ledger_lead(ledger, range, world->leaders[range] == node ? world->terms[range] : 0,
             (struct quota_amount){{world->keys[range]}}, true);
+    }
     ledger_add_up(ledger);
     return ledger;
 }
@@ -43,11 +44,11 @@ static void world_begin(struct world *world, uint64_t seed, int64_t quota)
 {
     *world = (struct world){.quota = quota};
     prng_init(&world->prng, seed);
-    for (uint16_t node = 1; node <= NODES; node++) {
+    for (uint16_t node = 1; node <= (uint16_t)NODES; node++) {
         cr_assert_eq(ledger_init(&world->ledgers[node], 1, RANGES, 0), OK);
         ledger_set_quota(&world->ledgers[node], &(struct bucket_quota){{{quota}}, .serial = 1});
     }
-    for (uint16_t range = 1; range <= RANGES; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)RANGES; range++) {
         world->leaders[range] = range % NODES + 1;
         world->terms[range] = 1;
     }
@@ -91,7 +92,7 @@ static void tend(struct world *world, uint16_t node)
     bool begins = ledger_wants_round(ledger);
     if (begins) ledger_begin_round(ledger, NODES - 1, world->now_ns);
     if (!begins && (!ledger->asking || below(world, 16) != 0)) return;
-    for (uint16_t to = 1; to <= NODES; to++) {
+    for (uint16_t to = 1; to <= (uint16_t)NODES; to++) {
         if (to != node) post(world, node, to, (struct ledger_note){true, ledger->round, 0, {{0}}});
     }
 }
@@ -152,7 +153,7 @@ Test(ledger, room_is_told_unasked)
     world_begin(&world, 1, 100);
     run(&world, 20000, true, false);
     cr_assert_geq(world.total, 100);
-    for (uint16_t range = 1; range <= RANGES; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)RANGES; range++) {
         if (world.leaders[range] == 1) add(&world, range, -world.keys[range]);
     }
     run(&world, 5000, false, false);
