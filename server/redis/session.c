@@ -642,6 +642,7 @@ static void on_closed(struct loop_stream *stream)
     struct session *session = session_of(stream);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true; /* after an error the loop has closed it, not session_close() */
+    seat_leave(&session->seat);
     auth_cancel(&session->auth);
     list_remove(&session->in_visited);
     list_remove(&session->link);

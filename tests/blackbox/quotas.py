@@ -3,6 +3,8 @@
 
 import json
 import random
+import socket
+import struct
 import threading
 
 from cluster import KNOWN_ERRORS, Cluster, Node, RespError, check, eventually, main, temp_folder
@@ -161,7 +163,10 @@ def test_rate_and_connections_of_a_user():
         check(second.cmd("AUTH", "app", "secret").word == "QUOTA")
         check(node.http("GET", "/kv/k", headers=as_app)[0] == 429)
         first.close()
-        eventually(lambda: second.cmd("AUTH", "app", "secret") == "OK", what="its place is given back")
+        with node.client() as third:
+            eventually(lambda: third.cmd("AUTH", "app", "secret") == "OK", what="its place is given back")
+            third.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        eventually(lambda: second.cmd("AUTH", "app", "secret") == "OK", seconds=10, what="also by a connection that is reset")
         admin.must("ACL", "SETUSER", "app", "maxconnections:0", "maxrate:1")
         replies = second.pipeline([("INCR", "n")] * 500)
         refused = [reply for reply in replies if isinstance(reply, RespError)]
