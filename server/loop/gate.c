@@ -54,7 +54,8 @@ struct visitor {
     struct tls_link *link; /* NULL before its first byte */
     struct loop_tls *tls; /* in place of that, when it is done */
     struct list_link in_visitors, in_queue; /* the latter: silent, ready or done */
-    uint64_t came_ns, silent_ns;
+    uint64_t began_ns; /* of its deadline: when it came, then when it had its first turn */
+    uint64_t silent_ns;
     char host[INET6_ADDRSTRLEN];
 };
 
@@ -170,6 +171,12 @@ static void await_peer(struct gate *gate, struct visitor *visitor, int operation
         fail(gate, visitor, "the socket cannot be watched");
 }
 
+static void start_clock(struct gate *gate, struct visitor *visitor)
+{
+    visitor->began_ns = gate->now_ns;
+    list_append(&gate->visitors, &visitor->in_visitors);
+}
+
 static void open_link(struct gate *gate, struct visitor *visitor)
 {
     thread_lock(&gate->thread);
@@ -188,7 +195,11 @@ static void open_link(struct gate *gate, struct visitor *visitor)
 
 static void go_on(struct gate *gate, struct visitor *visitor)
 {
-    if (visitor->link == NULL) open_link(gate, visitor);
+    if (visitor->link == NULL) {
+        list_remove(&visitor->in_visitors);
+        start_clock(gate, visitor);
+        open_link(gate, visitor);
+    }
     if (visitor->link == NULL) {
         fail(gate, visitor, err_text(ERR_NOMEM));
         return;
@@ -273,14 +284,13 @@ static void admit(
     }
     (void)!setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
     uint32_t hash = gate->config.source(peer) * UINT32_C(0x9e3779b1) >> 24;
-    *visitor = (struct visitor){
-        .fd = fd, .door = door, .source = &gate->sources[hash % SOURCES], .came_ns = gate->now_ns};
+    *visitor = (struct visitor){.fd = fd, .door = door, .source = &gate->sources[hash % SOURCES]};
     const void *host = peer->ss_family == AF_INET
         ? (const void *)&((const struct sockaddr_in *)peer)->sin_addr
         : (const void *)&((const struct sockaddr_in6 *)peer)->sin6_addr;
     inet_ntop(peer->ss_family, host, visitor->host, sizeof visitor->host);
     visitor->source->visitors++;
-    list_append(&gate->visitors, &visitor->in_visitors);
+    start_clock(gate, visitor);
     thread_lock(&gate->thread);
     gate->stats.visitors++;
     thread_unlock(&gate->thread);
@@ -334,8 +344,9 @@ static uint64_t rest_ns(struct gate *gate)
 static void end_late_visits(struct gate *gate)
 {
     LIST_EACH (&gate->visitors, struct visitor, in_visitors, visitor) {
-        if (gate->now_ns - visitor->came_ns < gate->config.deadline_ms * MILLISECOND) break;
-        give_up(gate, visitor, &gate->stats.timed_out);
+        if (gate->now_ns - visitor->began_ns < gate->config.deadline_ms * MILLISECOND) break;
+        bool awaits_first_turn = visitor->link == NULL && visitor->in_queue.list != &gate->silent;
+        if (!awaits_first_turn) give_up(gate, visitor, &gate->stats.timed_out);
     }
 }
 

@@ -26,7 +26,7 @@ struct gate_config {
     struct gate_door doors[GATE_DOORS];
     uint32_t (*source)(const struct sockaddr_storage *peer); /* who counts as one */
     uint32_t visitors_max; /* connections that the loop does not have yet */
-    uint32_t deadline_ms; /* of a handshake */
+    uint32_t deadline_ms; /* for the first byte, and for the handshake from its first turn on */
     uint32_t patience_ms; /* when all places are taken, who is silent for so long loses his */
     bool frugal; /* processors are few: the thread takes a quarter of one in the long run */
 };

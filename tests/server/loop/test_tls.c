@@ -354,15 +354,15 @@ static struct gate_stats first_is_ended(struct gate_config config, int clients, 
     cr_assert(open_loop(&world, false) && bind(fd, (struct sockaddr *)&address, size) == 0 &&
         listen(fd, 8) == 0 && getsockname(fd, (struct sockaddr *)&address, &size) == 0);
     config.loop = world.loop;
-    config.source = one_source;
+    if (config.source == NULL) config.source = one_source;
     config.doors[0] = (struct gate_door){fd, config.doors[0].plain_too, NULL, take, &taken};
     config.doors[1].fd = -1;
-    cr_assert_eq(gate_open(&config, world.context, &gate), OK);
     for (int i = 0; i < clients; i++) {
         fds[i] = socket(AF_INET, SOCK_STREAM, 0);
         cr_assert(connect(fds[i], (struct sockaddr *)&address, size) == 0 &&
             file_write_all(fds[i], hello) == OK);
     }
+    cr_assert_eq(gate_open(&config, world.context, &gate), OK);
     for (; config.doors[0].plain_too && taken == 0; gate_poll(gate))
         loop_run(world.loop);
     char said[16];
@@ -384,6 +384,22 @@ Test(gate, a_handshake_has_a_deadline)
     struct gate_config config = {.visitors_max = 4, .deadline_ms = 20, .patience_ms = LONG_MS};
     struct gate_stats stats = first_is_ended(config, 1, bytes_of_text("\x16\x03"));
     cr_assert(stats.timed_out == 1 && stats.visitors == 0 && stats.bytes == 0);
+}
+
+/* Keeps the thread busy for longer than the deadline. */
+static uint32_t slow_source(const struct sockaddr_storage *peer)
+{
+    usleep(30 * 1000);
+    return one_source(peer);
+}
+
+Test(gate, who_waits_for_his_turn_is_not_late)
+{
+    static const uint8_t hello[] = {0x16, 3, 1, 0, 4, 1, 2, 0, 0};
+    struct gate_config config = {
+        .source = slow_source, .visitors_max = 4, .deadline_ms = 20, .patience_ms = LONG_MS};
+    struct gate_stats stats = first_is_ended(config, 1, bytes_of(hello, sizeof hello));
+    cr_assert(stats.timed_out == 0 && stats.failed == 1, "its hello was read");
 }
 
 Test(gate, the_longest_silent_makes_room)
