@@ -16,6 +16,7 @@ fuzz_target(fuzz_script USES cluster_script)
 fuzz_target(fuzz_members USES cluster_map)
 fuzz_target(fuzz_record SOURCES fuzz_record.c ../cluster/gossip/laws.c USES cluster_gossip)
 fuzz_target(fuzz_net USES cluster_net cluster_message)
+fuzz_target(fuzz_secret SOURCES fuzz_secret.c ../../server/ops/secret.c USES cluster_net cluster_codec)
 # these see what is private to cluster/node
 fuzz_target(fuzz_peer SOURCES ../cluster/fuzz_peer.c USES cluster_node)
 fuzz_target(fuzz_node SOURCES ../cluster/fuzz_node.c USES cluster_node sim_world)
