@@ -147,6 +147,11 @@ static const char *version_of(const json_t *member)
     return version[0] == '\0' ? "older" : version;
 }
 
+static bool has_tls(const json_t *member)
+{
+    return text_of(member, "tls_resp")[0] != '\0' || text_of(member, "tls_http")[0] != '\0';
+}
+
 static void print_members(const json_t *status, const char *node)
 {
     (void)node;
@@ -159,6 +164,10 @@ static void print_members(const json_t *status, const char *node)
         printf("%-20s %-8s %-22s %-22s %-22s %-12s %s\n", text_of(member, "name"),
             text_of(member, "state"), text_of(member, "resp"), text_of(member, "http"),
             text_of(member, "peer"), text_of(member, "zone"), version_of(member));
+        if (has_tls(member)) {
+            printf("%-29s %-22s %s\n", "  with TLS", text_of(member, "tls_resp"),
+                text_of(member, "tls_http"));
+        }
     }
 }
 
