@@ -5,8 +5,8 @@
 #include "server/ops/secret.h"
 #include "server/tls_ports.h"
 
-/* Each appends one sentence without its full stop, or nothing if this node has no such file; false: it has kept the
- * old. One that fails does not keep the others from their work. */
+/* Each appends one sentence without its full stop, or nothing if this node has no such file; false: the operator
+ * has to act. One that fails does not keep the others from their work. */
 static bool (*const steps[])(struct server *server, struct buffer *said) = {
     tls_ports_reload,
     audit_reload,

@@ -19,7 +19,8 @@ enum {
     VISITORS_MAX = 2048,
     DESCRIPTORS_PART = 16,
     FEW_PROCESSORS = 2,
-    DAY_S = 24 * 60 * 60,
+    HOUR_S = 60 * 60,
+    DAY_S = 24 * HOUR_S,
     WARN_BEFORE_S = 14 * DAY_S,
 };
 
@@ -118,6 +119,7 @@ int tls_ports_listen(struct server *server)
         .patience_ms = PATIENCE_MS,
         .frugal = has_few_processors(),
     };
+    tls_ports_tick(server);
     enum err err = gate_open(&config, tls->context, &tls->gate);
     return err == OK ? 0 : SERVER_FAIL(EXIT_FAILED, "TLS cannot be served: %s", err_text(err));
 }
@@ -137,12 +139,21 @@ void tls_ports_tick(struct server *server)
 {
     struct server_tls *tls = server->tls;
     if (tls == NULL) return;
-    bool warned = tls->warned_ns != 0 && (server->now_ns - tls->warned_ns) / 1000000000 < DAY_S;
-    if (warned || seconds_left(server) > WARN_BEFORE_S) return;
+    char detail[SERVER_TLS_DETAIL_MAX];
+    bool untimely = server_tls_is_untimely(server, tls->context, detail);
+    if (!untimely && seconds_left(server) > WARN_BEFORE_S) return;
+    uint64_t since_s = (server->now_ns - tls->warned_ns) / 1000000000;
+    if (tls->warned_ns != 0 && since_s < (untimely ? HOUR_S : DAY_S)) return;
     tls->warned_ns = server->now_ns;
-    log_warn("the certificate must be renewed; then run duramen config reload",
-        "tls-cert=%s hours_left=%lld", server->config.tls_cert,
-        (long long)(seconds_left(server) / 3600));
+    if (untimely) {
+        log_error(
+            "clients refuse this node's certificate; replace it, then run duramen config reload",
+            "why=\"%s\"", detail);
+    } else {
+        log_warn("the certificate must be renewed; then run duramen config reload",
+            "tls-cert=%s hours_left=%lld", server->config.tls_cert,
+            (long long)(seconds_left(server) / HOUR_S));
+    }
 }
 
 bool tls_ports_reload(struct server *server, struct buffer *said)
@@ -152,6 +163,10 @@ bool tls_ports_reload(struct server *server, struct buffer *said)
     if (tls == NULL) return true;
     if (!server_tls_load(server, tls->rules, true, detail)) {
         buffer_printf(said, "the old certificate stays in use: %s", detail);
+        return false;
+    }
+    if (server_tls_is_untimely(server, tls->context, detail)) {
+        buffer_printf(said, "the files of TLS were read again, but %s", detail);
         return false;
     }
     buffer_printf(said, "the certificate was read again, and is valid for %lld more days",

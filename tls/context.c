@@ -2,6 +2,7 @@
 #include "tls/openssl_internal.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -94,38 +95,25 @@ static STACK_OF(X509_INFO) * read_items(const struct loading *loading)
     return items;
 }
 
-static int64_t seconds_of(const ASN1_TIME *moment, char text_out[32])
+static struct tls_date date_of(const ASN1_TIME *moment, bool own)
 {
     struct tm parts = {0};
     ASN1_TIME_to_tm(moment, &parts);
-    strftime(text_out, 32, "%Y-%m-%d %H:%M:%S UTC", &parts);
-    return timegm(&parts);
+    return (struct tls_date){timegm(&parts), own};
 }
 
-static enum err check_dates(struct loading *loading, const X509 *certificate, bool first)
+static void note_dates(struct tls_context *context, const X509 *certificate, bool first)
 {
-    const char *which = first ? "the certificate" : "a certificate of the chain in";
-    char from[32], until[32];
-    time_t early_s = seconds_of(X509_get0_notBefore(certificate), from) - CLOCK_SKEW_S;
-    time_t until_s = seconds_of(X509_get0_notAfter(certificate), until);
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    if (now.tv_sec > until_s) {
-        return REFUSE(
-            loading, "%s %s expired on %s; get a new one", which, loading->config->cert, until);
-    }
-    if (now.tv_sec < early_s) {
-        return REFUSE(loading, "%s %s is not valid before %s; is this machine's clock right?",
-            which, loading->config->cert, from);
-    }
-    if (first || until_s < loading->context->expires_s) loading->context->expires_s = until_s;
-    return OK;
+    struct tls_date begins = date_of(X509_get0_notBefore(certificate), first);
+    struct tls_date ends = date_of(X509_get0_notAfter(certificate), first);
+    if (first || begins.s > context->begins.s) context->begins = begins;
+    if (first || ends.s < context->ends.s) context->ends = ends;
 }
 
 static enum err use_certificate(struct loading *loading, X509 *certificate, bool first)
 {
     SSL_CTX *ssl = loading->context->ssl;
-    TRY(check_dates(loading, certificate, first));
+    note_dates(loading->context, certificate, first);
     long used = first ? SSL_CTX_use_certificate(ssl, certificate)
                       : SSL_CTX_add1_chain_cert(ssl, certificate);
     if (used != 1) {
@@ -289,7 +277,24 @@ const char *tls_context_name(const struct tls_context *context)
 
 int64_t tls_context_expires_s(const struct tls_context *context)
 {
-    return context->expires_s;
+    return context->ends.s;
+}
+
+bool tls_context_is_untimely(
+    const struct tls_context *context, int64_t now_s, char why[TLS_UNTIMELY_MAX])
+{
+    bool expired = now_s > context->ends.s;
+    if (!expired && now_s + CLOCK_SKEW_S >= context->begins.s) return false;
+    const struct tls_date *date = expired ? &context->ends : &context->begins;
+    time_t moment = date->s;
+    struct tm parts = {0};
+    char text[32];
+    gmtime_r(&moment, &parts);
+    strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S UTC", &parts);
+    snprintf(why, TLS_UNTIMELY_MAX, "%s%s %s; %s", date->own ? "" : "has one in its chain that ",
+        expired ? "expired on" : "is not valid before", text,
+        expired ? "get a new one" : "is this machine's clock right?");
+    return true;
 }
 
 void tls_context_forget_sessions(struct tls_context *context)

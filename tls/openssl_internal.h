@@ -13,11 +13,16 @@
 /* Where OpenSSL comes in for contexts and links. Every function of theirs leaves the thread's queue of errors empty:
  * OpenSSL would take what is left there for the failure of the next call. */
 
+struct tls_date {
+    int64_t s; /* since 1970 */
+    bool own; /* of the first certificate */
+};
+
 struct tls_context {
     SSL_CTX *ssl;
     BIO_METHOD *transport; /* of its links */
     atomic_uint references;
-    int64_t expires_s;
+    struct tls_date begins, ends; /* the latest and the earliest of its chain */
     char name[TLS_NAME_MAX];
 };
 

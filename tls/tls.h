@@ -17,6 +17,7 @@ struct tls_link;
 
 enum {
     TLS_NAME_MAX = 256, /* with the final NUL */
+    TLS_UNTIMELY_MAX = 128,
     TLS_RECORD_MAX = 16 << 10, /* plain bytes */
     TLS_FIRST_BYTE = 0x16, /* of every client */
     TLS_HANDSHAKE_MEMORY = 64 << 10, /* what a link holds until its handshake is done */
@@ -38,7 +39,8 @@ struct tls_config {
     struct tls_rules rules;
 };
 
-/* Reads the files. ERR_INVALID, ERR_NOMEM: `detail` has one sentence that names the file and says what to do. */
+/* Reads the files, whatever their dates. ERR_INVALID, ERR_NOMEM: `detail` has one sentence that names the file and says
+ * what to do. */
 enum err tls_context_open(const struct tls_config *config, struct tls_context **context_out,
     char *detail, size_t detail_size) MUST_CHECK;
 /* Gives up one reference; each link has its own. NULL is allowed. */
@@ -49,6 +51,9 @@ struct tls_context *tls_context_share(struct tls_context *context);
  * 1970. */
 const char *tls_context_name(const struct tls_context *context);
 int64_t tls_context_expires_s(const struct tls_context *context);
+/* True: the chain is not valid at that time, and `why` has words that follow the name of its file. */
+bool tls_context_is_untimely(
+    const struct tls_context *context, int64_t now_s, char why[TLS_UNTIMELY_MAX]);
 /* No session of before is resumed, and the key of their tickets is gone. Not during a tls_handshake() of its links. */
 void tls_context_forget_sessions(struct tls_context *context);
 

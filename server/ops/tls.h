@@ -24,9 +24,14 @@ struct server_tls {
 enum { SERVER_TLS_DETAIL_MAX = 768 };
 
 /* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has
- * changed, and `detail` says why. */
+ * changed, and `detail` says why. A certificate that is not valid now is refused only if the one in use is valid:
+ * no date may keep a replica from starting. */
 bool server_tls_load(
     struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX]);
+
+/* True: its certificate is not valid now, and `detail` has a sentence. */
+bool server_tls_is_untimely(const struct server *server, const struct tls_context *context,
+    char detail[SERVER_TLS_DETAIL_MAX]);
 
 /* All zero if there is no gate. */
 static inline struct gate_stats server_gate_stats(const struct server *server)

@@ -30,13 +30,14 @@ BOB = ("bob", "secret")
 NOBODY = ("", "")
 
 # by the node's certificate and --tls-clients: the client's certificate, its login, and whom it is taken for. None: the node
-# refuses it; DISTRUST: it refuses the node. With an expired certificate a node does not start.
+# refuses it; DISTRUST: it refuses the node.
 CELLS = {
     ("server", None): [(None, NOBODY, "default"), (None, BOB, "bob"), (None, ("bob", "wrong"), None), ("alice", NOBODY, "default")],
     ("server", "optional"): [(None, NOBODY, "default"), ("alice", NOBODY, "alice"), ("alice", BOB, "bob"), ("expired-alice", NOBODY, None)],
     ("server", "required"): [(None, NOBODY, None), (None, BOB, None), ("alice", NOBODY, "alice"), ("client", BOB, "bob"),
                              ("expired-alice", NOBODY, None), ("foreign-alice", NOBODY, None)],
     ("foreign-server", None): [(None, NOBODY, DISTRUST)],
+    ("expired-server", None): [(None, NOBODY, DISTRUST)],
     ("misnamed-server", None): [(None, NOBODY, DISTRUST)],
 }
 

@@ -2,7 +2,8 @@ script_test(cli.py LABELS quick)
 script_test(get_set.py LABELS quick)
 script_test(tls_cli.py ARGS test_cert_makes_what_is_missing_and_keeps_the_rest test_a_node_is_verified
   test_each_refusal_says_what_to_do LABELS once)
-script_test(tls_cli.py NAME tls_cli_cluster ARGS test_every_command_on_three_nodes LABELS "cluster;once;long")
+script_test(tls_cli.py NAME tls_cli_cluster ARGS test_the_secret_of_nodes_with_tls_alone test_every_command_on_three_nodes
+  LABELS "cluster;once;long")
 script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits
   test_they_expire_in_memory_and_in_the_store LABELS quick)
 script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
@@ -25,6 +26,7 @@ script_test(audit.py LABELS quick)
 script_test(auth.py LABELS quick)
 script_test(tls.py ARGS test_both_doors_work_as_without_tls test_versions_and_client_certificates
   test_a_certificate_names_the_user test_wrong_files_and_settings_get_one_sentence test_a_reload_loses_no_connection
+  test_an_expired_certificate_stops_no_start_and_replaces_no_valid_one
   test_one_port_for_both_and_none_without_tls test_clients_with_tls_are_told_addresses_with_tls LABELS "cluster;once")
 script_test(tls.py NAME tls_all LABELS "cluster;long")
 script_test(tls_flood.py SERIAL LABELS long)

@@ -164,6 +164,7 @@ def test_both_doors_work_as_without_tls():
         status = json.loads(node.http("GET", "/status")[2])
         check(status["tls"]["certificate"] == "server" and 29 < (status["tls"]["expires"] - time.time()) / 86400 < 31 and
               status["tls"]["handshakes"] == 11 and status["members"][0]["tls_http"] == node.ready["tls-http"], status["tls"])
+        check(node.ready["tls-resp"] in run("member", "list", "--node", node.http_address).out)
         check(node.term() == 0 and client.closed_by_server())
 
 
@@ -206,13 +207,11 @@ def test_a_certificate_names_the_user():
 def test_wrong_files_and_settings_get_one_sentence():
     issue("server", issue("ca"))
     issue("alice", "ca")
-    issue("expired", "ca", days=-1)
     cert, key = path("server.crt"), path("server.key")
     os.chmod(shutil.copy(key, path("open.key")), 0o644)
     openssl("pkey", "-in", key, "-aes128", "-passout", "pass:word", "-out", path("locked.key"))
     ports = ["--listen", "off", "--http", "off", "--tls-listen", "127.0.0.1:0"]
     for crt, own, says in ((cert, path("alice.key"), "does not belong"), (cert, path("open.key"), "chmod 600"),
-                           (path("expired.crt"), path("expired.key"), "expired on"),
                            (cert, path("locked.key"), "is encrypted"), (cert, path("absent"), "cannot be read"),
                            (key, key, "holds no certificate"), (cert, FOLDER, "not a regular file"),
                            (join("upside-down.crt", "ca.crt", "server.crt"), key, "first certificate")):
@@ -273,6 +272,30 @@ def test_a_reload_loses_no_connection():
         for thread in threads:
             thread.join()
         check(len(counts) == len(clients), "a connection was lost")
+
+
+def test_an_expired_certificate_stops_no_start_and_replaces_no_valid_one():
+    issue("server", issue("ca"))
+    issue("expired", "ca", days=-1)
+
+    def put(name):
+        for kind in (".crt", ".key"):
+            shutil.copy(path(name + kind), path("dated" + kind))
+
+    def reload(name):
+        put(name)
+        return run("config", "reload", "--node", node.http_address)
+
+    put("expired")
+    with tls_node(name="dated") as node:
+        check(any("level=error" in line and "expired on" in line for line in node.stderr().splitlines()), node.stderr())
+        check(node.client().cmd("SET", "k", "v") == "OK" and not is_served(node, context()))
+        result = reload("expired")
+        check(result.code == EXIT_FAILED and "read again, but" in result.err and "expired on" in result.err, result)
+        check(reload("server").code == 0 and shown_name(node) == "server")
+        result = reload("expired")
+        check(result.code == EXIT_FAILED and "old certificate stays" in result.err and "expired on" in result.err, result)
+        check(shown_name(node) == "server")
 
 
 def test_what_config_set_can_change():

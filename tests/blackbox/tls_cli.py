@@ -1,15 +1,11 @@
 #!/usr/bin/env python3
 """`duramen cert`, and the program's commands over TLS and as a user: they work, and each refusal is one sentence that says what to do."""
 
-import contextlib
 import json
 import os
 import shlex
-import socketserver
-import ssl
 import subprocess
 import sys
-import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster  # noqa: E402
@@ -63,16 +59,6 @@ def password_file(password):
     return path
 
 
-class ExpiredNode(socketserver.TCPServer):
-    """A real one does not start with such a certificate, but may run until it has one."""
-
-    def finish_request(self, request, client_address):
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(PKI.crt("expired-server"), PKI.key("expired-server"))
-        with contextlib.suppress(OSError):
-            context.wrap_socket(request, server_side=True).close()
-
-
 def test_cert_makes_what_is_missing_and_keeps_the_rest():
     folder = os.path.join(temp_folder(), "a folder")
     advice = cert(folder).out
@@ -108,11 +94,8 @@ def test_a_node_is_verified():
     with Node(args=PKI.serve("misnamed-server")) as node:
         all_refuse(node, *TRUST, says=["not for the name 127.0.0.1"])
         refused("get", "k", *at(node, "resp", "localhost"), *TRUST, says=["not for the name localhost"])
-    with ExpiredNode(("127.0.0.1", 0), None) as node:
-        threading.Thread(target=node.serve_forever, args=(0.01,), daemon=True).start()
-        node.ready = dict.fromkeys(("tls-resp", "tls-http"), "%s:%d" % node.server_address)
+    with Node(args=PKI.serve("expired-server")) as node:
         all_refuse(node, *TRUST, says=["has expired"])
-        node.shutdown()
 
 
 def test_each_refusal_says_what_to_do():
@@ -140,6 +123,18 @@ def test_each_refusal_says_what_to_do():
                 "DURAMEN_USERNAME": "bob", "DURAMEN_PASSWORD": "secret"})
         done(*BENCH, "--load", "--workload", "mixed", "--value-size", 40000, "--pipeline", 8, *at(node, "resp"), *alice, "--user", "bob",
              "--password", "secret")
+
+
+def test_the_secret_of_nodes_with_tls_alone():
+    file, new = (os.path.join(temp_folder(), name) for name in ("secret", "new"))
+    done("secret", "new", file)
+    fingerprint = done("secret", "new", new).split()[-1]
+    flags = PKI.serve(clients="required") + ["--listen", "off", "--http", "off", "--require-tls", "--cluster-secret-file", file]
+    login = TRUST + PKI.show("client")
+    with Node(args=flags) as first, Node(args=flags + ["--join", first.ready["peer"]]) as second:
+        eventually(lambda: run("secret", "status", *at(second, "http"), *login).code == 0, what="the level")
+        done("secret", "rotate", new, *at(second, "http"), *login)
+        check(done("secret", "status", *at(first, "http"), *login).count(fingerprint) == 2)
 
 
 def test_every_command_on_three_nodes():
