@@ -14,6 +14,7 @@
 #include "cluster/op/rights.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
+#include "cluster/op/users.h"
 
 /* From a client's command to its answer.
  *
@@ -94,6 +95,15 @@ static bool begins_elsewhere(struct call *call, char text_out[CLIENT_PLACE_MAX])
         is_elsewhere(call, text_out);
 }
 
+/* Users are in a range of their own, so a transaction that changes them can have nothing else, and watch nothing. */
+static bool mixes_users(const struct call *call)
+{
+    const struct op_client *client = call->client;
+    bool changes = users_are_changed_with(call->command);
+    if (client->queue == NULL) return changes && client->watched != NULL;
+    return changes != users_are_changed_with(client->queue->command);
+}
+
 static bool queue(struct call *call)
 {
     struct op_client *client = call->client;
@@ -102,6 +112,11 @@ static bool queue(struct call *call)
     char place[CLIENT_PLACE_MAX];
     if (command_has(call->command, COMMAND_NO_MULTI))
         return refuse(call, ANSWER_WRONG, "Command not allowed inside a transaction");
+    if (mixes_users(call)) {
+        return refuse(call, ANSWER_WRONG,
+            "a transaction with ACL SETUSER or ACL DELUSER can have no other commands, and no "
+            "WATCH");
+    }
     if (begins_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
     if (client->queue_count >= QUEUE_COUNT_MAX ||
         client->queue_bytes + call->size > QUEUE_BYTES_MAX) {
@@ -680,6 +695,20 @@ static bool outruns_channels(const struct call *call)
     return command_has(call->command, publishes) || transaction_has(call->client, publishes);
 }
 
+static bool execs_users(const struct call *call)
+{
+    const struct op_client *client = call->client;
+    return command_has(call->command, COMMAND_EXEC) && !client->spoiled && client->queue != NULL &&
+        users_are_changed_with(client->queue->command);
+}
+
+static bool exec_users(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    users_exec(call);
+    return call->client->blocked || refused(call, before);
+}
+
 /* A command that may be run for the client. */
 static bool dispatch(struct call *call)
 {
@@ -702,7 +731,10 @@ static bool dispatch(struct call *call)
         if (state != EVAL_READY)
             return state == EVAL_REFUSED && refuse(call, failure.error, failure.text);
     }
-    if (client->in_multi && !command_has(command, COMMAND_IN_MULTI)) return queue(call);
+    if (client->in_multi) {
+        if (!command_has(command, COMMAND_IN_MULTI)) return queue(call);
+        if (execs_users(call)) return exec_users(call);
+    }
     if (overtakes(call)) return false;
     if (outruns_channels(call)) return false;
     if (lacks_bucket(call)) return refuse_bucket(call);

@@ -11,9 +11,20 @@
  * hashed before they leave this node. A change is answered when every member that can be reached goes by it. */
 
 /* Both block the client and answer it later, as ACL SETUSER and ACL DELUSER do: with OK, with how many there were, or
- * with an error. Within a transaction or script they answer an error. */
+ * with an error. Among other commands of a transaction, or in a script, they answer an error. */
 void users_set(struct call *call, const struct acl_change *change);
 void users_delete(struct call *call, uint32_t count, const struct bytes *names);
+
+/* For the rows of these two commands. */
+void users_run_set(struct call *call);
+void users_run_delete(struct call *call);
+static inline bool users_are_changed_with(const struct command *command)
+{
+    return command->run == users_run_set || command->run == users_run_delete;
+}
+/* The EXEC of a transaction that has only these, as one change: all of them hold, or none. It blocks the client, or
+ * answers an error; the transaction ends with the answer. */
+void users_exec(struct call *call);
 
 /* Users of a backup take the place of those with their names, all at once. `records`: text of name, text of record,
  * for each. done() comes later, never from within; failure NULL: it holds. NULL: no memory. */
@@ -29,11 +40,13 @@ void users_change_free(struct users_change *change);
 
 /* FORWARD_USERS is followed by a u8 of these, and:
  *
- *   SET      u8 a new user has all channels, arguments: name and rules    -> u8 result, u64 version, u32 0
+ *   SET      u8 a new user has all channels, arguments: name and rules    -> u8 result, u64 version
  *   DELETE   arguments: names                                             -> u8 result, u64 version, u32 how many
- *   RESTORE  text: the records                                            -> u8 result, u64 version, u32 0
- *   SEAL     node_users_seal()                                            -> u8 result */
-enum users_ask { USERS_SET, USERS_DELETE, USERS_RESTORE, USERS_SEAL };
+ *   RESTORE  text: the records                                            -> u8 result, u64 version
+ *   SEAL     node_users_seal()                                            -> u8 result
+ *   MANY     any number of SET and DELETE, each behind its u8             -> u8 result, u64 version, u32 how many for
+ *                                                                            each DELETE */
+enum users_ask { USERS_SET, USERS_DELETE, USERS_RESTORE, USERS_SEAL, USERS_MANY };
 
 /* What another node asks for with FORWARD_USERS; as op_execute(). */
 bool users_execute(

@@ -5,6 +5,7 @@
 #include "cluster/call/waiter.h"
 #include "cluster/node/users.h"
 #include "cluster/op/forward.h"
+#include "cluster/op/transaction.h"
 #include "cluster/op/users.h"
 #include "cluster/op/users_news.h"
 
@@ -18,7 +19,7 @@ struct users_change {
     bool asking;
     struct users_spreading spreading;
     enum users_ask what;
-    uint32_t count; /* of users that were deleted */
+    struct buffer counts; /* of users that were deleted, as the leader has answered */
     void (*done)(void *ctx, const struct answer_failure *failure); /* NULL: it is a client's */
     void *ctx;
 };
@@ -28,9 +29,19 @@ static void change_end(struct waiter *waiter)
     struct users_change *change = (struct users_change *)waiter;
     if (change->asking) node_request_cancel(waiter->host->node, &change->request);
     users_spread_cancel(&change->spreading);
+    buffer_deinit(&change->counts);
 }
 
 static const struct waiter_kind changes = {.end = change_end};
+
+static void answer_one(struct call *call, bool deletes, struct forward_reader *counts)
+{
+    if (deletes) {
+        answer_integer(&call->answer, forward_get_u32(counts));
+    } else {
+        reply_ok(call);
+    }
+}
 
 static void finish(struct users_change *change, const struct answer_failure *failure)
 {
@@ -38,15 +49,21 @@ static void finish(struct users_change *change, const struct answer_failure *fai
         change->done(change->ctx, failure);
         return;
     }
+    struct op_client *client = change->waiter.client;
     if (failure != NULL) {
+        if (change->what == USERS_MANY) transaction_discard(client);
         waiter_fail(&change->waiter, failure);
         return;
     }
     struct call call = waiter_call(&change->waiter);
-    if (change->what == USERS_DELETE) {
-        answer_integer(&call.answer, change->count);
+    struct forward_reader counts = {.rest = buffer_view(&change->counts)};
+    if (change->what == USERS_MANY) {
+        answer_array(&call.answer, client->queue_count);
+        for (const struct queued_command *one = client->queue; one != NULL; one = one->next)
+            answer_one(&call, one->command->run == users_run_delete, &counts);
+        transaction_discard(client);
     } else {
-        reply_ok(&call);
+        answer_one(&call, change->what == USERS_DELETE, &counts);
     }
     waiter_finish(&change->waiter);
 }
@@ -102,8 +119,9 @@ static void on_stored(struct node_request *request, enum node_outcome outcome, s
     } else {
         change->spreading.version = forward_get_u64(&reader);
         change->spreading.done = on_spread;
-        change->count = forward_get_u32(&reader);
-        if (!reader.failed && users_spread(host, &change->spreading) == OK) {
+        if (!reader.failed &&
+            buffer_append(&change->counts, reader.rest.at, reader.rest.size) == OK &&
+            users_spread(host, &change->spreading) == OK) {
             if (node_alone(host->node)) return;
             struct buffer body = {0};
             put_head(&body, USERS_SEAL);
@@ -121,7 +139,7 @@ static bool may_change(struct call *call)
 {
     const char *text = NULL;
     if (call->in_exec || call->client->door == NULL) {
-        text = "users cannot be changed inside a transaction or a script";
+        text = "users cannot be changed this way inside a transaction or a script";
     } else if (!node_may_have_users(call->node)) {
         text = USERS_NEED_LEVEL;
     }
@@ -151,12 +169,11 @@ static void put_rule(struct buffer *body, struct bytes rule)
 }
 
 /* What is no rule may be a password whose sign was forgotten: it is refused before it leaves. */
-static bool makes_sense(struct call *call, const struct acl_change *change)
+static bool makes_sense(
+    struct call *call, const struct acl_user *older, const struct acl_change *change)
 {
     char error[ACL_ERROR_SIZE];
     struct acl_user *tried;
-    const struct user *user = users_find(call->host, change->name);
-    const struct acl_user *older = user == NULL || user->unreadable ? NULL : user->acl;
     if (acl_user_change(command_acl_table(), older, change, &tried, error) != OK) {
         answer_error(&call->answer, ANSWER_WRONG, "%s", error);
         return false;
@@ -165,37 +182,131 @@ static bool makes_sense(struct call *call, const struct acl_change *change)
     return true;
 }
 
+/* Within a transaction only the leader knows what the user is by then. So the rules are tried on a new one, without
+ * those that take a password away. */
+static bool are_rules(struct call *call, struct acl_change change)
+{
+    struct bytes *rules = malloc((change.count + 1) * sizeof *rules);
+    uint32_t count = 0;
+    if (rules == NULL) {
+        reply_no_memory(call);
+        return false;
+    }
+    for (uint32_t i = 0; i < change.count; i++) {
+        struct bytes rule = change.rules[i];
+        bool by_digest = rule.size == 1 + 2 * ACL_DIGEST_SIZE && rule.at[0] == '!';
+        if (!by_digest && !bytes_have_prefix(rule, bytes_of_text("<"))) rules[count++] = rule;
+    }
+    change = (struct acl_change){.name = change.name, .count = count, .rules = rules};
+    bool sound = makes_sense(call, NULL, &change);
+    free(rules);
+    return sound;
+}
+
+static void put_set(struct buffer *body, const struct acl_change *change)
+{
+    forward_put_u8(body, change->all_channels);
+    forward_put_u32(body, change->count + 1);
+    forward_put_text(body, change->name);
+    for (uint32_t i = 0; i < change->count; i++)
+        put_rule(body, change->rules[i]);
+}
+
 void users_set(struct call *call, const struct acl_change *change)
 {
     struct buffer body = {0};
-    if (!makes_sense(call, change) || !may_change(call)) return;
+    const struct user *user = users_find(call->host, change->name);
+    const struct acl_user *older = user == NULL || user->unreadable ? NULL : user->acl;
+    if (!makes_sense(call, older, change) || !may_change(call)) return;
     put_head(&body, USERS_SET);
-    forward_put_u8(&body, change->all_channels);
-    forward_put_u32(&body, change->count + 1);
-    forward_put_text(&body, change->name);
-    for (uint32_t i = 0; i < change->count; i++)
-        put_rule(&body, change->rules[i]);
+    put_set(&body, change);
     start(call, USERS_SET, &body);
+}
+
+/* False: an error is answered. */
+static bool may_delete(struct call *call, uint32_t count, const struct bytes *names)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (!bytes_equal(names[i], bytes_of_text(ACL_DEFAULT_NAME))) continue;
+        answer_error(&call->answer, ANSWER_WRONG, "The 'default' user cannot be removed");
+        return false;
+    }
+    bool fits = count <= USERS_MAX && arguments_size(count, names) <= USERS_BYTES_MAX;
+    if (!fits) answer_error(&call->answer, ANSWER_WRONG, "more names than there can be users");
+    return fits;
 }
 
 void users_delete(struct call *call, uint32_t count, const struct bytes *names)
 {
     struct buffer body = {0};
-    size_t size = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        size += names[i].size;
-        if (!bytes_equal(names[i], bytes_of_text(ACL_DEFAULT_NAME))) continue;
-        answer_error(&call->answer, ANSWER_WRONG, "The 'default' user cannot be removed");
-        return;
-    }
-    if (count > USERS_MAX || size > USERS_BYTES_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG, "more names than there can be users");
-        return;
-    }
-    if (!may_change(call)) return;
+    if (!may_delete(call, count, names) || !may_change(call)) return;
     put_head(&body, USERS_DELETE);
     forward_put_arguments(&body, count, names);
     start(call, USERS_DELETE, &body);
+}
+
+/* ACL SETUSER name rule... */
+static struct acl_change change_of(const struct call *call, uint32_t argc, const struct bytes *argv)
+{
+    return (struct acl_change){.name = argv[2],
+        .count = argc - 3,
+        .rules = argv + 3,
+        .all_channels = call->host->users->all_channels};
+}
+
+void users_run_set(struct call *call)
+{
+    struct acl_change change = change_of(call, call->argc, call->argv);
+    users_set(call, &change);
+}
+
+void users_run_delete(struct call *call)
+{
+    users_delete(call, call->argc - 2, call->argv + 2);
+}
+
+/* False: an error is answered. */
+static bool put_queued(struct call *call, struct buffer *body, const struct queued_command *queued)
+{
+    ASSERT(users_are_changed_with(queued->command));
+    if (queued->command->run == users_run_delete) {
+        if (!may_delete(call, queued->argc - 2, queued->argv + 2)) return false;
+        forward_put_u8(body, USERS_DELETE);
+        forward_put_arguments(body, queued->argc - 2, queued->argv + 2);
+        return true;
+    }
+    struct acl_change change = change_of(call, queued->argc, queued->argv);
+    if (!are_rules(call, change)) return false;
+    forward_put_u8(body, USERS_SET);
+    put_set(body, &change);
+    return true;
+}
+
+/* False: an error is answered. */
+static bool may_exec(struct call *call)
+{
+    _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
+    const struct op_client *client = call->client;
+    uint64_t names = 0;
+    for (const struct queued_command *one = client->queue; one != NULL; one = one->next)
+        names += one->command->run == users_run_delete ? one->argc - 2 : 1;
+    if (names <= USERS_MAX && client->queue_bytes <= USERS_BYTES_MAX) return may_change(call);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "a transaction takes up to 10000 changes of users, of 8 MiB in all; nothing was changed");
+    return false;
+}
+
+void users_exec(struct call *call)
+{
+    struct op_client *client = call->client;
+    struct buffer body = {0};
+    bool sound = may_exec(call);
+    put_head(&body, USERS_MANY);
+    for (const struct queued_command *one = client->queue; one != NULL && sound; one = one->next)
+        sound = put_queued(call, &body, one);
+    if (sound) start(call, USERS_MANY, &body);
+    buffer_deinit(&body);
+    if (!client->blocked) transaction_discard(client);
 }
 
 bool users_are_changed_by(const struct op_client *client)

@@ -9,7 +9,8 @@ enum { META_RANGE = 0, ROOM_EACH = 512 };
 
 struct work {
     struct node *node;
-    uint32_t count; /* of users that were deleted */
+    struct buffer counts; /* of users that were deleted, as they are answered */
+    uint64_t made; /* bytes of rules: many changes of one large user would hold up the node */
     char error[ACL_ERROR_SIZE]; /* with ERR_INVALID; empty: the request is malformed */
 };
 
@@ -76,13 +77,15 @@ static enum err change_user(struct work *work, const struct acl_change *change)
     acl_user_release(older);
     TRY(err);
     record.rules = user->text;
-    err = write_user(work->node, change->name, &record);
+    work->made += user->text.size;
+    err = work->made > USERS_BYTES_MAX ? ERR_FULL : write_user(work->node, change->name, &record);
     acl_user_release(user);
     return err;
 }
 
 static enum err delete_users(struct work *work, const struct forward_arguments *names)
 {
+    uint32_t count = 0;
     for (uint32_t i = 0; i < names->argc; i++) {
         struct bytes stored;
         if (is_default(names->argv[i])) return ERR_INVALID;
@@ -90,9 +93,10 @@ static enum err delete_users(struct work *work, const struct forward_arguments *
         if (err == ERR_NOT_FOUND) continue;
         TRY(err);
         TRY(node_user_write(work->node, names->argv[i], NULL));
-        work->count++;
+        count++;
     }
-    return OK;
+    forward_put_u32(&work->counts, count);
+    return work->counts.failed ? ERR_NOMEM : OK;
 }
 
 /* One that is there stays the same user, so its clients stay connected. */
@@ -114,12 +118,9 @@ static enum err restore_users(struct work *work, struct bytes records)
     return OK;
 }
 
-static enum err apply(struct work *work, enum users_ask what, struct forward_reader *reader)
+static enum err apply_one(struct work *work, enum users_ask what, struct forward_reader *reader)
 {
-    if (what == USERS_RESTORE) {
-        struct bytes records = forward_get_text(reader);
-        return reader->failed ? ERR_INVALID : restore_users(work, records);
-    }
+    if (what != USERS_SET && what != USERS_DELETE) return ERR_INVALID;
     struct forward_arguments arguments = {0};
     struct acl_change change = {.all_channels = what == USERS_SET && forward_get_u8(reader) != 0};
     enum err err = forward_get_arguments(reader, &arguments) ? OK : ERR_INVALID;
@@ -133,6 +134,18 @@ static enum err apply(struct work *work, enum users_ask what, struct forward_rea
     }
     forward_arguments_deinit(&arguments);
     return err;
+}
+
+static enum err apply(struct work *work, enum users_ask what, struct forward_reader *reader)
+{
+    if (what == USERS_RESTORE) {
+        struct bytes records = forward_get_text(reader);
+        return reader->failed ? ERR_INVALID : restore_users(work, records);
+    }
+    if (what != USERS_MANY) return apply_one(work, what, reader);
+    while (reader->rest.size > 0)
+        TRY(apply_one(work, (enum users_ask)forward_get_u8(reader), reader));
+    return OK;
 }
 
 static bool fail(struct node_execution *execution, const struct work *work, enum err err)
@@ -157,7 +170,7 @@ bool users_execute(
     struct work work = {.node = node};
     enum users_ask what = (enum users_ask)forward_get_u8(reader);
     uint64_t version = 0;
-    if (reader->failed || what > USERS_SEAL || execution->range != META_RANGE)
+    if (reader->failed || what > USERS_MANY || execution->range != META_RANGE)
         return execution_malformed(execution);
     if (node_level(node) < LEVEL_USERS)
         return execution_fail(execution, ANSWER_WRONG, USERS_NEED_LEVEL);
@@ -178,12 +191,13 @@ bool users_execute(
     if (err == OK) {
         forward_put_u8(execution->reply, FORWARD_DONE);
         forward_put_u64(execution->reply, version);
-        forward_put_u32(execution->reply, work.count);
+        (void)!buffer_append(execution->reply, work.counts.at, work.counts.size); /* ->failed */
         node_remember(node, execution);
         execution->ticket = node_txn_commit(node);
     } else {
         node_txn_abort(node);
     }
+    buffer_deinit(&work.counts);
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
     return err == OK || fail(execution, &work, err);

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cluster/call/users.h"
+#include "cluster/op/users.h"
 
 enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
 
@@ -38,7 +38,7 @@ struct change {
     struct change *next;
     struct buffer words;
     size_t size_unless_done;
-    bool in_exec;
+    bool in_exec; /* and it may have failed although the EXEC has not */
 };
 
 static const struct audited *row_of(const struct command *command)
@@ -144,7 +144,7 @@ void audit_admitted(void *ctx, const struct call *call)
     for (; queued != NULL; queued = queued->next) {
         *end = change_of(call, queued->command, queued->argc, queued->argv);
         if (*end == NULL) continue;
-        (*end)->in_exec = true;
+        (*end)->in_exec = !users_are_changed_with(queued->command);
         end = &(*end)->next;
     }
     if (first == NULL) return;

@@ -24,22 +24,6 @@ static void reply_bytes_and_free(struct call *call, struct buffer *text)
     buffer_deinit(text);
 }
 
-/* Changing users */
-
-static void run_setuser(struct call *call)
-{
-    struct acl_change change = {.name = call->argv[2],
-        .count = call->argc - 3,
-        .rules = call->argv + 3,
-        .all_channels = call->host->users->all_channels};
-    users_set(call, &change);
-}
-
-static void run_deluser(struct call *call)
-{
-    users_delete(call, call->argc - 2, call->argv + 2);
-}
-
 static void run_without_file(struct call *call)
 {
     resp_error(call->answer.out,
@@ -360,7 +344,7 @@ static void run_help(struct call *call)
 #define OF_MANY(flags, run, since, what)                                                           \
     (flags) | COMMAND_ADMIN | COMMAND_LOADING, 0, 0, 0, run, "server", since,                      \
         "O(N) where N is the number of " what
-#define CHANGES (COMMAND_MANY | COMMAND_NO_MULTI)
+#define CHANGES (COMMAND_MANY | COMMAND_NO_SCRIPT)
 #define ADMIN_SLOW "@admin @slow @dangerous"
 
 const struct command commands_acl[] = {
@@ -368,7 +352,7 @@ const struct command commands_acl[] = {
         "A container for Access List Control commands", "@slow"},
     {"acl|cat", -2, OF(COMMAND_NO_SCRIPT, run_cat),
         "List the ACL categories or the commands inside a category", "@slow"},
-    {"acl|deluser", -3, OF_MANY(CHANGES, run_deluser, "6.0.0", "users named"), "Delete users",
+    {"acl|deluser", -3, OF_MANY(CHANGES, users_run_delete, "6.0.0", "users named"), "Delete users",
         ADMIN_SLOW},
     {"acl|dryrun", -4, OF_MANY(COMMAND_MANY, run_dryrun, "7.0.0", "arguments"),
         "Say whether a user may give a command", ADMIN_SLOW},
@@ -383,7 +367,7 @@ const struct command commands_acl[] = {
         "List the logins and requests that were refused lately", ADMIN_SLOW},
     {"acl|save", 2, OF(COMMAND_ADMIN, run_without_file), "Say that there is no file of users",
         ADMIN_SLOW},
-    {"acl|setuser", -3, OF_MANY(CHANGES, run_setuser, "6.0.0", "rules"),
+    {"acl|setuser", -3, OF_MANY(CHANGES, users_run_set, "6.0.0", "rules"),
         "Make a user, or change its rules", ADMIN_SLOW},
     {"acl|users", 2, OF_MANY(0, run_users, "6.0.0", "users"), "List the names of all users",
         ADMIN_SLOW},

@@ -178,11 +178,48 @@ def revoke_through_each(nodes, rounds):
     check(admins[-1].cmd("ACL", "DELUSER", "ann") == 1 and all(is_closed(client) for client in clients))
 
 
+def transact(client, *commands):
+    """The answer to EXEC, behind which the client is in no transaction."""
+    replies = client.pipeline(command.split() for command in ("MULTI", *commands, "EXEC", "PING"))
+    check(replies[-1] == "PONG", replies)
+    return word(replies[-2])
+
+
+def change_in_transactions(client, other):
+    client.must("ACL", "SETUSER", "t", "reset", "~*")
+    done = transact(client, "ACL DELUSER t none", "ACL SETUSER t on >a >b ~k", "ACL SETUSER t <a +get", "ACL DELUSER none")
+    check(done == [1, "OK", "OK", 0], done)
+    check(once(other, "AUTH t b", "GET k", "GET l") == ["OK", None, "NOPERM"])
+    users = client.must("ACL", "LIST")
+    for wrong in ("ACL SETUSER t nonsense", "ACL SETUSER t <a", "ACL DELUSER default"):
+        check(transact(client, "ACL SETUSER t off", "ACL SETUSER new", wrong) == "ERR", wrong)
+    for mixed in (("ACL DELUSER t", "SET k v"), ("SET k v", "ACL DELUSER t")):
+        check(transact(client, *mixed) == "EXECABORT", mixed)
+    client.must("WATCH", "k")
+    check(transact(client, "ACL DELUSER t") == "EXECABORT")
+    check(word(client.cmd("EVAL", "return redis.call('acl', 'deluser', 't')", 0)) == "ERR")
+    check(client.must("ACL", "LIST") == users and client.must("GET", "k") is None, "half a transaction")
+
+
+def test_the_number_of_users_is_bounded():
+    with Node() as node, node.client() as admin:
+        make = ["ACL SETUSER u%d" % i for i in range(10001)]
+        check(transact(admin, *make) == "ERR" and transact(admin, *make[1:]) == ["OK"] * 10000)
+        check(once(node.restart() or node, make[0], "ACL SETUSER u1 on", "ACL DELUSER u1", make[0]) == ["ERR", "OK", 1, "OK"])
+        check(len(node.client().must("ACL", "USERS")) == 10001, "with default")
+    with Node() as node, node.client() as admin:
+        made = [word(admin.cmd("ACL", "SETUSER", "u%d" % i, "~" + "k" * 250000)) for i in range(34)]
+        check(made == ["OK"] * 33 + ["ERR"], made)
+        check(transact(admin, *["ACL SETUSER u0 off"] * 10000) == "ERR", "the work of a transaction has no bound")
+
+
 def test_a_change_holds_on_every_node_at_once():
     with Cluster(3, ranges=2) as cluster:
         eventually(lambda: once(cluster[0], "ACL SETUSER root on >root ~* &* +@all") == ["OK"], what="the level rises")
         revoke_through_each(cluster.nodes, 12)
         admins = [node.client() for node in cluster]
+        for i, admin in enumerate(admins):
+            change_in_transactions(admin, cluster[i - 1])
         for i, admin in enumerate(admins):
             admin.send("ACL", "SETUSER", "shared", "~of%d" % i)
         check([admin.read() for admin in admins] == ["OK"] * 3)
