@@ -219,6 +219,7 @@ static void make_bucket(struct request *request)
     /* a numbered one is always there, so it cannot be meant to be made */
     bool sets = (wish.settings.together || wish.quota.given != 0) &&
         (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+    if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     if (sets && wish.quota.given != 0) {
         if (wish.settings.together) {
             request->outcome = bad_settings("together and a quota are set one after the other");
@@ -229,7 +230,6 @@ static void make_bucket(struct request *request)
         if (request->quota_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
         return;
     }
-    if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     if (err == OK && !sets) {
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
         return;

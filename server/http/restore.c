@@ -284,16 +284,7 @@ static void start(struct request *request, enum fill_step step, const struct par
 /* Who restores users can give himself any right. False: the request is refused. */
 static bool takes_users(struct request *request)
 {
-    const struct bytes words[] = {bytes_of_text("acl"), bytes_of_text("setuser"), bytes_of("", 0)};
-    const struct command *row = command_resolve(3, words, NULL);
-    const struct acl_user *acl = request->user->acl;
-    bool may = false;
-    for (size_t i = 0; i < acl->selectors.count && row != NULL; i++)
-        may = may || acl_may_run(&acl->selectors.at[i], command_place(row), NULL);
-    if (!may)
-        request_fail(
-            request, 403, "forbidden", "a backup with users takes the right to ACL SETUSER");
-    else if (!node_may_have_users(request->http->server->node))
+    if (request_demand(request, "acl|setuser") && !node_may_have_users(request->http->server->node))
         request_fail(request, 409, "refused", USERS_NEED_LEVEL);
     return request->outcome.status == 0;
 }

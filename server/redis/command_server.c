@@ -17,6 +17,7 @@
 #include "cluster/codec/glob.h"
 #include "cluster/codec/hll.h"
 #include "cluster/op/quota.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/users.h"
 #include "server/ops/denials.h"
 
@@ -198,6 +199,17 @@ static bool changes_quota(const struct call *call, const struct quota_wish *wish
         (wish->given != 0 && quota_figures(call->host, call->bucket).quota.serial != 0);
 }
 
+/* A quota refuses or evicts the keys of all users of its bucket. */
+static bool may_set_quota(const struct call *call)
+{
+    struct answer_failure failure;
+    struct bytes bucket = sight_bucket(call->node, call->bucket);
+    const struct bytes argv[] = {bytes_of_text("bucket"), bytes_of_text("set"), bucket};
+    struct attempt attempt = {
+        .command = command_find(bytes_of_text("bucket|set")), .argc = 3, .argv = argv};
+    return rights_demand(call->client, &attempt, &failure);
+}
+
 static const char *quota_refusal_of(struct call *call, const char *name, struct bytes value)
 {
     struct quota_wish wish = {0};
@@ -206,6 +218,7 @@ static const char *quota_refusal_of(struct call *call, const char *name, struct 
     if (call->in_exec) return "a quota is not changed inside a transaction";
     if (node_bucket_state(call->node, call->bucket, call->client->generation) != NODE_BUCKET_THERE)
         return BUCKET_GONE_TEXT;
+    if (!may_set_quota(call)) return "this user has no permissions to BUCKET SET this bucket";
     if (node_bucket_settings(call->node, call->bucket)->mode != BUCKET_LEADER)
         return QUOTA_NEEDS_LEADER;
     return node_level(call->node) < LEVEL_USERS ? QUOTA_NEEDS_LEVEL : NULL;

@@ -253,7 +253,8 @@ ROUTES = (
     ("POST", "/buckets/no/txn", "bucket:no"), ("GET", "/buckets/b/watch", "+duramen.watch bucket:b"),
     ("GET", "/route/k", "+cluster|keyslot"), ("GET", "/buckets", "+bucket|list"), ("GET", "/buckets/b", "+bucket|info %R~* bucket:b"),
     ("PUT", "/buckets/c", "+bucket|create bucket:c"), ("DELETE", "/buckets/c", "+bucket|drop %W~* bucket:c"),
-    ("PUT", "/buckets/5", "+bucket|set bucket:5"), ("POST", "/buckets/d/own/k", "+own %W~k bucket:d"),
+    ("PUT", "/buckets/5", "+bucket|set %W~* bucket:5"), ("PUT", "/buckets/6", "+bucket|set %W~* bucket:6"),
+    ("POST", "/buckets/d/own/k", "+own %W~k bucket:d"),
     ("POST", "/buckets/d/own/k?epoch=1", "+own.renew %W~k bucket:d"), ("GET", "/buckets/d/own/k?epoch=1", "+own.check %R~k bucket:d"),
     ("DELETE", "/buckets/d/own/k?epoch=1", "+own.release %W~k bucket:d"), ("GET", "/directory/d/k", "+own.info %R~k bucket:d"),
     ("POST", "/publish/c", "+publish &c"), ("GET", "/subscribe?channel=c&pattern=p*", "+subscribe +psubscribe &c &p*"),
@@ -270,7 +271,8 @@ ROUTES = (
 
 def status_of(node, method, path, user):
     connection = node.http_connection()
-    body = {"/buckets/c": b'{"mode":"leader"}', "/buckets/5": b'{"together":true}'}.get(path) if method == "PUT" else None
+    bodies = {"/buckets/c": b'{"mode":"leader"}', "/buckets/5": b'{"together":true}', "/buckets/6": b'{"max_keys":1}'}
+    body = bodies.get(path) if method == "PUT" else None
     connection.request(method, path, body, basic(user))
     with connection.getresponse() as response:
         connection.close()
@@ -296,6 +298,10 @@ def test_each_route_needs_its_rights():
                 check(status_of(node, method, path, "u") == 403, method, path, "without", lacking)
             make(node, "u", "resetbuckets " + needs)
             check(status_of(node, method, path, "u") not in (401, 403), method, path, "with", needs)
+        for rules, may in (("~other", False), ("~* bucket:1", False), ("%W~* bucket:0", True)):
+            make(node, "u", "+@all " + rules)
+            with login(node, "u") as client:
+                check((client.cmd("CONFIG", "SET", "maxmemory", "1gb") == "OK") == may, "a quota by CONFIG SET", rules)
 
 
 # ---- what shows of other keys ----

@@ -42,7 +42,7 @@ own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence
 keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here
 dbsize;all R|randomkey;all R|cluster countkeysinslot 0;all R|flushdb;all W|flushall;all W;everywhere
 monitor;all R;everywhere|slowlog get;all R;everywhere
-select 0;bucket 0|select 1;bucket 1|bucket info 1;bucket 1;all R|bucket drop 1;bucket 1;all W|bucket set 1 x;bucket 1
+select 0;bucket 0|select 1;bucket 1|bucket info 1;bucket 1;all R|bucket drop 1;bucket 1;all W|bucket set 1 x;bucket 1;all W
 bucket create 1 mode x;bucket 1
 publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNEL CHANNEL|psubscribe PATTERN PATTERN
 """
