@@ -36,7 +36,8 @@ script_test(users.py ARGS test_every_way_to_log_in test_the_password_of_the_node
   test_who_is_locked_out_gets_in_at_the_machine test_users_are_in_backups test_a_change_holds_on_every_node_at_once
   test_a_certificate_names_the_user LABELS "cluster;once")
 script_test(users.py NAME users_faults ARGS test_members_without_a_replica_of_range_0 test_nodes_that_stand_still_or_start_alone
-  test_an_open_default_is_not_for_other_machines LABELS "cluster;long")
+  test_an_open_default_is_not_for_other_machines test_the_number_of_users_is_bounded
+  test_a_record_that_cannot_be_read_allows_nothing test_an_executable_gets_only_its_users_keys LABELS "cluster;long")
 script_test(interface.py LABELS quick)
 script_test(uses.py LABELS quick)
 script_test(goldens.py LABELS "quick;epoll")

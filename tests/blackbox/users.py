@@ -2,6 +2,7 @@
 """Where users are kept, and logging in: one node, clusters, restarts, backups, and who has locked himself out."""
 
 import base64
+import ctypes
 import os
 import socket
 import ssl
@@ -164,6 +165,67 @@ def test_users_are_in_backups():
         check(once(node, "GET k", "AUTH ann one", "GET k", "ACL LIST") == ["NOAUTH", "OK", b"v", users])
 
 
+def crc32c(data, crc):
+    crc ^= 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def replace_in_backup(path, old, new):
+    """With checksums that fit: docs/formats/backup.md."""
+    zstd = ctypes.CDLL("libzstd.so.1")
+    with open(path, "rb") as file:
+        made = file.read(256)
+        crc = struct.unpack("<I", made[-4:])[0]
+        while head := file.read(32):
+            size, stored = struct.unpack_from("<II", head, 12)
+            content = file.read(stored)
+            if head[5]:
+                room = ctypes.create_string_buffer(size)
+                zstd.ZSTD_decompress(room, ctypes.c_size_t(size), content, ctypes.c_size_t(stored))
+                content = room.raw
+            content = content[:16] + struct.pack("<Q", len(made)) if head[4] == 3 else content.replace(old, new)
+            head = head[:5] + b"\0" + head[6:16] + struct.pack("<I", size) + head[20:28]
+            crc = crc32c(head + content, crc)
+            made += head + struct.pack("<I", crc) + content
+    with open(path, "wb") as file:
+        file.write(made)
+
+
+def test_a_record_that_cannot_be_read_allows_nothing():
+    with Node() as node, node.client() as admin:
+        admin.must("ACL", "SETUSER", "root", "on", ">root", *ALL)
+        for name in ("ann", "default"):
+            admin.must("ACL", "SETUSER", name, "on", "nopass", *ALL, "maxconnections:777")
+        path = backup_of(node, "users")[0]
+    replace_in_backup(path, b"maxconnections:777", b"maxconnectives:777")
+    with Node() as node:
+        check(run("restore", "--in", path, "--node", node.http_address).code != 0 and once(node, "ACL USERS") == [[b"default"]])
+    data = os.path.join(temp_folder(), "data")
+    check(run("restore", "--in", path, "--data", data).code == 0)
+    with Node(data) as node:
+        check(once(node, "GET k", "AUTH ann any", "AUTH default any") == ["NOAUTH", "WRONGPASS", "WRONGPASS"] and status(node) == 401)
+        check("cannot be read" in node.stderr() and "cannot be read" in str(login(node, "root", "root").cmd("ACL", "GETUSER", "ann")))
+        got = once(node, "AUTH root root", "ACL SETUSER ann on >one +get ~k", "AUTH ann one", "GET k", "GET l")
+        check(got == ["OK", "OK", "OK", None, "NOPERM"], got)
+
+
+def test_an_executable_gets_only_its_users_keys():
+    folder = temp_folder()
+    with open(os.open(os.path.join(folder, "put"), os.O_WRONLY | os.O_CREAT, 0o755), "w", encoding="ascii") as file:
+        file.write('#!/bin/sh\necho "SET $1 v" >&3\n')
+    with Cluster(3, ranges=2, args=["--jobs-dir", folder]) as cluster:
+        eventually(lambda: once(cluster[0], "ACL SETUSER ann on >one +job|run ~{t}own %R~{t}read") == ["OK"], what="the level rises")
+        for node in cluster:
+            got = once(node, "AUTH ann one", *("JOB RUN put KEYS 1 {t}%s ARGS {t}%s" % keys for keys in (
+                ("own", "own"), ("own", "other"), ("other", "other"), ("read", "read"))))
+            check(got == ["OK", b"", "JOBFAILED", "NOPERM", "NOPERM"], got)
+            check(once(node, "EXISTS {t}other {t}read", "DEL {t}own") == [0, 1])
+
+
 def revoke_through_each(nodes, rounds):
     admins = [node.client() for node in nodes]
     for i in range(rounds):
@@ -205,7 +267,8 @@ def test_the_number_of_users_is_bounded():
     with Node() as node, node.client() as admin:
         make = ["ACL SETUSER u%d" % i for i in range(10001)]
         check(transact(admin, *make) == "ERR" and transact(admin, *make[1:]) == ["OK"] * 10000)
-        check(once(node.restart() or node, make[0], "ACL SETUSER u1 on", "ACL DELUSER u1", make[0]) == ["ERR", "OK", 1, "OK"])
+        node.restart()
+        check(once(node, make[0], "ACL SETUSER u1 on", "ACL DELUSER u1", make[0]) == ["ERR", "OK", 1, "OK"])
         check(len(node.client().must("ACL", "USERS")) == 10001, "with default")
     with Node() as node, node.client() as admin:
         made = [word(admin.cmd("ACL", "SETUSER", "u%d" % i, "~" + "k" * 250000)) for i in range(34)]
