@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/op/rights.h"
 #include "server/redis/command.h"
 
 /* MONITOR: a line for each command that a client gives to this node, wherever it runs then, and for each that a script
@@ -47,6 +48,15 @@ static void append_arguments(struct buffer *line, const struct call *call)
     if (i < call->argc) buffer_printf(line, " \"... (%u more arguments)\"", call->argc - i);
 }
 
+/* Its user may have changed since, or be another. */
+static bool may_go_on(const struct op_client *monitor)
+{
+    struct answer_failure failure;
+    struct bytes name = bytes_of_text("monitor");
+    struct attempt attempt = {.command = command_find(name), .argc = 1, .argv = &name};
+    return rights_demand(monitor, &attempt, &failure);
+}
+
 void monitor_show(struct server *server, const struct call *call, const char *who)
 {
     struct buffer line = {0};
@@ -58,8 +68,12 @@ void monitor_show(struct server *server, const struct call *call, const char *wh
     append_arguments(&line, call);
     buffer_printf(&line, "\r\n");
     LIST_EACH (&server->monitors, struct session, in_monitors, monitor) {
-        if (!line.failed && &monitor->client != call->client)
+        if (line.failed || monitor->client.closing || &monitor->client == call->client) continue;
+        if (may_go_on(&monitor->client)) {
             client_push(&monitor->client, buffer_view(&line));
+        } else {
+            session_close(monitor);
+        }
     }
     buffer_deinit(&line);
 }

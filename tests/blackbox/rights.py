@@ -497,6 +497,19 @@ def listening(admin, node):
         client.close()
 
 
+def test_a_monitor_ends_with_its_right():
+    with Node() as node, node.client() as admin:
+        for loss in ("-monitor", "resetkeys ~{t}a*"):
+            make(node, "u", "+@all ~*")
+            with login(node, "u", "MONITOR") as monitor:
+                admin.must("ACL", "SETUSER", "u", "&news")
+                admin.must("ECHO", "shown")
+                check("shown" in monitor.read())
+                admin.must("ACL", "SETUSER", "u", *loss.split())
+                admin.must("ECHO", "hidden")
+                check(is_closed(monitor), "a monitor goes on after", loss)
+
+
 def test_ways_that_last_on_one_node():
     with Node() as node, node.client() as admin:
         for part in (transactions, replies_and_jobs, waiting, listening):
