@@ -108,6 +108,10 @@ static void take(struct server *server, struct secrets *secrets)
 bool secret_reload(struct server *server, struct buffer *said)
 {
     if (server->secret == NULL) return true;
+    if (secret_file_is_pipe(path_of(server))) {
+        buffer_printf(said, "the secret came through a pipe, and stays as it is");
+        return true;
+    }
     const struct secrets *before = server->secret->secrets;
     char why[SECRET_WHY_SIZE] = "cannot be read: out of memory";
     struct secrets *secrets = secrets_new();

@@ -73,3 +73,9 @@ bool secret_file_is_writable(const char *path)
         (status.st_mode & S_IWUSR) != 0 && access(real, W_OK) == 0 &&
         access(dirname(real), W_OK | X_OK) == 0;
 }
+
+bool secret_file_is_pipe(const char *path)
+{
+    struct stat status;
+    return stat(path, &status) == 0 && S_ISFIFO(status.st_mode);
+}

@@ -16,5 +16,7 @@ bool secret_file_write(const char *path, const struct secrets *secrets, bool rep
     char why[SECRET_WHY_SIZE]) MUST_CHECK;
 /* As far as can be told without trying, this process can replace it, and is meant to. */
 bool secret_file_is_writable(const char *path);
+/* Then it can be read only once: a second time it is empty, or waits for a writer. */
+bool secret_file_is_pipe(const char *path);
 
 #endif

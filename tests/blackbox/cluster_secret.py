@@ -14,7 +14,7 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Clients, Cluster, NodeExited, check, eventually, main, temp_folder  # noqa: E402
-from lib import DURAMEN, Client, run  # noqa: E402
+from lib import DURAMEN, Client, Node, run  # noqa: E402
 
 OLDER = os.environ.get("OLDER")
 FIRST = b"a secret of two lines,\nwith a byte \xff that is no text\n"
@@ -201,6 +201,14 @@ def test_nodes_that_share_a_file_and_two_operators_at_once():
             must(cluster[2].run("secret", "rotate"))
             check(read(file) != before and os.listdir(os.path.dirname(file)) == ["secret"])
             wait_for_links(cluster, fingerprint_of(file))
+
+
+def test_a_reload_does_not_wait_for_a_pipe():
+    pipe = os.path.join(temp_folder(), "pipe")
+    os.mkfifo(pipe, 0o600)
+    threading.Thread(target=write, args=(pipe, FIRST), daemon=True).start()
+    with Node(args=("--cluster-secret-file", pipe)) as node:
+        check("stays as it is" in must(run("config", "reload", "--node", node.http_address)))
 
 
 def change(cluster, node, program):

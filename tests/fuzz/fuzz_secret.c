@@ -128,6 +128,12 @@ bool secret_file_is_writable(const char *path)
     return true;
 }
 
+bool secret_file_is_pipe(const char *path)
+{
+    (void)path;
+    return false;
+}
+
 /* ---- the script ---- */
 
 static struct secrets *file_of(const struct member *member)
