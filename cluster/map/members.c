@@ -14,10 +14,11 @@ enum {
     CLUSTER_SIZE = 8
 };
 enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2 };
-/* Records that came later: u8 version | u8 0 | u16[3] | of a program u64 start | u8 size | text. They must be shorter
- * than a member's: programs before 0.3.0 tell those by what they have, not by the key. */
+/* Records that came later: u8 version | u8 0 | u16[3] | of a program u64 start | u8 size | text. Programs before 0.3.0
+ * tell a member's record by what it has, not by the key; the 0 is where that has its state. */
 enum { LATER_HEAD = 8, PROGRAM_HEAD = LATER_HEAD + 8 };
 
+_Static_assert(MEMBER_JOINING > 0, "none passes for a member's record");
 _Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX + 2 * MEMBERS_TLS_MAX <= MEMBERS_VALUE_MAX,
     "a program's record fits");
 
