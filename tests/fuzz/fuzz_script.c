@@ -52,7 +52,8 @@ static bool returns(
     struct interpreter *interpreter, enum script_kind kind, struct bytes text, struct bytes input)
 {
     const struct clock clock = clock_real();
-    static const struct script_host host = {on_command, is_command, on_log};
+    static const struct script_host host = {
+        .command = on_command, .is_command = is_command, .log = on_log};
     const uint8_t *end = memchr(input.at, '\n', input.size);
     struct bytes key = bytes_of(input.at, end != NULL ? (size_t)(end - input.at) : 0);
     struct bytes argument = bytes_skip(input, key.size + (end != NULL));

@@ -95,7 +95,8 @@ static const struct script *compile(enum script_kind kind, const char *text)
 
 static const char *run(const struct script *script, const char *function)
 {
-    static const struct script_host host = {on_command, is_command, on_log};
+    static const struct script_host host = {
+        .command = on_command, .is_command = is_command, .log = on_log};
     const struct bytes words[] = {bytes_of_text("k"), bytes_of_text("a"), bytes_of_text("")};
     struct answer answer = {.format = resp_format(dialect), .out = &out};
     if (script == NULL) return answered();
