@@ -60,7 +60,7 @@ PARTS = {
         Part("stress", "stress", "long"),
     ],
     "long": [
-        Part("release", ""),
+        Part("release", "", environment={"CONFINE_NODES": "1"}),  # under the packaged service's filter
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
         Part("dev", "unit|fuzz|sim"),
@@ -85,7 +85,7 @@ class Test:
         self.seconds = self.processor_seconds = 0.0
 
     def __str__(self):
-        return "%s %s%s" % (self.part.build, self.name, " without io_uring" if self.part.environment else "")
+        return "%s %s%s" % (self.part.build, self.name, " without io_uring" if self.part.environment == POSIX else "")
 
     def is_in(self, part):
         return any(re.search(part.only, label) for label in self.labels) and \

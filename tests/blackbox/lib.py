@@ -36,6 +36,7 @@ import traceback
 
 SOURCE = os.environ.get("SOURCE") or os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DURAMEN = os.environ.get("DURAMEN") or os.path.join(SOURCE, "build", "release", "duramen")
+CONFINED = os.path.join(SOURCE, "tests", "lib", "confined")
 
 EXIT_DONE, EXIT_FAILED, EXIT_USAGE, EXIT_DAMAGED, EXIT_DURABILITY = 0, 1, 2, 3, 4
 
@@ -363,10 +364,15 @@ class Node:
         environment = own_environment()
         environment["DURAMEN_SECCOMP"] = "kill"  # so that every test shows that the filter fits
         environment.update({name: str(value) for name, value in self.env.items()})
+        command = self.command()
+        # what is preloaded would count and stop the calls of the wrapper, too
+        if os.environ.get("CONFINE_NODES") and self.program != CONFINED and "LD_PRELOAD" not in environment:
+            environment["CONFINED"] = self.program
+            command = [CONFINED if word == self.program else word for word in command]
         with open(self.log_path, "ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(
-                self.command(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
+                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
                 env=environment, start_new_session=True, preexec_fn=_die_with_parent())
         line = self._ready_line()
         self.ready = dict(part.split("=", 1) for part in line.split()[1:] if "=" in part)
