@@ -128,8 +128,7 @@ static void judge(struct call *call, const struct quota_mark *mark)
         if (has_to_wait(call, book, growth)) {
             take_back(call, mark);
             call_refuse_no_room(call, ERR_AGAIN);
-            if (call->execution != NULL)
-                call->execution->awaits = book_awaits(book, book->line_end++);
+            if (call->execution != NULL) call->execution->awaits = book_line_up(book);
             return;
         }
         int measure = find_excess(book, growth);

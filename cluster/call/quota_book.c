@@ -281,13 +281,31 @@ static void ask(struct book *book, uint16_t evictor)
     if (!ledger->asking) put_in(&book->host->quotas->later, book);
 }
 
-/* Thousands may wait for the few keys that a round allows: each that has run calls the next ones. */
+static uint64_t awaits_of(const struct book *book, uint32_t place)
+{
+    return QUOTA_AWAITS | (uint64_t)book->bucket << 32 | place;
+}
+
+uint64_t book_line_up(struct book *book)
+{
+    book->line_turn = book->host->turn;
+    return awaits_of(book, book->line_end++);
+}
+
+/* Thousands may wait for the few keys that a round allows: each that has run calls the next ones. A request stands in
+ * its place only when its evaluation has returned, so the newest place may be empty and not be given up. */
 static void wake(struct book *book, uint32_t most)
 {
     struct op_host *host = book->host;
     while (book->line_first != book->line_end && most > 0) {
-        uint64_t awaits = book_awaits(book, book->line_first++);
-        most -= node_awaited(host->node, awaits);
+        uint64_t awaits = awaits_of(book, book->line_first);
+        bool taken = node_awaited(host->node, awaits);
+        if (!taken && book->line_first + 1 == book->line_end && book->line_turn == host->turn) {
+            put_in(&host->quotas->later, book);
+            break;
+        }
+        book->line_first++;
+        most -= taken;
         node_wake(host->node, awaits);
     }
     book->awaited = book->line_first != book->line_end;

@@ -26,6 +26,7 @@ struct book {
     uint64_t passed; /* the last write that need not wait */
     bool awaited; /* some write waits */
     uint32_t line_first, line_end; /* places of the requests that do */
+    uint32_t line_turn; /* in which the last place was given */
     bool hurried; /* one could wait no longer: this node evicts, whoever has colder keys */
     bool stale; /* a round would be good */
     struct list_link link; /* it is to be tended */
@@ -43,11 +44,8 @@ struct quotas {
     char refusal[sizeof((struct answer_failure *)NULL)->text];
 };
 
-static inline uint64_t book_awaits(const struct book *book, uint32_t place)
-{
-    return QUOTA_AWAITS | (uint64_t)book->bucket << 32 | place;
-}
-
+/* What a request awaits that takes the next place. */
+uint64_t book_line_up(struct book *book);
 /* Brings the ledger's own figures up to date, and has the book tended. Also inside a transaction. */
 void book_open(struct book *book);
 /* A write that has added `growth` need not wait. */

@@ -207,7 +207,8 @@ def near(used, quota, write=1, below=0):
 
 
 def test_the_bound_through_three_nodes():
-    with Cluster(3, ranges=64) as cluster, cluster.client(1) as client:
+    """A write that is forgotten while it waits goes on at three quarters of its deadline: here, too late for its client."""
+    with Cluster(3, ranges=64, args=["--deadline-ms", 60000]) as cluster, cluster.client(1) as client:
         spread(cluster)
         client.must("BUCKET", "CREATE", "small", "MODE", "leader", "MAXKEYS", "100")
         taken = sum(hammer(cluster, "small", lambda n, c: fill(c, names(30, f"c{n}-"))))
@@ -231,6 +232,10 @@ def test_the_bound_through_three_nodes():
         check(fill(client, names(400, "{one}")) == 400)
         eventually(lambda: 290 <= client.must("DBSIZE") <= 300, what="it is at its quota")
         check(client.must("EXISTS", *hot) >= 27, "hot keys were evicted")  # it samples
+
+        client.must("BUCKET", "SET", "cache", "MAXKEYS", "100", "EVICTION", "allkeys-lru")
+        written = hammer(cluster, "cache", lambda n, c: sum(fill(c, names(16, f"d{n}-{i}-")) for i in range(70)), 6)
+        check(sum(written) == 6 * 70 * 16)
 
 
 def test_all_ways_of_writing_through_three_nodes():
