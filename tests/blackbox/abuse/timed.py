@@ -17,7 +17,7 @@ import tls
 import tls_abuses
 from abuses import CLIENT_MEMORY, PASSWORD, Target, head, info, resident
 from cluster import Cluster
-from lib import Node, check, main
+from lib import Node, check, eventually, main
 
 FLOOR_MS = 1.5
 SECONDS = float(os.environ.get("SECONDS_EACH", 2))
@@ -130,6 +130,9 @@ def test_without_a_password():
 
 def test_through_three_nodes():
     with Cluster(3, args=abuses.LIMITS + ARGS, wrappers=dict.fromkeys(range(3), PINNED)) as cluster:
+        # the founder hands its ranges over one by one, and a node is not ready in the moment of each
+        eventually(lambda: min(cluster.leaders().values()) >= cluster.ranges // 3, 120, "the leaders are spread")
+        cluster.settle()
         table("through one of three nodes", cluster[2], abuses.HEAVY)
 
 
