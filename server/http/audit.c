@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "cluster/call/users.h"
+#include "cluster/op/rights.h"
 #include "server/http/internal.h"
 
 static bool is_audited(const struct request *request)
@@ -21,24 +22,41 @@ static bool is_audited(const struct request *request)
         (of_bucket || bytes_have_prefix(bytes_of_text(path), bytes_of_text("/admin/")));
 }
 
+static void describe(const struct request *request, struct buffer *text)
+{
+    const struct http_target *target = &request->head->target;
+    buffer_printf(text, "%s %.*s", http_method_names[request->method], (int)target->path.size,
+        (const char *)target->path.at);
+    if (target->query.size > 0)
+        buffer_printf(text, "?%.*s", (int)target->query.size, (const char *)target->query.at);
+}
+
+bool request_audit_demand(
+    struct request *request, const struct attempt *attempt, struct answer_failure *failure_out)
+{
+    struct buffer text = {0};
+    if (is_audited(request)) describe(request, &text);
+    audit_blame(request->http->server, buffer_view(&text));
+    bool allowed = rights_demand(request_client(request), attempt, failure_out);
+    audit_blame(request->http->server, (struct bytes){0});
+    buffer_deinit(&text);
+    request->audit_due = allowed && is_audited(request);
+    return allowed;
+}
+
 void request_audit(struct request *request, unsigned status)
 {
-    /* a refusal has its own line */
-    if (request->audited || request->route == NULL || request->user == NULL || status == 403 ||
-        !is_audited(request))
-        return;
+    bool due = request->audit_due ||
+        (request->judged && request->user != NULL && request->user->acl->unrestricted &&
+            is_audited(request));
+    /* a refusal has its own line; and who has shown no right cannot fill the audit */
+    if (!due || request->audited) return;
     request->audited = true;
-    const struct http_target *target = &request->head->target;
-    const char *method = request->method == METHOD_DELETE ? "DELETE"
-        : request->method == METHOD_PUT                   ? "PUT"
-        : request->method == METHOD_POST                  ? "POST"
-                                                          : "GET";
+    if (status == 403) return;
     char result[16] = "unknown";
     struct buffer text = {0};
     if (status != 0) (void)snprintf(result, sizeof result, "%u", status);
-    buffer_printf(&text, "%s %.*s", method, (int)target->path.size, (const char *)target->path.at);
-    if (target->query.size > 0)
-        buffer_printf(&text, "?%.*s", (int)target->query.size, (const char *)target->query.at);
+    describe(request, &text);
     audit_note(request->http->server,
         &(struct audit_event){.kind = AUDIT_CHANGE,
             .user = request->user->acl->name,

@@ -108,7 +108,7 @@ struct request {
     struct list_link link; /* among the deferred, or the followers of the status */
     bool uses_body;
     bool runnable;
-    bool audited; /* it has its line */
+    bool audit_due, audited; /* it has the right to something that gets a line; it has its line */
     bool judged; /* request_has_rights() was asked */
     bool counts_itself; /* it has become a command, which is counted in its bucket */
     bool remote_active;
@@ -455,6 +455,10 @@ void request_rotate_secret(struct request *request);
 
 /* server/http/audit.c; only while the audit is on. Status 0: the request ends without an answer. */
 void request_audit(struct request *request, unsigned status);
+/* As rights_demand(), whose refusal then names the request. */
+struct attempt;
+bool request_audit_demand(
+    struct request *request, const struct attempt *attempt, struct answer_failure *failure_out);
 
 /* server/http/channels.c */
 void request_publish(struct request *request);

@@ -50,8 +50,10 @@ bool request_demand(struct request *request, const char *needs)
     struct bytes argv[WORDS_MAX];
     while (*needs != '\0') {
         struct attempt attempt = take_attempt(request, &needs, argv);
-        if (!rights_demand(request_client(request), &attempt, &failure))
-            return refuse(request, &failure);
+        bool allowed = request->http->server->audit != NULL
+            ? request_audit_demand(request, &attempt, &failure)
+            : rights_demand(request_client(request), &attempt, &failure);
+        if (!allowed) return refuse(request, &failure);
     }
     return true;
 }

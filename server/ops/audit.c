@@ -1,4 +1,4 @@
-#define _GNU_SOURCE /* gmtime_r */
+#define _GNU_SOURCE /* gmtime_r, mempcpy */
 #include "server/ops/audit.h"
 
 #include <errno.h>
@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/array.h"
 #include "base/hash.h"
 #include "cluster/codec/json_quote.h"
 #include "server/ops/audit_sink.h"
@@ -31,8 +30,9 @@ struct audit {
         uint64_t hash, until_ns;
     } repeated[SLOTS];
     uint64_t untold[AUDIT_REFUSED + 1], omitted, tell_ns;
-    bool knows_members;
-    ARRAY(bool) present; /* members, by their numbers from 1 */
+    struct node_member *members; /* as they were last seen */
+    uint32_t member_count, joined;
+    struct bytes cause; /* of audit_blame() */
 };
 
 static const char *const kind_names[] = {"login", "login-failed", "refused", "change", "node"};
@@ -45,7 +45,11 @@ static void put_field(struct buffer *line, bool json, const char *name, struct b
     bool plain = !json && text.size > 0 && text.size <= TEXT_MAX;
     for (size_t i = 0; plain && i < text.size; i++)
         plain = text.at[i] > ' ' && text.at[i] <= '~' && strchr("\"=\\", text.at[i]) == NULL;
-    if (text.size > TEXT_MAX) text.size = TEXT_MAX;
+    uint8_t cut[TEXT_MAX];
+    if (text.size > TEXT_MAX) {
+        memcpy(mempcpy(cut, text.at, TEXT_MAX - strlen(AUDIT_CUT)), AUDIT_CUT, strlen(AUDIT_CUT));
+        text = bytes_of(cut, TEXT_MAX);
+    }
     (void)!(plain ? buffer_append(line, text.at, text.size) : json_quote(line, text)); /* failed */
 }
 
@@ -63,7 +67,8 @@ static void write_line(struct server *server, const struct audit_event *event)
     put_field(&line, json, "event", bytes_of_text(kind_names[event->kind]));
     put_field(&line, json, "user", event->user);
     put_field(&line, json, "address", bytes_of_text(event->address != NULL ? event->address : ""));
-    put_field(&line, json, "request", event->request);
+    struct bytes cause = server->audit->cause;
+    put_field(&line, json, "request", cause.size > 0 ? cause : event->request);
     put_field(&line, json, "result", event->result);
     buffer_printf(&line, json ? "}\n" : "\n");
     audit_sink_put(&server->audit->sink, &line, event->kind >= AUDIT_CHANGE);
@@ -125,6 +130,11 @@ void audit_note(struct server *server, const struct audit_event *event)
     }
 }
 
+void audit_blame(struct server *server, struct bytes request)
+{
+    if (server->audit != NULL) server->audit->cause = request;
+}
+
 static void tell_omitted(struct server *server)
 {
     struct audit *audit = server->audit;
@@ -149,24 +159,35 @@ uint64_t audit_omitted(const struct server *server)
 
 /* ---- the node ---- */
 
+static void tell_lacking(struct server *server, const char *request,
+    const struct node_member *these, uint32_t count, const struct node_member *among,
+    uint32_t among_count)
+{
+    for (const struct node_member *one = these; one < these + count; one++) {
+        uint32_t at = 0;
+        while (at < among_count && among[at].number != one->number)
+            at++;
+        if (at == among_count) write_own(server, request, one->name);
+    }
+}
+
 /* Nodes join without any client. Those that are there at the start are no news. */
 static void tell_members(struct server *server)
 {
     struct audit *audit = server->audit;
-    for (uint32_t number = 1; number <= node_joined(server->node); number++) {
-        struct node_load load;
-        const char *name = node_member_name(server->node, (uint16_t)number);
-        bool present = name != NULL &&
-            node_member_state(server->node, (uint16_t)number, &load) != NODE_STATE_LEFT;
-        if (number > audit->present.count) {
-            if (!ARRAY_ROOM(&audit->present, 1)) return;
-            audit->present.at[audit->present.count++] = false;
-        }
-        if (present != audit->present.at[number - 1] && audit->knows_members)
-            write_own(server, present ? "member joins" : "member leaves", name != NULL ? name : "");
-        audit->present.at[number - 1] = present;
+    uint32_t count = node_members(server->node, NULL, 0), joined = node_joined(server->node);
+    if (count == 0 || (count == audit->member_count && joined == audit->joined)) return;
+    struct node_member *members = calloc(count, sizeof *members), *before = audit->members;
+    if (members == NULL) return;
+    (void)node_members(server->node, members, count);
+    if (before != NULL) {
+        tell_lacking(server, "member leaves", before, audit->member_count, members, count);
+        tell_lacking(server, "member joins", members, count, before, audit->member_count);
     }
-    audit->knows_members = audit->present.count > 0;
+    free(before);
+    audit->members = members;
+    audit->member_count = count;
+    audit->joined = joined;
 }
 
 void audit_tick(struct server *server)
@@ -212,7 +233,7 @@ void audit_close(struct server *server)
     tell_omitted(server);
     write_own(server, "stop", "");
     audit_sink_close(&server->audit->sink);
-    free(server->audit->present.at);
+    free(server->audit->members);
     free(server->audit);
     server->audit = NULL;
 }

@@ -14,6 +14,8 @@ enum audit_kind {
     AUDIT_NODE, /* what no client has asked for: start, reload, stop, members that come and go */
 };
 
+#define AUDIT_CUT "(cut)" /* ends a text that is not whole */
+
 /* Texts are cut and quoted here. None has a value or a password in it. */
 struct audit_event {
     enum audit_kind kind;
@@ -32,6 +34,8 @@ bool audit_reload(struct server *server, struct buffer *said);
 /* Once a second. */
 void audit_tick(struct server *server);
 void audit_note(struct server *server, const struct audit_event *event);
+/* Events get this as their request, until it is called with none. The text is not copied. */
+void audit_blame(struct server *server, struct bytes request);
 /* Events that have got no line since the start. */
 uint64_t audit_omitted(const struct server *server);
 

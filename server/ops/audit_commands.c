@@ -2,7 +2,8 @@
 
 #include <stdlib.h>
 
-#include "cluster/op/users.h"
+#include "cluster/call/users.h"
+#include "cluster/op/transaction.h"
 
 enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
 
@@ -15,6 +16,7 @@ static const struct audited {
 } audited[] = {
     {"acl|setuser", ALL_WORDS, 3},
     {"acl|deluser", ALL_WORDS, ALL_WORDS},
+    {"acl|log", 3, 3}, /* with RESET */
     {"config|set", ALL_WORDS, 3},
     {"bucket|create", ALL_WORDS, ALL_WORDS},
     {"bucket|set", ALL_WORDS, ALL_WORDS},
@@ -27,6 +29,7 @@ static const struct audited {
     {"function|flush", 2, 2},
     {"script|flush", 2, 2},
     {"job|define", 3, 3},
+    {"job|drop", 3, 3},
     {"client|kill", ALL_WORDS, ALL_WORDS},
     {"monitor", 1, 1},
 };
@@ -38,7 +41,9 @@ struct change {
     struct change *next;
     struct buffer words;
     size_t size_unless_done;
-    bool in_exec; /* and it may have failed although the EXEC has not */
+    /* in an EXEC: */
+    const struct answer_format *format; /* NULL: it is in none */
+    uint32_t position, commands;
 };
 
 static const struct audited *row_of(const struct command *command)
@@ -58,8 +63,10 @@ static struct bytes user_of(const struct op_client *client)
 static void put_word(struct buffer *words, struct bytes word)
 {
     if (words->size > 0) buffer_printf(words, " ");
-    if (word.size > WORD_MAX) word.size = WORD_MAX;
-    (void)!buffer_append(words, word.at, word.size); /* what there is of them is written */
+    bool cut = word.size > WORD_MAX;
+    (void)!buffer_append(
+        words, word.at, cut ? WORD_MAX : word.size); /* what there is, is written */
+    if (cut) buffer_printf(words, AUDIT_CUT);
 }
 
 /* A rule that adds or removes a password, or its hash; or the value of requirepass. */
@@ -72,10 +79,13 @@ static bool is_secret(const struct audited *row, const struct bytes *argv, uint3
 }
 
 /* NULL: it is none, or there is no memory. */
-static struct change *change_of(
-    const struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv)
+static struct change *change_of(const struct call *call, uint16_t bucket,
+    const struct command *command, uint32_t argc, const struct bytes *argv)
 {
     const struct audited *row = row_of(command);
+    if (row != NULL && strcmp(row->name, "acl|log") == 0 &&
+        (argc < 3 || !argument_is(argv[2], "reset")))
+        return NULL;
     struct change *change = row == NULL ? NULL : calloc(1, sizeof *change);
     if (change == NULL) return NULL;
     change->client = call->client;
@@ -83,44 +93,86 @@ static struct change *change_of(
         put_word(&change->words, is_secret(row, argv, i) ? bytes_of_text("(redacted)") : argv[i]);
         if (i < row->words_unless_done) change->size_unless_done = change->words.size;
     }
-    /* a SELECT inside the transaction may have changed the bucket */
-    if (command == call->command && strcmp(row->name, "flushdb") == 0) {
+    if (strcmp(row->name, "flushdb") == 0) {
         put_word(&change->words, bytes_of_text("in bucket"));
-        put_word(&change->words, sight_bucket(call->node, call->bucket));
+        put_word(&change->words, sight_bucket(call->node, bucket));
         change->size_unless_done = change->words.size;
     }
     return change;
 }
 
-/* The word of an error, "ok", or what an EXEC has said. `answer` is RESP; empty: there is none. */
-static struct bytes result_of(struct bytes answer, bool in_exec)
+/* The word of an error, or "ok". `answer` is RESP; empty: there is none. */
+static struct bytes result_of(struct bytes answer)
 {
     size_t size = 1;
     if (answer.size == 0) return bytes_of_text("unknown");
-    bool ran = answer.size > 1 && answer.at[0] == '*' && answer.at[1] != '-';
-    if (answer.at[0] != '-')
-        return bytes_of_text(!in_exec ? "ok" : ran ? "ran in EXEC" : "aborted");
+    if (answer.at[0] != '-') return bytes_of_text("ok");
     while (size < answer.size && answer.at[size] > ' ')
         size++;
     return bytes_of(answer.at + 1, size - 1);
 }
 
-/* Frees the chain. Without a server nothing is written. */
-static void conclude(struct server *server, struct change *change, struct bytes answer)
+static bool is_ok(struct bytes result)
 {
-    for (struct change *next; change != NULL; change = next) {
-        struct audit_event event = {.kind = AUDIT_CHANGE,
-            .user = user_of(change->client),
-            .address = change->client->address,
-            .request = buffer_view(&change->words),
-            .result = result_of(answer, change->in_exec)};
-        if (!bytes_equal(event.result, bytes_of_text("ok")))
-            event.request.size = change->size_unless_done;
-        if (server != NULL) audit_note(server, &event);
-        next = change->next;
-        buffer_deinit(&change->words);
-        free(change);
+    return bytes_equal(result, bytes_of_text("ok"));
+}
+
+/* The answer to an EXEC, as far as it has been read. */
+struct answers {
+    struct bytes rest;
+    uint32_t position;
+    bool lost; /* it has what cannot be read here, or is not one answer for each command */
+};
+
+static struct bytes result_in_exec(
+    const struct change *change, struct bytes all, struct answers *answers)
+{
+    struct answer_piece piece = {0};
+    if (!is_ok(result_of(all))) return result_of(all);
+    if (all.size < 2 || all.at[0] != '*' || all.at[1] == '-') return bytes_of_text("aborted");
+    if (answers->rest.at == NULL) {
+        answers->rest = all;
+        answers->lost =
+            !change->format->take(&answers->rest, &piece) || piece.number != change->commands;
     }
+    for (int64_t left = change->position - answers->position; left > 0 && !answers->lost; left--) {
+        answers->lost = !change->format->take(&answers->rest, &piece);
+        if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET) left += piece.number;
+        if (piece.type == ANSWER_MAP) left += 2 * piece.number;
+    }
+    answers->position = change->position;
+    return answers->lost ? bytes_of_text("ran in EXEC") : result_of(answers->rest);
+}
+
+static void tell(struct server *server, const struct change *change, struct bytes result)
+{
+    struct audit_event event = {.kind = AUDIT_CHANGE,
+        .user = user_of(change->client),
+        .address = change->client->address,
+        .request = buffer_view(&change->words),
+        .result = result};
+    if (!is_ok(result)) event.request.size = change->size_unless_done;
+    audit_note(server, &event);
+}
+
+static void forget(struct change *chain)
+{
+    for (struct change *next; chain != NULL; chain = next) {
+        next = chain->next;
+        buffer_deinit(&chain->words);
+        free(chain);
+    }
+}
+
+/* Frees the chain. */
+static void conclude(struct server *server, struct change *chain, struct bytes answer)
+{
+    struct answers answers = {0};
+    for (const struct change *change = chain; change != NULL; change = change->next) {
+        tell(server, change,
+            change->format == NULL ? result_of(answer) : result_in_exec(change, answer, &answers));
+    }
+    forget(chain);
 }
 
 static struct change *take_changes(struct server *server, const struct op_client *client)
@@ -138,17 +190,22 @@ void audit_admitted(void *ctx, const struct call *call)
     struct server *server = ctx;
     const struct op_client *client = call->client;
     struct change *first = NULL, **end = &first;
-    if (!client->in_multi) first = change_of(call, call->command, call->argc, call->argv);
+    if (!client->in_multi)
+        first = change_of(call, call->bucket, call->command, call->argc, call->argv);
     const struct queued_command *queued =
         command_has(call->command, COMMAND_EXEC) ? client->queue : NULL;
-    for (; queued != NULL; queued = queued->next) {
-        *end = change_of(call, queued->command, queued->argc, queued->argv);
+    uint16_t bucket = call->bucket;
+    for (uint32_t position = 0; queued != NULL; queued = queued->next, position++) {
+        *end = change_of(call, bucket, queued->command, queued->argc, queued->argv);
+        bucket = transaction_bucket_behind(call->node, queued, bucket);
         if (*end == NULL) continue;
-        (*end)->in_exec = !users_are_changed_with(queued->command);
+        (*end)->format = call->answer.format;
+        (*end)->position = position;
+        (*end)->commands = client->queue_count;
         end = &(*end)->next;
     }
     if (first == NULL) return;
-    conclude(NULL, take_changes(server, client), (struct bytes){0}); /* it has had to come again */
+    forget(take_changes(server, client)); /* it has had to come again */
     list_append(&server->audit_changes, &first->link);
 }
 
@@ -170,8 +227,12 @@ void audit_abandoned(struct server *server, const struct op_client *client)
 
 void audit_ran_in_script(struct server *server, const struct call *call, size_t before)
 {
-    conclude(server, change_of(call, call->command, call->argc, call->argv),
-        answer_from(call->answer.out, before));
+    struct change *change = change_of(call, call->bucket, call->command, call->argc, call->argv);
+    if (change == NULL) return;
+    struct bytes result = result_of(answer_from(call->answer.out, before));
+    /* a script that fails later leaves nothing of it */
+    tell(server, change, is_ok(result) ? bytes_of_text("ran in a script") : result);
+    forget(change);
 }
 
 void audit_refusal(

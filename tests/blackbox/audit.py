@@ -42,13 +42,18 @@ def test_each_event_has_its_line():
             ("SET", "k", VALUE), ("GET", "k"), ("ACL", "SETUSER", "alice", "on", ">" + PASSWORD, "~a:*", "+set", "+eval"),
             ("ACL", "SETUSER", "alice", PASSWORD), ("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 3), ("FLUSHDB",),
             ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
-            ("MULTI",), ("SET", "k", VALUE), ("FLUSHALL",), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0)])
+            ("MULTI",), ("SET", "k", VALUE), ("MGET", "k", "l"), ("SELECT", 4), ("FLUSHDB",), ("CONFIG", "SET", "nonsense", PASSWORD),
+            ("CONFIG", "SET", "slowlog-max-len", 8), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0),
+            ("ACL", "LOG"), ("ACL", "LOG", "RESET"), ("MULTI",), ("ACL", "SETUSER", "bob", "~" + "x" * 300), ("EXEC",)])
         alice.pipeline([
             ("AUTH", "alice", VALUE), ("AUTH", PASSWORD, "alice"), ("AUTH", "alice", PASSWORD), ("SET", "a:1", VALUE),
             ("SET", "b\nevent=change", VALUE), ("FLUSHALL",), ("EVAL", "redis.call('set', 'c', ARGV[1])", 0, VALUE)])
         connection = node.http_connection()
         for key in ("a:1", "a:2", "d"):
             connection.request("PUT", "/kv/" + key, VALUE, basic("alice", PASSWORD))
+            connection.getresponse().read()
+        for method, path in ("GET", "/backup"), ("POST", "/backup"), ("PUT", "/buckets/no-settings"):
+            connection.request(method, path, headers=basic("alice", PASSWORD))
             connection.getresponse().read()
         node.http("DELETE", "/buckets/b")
         node.http("GET", "/status")
@@ -69,8 +74,12 @@ def test_each_event_has_its_line():
         ("change", "default", 0, "CONFIG SET slowlog-max-len 7", "ok"),
         ("change", "default", 0, "FLUSHDB in bucket 3", "ok"),
         ("change", "default", 0, "BUCKET CREATE b MODE leader", "ok"),
-        ("change", "default", 0, "FLUSHALL", "ran in EXEC"),
-        ("change", "default", 0, "flushall", "ok"),
+        ("change", "default", 0, "FLUSHDB in bucket 4", "ok"),
+        ("change", "default", 0, "CONFIG SET nonsense", "ERR"),
+        ("change", "default", 0, "CONFIG SET slowlog-max-len 8", "ok"),
+        ("change", "default", 0, "flushall", "ran in a script"),
+        ("change", "default", 0, "ACL LOG RESET", "ok"),
+        ("change", "default", 0, "ACL SETUSER bob ~" + "x" * 255 + "(cut)", "ok"),
         ("login-failed", "alice", 1, "password", "WRONGPASS"),
         ("login-failed", "", 1, "password", "WRONGPASS"),
         ("login", "alice", 1, "password", "ok"),
@@ -79,6 +88,7 @@ def test_each_event_has_its_line():
         ("refused", "alice", 1, "set", "NOPERM in a script: the key c"),
         ("login", "alice", 2, "password", "ok"),
         ("refused", "alice", 2, "set", "NOPERM: the key d"),
+        ("refused", "alice", 2, "GET /backup", "NOPERM: the command"),
         ("change", "default", None, "DELETE /buckets/b", "204"),
         ("change", "default", None, "GET /backup", "200"),
         ("change", "default", None, "POST /admin/member/remove?name=nobody", "409"),
@@ -111,8 +121,15 @@ def test_the_file_is_rotated_and_members_are_told():
         os.rename(node.audit, node.audit + ".1")
         node.signal(signal.SIGHUP)
         eventually(lambda: os.path.exists(node.audit) and "reload" in node.text(), what="a new file")
-        with Node(args=["--name", "second", "--join", "127.0.0.1:%d" % node.peer_port]):
+        with Audited("--name", "second", "--join", "127.0.0.1:%d" % node.peer_port) as second:
             eventually(lambda: 'request="member joins" result=second' in node.text(), what="the join")
+            with second.client() as there:  # the founder still leads
+                eventually(lambda: there.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK", what="a bucket that a script can clear")
+                there.pipeline([("SELECT", 1), ("EVAL", "return redis.call('flushdb')", 1, "k")])
+                wanted = 'user=default address=127.0.0.1:%d request="flushdb in bucket 1"' % there.socket.getsockname()[1]
+            eventually(lambda: wanted in node.text() + second.text(), what="whose script it was")
+            eventually(lambda: node.http("POST", "/admin/member/remove?name=second")[0] == 200, what="the removal")
+            eventually(lambda: 'request="member leaves" result=second' in node.text(), what="the leave")
         check("FLUSHALL" not in node.text() and "member" not in node.text(node.audit + ".1"))
 
 
