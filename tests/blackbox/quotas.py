@@ -166,7 +166,8 @@ def test_rate_and_connections_of_a_user():
         with node.client() as third:
             eventually(lambda: third.cmd("AUTH", "app", "secret") == "OK", what="its place is given back")
             third.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        eventually(lambda: second.cmd("AUTH", "app", "secret") == "OK", seconds=10, what="also by a connection that is reset")
+        eventually(lambda: b"user=app" not in admin.must("CLIENT", "LIST"), what="the reset is noticed")
+        check(second.cmd("AUTH", "app", "secret") == "OK", "a connection that is reset keeps its place")
         admin.must("ACL", "SETUSER", "app", "maxconnections:0", "maxrate:1")
         replies = second.pipeline([("INCR", "n")] * 500)
         refused = [reply for reply in replies if isinstance(reply, RespError)]
