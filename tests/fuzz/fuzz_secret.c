@@ -212,7 +212,7 @@ static void take_step(struct bytes *script)
     if (action == CHANGE) message.at[place] ^= value;
     if (action == CUT && value < message.size) message.size = value;
     if (action == MAKE_UP) {
-        message.size = value * 2u < script->size ? value * 2u : script->size;
+        message.size = value < script->size ? value : script->size;
         memcpy(message.at, script->at, message.size);
         *script = bytes_skip(*script, message.size);
     }
@@ -254,7 +254,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool forged = false;
     struct bytes script = bytes_of(data, size);
     for (int step = 0; step < STEPS_MAX && script.size >= 3; step++) {
-        now_ns += 1000 * 1000 * 1000;
+        now_ns += UINT64_C(1000000000);
         for (int i = 0; i < MEMBERS; i++)
             members[i].server.now_ns = now_ns;
         forged |= script.at[0] % ACTIONS >= CHANGE;
