@@ -145,10 +145,11 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     if (code != 0 || getsockname(*fd_out, (struct sockaddr *)bound, &size) != 0) return code;
     address_text(bound, shown, shown_size);
     struct addrinfo own = {.ai_family = bound->ss_family, .ai_addr = (struct sockaddr *)bound};
-    if (plain && !is_loopback(&own))
+    if (plain && !is_loopback(&own)) {
         log_warn("other machines can reach this address without TLS: passwords and data can be "
                  "read on their way; see --tls-listen, --tls-http and --require-tls",
             "%s=%s", flag, shown);
+    }
     return 0;
 }
 

@@ -44,9 +44,10 @@ static int print_file(const char *path, const struct secrets *secrets)
 {
     char name[SECRET_NAME_SIZE];
     printf("%s: uses %s", path, secret_name(secrets->used.fingerprint, name));
-    if (secrets->stage != SECRETS_ONE)
+    if (secrets->stage != SECRETS_ONE) {
         printf(", %s %s", secrets->stage == SECRETS_NEW ? "new" : "old",
             secret_name(secrets->other.fingerprint, name));
+    }
     putchar('\n');
     return CLI_DONE;
 }
@@ -93,13 +94,14 @@ static void print_members(const json_t *answer, const char *node)
     {
         printf("%-20s %-17s %-17s %-17s ", text_of(member, "name"), text_of(member, "uses"),
             text_of(member, "new"), text_of(member, "old"));
-        if (is_true(member, "away"))
+        if (is_true(member, "away")) {
             puts("away");
-        else if (text_of(member, "trouble")[0] != '\0')
+        } else if (text_of(member, "trouble")[0] != '\0') {
             printf("its file %s\n", text_of(member, "trouble"));
-        else
+        } else {
             printf("%s%s\n", is_true(member, "settled") ? "ready" : "connections are going over",
                 is_true(member, "writable") ? "" : ", file is read-only");
+        }
     }
 }
 
@@ -108,10 +110,11 @@ static void print_step(const char *step, const char *to, const char *until)
     if (strcmp(step, "accept") == 0) printf("the members accept the new secret %s\n", to);
     if (strcmp(step, "use") == 0) puts("the members use it");
     if (strcmp(step, "drop") == 0) puts("the members drop the old secret");
-    if (strcmp(step, "done") == 0 && strcmp(until, "drop") == 0)
+    if (strcmp(step, "done") == 0 && strcmp(until, "drop") == 0) {
         printf("done: all members have the secret %s alone, in their files too\n", to);
-    else if (strcmp(step, "done") == 0)
+    } else if (strcmp(step, "done") == 0) {
         printf("all members %s the secret %s; `duramen secret rotate` goes on\n", until, to);
+    }
     fflush(stdout);
 }
 
@@ -173,10 +176,11 @@ static void check_line(const struct command_line *line)
         subcommand_refuse(line, "combine needs --use FILE, and may have --new FILE or --old FILE");
     if ((action == STATUS && file) || (action != COMBINE && combines) ||
         (input->fresh != NULL && action != COMBINE && (action != ROTATE || file)) ||
-        (input->until != NULL && action != ROTATE) || (input->node.json && action != STATUS))
+        (input->until != NULL && action != ROTATE) || (input->node.json && action != STATUS)) {
         subcommand_refuse(line,
             "%s takes nothing like that; `duramen secret --help` tells what it takes",
             line->words[0]);
+    }
     if (input->until != NULL && option_word("accept|use|drop", input->until) < 0)
         subcommand_refuse(line, "--until takes accept, use or drop");
 }

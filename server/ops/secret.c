@@ -148,9 +148,10 @@ static bool follow(
         return true;
     }
     secrets_free(next);
-    if (changed)
+    if (changed) {
         log_warn("the secret stays as it is", "cluster-secret-file=%s why=\"%s\"", path_of(server),
             state->trouble);
+    }
     return !changed;
 }
 
@@ -271,12 +272,14 @@ bool secret_told(struct server *server, uint16_t from, struct bytes message)
 
 const char *secret_hindrance(const struct server *server)
 {
-    if (server->secret == NULL)
+    if (server->secret == NULL) {
         return "this node has no cluster secret in use; to give the nodes one, stop all of them "
                "and set cluster-secret-file";
-    if (node_level(server->node) < LEVEL_USERS)
+    }
+    if (node_level(server->node) < LEVEL_USERS) {
         return "the cluster is between versions, or this node does not know its level yet; all "
                "members must run Duramen 0.6.0 or later";
+    }
     return NULL;
 }
 
@@ -428,15 +431,17 @@ static bool plan(struct server *server, uint64_t since_ns, uint64_t wanted,
     *order_out = rotation_plan(members, state->count, wanted);
     free(members);
     char name[SECRET_NAME_SIZE];
-    if (order_out->step == ROTATION_OTHER)
+    if (order_out->step == ROTATION_OTHER) {
         snprintf(why, why_size,
             "a rotation to the secret %s is under way; finish it with `duramen secret rotate`, "
             "without a file",
             secret_name(order_out->to, name));
-    if (order_out->step == ROTATION_MIXED)
+    }
+    if (order_out->step == ROTATION_MIXED) {
         snprintf(why, why_size,
             "the members have secrets of different rotations, see `duramen secret status`; give "
             "them the same file, and reload it");
+    }
     return order_out->step <= ROTATION_DONE;
 }
 

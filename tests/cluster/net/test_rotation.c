@@ -78,11 +78,12 @@ static struct secrets members[MEMBERS];
 static struct rotation_order plan(uint64_t wanted, bool settled)
 {
     struct rotation_member said[MEMBERS];
-    for (size_t i = 0; i < MEMBERS; i++)
+    for (size_t i = 0; i < MEMBERS; i++) {
         said[i] = (struct rotation_member){.stage = members[i].stage,
             .used = members[i].used.fingerprint,
             .other = members[i].other.fingerprint,
             .settled = settled};
+    }
     return rotation_plan(said, MEMBERS, wanted);
 }
 
@@ -141,9 +142,10 @@ Test(rotation, all_members_share_a_secret_at_any_moment_and_end_with_one)
             cr_assert_lt(i, 2000, "it ends");
             give(prng_below(&prng, MEMBERS), flying[prng_below(&prng, FLYING)]);
             bool shared = false;
-            for (uint64_t one = 1; one <= 4; one++)
+            for (uint64_t one = 1; one <= 4; one++) {
                 shared |= accepts(&members[0], one) && accepts(&members[1], one) &&
                     accepts(&members[2], one);
+            }
             struct rotation_order order = plan(0, true);
             cr_assert(shared && order.step != ROTATION_MIXED, "round %d", round);
             if (order.step == ROTATION_BEGIN) break;
