@@ -32,6 +32,7 @@ struct candidate {
     uint64_t hash, rank;
     int64_t expires_ms;
     uint16_t range; /* 0: the place is free */
+    bool fresh; /* it was used in this turn */
 };
 
 struct evictor {
@@ -128,8 +129,8 @@ static void offer(struct evictor *evictor, uint16_t range, struct bytes key, int
     if (rank <= warmest->rank) return;
     buffer_reset(&warmest->key, KEY_SIZE_SHORT);
     bool kept = buffer_append(&warmest->key, key.at, key.size) == OK;
-    *warmest =
-        (struct candidate){warmest->key, hash, kept ? rank : 0, expires_ms, kept ? range : 0};
+    *warmest = (struct candidate){warmest->key, hash, kept ? rank : 0, expires_ms, kept ? range : 0,
+        use_of(evictor, range, hash).idle_ns == 0};
 }
 
 static void drop(struct candidate *candidate)
@@ -146,6 +147,13 @@ static bool look(const struct evictor *evictor, uint16_t range, struct bytes key
         may_go(evictor, out);
 }
 
+/* A new key may have the lowest frequency of all, or the soonest expiry, and would be evicted by its own write. */
+static bool goes_before(const struct candidate *one, const struct candidate *other)
+{
+    if (one->range == 0 || other->range == 0) return one->range != 0;
+    return one->fresh == other->fresh ? one->rank > other->rank : other->fresh;
+}
+
 /* The coldest that is still as it was seen; NULL: there is none. */
 static struct candidate *coldest(struct evictor *evictor)
 {
@@ -153,7 +161,7 @@ static struct candidate *coldest(struct evictor *evictor)
         struct candidate *best = evictor->pool;
         struct value value;
         for (struct candidate *each = best; each < evictor->pool + POOL; each++) {
-            if (each->rank > best->rank) best = each;
+            if (goes_before(each, best)) best = each;
         }
         if (best->range == 0) return NULL;
         if (look(evictor, best->range, buffer_view(&best->key), &value) &&
@@ -217,8 +225,9 @@ uint64_t evictor_search(struct evictor *evictor)
     evictor->seen = 0;
     if (keys == 0) return 0;
     for (struct candidate *each = evictor->pool; each < evictor->pool + POOL; each++) {
-        if (each->range != 0)
-            each->rank = rank_of(evictor, each->range, each->hash, each->expires_ms);
+        if (each->range == 0) continue;
+        each->rank = rank_of(evictor, each->range, each->hash, each->expires_ms);
+        each->fresh = use_of(evictor, each->range, each->hash).idle_ns == 0;
     }
     for (bool goes_on = true; goes_on;) {
         goes_on = sample(evictor) && evictor->seen < most;

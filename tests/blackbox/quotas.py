@@ -142,6 +142,11 @@ def test_eviction_on_one_node():
         check(fill(client, names(1000)) == 1000 and client.must("EXISTS", *hot) == 50)
         check(client.must("OBJECT", "FREQ", hot[0]) > 5)
 
+        client.must("BUCKET", "SET", "1", "MAXKEYS", "10")
+        eventually(lambda: client.must("DBSIZE") == 10, what="it has shrunk")
+        for key in names(100, "new"):
+            check(client.pipeline([("SET", key, "v"), ("GET", key)])[1] == b"v", "a write has evicted its own key")
+
         client.must("SELECT", "2")
         client.must("BUCKET", "SET", "2", "MAXKEYS", "20", "EVICTION", "volatile-ttl")
         client.pipeline([("SET", f"t{i}", "v", "EX", 1000 * 3**i) for i in range(10)])
