@@ -155,6 +155,7 @@ script_test(backup.py NAME read_ahead_confined CONFINED ARGS test_what_is_not_in
 foreach(script commands http_api backup)
   script_test(${script}.py NAME ${script}_confined CONFINED LABELS "once;long")
 endforeach()
+script_test(edges.py LABELS "cluster;long")
 script_test(quotas.py ARGS test_keys_and_bytes_on_one_node test_eviction_on_one_node test_rate_and_connections_of_a_user
   LABELS quick)
 script_test(quotas.py NAME quotas_three ARGS test_the_bound_through_three_nodes LABELS "cluster;once")
