@@ -67,21 +67,24 @@ static int find_user(struct process *process, const char *setting)
     } else {
         (void)getpwnam_r(name, &entry, room, sizeof room, &found);
     }
-    if (found == NULL && !numeric)
+    if (found == NULL && !numeric) {
         return SERVER_FAIL(EXIT_USAGE,
             "--user %s: this machine has no such user; make it with useradd, or give a number",
             setting);
+    }
     if (found != NULL) process->uid = entry.pw_uid;
     process->gid = found != NULL ? entry.pw_gid : process->uid;
-    if (group != NULL && !find_group(group + 1, &process->gid))
+    if (group != NULL && !find_group(group + 1, &process->gid)) {
         return SERVER_FAIL(EXIT_USAGE,
             "--user %s: this machine has no such group; make it with groupadd, or give a number",
             setting);
+    }
     process->leaves_root = process->uid != geteuid();
-    if (process->leaves_root && geteuid() != 0)
+    if (process->leaves_root && geteuid() != 0) {
         return SERVER_FAIL(EXIT_USAGE,
             "--user %s: only root can become another user; start the node as root, or as that user",
             setting);
+    }
     if (!process->leaves_root) return 0;
     if ((found != NULL ? initgroups(entry.pw_name, process->gid) : setgroups(0, NULL)) == 0)
         return 0;
@@ -127,9 +130,10 @@ static int give_folder(const struct process *process, const struct server_config
     if (folder == NULL) return 0;
     int code = 0;
     if (fstat(fd, &status) == 0 && status.st_uid == 0 && (status.st_mode & S_ISVTX) == 0 &&
-        is_empty(folder) && fchown(fd, process->uid, process->gid) != 0)
+        is_empty(folder) && fchown(fd, process->uid, process->gid) != 0) {
         code = SERVER_FAIL(
             EXIT_FAILED, "%s cannot be given to --user %s: %m", config->data, config->user);
+    }
     closedir(folder);
     return code;
 }
@@ -162,10 +166,11 @@ static int leave_root(struct process *process, const struct server_config *confi
     if (setresgid(process->gid, process->gid, process->gid) != 0 ||
         setresuid(process->uid, process->uid, process->uid) != 0)
         return SERVER_FAIL(EXIT_FAILED, "--user %s cannot be taken: %m", config->user);
-    if (setuid(0) == 0)
+    if (setuid(0) == 0) {
         return SERVER_FAIL(EXIT_FAILED,
             "--user %s: root's capabilities would stay; start the node without securebits",
             config->user);
+    }
     (void)prctl(PR_SET_PDEATHSIG, death_signal, 0, 0, 0);
     if (config->core_dumps) (void)prctl(PR_SET_DUMPABLE, 1, 0, 0, 0);
     process->leaves_root = false;

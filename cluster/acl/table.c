@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 
-static const char *const names[ACL_CATEGORIES] = {"keyspace", "read", "write", "set",
-    "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub",
-    "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting"};
+static const char *const names[ACL_CATEGORIES] = {"keyspace", "read", "write", "set", "sortedset",
+    "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast",
+    "slow", "blocking", "dangerous", "connection", "transaction", "scripting"};
 
 const char *acl_category_name(uint32_t category)
 {

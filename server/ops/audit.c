@@ -47,7 +47,8 @@ static void put_field(struct buffer *line, bool json, const char *name, struct b
         plain = text.at[i] > ' ' && text.at[i] <= '~' && strchr("\"=\\", text.at[i]) == NULL;
     uint8_t cut[TEXT_MAX];
     if (text.size > TEXT_MAX) {
-        memcpy(mempcpy(cut, text.at, TEXT_MAX - strlen(AUDIT_CUT)), AUDIT_CUT, strlen(AUDIT_CUT));
+        struct bytes mark = bytes_of_text(AUDIT_CUT);
+        memcpy(mempcpy(cut, text.at, TEXT_MAX - mark.size), mark.at, mark.size);
         text = bytes_of(cut, TEXT_MAX);
     }
     (void)!(plain ? buffer_append(line, text.at, text.size) : json_quote(line, text)); /* failed */

@@ -75,7 +75,7 @@ static bool is_secret(const struct audited *row, const struct bytes *argv, uint3
     if (position < 3) return false;
     if (strcmp(row->name, "acl|setuser") != 0)
         return argument_is(argv[position - 1], "requirepass");
-    return argv[position].size > 0 && memchr("><#!", argv[position].at[0], 4) != NULL;
+    return argv[position].size > 0 && strchr("><#!", argv[position].at[0]) != NULL;
 }
 
 /* NULL: it is none, or there is no memory. */

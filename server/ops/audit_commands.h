@@ -7,7 +7,7 @@
 /* Which commands get a line in the audit, and what of them. Only while the audit is on. */
 
 /* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client is answered. */
-void audit_admitted(void *server, const struct call *call);
+void audit_admitted(void *ctx, const struct call *call);
 /* From a door: the client's answer begins at `before`. */
 void audit_answered(struct server *server, const struct op_client *client, size_t before);
 /* It will get none. */

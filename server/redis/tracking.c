@@ -335,9 +335,10 @@ void tracking_trim(struct server *server)
     uint64_t most = (uint64_t)server->tracking_keys_max;
     while (tracking != NULL &&
         ((most != 0 && tracking->keys.count > most) ||
-            tracking->bytes > server->config.client_memory / MEMORY_SHARE))
+            tracking->bytes > server->config.client_memory / MEMORY_SHARE)) {
         key_changed(
             tracking, LIST_HEAD_OF(&tracking->keys_by_age, struct tracked_key, by_age), NULL);
+    }
 }
 
 /* ---- changes ---- */

@@ -20,6 +20,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 SKIPPED = 77
 AT_ONCE = 25  # files: starting a linter takes longer than most files do
+WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
 ANALYZER = "" if sys.argv[1:] == ["--analyze"] else ",-clang-analyzer-*"
 
 
@@ -38,7 +39,7 @@ def is_python(root, path):
 LINTERS = (
     (lambda root, path: path.endswith((".c", ".h")),
      ["clang-format-14", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
-    (lambda root, path: path.endswith(".c"),
+    (lambda root, path: path.endswith(".c") and path not in WITHOUT_HEADERS,
      ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=-bugprone-sizeof-expression" + ANALYZER,
       "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$",
       "--extra-arg=-std=c17", "--extra-arg=-I" + SOURCE, '--extra-arg=-DDURAMEN_VERSION=""']),
