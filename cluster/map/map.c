@@ -2,7 +2,15 @@
 
 #include "base/check.h"
 
-static uint16_t crc16_table[256];
+enum { STRIDE = 4 };
+
+/* Row n: of a byte that n zeros follow. With these, the look-ups of several bytes do not wait for each other. */
+static uint16_t crc16_table[STRIDE][256];
+
+static unsigned crc16_step(unsigned crc, uint8_t byte)
+{
+    return ((crc << 8) & 0xffffu) ^ crc16_table[0][((crc >> 8) ^ byte) & 0xffu];
+}
 
 __attribute__((constructor)) static void crc16_prepare(void)
 {
@@ -10,7 +18,11 @@ __attribute__((constructor)) static void crc16_prepare(void)
         unsigned crc = i << 8;
         for (int bit = 0; bit < 8; bit++)
             crc = (crc << 1) ^ ((crc & 0x8000u) != 0 ? 0x1021u : 0);
-        crc16_table[i] = (uint16_t)crc;
+        crc16_table[0][i] = (uint16_t)crc;
+    }
+    for (unsigned row = 1; row < STRIDE; row++) {
+        for (unsigned i = 0; i < 256; i++)
+            crc16_table[row][i] = (uint16_t)crc16_step(crc16_table[row - 1][i], 0);
     }
 }
 
@@ -18,8 +30,14 @@ __attribute__((constructor)) static void crc16_prepare(void)
 static uint16_t crc16(struct bytes bytes)
 {
     unsigned crc = 0;
-    for (size_t i = 0; i < bytes.size; i++)
-        crc = ((crc << 8) & 0xffffu) ^ crc16_table[((crc >> 8) ^ bytes.at[i]) & 0xffu];
+    size_t i = 0;
+    for (; i + STRIDE <= bytes.size; i += STRIDE) {
+        const uint8_t *at = bytes.at + i;
+        crc = crc16_table[3][(crc >> 8) ^ at[0]] ^ crc16_table[2][(crc & 0xffu) ^ at[1]] ^
+            crc16_table[1][at[2]] ^ crc16_table[0][at[3]];
+    }
+    for (; i < bytes.size; i++)
+        crc = crc16_step(crc, bytes.at[i]);
     return (uint16_t)crc;
 }
 
