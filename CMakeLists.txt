@@ -6,6 +6,7 @@ option(DURAMEN_CRITERION "Build the Criterion unit tests" ON)
 option(DURAMEN_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
 option(DURAMEN_COVERAGE "Instrument for gcov" OFF)
 option(DURAMEN_BENCH_ROCKSDB "Let the bench drive RocksDB in process, if librocksdb is there" ON)
+option(DURAMEN_LTO "Optimise the program across its sources when it is linked (gcc)" OFF)
 set(DURAMEN_SANITIZE "" CACHE STRING "Sanitizers, as for -fsanitize=")
 
 set(CMAKE_C_STANDARD 17)
@@ -73,4 +74,20 @@ add_subdirectory(server)
 add_subdirectory(sim)
 add_subdirectory(bench)
 add_subdirectory(tests)
+
+# A command passes through small functions of many files. Only those on its way are optimised together, since that takes
+# long. Tests link the plain code of the same objects, which lets them put functions of their own in front.
+if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  set(way base/buffer base/bytes base/hash base/histogram base/list base/table storage/effect storage/engine storage/engine_read
+    storage/memtable cluster/codec/answer cluster/codec/resp cluster/codec/resp_answer cluster/codec/wire cluster/map/map
+    cluster/raft/raft_log cluster/replica/copies cluster/replica/entries cluster/replica/group cluster/replica/group_check
+    cluster/replica/health cluster/replica/host cluster/replica/pending cluster/replica/ticket cluster/node/bucket
+    cluster/node/numbers cluster/node/queue cluster/node/read cluster/node/serves cluster/node/slots cluster/node/together
+    cluster/node/txn cluster/node/view cluster/call/call cluster/call/host cluster/call/reply cluster/call/run
+    cluster/call/table cluster/op/execute cluster/op/job_text cluster/op/job_use cluster/op/pipeline cluster/op/route
+    cluster/command/string server/ops/buckets server/ops/clients server/ops/share server/redis/operations server/redis/session)
+  list(TRANSFORM way APPEND .c)
+  set_property(SOURCE ${way} DIRECTORY base storage cluster server APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
+  target_link_options(flags INTERFACE $<IF:$<STREQUAL:$<TARGET_PROPERTY:NAME>,duramen>,-flto=auto,-fno-lto>)
+endif()
 include(cmake/package.cmake)
