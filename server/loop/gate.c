@@ -26,12 +26,16 @@
  * `ready` while the thread has to. Sources take turns, a step each: a flood from one delays another by one step.
  *
  * When all places are taken, a newcomer gets that of a visitor who has been silent for a while, of the source that has
- * most. Until then newcomers wait in the listener's queue, so that a crowd of honest clients is slowed, not refused. */
+ * most. Until then newcomers wait in the listener's queue, so that a crowd of honest clients is slowed, not refused.
+ * But a flood would fill that queue, in which sources do not take turns. So while more handshakes are abandoned than
+ * finished, a source whose last one was abandoned gets no such patience. */
 
 enum {
     SOURCES = 256, /* those with the same hash count as one */
     EVENTS = 64,
     ACCEPTS_MAX = 64, /* between two steps */
+    FLOOD = 8, /* of gate.abandoned */
+    ABANDONED_MAX = 64,
     LOOK_AGAIN_MS = 20,
     NICE = 3,
     SLICE_MS = 10,
@@ -45,6 +49,7 @@ struct source {
     struct list ready;
     struct list_link in_turns;
     uint32_t visitors;
+    bool abandons; /* its last handshake was given up */
 };
 
 struct visitor {
@@ -67,6 +72,7 @@ struct gate {
     struct list visitors, silent; /* the oldest first */
     struct list turns; /* sources with somebody ready */
     struct source sources[SOURCES];
+    uint32_t abandoned; /* handshakes, less those that were finished; from 0 to ABANDONED_MAX */
     uint64_t now_ns;
     uint64_t deaf_until_ns; /* the listeners are not watched; 0: they are */
     uint64_t paid_ns; /* frugal: when the processor time used so far will have been earned */
@@ -138,6 +144,10 @@ static void hand_over(struct gate *gate, struct visitor *visitor)
         fail(gate, visitor, err_text(ERR_NOMEM));
         return;
     }
+    if (encrypted) {
+        visitor->source->abandons = false;
+        gate->abandoned -= gate->abandoned > 0;
+    }
     unlist(visitor);
     thread_lock(&gate->thread);
     if (encrypted) {
@@ -157,6 +167,8 @@ static void give_up(struct gate *gate, struct visitor *visitor, uint64_t *counte
         visitor->link == NULL) {
         hand_over(gate, visitor);
     } else {
+        visitor->source->abandons = true;
+        gate->abandoned += gate->abandoned < ABANDONED_MAX;
         dismiss(gate, visitor, counter);
     }
 }
@@ -270,7 +282,11 @@ static struct visitor *find_idler(const struct gate *gate)
         if (gate->now_ns - visitor->silent_ns < gate->config.patience_ms * MILLISECOND) break;
         if (idler == NULL || visitor->source->visitors > idler->source->visitors) idler = visitor;
     }
-    return idler;
+    if (idler != NULL || gate->abandoned < FLOOD) return idler;
+    LIST_EACH (&gate->visitors, struct visitor, in_visitors, visitor) {
+        if (visitor->source->abandons) return visitor;
+    }
+    return NULL;
 }
 
 static void admit(
