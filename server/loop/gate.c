@@ -49,7 +49,7 @@ struct source {
     struct list ready;
     struct list_link in_turns;
     uint32_t visitors;
-    bool abandons; /* its last handshake was given up */
+    bool abandons; /* its last handshake failed, or was given up */
 };
 
 struct visitor {
@@ -111,6 +111,10 @@ static void unlist(struct visitor *visitor)
 /* `counter`: of the gate's stats; NULL: none. */
 static void dismiss(struct gate *gate, struct visitor *visitor, uint64_t *counter)
 {
+    if (counter != NULL) {
+        visitor->source->abandons = true;
+        gate->abandoned += gate->abandoned < ABANDONED_MAX;
+    }
     thread_lock(&gate->thread);
     if (counter != NULL) (*counter)++;
     gate->stats.visitors--;
@@ -167,8 +171,6 @@ static void give_up(struct gate *gate, struct visitor *visitor, uint64_t *counte
         visitor->link == NULL) {
         hand_over(gate, visitor);
     } else {
-        visitor->source->abandons = true;
-        gate->abandoned += gate->abandoned < ABANDONED_MAX;
         dismiss(gate, visitor, counter);
     }
 }
