@@ -32,6 +32,7 @@ struct fake {
     _Atomic long fenced; /* with that epoch */
     _Atomic long releases;
     _Atomic long commits; /* the first one is in vain */
+    _Atomic long pings;
     _Atomic long others;
     _Atomic long waits; /* from the 901st on there are no replicas */
     _Atomic long stalls; /* the n-th request is answered after 300 ms */
@@ -79,6 +80,7 @@ static bool serve_simple(struct fake *fake, int fd, const char *request, size_t 
     } commands[] = {
         {"\r\nOWN\r\n", &fake->grants, ":12345\r\n"},
         {"\r\nOWN.RELEASE\r\n", &fake->releases, "+OK\r\n"},
+        {"\r\nPING\r\n", &fake->pings, "+PONG\r\n"},
         {"\r\nMULTI\r\n", &fake->others, "+OK\r\n"},
         {"\r\nWATCH\r\n", &fake->others, "+OK\r\n"},
         {"\r\nBUCKET\r\n", &fake->others, "-ERR there is a bucket of this name\r\n"},
