@@ -18,6 +18,7 @@ ARGUMENTS = {
     "GETBIT": "t 1", "BITPOS": "t 1", "BITFIELD_RO": "t GET u8 0", "PFCOUNT": "n", "LCS": "{t} {t}2", "SETBIT": "t 1 1",
     "BITFIELD": "t SET u8 0 1", "BITOP": "NOT {t} {t}2", "PFADD": "n a", "PFMERGE": "{t}3 {t}4", "HSET": "s a 1", "LPUSH": "s a",
     "ZADD": "s 1 a", "SPOP": "s", "HEXPIRE": "s 9 FIELDS 1 a",
+    "EVAL": "return(1) 1 t", "FCALL": "one 1 t", "BLPOP": "s 0.01", "CLIENT TRACKING": "ON",
     "JOB RUN": "look KEYS 1 t", "JOB SUBMIT": "look KEYS 1 t"}
 
 
@@ -50,6 +51,7 @@ def test_the_table_of_commands():
         for mode in MODES:
             cluster[0].client().must("BUCKET", "CREATE", mode, "MODE", mode)
         cluster[0].client().must("JOB", "DEFINE", "look", "return get(KEY[1])")
+        cluster[0].client().must("FUNCTION", "LOAD", "#!lua name=ones\nredis.register_function('one', function() return 1 end)")
         seen = 0
         for commands, cells in rows():
             for command in commands:
