@@ -33,7 +33,9 @@ def test_events_are_those_of_redis_7_0():
     seen = set()
     with Redis() as redis, Node(args=["--http", "off"]) as node:
         ours, theirs = Observed(node.resp_port), Observed(redis.port)
-        for _ in range(COMMANDS):
+        for count in range(10 * COMMANDS):
+            if count >= COMMANDS and len(seen) > 30:  # some kinds of events are rare
+                break
             command = draw(rng)
             mine, their = ours.events_of(command), theirs.events_of(command)
             check(mine == their, "seed %d: events differ (ours, Redis)" % SEED, command, mine, their)
