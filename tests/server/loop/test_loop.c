@@ -402,7 +402,8 @@ static void pausing_client(struct world *world)
     cr_assert_lt(before, SIZE, "a paused connection took everything");
     sync_with_loop(world);
     uint64_t received = world->connections[0]->received;
-    cr_assert_lt(received, 4 << 20, "a paused connection delivered %llu bytes",
+    /* the kernel may fill the ring of 8 MiB, and again before it takes the cancellation */
+    cr_assert_leq(received, 16 << 20, "a paused connection delivered %llu bytes",
         (unsigned long long)received);
     sync_with_loop(world); /* resumes */
     sender.size = 1 << 20;
