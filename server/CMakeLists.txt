@@ -21,6 +21,29 @@ set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${P
 layer(server_errand SOURCES jobs/run.c jobs/errand.c USES server_jobs server_ops)
 layer(server_lib SOURCES server.c address.c tls_ports.c reload.c peer.c seeds.c rejoin.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_errand server_redis server_http cluster_net)
 layer(server_config SOURCES cli/config.c cli/config_file.c cli/machine.c cli/paths.c USES cluster_map)
-add_executable(duramen cli/main.c cli/cli.c cli/password.c cli/cert.c cli/serve.c cli/reload.c cli/keys.c cli/operator.c cli/move.c cli/route.c cli/secret.c cli/bucket.c cli/own.c cli/guard.c cli/directory.c cli/folder.c cli/fill.c cli/completion.c cli/client_http.c)
+add_executable(duramen
+  cli/backup.c
+  cli/bucket.c
+  cli/cert.c
+  cli/cli.c
+  cli/client_http.c
+  cli/compact.c
+  cli/completion.c
+  cli/directory.c
+  cli/fill.c
+  cli/folder.c
+  cli/guard.c
+  cli/keys.c
+  cli/main.c
+  cli/member.c
+  cli/move.c
+  cli/operator.c
+  cli/own.c
+  cli/password.c
+  cli/reload.c
+  cli/route.c
+  cli/secret.c
+  cli/serve.c
+  cli/status.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

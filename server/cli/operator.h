@@ -63,7 +63,9 @@ static inline const char *operator_node(const struct operator_input *input)
     return input->nodes[input->current];
 }
 
-/* Sends the request to the current node, and to the next ones while none has seen it. Complains if it fails. */
+/* Sends the request to the current node, and to the next ones while none has seen it. */
+enum err operator_try(struct operator_input *input, struct client_request *request);
+/* The same, and complains if it fails. */
 bool operator_send(struct operator_input *input, struct client_request *request);
 /* Returns the request's answer as JSON, or NULL, and releases its text. */
 json_t *operator_json(struct client_request *request);
