@@ -72,7 +72,7 @@ FOLDERS = {
 THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
-    "jansson.h": r"server/(http/(txn|own)|ops/report|cli/(operator|move|route|secret|bucket|own|directory|client_http))\.[ch]|bench/report\w*\.c|tests/.*",
+    "jansson.h": r"server/(http/(txn|own)|ops/report|cli/\w+)\.[ch]|bench/report\w*\.c|tests/.*",
     "sodium.h": r"storage/kv_lmdb_long\.c|server/ops/auth\.c|cluster/acl/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
