@@ -116,3 +116,10 @@ void thread_notify(struct thread *thread, void (*wake)(void *ctx), void *ctx)
     wake(ctx);
     thread_lock(thread);
 }
+
+uint64_t thread_processor_ns(void)
+{
+    struct timespec used;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
+}

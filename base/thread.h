@@ -89,4 +89,7 @@ bool thread_rest(struct thread *thread, uint64_t duration_ns);
 /* Calls the owner's `wake`, unless that is NULL. */
 void thread_notify(struct thread *thread, void (*wake)(void *ctx), void *ctx);
 
+/* The processor time that the calling thread has used. */
+uint64_t thread_processor_ns(void);
+
 #endif

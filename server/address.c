@@ -46,20 +46,6 @@ static int resolve(const char *flag, const char *text, struct addrinfo **found_o
         EXIT_FAILED, "--%s %s: this name has no address now: %s", flag, text, gai_strerror(code));
 }
 
-static void address_text(const struct sockaddr_storage *address, char *text, size_t size)
-{
-    char host[INET6_ADDRSTRLEN] = "";
-    if (address->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
-        inet_ntop(AF_INET6, &in6->sin6_addr, host, sizeof host);
-        snprintf(text, size, "[%s]:%u", host, ntohs(in6->sin6_port));
-    } else {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
-        inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
-        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
-    }
-}
-
 /* A socket bound to the first of the addresses that this machine has, and that others can reach only if `open`; -1:
  * errno says why there is none. */
 static int bind_first(const struct addrinfo *address, bool open)
@@ -143,7 +129,7 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     freeaddrinfo(addresses);
     socklen_t size = sizeof *bound;
     if (code != 0 || getsockname(*fd_out, (struct sockaddr *)bound, &size) != 0) return code;
-    address_text(bound, shown, shown_size);
+    server_describe_address(bound, shown, shown_size);
     struct addrinfo own = {.ai_family = bound->ss_family, .ai_addr = (struct sockaddr *)bound};
     if (plain && !is_loopback(&own)) {
         log_warn("other machines can reach this address without TLS: passwords and data can be "

@@ -50,8 +50,7 @@ static int bind_port(struct server *server, struct tls_port *port, const char *f
     bool plain = takes_plain(server, port);
     int code = address_bind(
         server, flag, address, plain, &port->fd, &bound, port->text, sizeof port->text);
-    port->open = strncmp(port->text, "127.", 4) != 0 && strncmp(port->text, "[::1]", 5) != 0 &&
-        port->fd >= 0;
+    port->open = code == 0 && port->fd >= 0 && !server_is_loopback((const struct sockaddr *)&bound);
     if (port->shared) snprintf(plain_text_out, sizeof port->text, "%s", plain ? port->text : "off");
     return code;
 }

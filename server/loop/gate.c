@@ -11,10 +11,10 @@
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/io.h"
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/thread.h"
@@ -85,11 +85,10 @@ struct gate {
     atomic_bool has_done;
 };
 
-static uint64_t read_clock(clockid_t clock)
+static uint64_t monotonic_ns(void)
 {
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000 * MILLISECOND + (uint64_t)now.tv_nsec;
+    struct clock clock = clock_real();
+    return clock.monotonic_ns(clock.ctx);
 }
 
 static bool watch(struct gate *gate, int operation, int fd, uint32_t events, void *what)
@@ -351,7 +350,7 @@ static void accept_some(struct gate *gate, const struct gate_door *door)
 static uint64_t rest_ns(struct gate *gate)
 {
     if (!gate->config.frugal) return 0;
-    uint64_t used_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+    uint64_t used_ns = thread_processor_ns();
     if (gate->paid_ns < gate->now_ns) gate->paid_ns = gate->now_ns;
     gate->paid_ns += (used_ns - gate->used_ns) * FRUGAL_PART;
     gate->used_ns = used_ns;
@@ -373,7 +372,7 @@ static void handle_events(struct gate *gate, int timeout_ms)
     struct epoll_event events[EVENTS];
     bool knocked[GATE_DOORS] = {false};
     int count = epoll_wait(gate->epoll_fd, events, EVENTS, timeout_ms);
-    gate->now_ns = read_clock(CLOCK_MONOTONIC);
+    gate->now_ns = monotonic_ns();
     for (int i = 0; i < count; i++) {
         void *what = events[i].data.ptr;
         for (size_t k = 0; k < GATE_DOORS; k++) {
@@ -419,7 +418,7 @@ static void run(void *ctx)
             thread_lock(&gate->thread);
             (void)thread_rest(&gate->thread, wait_ns);
             thread_unlock(&gate->thread);
-            gate->now_ns = read_clock(CLOCK_MONOTONIC);
+            gate->now_ns = monotonic_ns();
         }
         if (gate->turns.count > 0) take_turn(gate);
         bool timed = gate->visitors.count > 0 || gate->deaf_until_ns != 0;
@@ -437,7 +436,7 @@ enum err gate_open(
     if (gate == NULL) return ERR_NOMEM;
     gate->config = *config;
     gate->context = tls_context_share(context);
-    gate->sessions_ns = read_clock(CLOCK_MONOTONIC);
+    gate->sessions_ns = monotonic_ns();
     gate->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     gate->stop_fd = eventfd(0, EFD_CLOEXEC);
     bool watched = watch(gate, EPOLL_CTL_ADD, gate->stop_fd, EPOLLIN, NULL);

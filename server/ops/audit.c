@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "base/hash.h"
+#include "base/rate.h"
 #include "cluster/codec/json_quote.h"
 #include "server/ops/audit_sink.h"
 
@@ -88,10 +89,8 @@ static void write_own(struct server *server, const char *request, const char *re
 
 static bool spend(uint64_t *full_ns, const struct allowance *allowance, uint64_t now_ns)
 {
-    uint64_t then_ns = (*full_ns > now_ns ? *full_ns : now_ns) + allowance->then_every_ns;
-    if (then_ns - now_ns > allowance->at_once * allowance->then_every_ns) return false;
-    *full_ns = then_ns;
-    return true;
+    uint64_t cost_ns = allowance->then_every_ns;
+    return rate_allows(full_ns, cost_ns, allowance->at_once * cost_ns, now_ns);
 }
 
 static bool is_affordable(struct server *server, const struct audit_event *event)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/rate.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define REST_NS UINT64_C(20000000)
@@ -43,22 +44,15 @@ struct answer_failure seat_refusal(struct user *user)
     return refusal(user, user->acl->connections_max, "connections");
 }
 
-/* The generic cell rate algorithm: one number says until when all that was taken is paid for. */
-static bool take(uint64_t *paid_ns, uint32_t each_second, uint64_t now_ns)
-{
-    uint64_t until_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + SECOND_NS / each_second;
-    if (until_ns > now_ns + SECOND_NS) return false;
-    *paid_ns = until_ns;
-    return true;
-}
-
 enum rate_verdict rate_take(struct user *user, uint64_t now_ns)
 {
     uint32_t most = user->acl->rate_max;
     if (most == 0) return RATE_WITHIN;
     if (now_ns < user->rests_until_ns) return RATE_FAR_OVER;
-    if (take(&user->requests_paid_ns, most, now_ns)) return RATE_WITHIN;
-    if (take(&user->refusals_paid_ns, REFUSALS_MAX, now_ns)) return RATE_OVER;
+    if (rate_allows(&user->requests_paid_ns, SECOND_NS / most, SECOND_NS, now_ns))
+        return RATE_WITHIN;
+    if (rate_allows(&user->refusals_paid_ns, SECOND_NS / REFUSALS_MAX, SECOND_NS, now_ns))
+        return RATE_OVER;
     user->rests_until_ns = now_ns + REST_NS;
     return RATE_FAR_OVER;
 }

@@ -237,6 +237,7 @@ struct server {
     const char *exposed_address;
     bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
     struct report_cache report;
+    struct history *history; /* server/ops/history.h; NULL: none yet */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
     struct list slowlog; /* newest first */

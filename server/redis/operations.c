@@ -1,7 +1,7 @@
 #define _POSIX_C_SOURCE 200809L
 #include <stdlib.h>
-#include <time.h>
 
+#include "base/thread.h"
 #include "cluster/call/quota.h"
 #include "cluster/codec/resp_answer.h"
 #include "cluster/command/families.h"
@@ -67,13 +67,6 @@ static uint64_t on_turn(void *ctx)
 {
     const struct server *server = ctx;
     return server->now_ns;
-}
-
-static uint64_t processor_ns(void)
-{
-    struct timespec used;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
 }
 
 static void on_wake(void *ctx)
@@ -180,7 +173,7 @@ void operations_open(struct server *server)
         .ctx = server,
         .clock = &server->io.clock,
         .turn_ns = on_turn,
-        .processor_ns = processor_ns,
+        .processor_ns = thread_processor_ns,
         .script_timeout_ms = server->config.script_timeout_ms,
         .script_memory = server->config.script_memory,
         .deadline_ns = server->config.deadline_ms * UINT64_C(1000000),
