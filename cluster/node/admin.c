@@ -70,6 +70,8 @@ bool membership_execute(
         reply_text(reply, false, "this node does not lead range 0");
     } else if (what == NODE_MOVES_CHANGE) {
         *ticket_out = moving_execute(node, name, reply);
+    } else if (what == NODE_BACKUP_VERIFIED) {
+        *ticket_out = last_backup_execute(node, reply);
     } else {
         return execute_on_member(node, what, name, reply, ticket_out);
     }

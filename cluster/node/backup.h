@@ -32,4 +32,7 @@ bool node_backup_has_news(const struct node_backup *backup);
 /* At any time. */
 void node_backup_close(struct node_backup *backup);
 
+/* When the cluster was last told that a backup of it is verified (NODE_BACKUP_VERIFIED), ms since 1970; 0: never. */
+int64_t node_last_backup_ms(const struct node *node);
+
 #endif

@@ -26,6 +26,7 @@ static void take_record(
     if (placement_applied(node, key, value)) return;
     enum err err = members_apply(&node->membership.table, index, key, value);
     if (err == ERR_NOT_FOUND) moving_apply(node, key, value);
+    if (err == ERR_NOT_FOUND) last_backup_apply(node, key, value);
     if (err != OK && err != ERR_NOT_FOUND)
         log_warn("a record of the member table cannot be read", "error=%s", err_name(err));
 }

@@ -469,7 +469,8 @@ enum node_admin {
     NODE_MEMBER_REMOVE,
     NODE_MEMBER_REPLACE,
     NODE_LEADER_TRANSFER,
-    NODE_MOVES_CHANGE
+    NODE_MOVES_CHANGE,
+    NODE_BACKUP_VERIFIED,
 };
 /* name: of a member. LEADER_TRANSFER: all ranges move to it (range 0xffff) or one range. MOVES_CHANGE: name is
  * what is to change (move_settings_change()). done()

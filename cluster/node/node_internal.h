@@ -233,6 +233,8 @@ struct node_membership {
     uint64_t epoch, placed_epoch; /* counts changes seen here; and those that were acted on */
     uint64_t version; /* the newest entry of range 0 known here that changed members or buckets */
     bool alone;
+    /* last_backup.c */
+    int64_t last_backup_ms;
     /* table_copy.c */
     uint16_t informed[INFORMED_MAX]; /* members that shall have a replica of range 0 */
     uint32_t informed_count; /* 0: not known yet */

@@ -349,6 +349,17 @@ void request_change_moves(struct request *request)
         request_fail(request, 400, "bad_query", request->message);
 }
 
+void request_record_backup(struct request *request)
+{
+    struct parameter cluster = {.name = "cluster"};
+    if (request_query(request, &cluster, 1) != OK)
+        request_fail(request, 400, "bad_query", "this takes ?cluster=ID, and nothing else");
+    else if (cluster.found && !parameter_is(&cluster, node_cluster_id(request->http->server->node)))
+        request_fail(request, 409, "refused", "the backup is of another cluster");
+    else
+        ask_admin(request);
+}
+
 void request_run_admin(struct request *request)
 {
     struct parameter parameters[] = {{.name = "name"}, {.name = "range"}};

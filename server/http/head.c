@@ -37,6 +37,8 @@ static const struct route routes[] = {
         {.read = NEEDS_NO_MORE}},
     {"/backup", AT_ROOT, TAIL_NONE, "GET", request_run_backup, ROUTE_EVERYWHERE, 0,
         {.read = "acl|list, dump"}},
+    {"/backup/verified", AT_ROOT, TAIL_NONE, "POST", request_record_backup, ROUTE_EVERYWHERE,
+        NODE_BACKUP_VERIFIED, {.write = "acl|list, dump"}},
     {"/restore/", AT_ROOT, TAIL_ID, "POST, PUT", request_run_restore, ROUTE_PUTS | ROUTE_EVERYWHERE,
         0, {.write = "bucket|create BUCKET, restore"}},
     {"/admin/compact", AT_ROOT, TAIL_NONE, "POST", request_compact, 0, 0, {.write = "config|set"}},

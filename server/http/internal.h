@@ -431,6 +431,7 @@ static inline size_t request_events_waiting(const struct request *request)
 void request_run_key(struct request *request);
 void request_list_keys(struct request *request);
 void request_run_admin(struct request *request);
+void request_record_backup(struct request *request);
 void request_change_moves(struct request *request);
 void request_compact(struct request *request);
 void request_reload(struct request *request);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cluster/call/messages.h"
+#include "cluster/node/backup.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
 #include "cluster/op/job.h"
@@ -218,6 +219,9 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(
         out, "http_timeouts_total", "HTTP connections ended for being too slow.", http->timed_out);
     gauge(out, "http_backups", "Backups being streamed.", http->backups);
+    gauge(out, "backup_last_success_timestamp_seconds",
+        "When a backup of the cluster was last verified; 0: never.",
+        (uint64_t)node_last_backup_ms(server->node) / 1000);
     about(out, "http_request_seconds", "histogram", "Head of a request to end of its answer.");
     buckets(out, "http_request_seconds", "", http->latency_ns, seconds_bounds,
         COUNT_OF(seconds_bounds), 1e9);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cluster/codec/json_quote.h"
+#include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/secret.h"
@@ -150,6 +151,15 @@ static void status_moves(struct buffer *out, struct server *server)
         BOOL(!moving.settings.chosen), moving.settings.at_once, U(moving.rate));
 }
 
+static void status_backup(struct buffer *out, const struct server *server)
+{
+    int64_t at_ms = node_last_backup_ms(server->node);
+    if (at_ms > 0)
+        buffer_printf(out, ",\"last_backup_ms\":%llu", U(at_ms));
+    else
+        buffer_printf(out, ",\"last_backup_ms\":null");
+}
+
 static void status_replication(struct buffer *out, struct server *server)
 {
     struct node_cluster_stats stats;
@@ -269,6 +279,7 @@ enum err report_status(struct server *server, struct buffer *out)
         sample.http.connections);
     status_tls(out, server);
     status_moves(out, server);
+    status_backup(out, server);
     status_replication(out, server);
     status_storage(out, server, &sample);
     status_buckets(out, server);

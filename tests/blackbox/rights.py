@@ -260,6 +260,7 @@ ROUTES = (
     ("POST", "/publish/c", "+publish &c"), ("GET", "/subscribe?channel=c&pattern=p*", "+subscribe +psubscribe &c &p*"),
     ("GET", "/status", "+info"), ("GET", "/status/stream", "+info"), ("GET", "/metrics", "+info"),
     ("GET", "/backup", "+dump +acl|list %R~* allbuckets"), ("POST", "/restore/1", "+restore +bucket|create %W~* allbuckets"),
+    ("POST", "/backup/verified", "+dump +acl|list %R~* allbuckets"),
     ("POST", "/admin/member/remove", "+cluster|forget"), ("POST", "/admin/member/replace", "+cluster|forget"),
     ("POST", "/admin/leader/transfer", "+cluster|failover"), ("POST", "/admin/move/pause", "+cluster|setslot"),
     ("POST", "/admin/move/resume", "+cluster|setslot"), ("POST", "/admin/move/limit", "+cluster|setslot"),

@@ -928,6 +928,12 @@ enum err node_backup_read(struct node_backup *backup, void *at, size_t capacity,
     return ERR_CLOSED;
 }
 
+int64_t node_last_backup_ms(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 bool node_backup_has_news(const struct node_backup *backup)
 {
     (void)backup;

@@ -1,0 +1,43 @@
+#include "cluster/node/backup.h"
+#include "cluster/node/membership_internal.h"
+
+/* When a backup was last verified: a record of range 0 beside those of the members, so that every member knows it,
+ * also after a restart. Programs that do not know the record pass over it, so it waits for no level.
+ *
+ * The time is that of the leader's clock when it is told, and replaces whatever was there: no caller chooses it, and a
+ * clock that was once ahead does not hide later failures. */
+
+#define LAST_BACKUP_KEY "backup"
+
+void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value)
+{
+    if (!bytes_equal(key, bytes_of_text(LAST_BACKUP_KEY))) return;
+    bool known = value != NULL && value->size >= sizeof(uint64_t);
+    node->membership.last_backup_ms = known ? (int64_t)load_u64(value->at) : 0;
+}
+
+ticket_t last_backup_execute(struct node *node, struct buffer *reply)
+{
+    uint8_t time[sizeof(uint64_t)];
+    uint64_t monotonic_ns;
+    store_u64(time, (uint64_t)(node_wall_ns(node, &monotonic_ns) / 1000000));
+    struct value record = {.bytes = bytes_of(time, sizeof time)};
+    ticket_t ticket = 0;
+    enum err err = node_admit(node, sizeof time);
+    if (err == OK) {
+        node_txn_begin(node);
+        struct bytes key = bytes_of_text(LAST_BACKUP_KEY);
+        if (!node_put_value(node, META_RANGE, MEMBER_BUCKET, key, &record)) err = ERR_NOMEM;
+        ticket = txn_end(node, err == OK);
+    }
+    if (err == OK)
+        (void)buffer_printf(reply, "+the backup is recorded");
+    else
+        (void)buffer_printf(reply, "-the cluster takes no writes: %s", err_text(err));
+    return ticket;
+}
+
+int64_t node_last_backup_ms(const struct node *node)
+{
+    return node->membership.last_backup_ms;
+}
