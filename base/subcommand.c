@@ -1,37 +1,58 @@
 #define _GNU_SOURCE
 #include "base/subcommand.h"
 
-#include <argp.h>
 #include <ctype.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/output.h"
 #include "base/suggest.h"
 #include "base/text.h"
 
-/* Flags are parsed by glibc's argp, which gives --usage. Added here: exit status 2, "did you mean", negative numbers as
- * words, and --help: argp's misplaces a line wherever its buffer happens to end. */
+/* The syntax is that of getopt_long(): flags and words in any order, -- before words that look like flags, the start of
+ * a flag's name for all of it. Not so its complaints, which it prints itself, without a mend and not as JSON. */
 
-enum { ROWS_MAX = 64, HELP_SIZE = 320, KEY_USAGE = 0xfff, KEY_ROW = 0x1000 };
-enum { HELP_COLUMN = 29, COLUMNS = 79 };
+enum { ROWS_MAX = 64, SHOWN_MAX = 80 };
+
+/* What every command has. */
+static const struct option_spec shared_rows[] = {
+    {"json", .fallback = "", "print the result, or the error, as JSON"},
+    {"help", .letter = 'h', .fallback = "", "show this help"},
+    {"usage", .fallback = "", "list the flags only"}};
+enum { SHARED_JSON, SHARED_HELP, SHARED_USAGE, SHARED_COUNT };
+
+/* What other programs call a flag, and ours: the first that the command has. */
+static const char *const synonyms[][3] = {{"p|port|host|address|addr|bind", "node", "listen"},
+    {"n|u|url|server|nodes|endpoint|endpoints", "node"}, {"d|dir|data-dir|datadir|path", "data"},
+    {"a|pass|auth|requirepass", "password-file"}, {"o|output|to", "out", "data"},
+    {"f|i|file|input|from", "in", "out"}, {"c|f|file|conf|config-file", "config"},
+    {"db|database", "bucket"}, {"ex|expire", "ttl"}, {"cacert", "ca"}, {"maxmemory", "memory"},
+    {"secret|cluster-secret", "cluster-secret-file"}, {"j|o|format|output", "json"}};
 
 struct parser {
     struct command_line line;
-    int count; /* of rows */
-    struct argp_option options[ROWS_MAX + 4]; /* the rows, --help, -?, --usage, the end */
-    char helps[ROWS_MAX][HELP_SIZE];
+    char **next; /* the arguments that are left; ends with NULL */
+    bool json;
 };
 
 void subcommand_refuse(const struct command_line *line, const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
-    fprintf(stderr, "duramen %s: ", line->command->name);
-    vfprintf(stderr, format, arguments);
-    fputc('\n', stderr);
+    output_vcomplain(line->command->name, NULL, format, arguments);
     va_end(arguments);
     exit(SUBCOMMAND_WRONG_USAGE);
+}
+
+void subcommand_refuse_word(const struct command_line *line, const char *word)
+{
+    subcommand_refuse(line, "unexpected argument '%.*s'; %s, or see `duramen %s --help`", SHOWN_MAX,
+        word,
+        line->word_count > 1 ? "leave it out, put quotes around a value with spaces"
+                             : "put its flag before it",
+        line->command->name);
 }
 
 bool subcommand_given(const struct command_line *line, const char *name)
@@ -41,129 +62,85 @@ bool subcommand_given(const struct command_line *line, const char *name)
     return (line->given >> index & 1) != 0;
 }
 
-static void describe_rows(struct parser *parser)
+static int own_rows(const struct subcommand *command)
 {
-    const struct option_spec *spec = parser->line.command->options;
-    for (; spec != NULL && spec->help != NULL; spec++) {
-        int index = parser->count++;
-        ASSERT(index < ROWS_MAX);
-        struct argp_option *option = &parser->options[index];
-        *option =
-            (struct argp_option){.name = spec->name, .arg = spec->argument, .doc = spec->help};
-        if (spec->name == NULL) continue;
-        option->key = spec->letter != 0 ? spec->letter : KEY_ROW + index;
-        if (spec->kind == OPTION_SWITCH && spec->argument != NULL)
-            option->flags = OPTION_ARG_OPTIONAL;
-        if (spec->fallback[0] == '\0' || strstr(spec->help, "default") != NULL) continue;
-        snprintf(parser->helps[index], HELP_SIZE, "%s (default %s)", spec->help, spec->fallback);
-        option->doc = parser->helps[index];
-    }
-    struct argp_option *more = &parser->options[parser->count];
-    more[0] = (struct argp_option){.name = "help", .key = 'h'};
-    more[1] = (struct argp_option){.key = '?', .flags = OPTION_HIDDEN};
-    more[2] = (struct argp_option){.name = "usage", .key = KEY_USAGE};
+    int count = 0;
+    while (command->options != NULL && command->options[count].help != NULL)
+        count++;
+    ASSERT(count <= ROWS_MAX);
+    return count;
 }
 
-/* Prints lines that begin at `indent`; of the first, `column` places are taken. Indented ones are examples, and stay
- * whole. */
-static void print_wrapped(struct bytes text, int column, int indent)
+const struct option_spec *subcommand_row(const struct subcommand *command, int index)
 {
-    for (struct bytes line; text_line(&text, &line); column = 0) {
-        bool whole = line.size > 0 && line.at[0] == ' ';
-        while (!whole && line.size > (size_t)(COLUMNS - indent)) {
-            const uint8_t *blank = memrchr(line.at, ' ', (size_t)(COLUMNS - indent) + 1);
-            if (blank == NULL) break;
-            int size = (int)(blank - line.at);
-            printf("%*s%.*s\n", indent - column, "", size, (const char *)line.at);
-            line = bytes_of(blank + 1, line.size - (size_t)size - 1);
-            column = 0;
+    int own = own_rows(command);
+    if (index < own) return &command->options[index];
+    index -= own;
+    if (own > 0 && option_find(command->options, "json") >= 0) index++;
+    return index < SHARED_COUNT ? &shared_rows[index] : NULL;
+}
+
+bool subcommand_wants_json(char *const *arguments)
+{
+    for (; *arguments != NULL && strcmp(*arguments, "--") != 0; arguments++) {
+        if (strcmp(*arguments, "--json") == 0 || strcmp(*arguments, "--json=-") == 0) return true;
+    }
+    return false;
+}
+
+/* ---- flags ---- */
+
+static const struct option_spec *row_named(const struct subcommand *command, const char *name)
+{
+    const struct option_spec *spec;
+    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
+        if (spec->name != NULL && strcmp(spec->name, name) == 0) break;
+    }
+    return spec;
+}
+
+static const char *flag_meant(const struct subcommand *command, const char *name)
+{
+    for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
+        if (option_word(synonyms[i][0], name) < 0) continue;
+        for (size_t j = 1; j < 3 && synonyms[i][j] != NULL; j++) {
+            if (row_named(command, synonyms[i][j]) != NULL) return synonyms[i][j];
         }
-        printf("%*s%.*s\n", indent - column, "", (int)line.size, (const char *)line.at);
     }
-}
-
-static void print_flag(const struct argp_option *option, const char *help)
-{
-    bool optional = (option->flags & OPTION_ARG_OPTIONAL) != 0;
-    int column = option->key < KEY_USAGE ? printf("  -%c, ", option->key) : printf("      ");
-    column += printf("--%s", option->name);
-    if (option->arg != NULL) column += printf(optional ? "[=%s]" : "=%s", option->arg);
-    if (column >= HELP_COLUMN) putchar('\n');
-    print_wrapped(bytes_of_text(help), column >= HELP_COLUMN ? 0 : column, HELP_COLUMN);
-}
-
-static _Noreturn void print_help(const struct parser *parser)
-{
-    const struct subcommand *command = parser->line.command;
-    struct bytes forms = bytes_of_text(command->usage != NULL ? command->usage : "\n"), form;
-    for (const char *head = "Usage:"; text_line(&forms, &form); head = "  or: ") {
-        printf("%s duramen %s [OPTION...]%s%.*s\n", head, command->name, form.size > 0 ? " " : "",
-            (int)form.size, (const char *)form.at);
-    }
-    const char *doc = command->doc != NULL ? command->doc : "";
-    size_t before = strcspn(doc, "\v");
-    print_wrapped(bytes_of(doc, before), 0, 0);
-    for (int i = 0; i < parser->count; i++) {
-        const struct argp_option *option = &parser->options[i];
-        if (option->name == NULL || i == 0) putchar('\n');
-        if (option->name == NULL) printf(" %s\n", option->doc);
-        if (option->name != NULL) print_flag(option, option->doc);
-    }
-    if (parser->count == 0) putchar('\n');
-    print_flag(&parser->options[parser->count], "this text");
-    print_flag(&parser->options[parser->count + 2], "the flags alone");
-    if (doc[before] != '\0') {
-        putchar('\n');
-        print_wrapped(bytes_of_text(doc + before + 1), 0, 0);
-    }
-    exit(EXIT_SUCCESS);
-}
-
-/* Returns whether the argument behind --flag is its value. Like getopt, takes a prefix for the name. */
-static bool value_follows(const struct parser *parser, const char *flag)
-{
-    char name[SUGGEST_WORD_MAX + 2];
-    size_t size = strcspn(flag, "=");
-    if (strncmp("help", flag, size) == 0 || strncmp("usage", flag, size) == 0) return false;
-    snprintf(name, sizeof name, "%.*s", (int)size, flag);
     struct suggest suggest;
     suggest_begin(&suggest, name);
-    suggest_offer(&suggest, "help");
-    const struct argp_option *found = NULL;
-    for (const struct argp_option *each = parser->options; each->doc != NULL; each++) {
-        if (each->name == NULL) continue;
-        suggest_offer(&suggest, each->name);
-        if (strncmp(each->name, flag, size) == 0 && (found == NULL || each->name[size] == '\0'))
-            found = each;
+    const struct option_spec *spec;
+    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
+        if (spec->name != NULL) suggest_offer(&suggest, spec->name);
     }
-    if (found != NULL) return found->arg != NULL && found->flags == 0 && flag[size] != '=';
-    const char *meant = suggest_best(&suggest);
-    if (meant != NULL)
-        subcommand_refuse(&parser->line, "there is no flag --%s; did you mean --%s?", name, meant);
-    subcommand_refuse(&parser->line, "there is no flag --%s; `duramen %s --help` lists them", name,
-        parser->line.command->name);
+    return suggest_best(&suggest);
 }
 
-/* Moves the words out of argv, and returns how many arguments are left in it. */
-static int take_words(struct parser *parser, int argc, char **argv)
+static _Noreturn void refuse_flag(
+    const struct command_line *line, const char *dashes, const char *name)
 {
-    struct command_line *line = &parser->line;
-    int left = 1;
-    bool ended = false; /* by -- */
-    for (int i = 1; i < argc; i++) {
-        char *text = argv[i];
-        bool word = ended || text[0] != '-' || text[1] == '\0' || text[1] == '.' ||
-            isdigit((unsigned char)text[1]);
-        if (word && line->command->words_most > 0) {
-            line->words[line->word_count++] = text;
-            continue;
+    const char *meant = flag_meant(line->command, name);
+    if (meant != NULL)
+        subcommand_refuse(line, "there is no flag %s%s; did you mean --%s?", dashes, name, meant);
+    subcommand_refuse(line, "there is no flag %s%s; `duramen %s --help` lists them", dashes, name,
+        line->command->name);
+}
+
+/* The flag with that name, or the only one that begins so. --json does not take an abbreviation from another flag. */
+static const struct option_spec *find_flag(const struct command_line *line, const char *name)
+{
+    const struct option_spec *found = row_named(line->command, name), *spec;
+    if (found != NULL) return found;
+    for (int i = 0; name[0] != '\0' && (spec = subcommand_row(line->command, i)) != NULL; i++) {
+        if (spec->name == NULL || strncmp(spec->name, name, strlen(name)) != 0) continue;
+        if (found != NULL && spec != &shared_rows[SHARED_JSON]) {
+            subcommand_refuse(line, "--%s could be --%s or --%s; write the flag in full", name,
+                found->name, spec->name);
         }
-        argv[left++] = text;
-        if (word || text[1] != '-') continue;
-        ended = text[2] == '\0';
-        if (!ended && value_follows(parser, text + 2) && i + 1 < argc) argv[left++] = argv[++i];
+        if (found == NULL) found = spec;
     }
-    return left;
+    if (found == NULL) refuse_flag(line, "--", name);
+    return found;
 }
 
 static void take_value(
@@ -178,42 +155,92 @@ static void take_value(
         advice = NULL;
     }
     if (advice != NULL) {
-        subcommand_refuse(line, "%s%s: '%.120s' is no value for %s; %s", flag ? "--" : "",
-            flag ? spec->name : spec->variable, text, spec->name, advice);
+        subcommand_refuse(line, "%s%s: '%.120s' is not valid; %s", flag ? "--" : "",
+            flag ? spec->name : spec->variable, text, advice);
     }
 }
 
-static error_t parse_flag(int key, char *argument, struct argp_state *state)
+static bool needs_value(const struct option_spec *spec)
 {
-    struct parser *parser = state->input;
+    return spec->argument != NULL && spec->kind != OPTION_SWITCH;
+}
+
+static bool is_flag(const char *text)
+{
+    return text[0] == '-' && text[1] != '\0' && text[1] != '.' && !isdigit((unsigned char)text[1]);
+}
+
+/* Takes the next argument, unless that is plainly the next flag. A file for JSON is standard output by default. */
+static char *next_value(struct parser *parser, const struct option_spec *spec)
+{
+    static char standard_output[] = "-";
+    char *text = *parser->next, name[SHOWN_MAX];
+    if (strcmp(spec->name, "json") == 0 && (text == NULL || is_flag(text))) return standard_output;
+    bool flag = text != NULL && strncmp(text, "--", 2) == 0;
+    if (flag) snprintf(name, sizeof name, "%.*s", (int)strcspn(text + 2, "="), text + 2);
+    if (text == NULL || (flag && row_named(parser->line.command, name) != NULL)) {
+        subcommand_refuse(&parser->line, "--%s needs a value; write --%s %s", spec->name,
+            spec->name, spec->argument);
+    }
+    return *parser->next++;
+}
+
+/* `text`: what stands in the same argument as the flag, or NULL. */
+static void take_flag(struct parser *parser, const struct option_spec *spec, char *text)
+{
     struct command_line *line = &parser->line;
-    if (key == 'h' || key == '?') print_help(parser);
-    if (key == KEY_USAGE)
-        argp_state_help(state, state->out_stream, ARGP_HELP_USAGE | ARGP_HELP_EXIT_OK);
-    if (key == ARGP_KEY_ARG) {
-        subcommand_refuse(line,
-            "'%s' is not a flag; flags take their values as --flag=VALUE or --flag VALUE",
-            argument);
+    const struct subcommand *command = line->command;
+    if (text != NULL && spec->argument == NULL)
+        subcommand_refuse(line, "--%s takes no value; write it alone", spec->name);
+    if (text == NULL && needs_value(spec)) text = next_value(parser, spec);
+    if (strcmp(spec->name, "json") == 0) parser->json = text == NULL || strcmp(text, "-") == 0;
+    if (spec == &shared_rows[SHARED_JSON]) return;
+    if (spec == &shared_rows[SHARED_HELP] || spec == &shared_rows[SHARED_USAGE]) {
+        (spec->letter == 'h' ? subcommand_print_help : subcommand_print_usage)(command);
+        exit(EXIT_SUCCESS);
     }
-    for (int i = 0; i < parser->count; i++) {
-        if (parser->options[i].key != key) continue;
-        const struct option_spec *spec = &line->command->options[i];
+    int index = (int)(spec - command->options);
+    line->given |= UINT64_C(1) << index;
+    if (command->take != NULL) {
+        command->take(line, index, text);
+    } else {
         const char *implied = spec->implied != NULL ? spec->implied : "yes";
-        line->given |= UINT64_C(1) << i;
-        if (line->command->take != NULL) {
-            line->command->take(line, i, argument);
-        } else {
-            take_value(line, spec, true, argument != NULL ? argument : implied);
-        }
-        return 0;
+        take_value(line, spec, true, text != NULL ? text : implied);
     }
-    return ARGP_ERR_UNKNOWN;
 }
 
-static void take_defaults(const struct parser *parser)
+/* What stands behind "--". */
+static void take_long_flag(struct parser *parser, char *flag)
 {
-    const struct command_line *line = &parser->line;
-    for (int i = 0; i < parser->count; i++) {
+    char name[SHOWN_MAX], *equals = strchr(flag, '=');
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(flag, "="), flag);
+    take_flag(parser, find_flag(&parser->line, name), equals != NULL ? equals + 1 : NULL);
+}
+
+/* What stands behind "-": letters, of which the last may have a value. */
+static void take_short_flags(struct parser *parser, char *flags)
+{
+    const struct subcommand *command = parser->line.command;
+    char name[SHOWN_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(flags, "="), flags);
+    if (row_named(command, name) != NULL) refuse_flag(&parser->line, "-", name);
+    for (char *at = flags; *at != '\0'; at++) {
+        const struct option_spec *spec;
+        for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
+            if (spec->letter == (*at == '?' ? 'h' : *at)) break;
+        }
+        /* -http is not -h */
+        if (spec == NULL || (spec == &shared_rows[SHARED_HELP] && at[1] != '\0'))
+            refuse_flag(&parser->line, "-", name);
+        bool valued = needs_value(spec);
+        take_flag(parser, spec, valued && at[1] != '\0' ? at + 1 : NULL);
+        if (valued) return;
+    }
+}
+
+static void take_defaults(const struct command_line *line)
+{
+    for (int i = 0, count = own_rows(line->command); i < count; i++) {
         const struct option_spec *spec = &line->command->options[i];
         if (spec->name == NULL || (line->given >> i & 1) != 0) continue;
         char *text = spec->variable != NULL ? secure_getenv(spec->variable) : NULL;
@@ -226,42 +253,65 @@ static void take_defaults(const struct parser *parser)
     }
 }
 
+/* ---- words ---- */
+
+static void take_action(struct command_line *line)
+{
+    static char list[] = "list";
+    const struct subcommand *command = line->command;
+    if (strcmp(line->words[0], "ls") == 0 && option_word(command->actions, list) >= 0)
+        line->words[0] = list;
+    line->action = option_word(command->actions, line->words[0]);
+    if (line->action < 0)
+        subcommand_refuse(
+            line, "'%.*s' is not known; %s", SHOWN_MAX, line->words[0], command->missing);
+}
+
 static void check_words(struct command_line *line)
 {
     const struct subcommand *command = line->command;
+    if (command->actions != NULL && line->word_count > 0) take_action(line);
     if (line->word_count > command->words_most)
-        subcommand_refuse(line, "'%s' is one word too many", line->words[command->words_most]);
+        subcommand_refuse_word(line, line->words[command->words_most]);
     if (line->word_count < command->words_least) subcommand_refuse(line, "%s", command->missing);
-    if (command->actions == NULL) return;
-    line->action = option_word(command->actions, line->words[0]);
-    if (line->action < 0)
-        subcommand_refuse(line, "'%s' is not known; %s", line->words[0], command->missing);
+}
+
+static void take_arguments(struct parser *parser)
+{
+    struct command_line *line = &parser->line;
+    bool ended = false; /* by -- */
+    while (*parser->next != NULL) {
+        char *text = *parser->next++;
+        if (ended || !is_flag(text)) {
+            line->words[line->word_count++] = text;
+        } else if (text[1] != '-') {
+            take_short_flags(parser, text + 1);
+        } else if (text[2] != '\0') {
+            take_long_flag(parser, text + 2);
+        } else {
+            ended = true;
+        }
+    }
 }
 
 int subcommand_run(const struct subcommand *command, int argc, char **argv)
 {
-    struct parser parser = {.line = {.command = command}};
+    struct parser parser = {.line = {.command = command}, .next = argv + 1};
     struct command_line *line = &parser.line;
-    const struct argp argp = {
-        .options = parser.options, parse_flag, .args_doc = command->usage, .doc = command->doc};
-    char name[64];
-    snprintf(name, sizeof name, "duramen %s", command->name);
-    argv[0] = name;
-    argp_err_exit_status = SUBCOMMAND_WRONG_USAGE;
-    describe_rows(&parser);
+    ASSERT(argc > 0 && argv[argc] == NULL);
+    output_set_json(subcommand_wants_json(parser.next));
     line->values = calloc(1, command->values_size + 1);
     line->words = calloc((size_t)argc, sizeof *line->words);
     int code = EXIT_FAILURE;
-    if (line->values != NULL && line->words != NULL &&
-        argp_parse(&argp, take_words(&parser, argc, argv), argv, ARGP_NO_HELP, NULL, &parser) ==
-            0) {
+    if (line->values != NULL && line->words != NULL) {
+        take_arguments(&parser);
+        output_set_json(parser.json);
         check_words(line);
-        if (command->take == NULL) take_defaults(&parser);
+        if (command->take == NULL) take_defaults(line);
         code = command->run(line);
     } else {
-        fprintf(stderr, "%s: %s\n", name, err_text(ERR_NOMEM));
+        output_complain(command->name, "no_memory", "%s", err_text(ERR_NOMEM));
     }
-    argv[0] = NULL;
     free(line->words);
     free(line->values);
     return code;

@@ -2,9 +2,11 @@
 #define BASE_SUBCOMMAND_H
 
 #include "base/option.h"
+#include "base/output.h"
 
 /* A subcommand of the program as data: its flags, its words and its help. Parsing, --help, suggestions for typos and
- * the shells' completions all read this one description. */
+ * the shells' completions all read this one description. Every subcommand has --json (base/output.h), --help and --usage;
+ * a row of its own that is called json takes the place of the first. */
 
 enum { SUBCOMMAND_WRONG_USAGE = 2 }; /* the exit code */
 
@@ -34,11 +36,20 @@ struct subcommand {
 };
 
 /* Parses the arguments and runs the subcommand; returns its exit code. Ends the process after --help and on wrong
- * usage. A negative number is a word, not a flag. */
+ * usage. A negative number is a word, not a flag; the action `ls` is `list`. argv ends with NULL. */
 int subcommand_run(const struct subcommand *command, int argc, char **argv);
 bool subcommand_given(const struct command_line *line, const char *name);
 /* Says on standard error what is wrong with the command line, and ends the process. */
 _Noreturn void subcommand_refuse(const struct command_line *line, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Likewise, of a word that the command has no use for. */
+_Noreturn void subcommand_refuse_word(const struct command_line *line, const char *word);
+
+/* The command's rows, then those that all commands have; NULL behind the last. */
+const struct option_spec *subcommand_row(const struct subcommand *command, int index);
+/* Whether --json is among the arguments, which end with NULL: for a line that cannot be parsed. */
+bool subcommand_wants_json(char *const *arguments);
+void subcommand_print_help(const struct subcommand *command);
+void subcommand_print_usage(const struct subcommand *command);
 
 #endif

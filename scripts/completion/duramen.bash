@@ -7,29 +7,29 @@ _duramen()
         words='serve get set status member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
-        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --help' ;;
-        get) words=' --node --password-file --user --tls --ca --cert --key --help' ;;
-        set) words=' --node --password-file --user --tls --ca --cert --key --ttl --help' ;;
+        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        get) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        set) words=' --node --password-file --user --tls --ca --cert --key --ttl --json --help' ;;
         status) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        member) words='list remove replace --node --password-file --user --tls --ca --cert --key --help' ;;
-        leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --help' ;;
+        member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --json --all --at-once --help' ;;
         route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --help' ;;
-        own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --help' ;;
+        own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --json --bucket --help' ;;
-        backup) words=' --node --password-file --user --tls --ca --cert --key --out --local --help' ;;
-        compact) words=' --node --password-file --user --tls --ca --cert --key --help' ;;
-        restore) words=' --in --data --node --password-file --user --tls --ca --cert --key --dry-run --help' ;;
-        verify) words=' --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --local --json --help' ;;
+        compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        restore) words=' --in --data --node --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
+        verify) words=' --json --help' ;;
         bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
-        passwd) words=' --help' ;;
+        passwd) words=' --json --help' ;;
         secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --json --until --use --new --old --help' ;;
-        cert) words=' --dir --host --name --client --days --force --help' ;;
-        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --help' ;;
-        completion) words='bash zsh fish --help' ;;
-        version) words=' --help' ;;
+        cert) words=' --dir --host --name --client --days --force --json --help' ;;
+        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        completion) words='bash zsh fish --json --help' ;;
+        version) words=' --json --help' ;;
         esac
     fi
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$word")

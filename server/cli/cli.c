@@ -11,9 +11,15 @@ void cli_complain(const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
-    fputs("duramen: ", stderr);
-    vfprintf(stderr, format, arguments);
-    fputc('\n', stderr);
+    output_vcomplain(NULL, NULL, format, arguments);
+    va_end(arguments);
+}
+
+void cli_fail(const char *code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    output_vcomplain(NULL, code, format, arguments);
     va_end(arguments);
 }
 

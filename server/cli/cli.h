@@ -17,8 +17,11 @@ extern const struct subcommand cli_serve, cli_get, cli_set, cli_status, cli_memb
 /* All subcommands, for main, help, suggestions and the shells' completions. Ends with NULL. */
 extern const struct subcommand *const cli_commands[];
 
-/* One sentence to stderr, with the program's name before it. */
+/* One sentence to stderr, with the program's name before it. If the command then fails, it is the message of --json's
+ * error (base/output.h), whose code is the name of the exit code. */
 void cli_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Likewise, with a code that says more: "unreachable", or the one that a node has given. */
+void cli_fail(const char *code, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* A config_complain. */
 void cli_complain_setting(void *ctx, const char *sentence);
 

@@ -63,11 +63,20 @@ static int show_progress(
     return 0;
 }
 
-/* The message in {"error":{"code":...,"message":"..."}}, or the whole body; without control characters. */
+static void set_code(struct client_request *request, const char *code)
+{
+    snprintf(request->code, sizeof request->code, "%s", code);
+}
+
+/* The message in {"error":{"code":...,"message":"..."}}, or the whole body; without control characters. The
+ * request gets the code. */
 static void error_message(const struct transfer *transfer, char *target, size_t capacity)
 {
     json_t *answer = json_loads(transfer->error_body, 0, NULL);
-    const json_t *message = json_object_get(json_object_get(answer, "error"), "message");
+    const json_t *error = json_object_get(answer, "error");
+    const json_t *message = json_object_get(error, "message");
+    const char *code = json_string_value(json_object_get(error, "code"));
+    set_code(transfer->request, code != NULL ? code : "");
     const char *at = json_is_string(message) ? json_string_value(message) : transfer->error_body;
     size_t used = 0;
     for (; *at != '\0' && used + 1 < capacity; at++)
@@ -102,6 +111,7 @@ static bool refused_in_tls(struct client_request *request)
     bool refused =
         err == ERR_PERMISSION || (err == OK && remote_refused(&remote, request->node, sentence));
     if (refused) snprintf(request->detail, sizeof request->detail, "%s", sentence);
+    if (refused) set_code(request, "tls");
     remote_close(&remote);
     remote_context_deinit(&context);
     return refused;
@@ -118,6 +128,7 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     curl_easy_getinfo(transfer->curl, CURLINFO_CONNECT_TIME_T, &connect_us);
     curl_easy_getinfo(transfer->curl, CURLINFO_APPCONNECT_TIME_T, &handshake_us);
     request->status = status;
+    set_code(request, "");
     request->sent = reached && (code != CURLE_OPERATION_TIMEDOUT || connect_us > 0) &&
         (!tls || handshake_us > 0 || status != 0);
     if (transfer->stopped) {
@@ -135,6 +146,8 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
                 ? "no node answers HTTPS at %s (%s); name the address of its --tls-http with --node"
                 : "no node answers HTTP at %s (%s); name one with --node HOST:HTTPPORT",
             request->node, curl_error[0] != '\0' ? curl_error : curl_easy_strerror(code));
+        bool changes = request->post || request->remove || request->put.at != NULL;
+        set_code(request, request->sent && changes ? "unknown" : "unreachable");
         return ERR_CLOSED;
     }
     if (succeeded(status)) return OK;
@@ -146,9 +159,16 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     char message[256];
     error_message(transfer, message, sizeof message);
     bool refused = status == 401 || status == 403;
-    snprintf(request->detail, sizeof request->detail, "%s answered %ld to %.48s: %s%s%s",
-        request->node, status, request->what != NULL ? request->what : request->path, message,
-        refused ? "; " : "", refused ? client_advice(request->login, status == 403) : "");
+    if (request->code[0] == '\0') {
+        snprintf(request->detail, sizeof request->detail,
+            "%s does not answer like a Duramen node (HTTP %ld for %.48s: %.80s); check --node",
+            request->node, status, request->what != NULL ? request->what : request->path, message);
+    } else if (refused) {
+        snprintf(request->detail, sizeof request->detail, "%s: %s (HTTP %ld); %s", request->node,
+            message, status, client_advice(request->login, status == 403));
+    } else {
+        snprintf(request->detail, sizeof request->detail, "%s: %s", request->node, message);
+    }
     return refused ? ERR_PERMISSION : ERR_IO;
 }
 

@@ -20,7 +20,7 @@ struct client_login {
 struct client_request {
     const char *node; /* "host:port" */
     const char *path; /* "/status" */
-    const char *what; /* what it is for, to be named if it fails; NULL: the path */
+    const char *what; /* what it is for, to be named if it fails without a reason; NULL: the path */
     const struct client_login *login;
     bool post; /* without a body; else GET */
     struct bytes put; /* at != NULL: PUT with this body */
@@ -37,6 +37,7 @@ struct client_request {
     long status; /* 0: there was no answer */
     bool sent; /* false: the node has certainly not seen the request */
     char detail[512];
+    char code[40]; /* for cli_fail(): the node's, or "unreachable", "tls", "unknown" or "" */
 };
 
 /* OK: success, 200 to 299, and the whole body was delivered. Else `detail` gets a sentence that names the

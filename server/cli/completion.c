@@ -10,11 +10,11 @@
 static void each_flag(const struct subcommand *command,
     void (*each)(const struct subcommand *command, const char *name, const char *help))
 {
-    const struct option_spec *spec = command->options;
-    for (; spec != NULL && spec->help != NULL; spec++) {
-        if (spec->name != NULL) each(command, spec->name, spec->help);
+    const struct option_spec *spec;
+    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
+        if (spec->name != NULL && strcmp(spec->name, "usage") != 0)
+            each(command, spec->name, spec->help);
     }
-    each(command, "help", "tells the flags");
 }
 
 /* Prints the actions of a command, if it has any, separated by spaces. */

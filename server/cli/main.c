@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include <argp.h>
+#include <ctype.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@
 static int run_version(const struct command_line *line)
 {
     (void)line;
-    printf("duramen %s\n", release_own.version);
+    printf(output_json() ? "{\"version\":\"%s\"}\n" : "duramen %s\n", release_own.version);
     return CLI_DONE;
 }
 
@@ -37,53 +37,143 @@ static void print_help(FILE *out)
         out);
     for (size_t i = 0; cli_commands[i] != NULL; i++)
         fprintf(out, "  %-11s %s\n", cli_commands[i]->name, cli_commands[i]->summary);
-    fputs("\n`duramen COMMAND --help` tells the flags of a command.\n"
+    fputs("\n`duramen COMMAND --help` lists the flags of a command; all take --json.\n"
           "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 data is damaged, 4 durability lost, "
           "5 absent.\n",
         out);
 }
 
-static const struct subcommand *find_command(const char *name)
+static const struct subcommand *command_named(const char *name)
 {
-    struct suggest suggest;
-    suggest_begin(&suggest, name);
-    for (size_t i = 0; cli_commands[i] != NULL; i++) {
-        if (strcmp(cli_commands[i]->name, name) == 0) return cli_commands[i];
-        suggest_offer(&suggest, cli_commands[i]->name);
-    }
-    suggest_offer(&suggest, "help");
-    const char *meant = suggest_best(&suggest);
-    if (meant != NULL)
-        cli_complain("there is no command '%s'; did you mean '%s'?", name, meant);
-    else
-        cli_complain("there is no command '%s'; `duramen --help` lists them", name);
-    return NULL;
+    size_t i = 0;
+    while (cli_commands[i] != NULL && strcmp(cli_commands[i]->name, name) != 0)
+        i++;
+    return cli_commands[i];
 }
 
-struct outer {
-    int command; /* index in argv; 0: none */
-    bool version;
-};
-
-static error_t parse_outer(int key, char *argument, struct argp_state *state)
+/* The command that was misspelt, or that other programs call so; NULL: none. */
+static const char *command_meant(const char *typed)
 {
-    struct outer *outer = state->input;
-    (void)argument;
-    switch (key) {
-    case 'h':
-        outer->command = -1;
-        break;
-    case 'V':
-        outer->version = true;
-        break;
-    case ARGP_KEY_ARG:
-        outer->command = state->next - 1;
-        break;
-    default:
-        return ARGP_ERR_UNKNOWN;
+    static const char *const synonyms[][2] = {{"server|start|run|up|daemon|init", "serve"},
+        {"join|add", "serve --join"}, {"info|health|ping|cluster|stats", "status"},
+        {"delete|rm|remove", "del"}, {"keys|ls|list", "scan"}, {"shell|repl|console", "cli"},
+        {"dump|snapshot|save|export", "backup"}, {"import|load", "restore"},
+        {"nodes|node", "member list"}, {"check|fsck", "verify"}, {"monitor", "top"},
+        {"password", "passwd"}, {"benchmark", "bench"}, {"reload", "config reload"}};
+    char name[SUGGEST_WORD_MAX + 2];
+    snprintf(name, sizeof name, "%s", typed);
+    for (char *at = name; *at != '\0'; at++)
+        *at = (char)tolower((unsigned char)*at);
+    for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
+        if (option_word(synonyms[i][0], name) >= 0) return synonyms[i][1];
     }
-    state->next = state->argc; /* what follows is the command's */
-    return 0;
+    struct suggest suggest;
+    suggest_begin(&suggest, name);
+    for (size_t i = 0; cli_commands[i] != NULL; i++)
+        suggest_offer(&suggest, cli_commands[i]->name);
+    suggest_offer(&suggest, "help");
+    return suggest_best(&suggest);
+}
+
+static int refuse_command(const char *name)
+{
+    const char *meant = command_meant(name);
+    if (option_word("stop|down|shutdown|kill|restart", name) >= 0) {
+        cli_complain("there is no command '%s'; stop a node with Ctrl-C, SIGTERM or `systemctl "
+                     "stop duramen`",
+            name);
+    } else if (meant != NULL) {
+        cli_complain("there is no command '%s'; did you mean '%s'?", name, meant);
+    } else {
+        cli_complain("there is no command '%.80s'; `duramen --help` lists them", name);
+    }
+    return CLI_USAGE;
+}
+
+/* `flag` begins with "--" and may be abbreviated. */
+static bool is_flag(const char *text, const char *letter, const char *flag)
+{
+    return strcmp(text, letter) == 0 ||
+        (strlen(text) > 2 && strncmp(text, flag, strlen(text)) == 0);
+}
+
+/* Returns the index of the first word from `first` on that is not plainly the value of a flag, or that is `known`. */
+static int find_word(char **argv, int first, bool (*known)(const char *word))
+{
+    int i = first;
+    for (bool value = false; argv[i] != NULL; i++) {
+        bool flag = argv[i][0] == '-';
+        if (!flag && (!value || known(argv[i]))) break;
+        value = flag && strchr(argv[i], '=') == NULL && strcmp(argv[i], "--json") != 0;
+    }
+    return i;
+}
+
+static bool is_command(const char *word)
+{
+    return command_named(word) != NULL || strcmp(word, "help") == 0;
+}
+
+static bool is_nothing(const char *word)
+{
+    (void)word;
+    return false;
+}
+
+/* Takes argv[index] out. Returns the arguments that are left, which begin one place later. */
+static char **without(char **argv, int index)
+{
+    memmove(argv + 1, argv, (size_t)index * sizeof *argv);
+    return argv + 1;
+}
+
+/* A line without a command. */
+static int run_flags(char **argv)
+{
+    for (char **each = argv + 1; *each != NULL; each++) {
+        if (is_flag(*each, "-V", "--version")) return run_version(NULL);
+        if (!is_flag(*each, "-h", "--help")) continue;
+        print_help(stdout);
+        return CLI_DONE;
+    }
+    if (argv[1] == NULL) {
+        print_help(stderr);
+    } else if (strcmp(argv[1], "-v") == 0) {
+        cli_complain("there is no flag -v; did you mean --version?");
+    } else {
+        cli_complain("a command is missing; write one first, as in `duramen serve --data DIR`, or "
+                     "see `duramen --help`");
+    }
+    return CLI_USAGE;
+}
+
+/* `duramen help [COMMAND]`; argv is without the word help. */
+static int run_help(char **argv)
+{
+    const char *name = argv[find_word(argv, 1, is_command)];
+    const struct subcommand *command = name != NULL ? command_named(name) : NULL;
+    if (name != NULL && !is_command(name)) return refuse_command(name);
+    if (command != NULL) subcommand_print_help(command);
+    if (command == NULL) print_help(stdout);
+    return CLI_DONE;
+}
+
+/* The command's flags may stand before it, too. */
+static int run(int argc, char **argv)
+{
+    output_set_json(subcommand_wants_json(argv + 1));
+    int index = find_word(argv, 1, is_command);
+    const char *name = argv[index];
+    if (name == NULL || is_flag(argv[1], "-V", "--version")) return run_flags(argv);
+    if (!is_command(name)) return refuse_command(name);
+    argv = without(argv, index);
+    argc--;
+    const struct subcommand *command = command_named(name);
+    if (command == NULL) return run_help(argv);
+    index = find_word(argv, 1, is_nothing);
+    if (command == &cli_config && argv[index] != NULL && strcmp(argv[index], "reload") == 0)
+        return subcommand_run(&cli_config_reload, argc - 1, without(argv, index));
+    return subcommand_run(command, argc, argv);
 }
 
 /* A process started with 0, 1 or 2 closed would give those numbers to its data files and then print
@@ -112,29 +202,5 @@ int main(int argc, char **argv)
     signal(SIGXFSZ, SIG_IGN);
     /* whoever started this may ignore the end of children; then ours would be gone before they are waited for */
     signal(SIGCHLD, SIG_DFL);
-    static const struct argp_option options[] = {
-        {.name = "help", .key = 'h'}, {.name = "version", .key = 'V'}, {0}};
-    static const struct argp argp = {.options = options, .parser = parse_outer};
-    struct outer outer = {0};
-    argp_err_exit_status = CLI_USAGE;
-    char program[] = "duramen";
-    if (argc > 0) argv[0] = program;
-    error_t error = argp_parse(&argp, argc, argv, ARGP_IN_ORDER | ARGP_NO_HELP, NULL, &outer);
-    if (error != 0) return CLI_USAGE;
-    if (outer.version) return finish(run_version(NULL));
-    bool help =
-        outer.command < 0 || (outer.command > 0 && strcmp(argv[outer.command], "help") == 0);
-    if (help || outer.command == 0) {
-        print_help(help ? stdout : stderr);
-        return finish(help ? CLI_DONE : CLI_USAGE);
-    }
-
-    const struct subcommand *command = find_command(argv[outer.command]);
-    if (command == NULL) return CLI_USAGE;
-    const char *action = argv[outer.command + 1];
-    if (command == &cli_config && action != NULL && strcmp(action, "reload") == 0) {
-        command = &cli_config_reload;
-        outer.command++;
-    }
-    return finish(subcommand_run(command, argc - outer.command, argv + outer.command));
+    return argc > 0 ? finish(run(argc, argv)) : CLI_USAGE;
 }

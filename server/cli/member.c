@@ -53,7 +53,7 @@ static int change(const struct command_line *line, const char *more)
 static int run_member(const struct command_line *line)
 {
     if (strcmp(line->words[0], "list") != 0) return change(line, "");
-    if (line->word_count > 1) subcommand_refuse(line, "'%s' is one word too many", line->words[1]);
+    if (line->word_count > 1) subcommand_refuse_word(line, line->words[1]);
     return operator_show(line->values, "/status", member_print_table);
 }
 

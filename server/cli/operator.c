@@ -81,7 +81,7 @@ enum err operator_try(struct operator_input *input, struct client_request *reque
 bool operator_send(struct operator_input *input, struct client_request *request)
 {
     if (operator_try(input, request) == OK) return true;
-    cli_complain("%s", request->detail);
+    cli_fail(request->code, "%s", request->detail);
     buffer_deinit(&request->answer);
     return false;
 }
@@ -105,7 +105,7 @@ json_t *operator_fetch(struct operator_input *input, const char *path)
 int operator_show(struct operator_input *input, const char *path,
     void (*print)(const json_t *answer, const char *node))
 {
-    if (input->json) {
+    if (output_json()) {
         struct client_request request = {.path = path};
         if (!operator_send(input, &request)) return CLI_FAILED;
         struct bytes text = text_without_end(buffer_view(&request.answer));
@@ -125,7 +125,13 @@ int operator_change(struct operator_input *input, const char *path)
     struct client_request request = {.path = path, .post = true};
     if (!operator_send(input, &request)) return CLI_FAILED;
     json_t *answer = operator_json(&request);
-    puts(answer == NULL ? "done" : text_of(answer, "done"));
+    const char *done = answer == NULL ? "done" : text_of(answer, "done");
+    if (output_json()) {
+        json_t *result = json_pack("{ss}", "done", done);
+        json_dumpf(result, stdout, JSON_COMPACT);
+        json_decref(result);
+    }
+    puts(output_json() ? "" : done);
     json_decref(answer);
     return CLI_DONE;
 }

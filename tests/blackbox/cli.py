@@ -112,9 +112,9 @@ def test_missing_flag():
 
 
 def test_extra_words():
-    refused(2, "serve", "--data", "x", "y", says="'y' is not a flag")
-    refused(2, "verify", "a", "b", says="'b' is one word too many")
-    refused(2, "config", "check", "show", says="'show' is one word too many")
+    refused(2, "serve", "--data", "x", "y", says="unexpected argument 'y'")
+    refused(2, "verify", "a", "b", says="unexpected argument 'b'")
+    refused(2, "config", "check", "show", says="unexpected argument 'show'")
 
 
 def test_wrong_values():
@@ -137,7 +137,7 @@ def test_changes_of_members_say_what_they_need():
     refused(2, "leader", "transfer", says="NAME")
     refused(2, "leader", "transfer", "n1", "--range", "x", says="--range")
     refused(2, "member", "remove", says="NAME")
-    refused(2, "member", "list", "n1", says="one word too many")
+    refused(2, "member", "list", "n1", says="unexpected argument")
     refused(1, "member", "remove", "n1", "--node", "127.0.0.1:1", says="no node answers")
 
 
@@ -145,7 +145,7 @@ def test_changes_of_members_are_refused_by_a_node_alone():
     with Node(args=["--name", "n1"]) as node:
         for words in (("member", "remove", "n1"), ("member", "remove", "n2"), ("member", "replace", "n2"),
                       ("leader", "transfer", "n2"), ("leader", "transfer", "n2", "--range", "3")):
-            refused(1, *words, "--node", node.http_address, says="409")
+            refused(1, *words, "--node", node.http_address, says="member")
         listed = run("member", "list", "--node", node.http_address)
         check(listed.code == 0 and "n1" in listed.out and "alive" in listed.out, listed)
 

@@ -378,7 +378,7 @@ def test_leaders_move_where_they_are_told_and_commands_follow():
         for i in range(100):
             check(client.cmd("INCR", "n%d" % i) == 1)
         refused = run("leader", "transfer", "nobody", "--node", cluster.nodes[0].http_address)
-        check(refused.code == 1 and "409" in refused.err, refused)
+        check(refused.code == 1 and "there is no " in refused.err, refused)
 
 
 def test_without_a_majority_everything_says_so_in_time():

@@ -23,6 +23,13 @@ FILES = os.path.join(SOURCE, "tests", "golden", "uses")
 CORRECTED: dict[str, str] = {
     "$ redis-cli LPUSH list a": "it was an unknown command; there are lists since 0.5.0",
 }
+# Complaints that are worded anew, and what they still have to say. They stay one line, with the same exit code.
+REWORDED = {
+    "$ duramen serve --data": "--data",
+    "$ duramen member remove n1": "n1 is the only member",
+    "$ duramen member replace nobody": 'there is no member called "nobody"',
+    "$ duramen leader transfer nobody": "there is no ",
+}
 ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact")
 HEADERS = ("content-type", "etag", "allow", "retry-after", "accept-encoding")
 SETTINGS = "data = here\nname = a\nlisten = 127.0.0.1:7379\nhttp = 127.0.0.1:7380\npeer = 127.0.0.1:7381\n"
@@ -48,6 +55,8 @@ def without_numbers(line):
 
 def holds(use, then, now):
     """The same; or, where that is marked, nothing is missing: later versions may say more."""
+    if use in REWORDED:
+        return REWORDED[use] in now and now.split("\n")[1:] == then.split("\n")[-1:]
     if not use.startswith("$~"):
         return then == now
     words = iter(re.findall(r"[\w./-]+", now))

@@ -1,0 +1,102 @@
+#define _GNU_SOURCE
+#include "base/output.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <wchar.h>
+
+#include "base/text.h"
+
+enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
+
+static struct {
+    bool json, stream;
+    pid_t process; /* that has asked for JSON: its children are not to write the error, too */
+    char code[CODE_SIZE];
+    char message[ESCAPE_SIZE * SENTENCE_MAX]; /* UTF-8 without control characters */
+} output;
+
+static void put_string(const char *text)
+{
+    putchar('"');
+    for (; *text != '\0'; text++) {
+        if (*text == '"' || *text == '\\') putchar('\\');
+        putchar(*text);
+    }
+    putchar('"');
+}
+
+static void write_error(int exit_code, void *ctx)
+{
+    static const char *const codes[] = {
+        NULL, "failed", "usage", "corrupt", "durability_lost", "not_found"};
+    (void)ctx;
+    if (!output.json || exit_code == 0 || getpid() != output.process) return;
+    /* a stream of C has no orientation until something is written to it */
+    bool printed = fwide(stdout, 0) != 0, complained = output.message[0] != '\0';
+    if (printed && !(output.stream && complained)) return;
+    bool named = exit_code > 0 && (size_t)exit_code < sizeof codes / sizeof *codes;
+    fputs("{\"error\":{\"code\":", stdout);
+    put_string(output.code[0] != '\0' ? output.code : codes[named ? exit_code : 1]);
+    fputs(",\"message\":", stdout);
+    put_string(complained ? output.message : "the command failed; see standard error");
+    puts("}}");
+}
+
+void output_set_json(bool json)
+{
+    output.json = json;
+    if (json && output.process == 0 && on_exit(write_error, NULL) == 0) output.process = getpid();
+}
+
+bool output_json(void)
+{
+    return output.json;
+}
+
+void output_begin_stream(void)
+{
+    output.stream = true;
+}
+
+/* `target` has room for ESCAPE_SIZE bytes for each of the text's, and the NUL. */
+static void escape(struct bytes text, char *target)
+{
+    while (text.size > 0) {
+        size_t size = text_character(text);
+        bool control = text.at[0] < 0x20 || text.at[0] == 0x7f ||
+            (size == 2 && text.at[0] == 0xc2 && text.at[1] < 0xa0);
+        if (size == 0 || control) {
+            size = 1;
+            target += snprintf(target, ESCAPE_SIZE + 1, "\\x%02x", text.at[0]);
+        } else {
+            target = mempcpy(target, text.at, size);
+        }
+        text = bytes_of(text.at + size, text.size - size);
+    }
+    *target = '\0';
+}
+
+void output_vcomplain(const char *command, const char *code, const char *format, va_list arguments)
+{
+    char sentence[SENTENCE_MAX];
+    vsnprintf(sentence, sizeof sentence, format, arguments);
+    /* a code may come from the network */
+    if (code == NULL || code[strspn(code, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
+        code = "";
+    flockfile(stderr);
+    snprintf(output.code, sizeof output.code, "%s", code);
+    escape(bytes_of_text(sentence), output.message);
+    fprintf(stderr, "duramen%s%s: %s\n", command != NULL ? " " : "", command != NULL ? command : "",
+        output.message);
+    funlockfile(stderr);
+}
+
+void output_complain(const char *command, const char *code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    output_vcomplain(command, code, format, arguments);
+    va_end(arguments);
+}

@@ -1,0 +1,29 @@
+#ifndef BASE_OUTPUT_H
+#define BASE_OUTPUT_H
+
+#include <stdarg.h>
+#include <stdbool.h>
+
+/* How a command's failure reaches who ran it: as a sentence on standard error, and with --json also as
+ *
+ *     {"error":{"code":"unreachable","message":"..."}}
+ *
+ * on standard output. The object is written when the process exits with a code other than 0, and has the last complaint.
+ * It is left out if a result has gone through `stdout`, unless that is a stream; so a command only has to complain and
+ * to return its exit code. Like the standard streams, this is state of the process. */
+
+/* Whether results and failures are to be JSON. */
+void output_set_json(bool json);
+bool output_json(void);
+/* From here on standard output has one JSON value a line, of which an error may be the last. */
+void output_begin_stream(void);
+
+/* Writes "duramen COMMAND: SENTENCE" as one line, with control characters and what is not UTF-8 as \xNN. `command` may be
+ * NULL. `code` is that of the error object, such as a node has given; NULL or "": the name of the exit code, which is
+ * failed, usage, corrupt, durability_lost or not_found. Thread-safe. */
+void output_complain(const char *command, const char *code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+void output_vcomplain(const char *command, const char *code, const char *format, va_list arguments)
+    __attribute__((format(printf, 3, 0)));
+
+#endif
