@@ -43,7 +43,7 @@ add_executable(duramen
   cli/reload.c
   cli/route.c
   cli/secret.c
-  cli/serve.c
+  cli/serve.c cli/last_start.c
   cli/status.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -72,12 +72,57 @@ static bool are_loopback(const struct addrinfo *address)
     return address == NULL;
 }
 
-int address_refuse_exposed(const char *flag, const char *text)
+/* For whoever wonders where an address comes from that they did not type. */
+static const char *origin_of(const struct server *server, const char *flag)
+{
+    const struct setting *setting = settings_find(server->config.settings, flag);
+    return setting->remembered ? " (where this folder last served)" : "";
+}
+
+int address_refuse_unbound(
+    const struct server *server, const char *flag, const char *text, const char *why)
+{
+    const char *origin = origin_of(server, flag);
+    if (why != NULL)
+        return SERVER_FAIL(EXIT_FAILED,
+            "--%s %s%s cannot be listened on: %s; give --%s another address", flag, text, origin,
+            why, flag);
+    return SERVER_FAIL(EXIT_FAILED,
+        "--%s %s%s: the port is in use by another process; stop it or choose another with --%s",
+        flag, text, origin, flag);
+}
+
+bool address_may_repick(const struct server *server, const char *flag, const char *text,
+    char any_out[OPTION_ADDRESS_SIZE])
+{
+    if (!settings_find(server->config.settings, flag)->picked) return false;
+    snprintf(any_out, OPTION_ADDRESS_SIZE, "%.*s:0", (int)(strrchr(text, ':') - text), text);
+    log_warn("the port that was picked at the last start is in use; another one is picked", "%s=%s",
+        flag, text);
+    return true;
+}
+
+/* As bind_first(), but tries another port where that may be done. */
+static int bind_port(const struct server *server, const char *flag, const char *text,
+    const struct addrinfo *addresses, bool open)
+{
+    char any[OPTION_ADDRESS_SIZE];
+    struct addrinfo *others;
+    int fd = bind_first(addresses, open);
+    if (fd >= 0 || errno != EADDRINUSE || !address_may_repick(server, flag, text, any) ||
+        resolve(flag, any, &others) != 0)
+        return fd;
+    fd = bind_first(others, open);
+    freeaddrinfo(others);
+    return fd;
+}
+
+int address_refuse_exposed(const struct server *server, const char *flag, const char *text)
 {
     return SERVER_FAIL(EXIT_USAGE,
-        "--%s %s can be reached from other machines, so it needs a password: set "
+        "--%s %s%s can be reached from other machines, so it needs a password: set "
         "requirepass or password-file, or listen on 127.0.0.1",
-        flag, text);
+        flag, text, origin_of(server, flag));
 }
 
 /* Whether they guard the node is seen when it is open. */
@@ -117,14 +162,11 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
             "to 127.0.0.1 for this start",
             flag, text);
     } else if (exposed && !may_have_users(config)) {
-        code = address_refuse_exposed(flag, text);
-    } else if ((*fd_out = bind_first(
-                    addresses, (guarded || exposed) && !forbidden && !config->rescue)) < 0) {
-        code = SERVER_FAIL(EXIT_FAILED,
-            errno == EADDRINUSE
-                ? "--%s %s: the port is in use by another process; stop it or choose another"
-                : "--%s %s cannot be listened on: %m",
-            flag, text);
+        code = address_refuse_exposed(server, flag, text);
+    } else if ((*fd_out = bind_port(server, flag, text, addresses,
+                    (guarded || exposed) && !forbidden && !config->rescue)) < 0) {
+        code = address_refuse_unbound(
+            server, flag, text, errno == EADDRINUSE ? NULL : strerror(errno));
     }
     freeaddrinfo(addresses);
     socklen_t size = sizeof *bound;

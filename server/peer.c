@@ -91,6 +91,20 @@ static int stay_alone(const struct server_config *config)
     return 0;
 }
 
+static int open_net(struct server *server, struct net_nng_config net_config)
+{
+    const char *text = net_config.listen;
+    char detail[256] = "", any[OPTION_ADDRESS_SIZE];
+    enum err err = net_nng_open(&net_config, &server->io.net, detail, sizeof detail);
+    if (err == ERR_BUSY && address_may_repick(server, "peer", text, any)) {
+        net_config.listen = any;
+        err = net_nng_open(&net_config, &server->io.net, detail, sizeof detail);
+    }
+    if (err == OK) return 0;
+    const char *why = detail[0] != '\0' ? detail : err_text(err);
+    return address_refuse_unbound(server, "peer", text, err == ERR_BUSY ? NULL : why);
+}
+
 int peer_open(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -124,19 +138,7 @@ int peer_open(struct server *server)
     } else if (config->password_hash != NULL) {
         return stay_alone(config);
     }
-    if (code == 0) {
-        char detail[256] = "";
-        enum err err = net_nng_open(&net_config, &server->io.net, detail, sizeof detail);
-        if (err == ERR_BUSY) {
-            server_complain(
-                "--peer %s: the port is in use by another process; stop it or choose another",
-                text);
-        } else if (err != OK) {
-            server_complain("--peer %s cannot be listened on: %s", text,
-                detail[0] != '\0' ? detail : err_text(err));
-        }
-        code = err == OK ? 0 : EXIT_FAILED;
-    }
+    if (code == 0) code = open_net(server, net_config);
     if (code == 0)
         snprintf(
             server->peer_text, sizeof server->peer_text, "%s", net_nng_address(&server->io.net));

@@ -29,6 +29,7 @@
 #include "server/ops/audit.h"
 #include "server/ops/login.h"
 #include "server/ops/secret.h"
+#include "server/ops/settings.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -698,7 +699,7 @@ static int serve(struct server *server)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     bool has_users = node_knows_level(server->node) && server->op.users->whole;
     if (server->exposed != NULL && has_users && login_is_open(server))
-        return address_refuse_exposed(server->exposed, server->exposed_address);
+        return address_refuse_exposed(server, server->exposed, server->exposed_address);
     login_tick(server);
     if (audit_open(server) != OK)
         return SERVER_FAIL(EXIT_USAGE,
@@ -706,6 +707,8 @@ static int serve(struct server *server)
             server->config.audit_log);
     int code = start_listening(server);
     if (code != 0) return code;
+    const struct settings *settings = server->config.settings;
+    settings->served(settings->ctx, server);
     server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;

@@ -268,6 +268,50 @@ enum err folder_count_start(struct folder *folder, struct start_history *history
     return err;
 }
 
+enum err folder_read_note(const char *path, struct folder_note *note_out)
+{
+    char name[4100];
+    struct stat status;
+    struct bytes lines;
+    size_t size = 0;
+    snprintf(name, sizeof name, "%s/" FOLDER_NOTE_NAME, path);
+    int fd = open(name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    if (fd < 0) return errno == ENOENT ? ERR_NOT_FOUND : ERR_IO;
+    bool read = fstat(fd, &status) == 0 && S_ISREG(status.st_mode) &&
+        file_read_all(fd, note_out->lines, sizeof note_out->lines, &size) == OK;
+    close(fd);
+    if (!read) return ERR_IO;
+    TRY(note_decode(bytes_of(note_out->lines, size), &lines));
+    memmove(note_out->lines, lines.at, lines.size);
+    note_out->lines[lines.size] = '\0';
+    note_out->foreign = (status.st_uid != 0 && status.st_uid != geteuid()) ||
+        (status.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+    return OK;
+}
+
+static bool has_note(const char *path, struct bytes lines)
+{
+    struct folder_note *note = malloc(sizeof *note);
+    bool same = note != NULL && folder_read_note(path, note) == OK && !note->foreign &&
+        bytes_equal(lines, bytes_of_text(note->lines));
+    free(note);
+    return same;
+}
+
+enum err folder_write_note(const struct folder *folder, struct bytes lines)
+{
+    if (has_note(folder->path, lines)) return OK;
+    int fd = file_open_folder(AT_FDCWD, folder->path);
+    if (fd < 0) return err_from_errno(errno);
+    struct buffer text = {0};
+    note_encode(&text, lines);
+    enum err err = text.failed ? ERR_NOMEM : text.size > FOLDER_NOTE_MAX ? ERR_INVALID : OK;
+    if (err == OK) err = replace_file(fd, FOLDER_NOTE_NAME, (const char *)text.at, text.size);
+    buffer_deinit(&text);
+    close(fd);
+    return err;
+}
+
 /* What the folder holds besides what an interrupted creation or restore, or the file system itself, leaves in an
  * empty one: "" if nothing. `lost` tells that it is our own data without an identity; `moved`, that wal/ and db/ are a
  * restore's, which did not come to its end. */

@@ -9,6 +9,7 @@
  *   identity   text: format version, cluster id, node id, name, number of ranges, number in the cluster, CRC;
  *              replaced as a whole, by rename
  *   incarnation  text: how many times a node was started on this folder, and the last starts; replaced likewise
+ *   last-start text: the settings that a node last served with; replaced likewise; may be absent
  *   new        empty; exists until the first start has created log and store: if one is missing later, it was lost
  *   lock       locked with flock() while a node runs
  *   wal/       log slots
@@ -83,6 +84,21 @@ enum err folder_check_incarnation(const char *path) MUST_CHECK;
  * folder_open(). */
 enum err folder_read_identity(const char *path, struct folder_identity *identity_out, char *detail,
     size_t detail_size) MUST_CHECK;
+
+#define FOLDER_NOTE_NAME "last-start"
+enum { FOLDER_NOTE_MAX = 64 << 10 };
+
+struct folder_note {
+    char lines[FOLDER_NOTE_MAX + 1]; /* as they were given to folder_write_note(), and a NUL */
+    bool foreign; /* it belongs neither to this user nor to root, or others can write to it */
+};
+
+/* Reads the note of the last start, without changing anything. ERR_NOT_FOUND: there is none; ERR_CORRUPT;
+ * ERR_MISMATCH: it is of a newer version. */
+enum err folder_read_note(const char *path, struct folder_note *note_out) MUST_CHECK;
+/* Replaces it, durably and atomically, unless it has these lines already. */
+enum err folder_write_note(const struct folder *folder, struct bytes lines) MUST_CHECK;
+
 /* 128 random bits from the system. */
 enum err folder_random_id(uint8_t id_out[16]) MUST_CHECK;
 

@@ -14,6 +14,7 @@
 
 static const char magic_line[] = "duramen data folder\n";
 static const char incarnation_line[] = "duramen incarnation\n";
+static const char note_line[] = "duramen last start\n";
 
 enum { CRC_LINE = 13 }; /* "crc 01234567\n" */
 
@@ -178,5 +179,28 @@ enum err incarnation_decode(struct bytes text, struct start_history *history_out
     size = incarnation_encode(again, &history);
     if (!bytes_equal(text, bytes_of(again, size))) return ERR_CORRUPT;
     *history_out = history;
+    return OK;
+}
+
+void note_encode(struct buffer *text, struct bytes lines)
+{
+    buffer_printf(text, "%sformat 1\n", note_line);
+    if (buffer_append(text, lines.at, lines.size) == OK)
+        buffer_printf(text, "crc %08" PRIx32 "\n", crc32c(0, text->at, text->size));
+}
+
+enum err note_decode(struct bytes text, struct bytes *lines_out)
+{
+    size_t size, front = sizeof note_line - 1;
+    uint64_t format;
+    if (text.size > FOLDER_NOTE_MAX || !is_whole(text, note_line) ||
+        memchr(text.at, '\0', text.size) != NULL)
+        return ERR_CORRUPT;
+    struct bytes rest = bytes_of(text.at + front, text.size - CRC_LINE - front);
+    const char *value = take_line(&rest, "format", &size);
+    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT32_MAX, &format) || format == 0)
+        return ERR_CORRUPT;
+    if (format > 1) return ERR_MISMATCH;
+    *lines_out = rest;
     return OK;
 }

@@ -1,6 +1,7 @@
 #ifndef STORAGE_FOLDER_TEXT_H
 #define STORAGE_FOLDER_TEXT_H
 
+#include "base/buffer.h"
 #include "storage/folder.h"
 
 /* What is in the text files of a data folder (docs/formats/folder.md). Pure; the identity's is in folder.h. */
@@ -12,5 +13,10 @@ enum { INCARNATION_MAX = 4096 };
 size_t incarnation_encode(char at[INCARNATION_MAX], const struct start_history *history);
 /* ERR_CORRUPT, or ERR_MISMATCH: whole, and of a newer version. */
 enum err incarnation_decode(struct bytes text, struct start_history *history_out) MUST_CHECK;
+
+/* Fills an empty buffer with the lines of the note in their frame. */
+void note_encode(struct buffer *text, struct bytes lines);
+/* Errors as above. The lines borrow from the text. */
+enum err note_decode(struct bytes text, struct bytes *lines_out) MUST_CHECK;
 
 #endif

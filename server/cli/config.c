@@ -195,7 +195,7 @@ static struct bytes older_reading(struct bytes typed, enum config_origin origin)
 static struct bytes meant_by(
     const struct option_spec *setting, enum config_origin origin, struct bytes typed)
 {
-    if (origin == CONFIG_FLAG || origin == CONFIG_DEFAULT) return text_without_end(typed);
+    if (origin != CONFIG_FILE && origin != CONFIG_ENVIRONMENT) return text_without_end(typed);
     struct bytes value = text_value(typed);
     if (setting->kind != OPTION_SECRET || (value.size > 0 && !text_is_unclear(typed))) return value;
     return text_without_end(older_reading(typed, origin));

@@ -4,14 +4,14 @@
 #include "base/option.h"
 #include "server/ops/server.h"
 
-/* Every setting of a node, from four places: flag > environment > file > default.
+/* Every setting of a node, from five places: flag > environment > file > the folder's last start > default.
  *
  * One table (config_settings) drives the flags, the environment variables, the keys of the file, the
  * help text, the completions, `config show` and the manual's list. A value is checked wherever it
  * comes from, also where a stronger place overrides it: a wrong line in the file is an error even
  * while a flag hides it. Nothing here opens files or reads the environment: the texts are passed in. */
 
-enum config_origin { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
+enum config_origin { CONFIG_DEFAULT, CONFIG_FOLDER, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
 
 enum { CONFIG_SETTINGS = 55, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
 
@@ -21,6 +21,7 @@ struct config_value {
     char *older;
     enum config_origin origin;
     char place[280]; /* "file:line", "DURAMEN_X", "--x"; "" for a default */
+    bool picked, was_in_file; /* of CONFIG_FOLDER: the system chose the port; a file gave it once */
 };
 
 struct config {

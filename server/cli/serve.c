@@ -9,8 +9,10 @@
 #include "base/text.h"
 #include "server/cli/cli.h"
 #include "server/cli/config.h"
+#include "server/cli/last_start.h"
 #include "server/cli/machine.h"
 #include "server/cli/paths.h"
+#include "server/ops/settings.h"
 #include "server/server.h"
 #include "storage/folder.h"
 
@@ -62,7 +64,7 @@ static enum err read_config_file(struct config *config)
     return err;
 }
 
-/* Flags are in `config` already; adds defaults, environment and file. Returns an exit code. */
+/* Flags are in `config` already; adds defaults, environment, file and what the folder remembers. Returns an exit code. */
 static int complete_config(struct config *config)
 {
     if (config_init(config) != OK) return CLI_FAILED;
@@ -78,8 +80,9 @@ static int complete_config(struct config *config)
         if (err == ERR_NOMEM) return CLI_FAILED;
         if (err != OK) code = CLI_USAGE;
     }
-    if (config_finish(config, cli_complain_setting, NULL) != OK) code = CLI_USAGE;
     if (code == CLI_DONE && settle_paths(config) != OK) code = CLI_USAGE;
+    if (code == CLI_DONE) code = last_start_recall(config);
+    if (config_finish(config, cli_complain_setting, NULL) != OK) code = CLI_USAGE;
     if (code == CLI_DONE && fit_memory(config) != OK) code = CLI_FAILED;
     return code;
 }
@@ -124,6 +127,14 @@ static bool settle_name(const struct config *config, const struct folder_identit
     return folder_is_restored(identity);
 }
 
+static bool is_any_remembered(const struct config *config)
+{
+    int i = 0;
+    while (i < CONFIG_SETTINGS && config->values[i].origin != CONFIG_FOLDER)
+        i++;
+    return i < CONFIG_SETTINGS;
+}
+
 /* What is fixed when a folder is created. What else may be wrong with it, server_run() finds and says. */
 static int settle_folder(struct config *config)
 {
@@ -139,6 +150,11 @@ static int settle_folder(struct config *config)
         folder_close(folder);
     }
     free(folder);
+    /* before the ports that it remembers are found in use, or others are picked */
+    if (err == ERR_BUSY && is_any_remembered(config)) {
+        cli_complain("%s", detail);
+        return CLI_FAILED;
+    }
     return settled ? CLI_DONE : CLI_USAGE;
 }
 
@@ -153,6 +169,31 @@ static void hide_secret_variables(void)
         char *secret = strchr(*variable, '=') + 1;
         memset(secret, '*', strlen(secret));
     }
+}
+
+static void on_served(void *ctx, const struct server *server)
+{
+    last_start_note(ctx, server);
+}
+
+static int run_with_settings(struct config *config, struct process *process)
+{
+    _Static_assert(
+        offsetof(struct config, server) == 0, "the table's fields are the server's, too");
+    struct setting rows[CONFIG_SETTINGS];
+    struct settings settings = {rows, CONFIG_SETTINGS, on_served, config};
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        const struct config_value *value = &config->values[i];
+        rows[i] = (struct setting){&config_settings[i],
+            config_settings[i].kind == OPTION_SECRET ? NULL : value->text,
+            .remembered = value->origin == CONFIG_FOLDER, .picked = value->picked};
+    }
+    struct server_config server = config->server;
+    server.settings = &settings;
+    int code = server_run(&server, process);
+    for (int i = 0; i < CONFIG_SETTINGS; i++)
+        free(rows[i].changed);
+    return code;
 }
 
 static int run_server(struct config *config)
@@ -183,7 +224,7 @@ static int run_server(struct config *config)
     /* a daemon may have no standard output: nobody waits for its one line then */
     if (write(STDOUT_FILENO, "", 0) != 0 && freopen("/dev/null", "w", stdout) == NULL)
         return CLI_FAILED;
-    return server_run(&config->server, &process);
+    return run_with_settings(config, &process);
 }
 
 static int run_serve(const struct command_line *line)
@@ -196,7 +237,8 @@ static int run_serve(const struct command_line *line)
 const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_settings,
     sizeof(struct config), .take = take_setting,
     .doc = "Runs a node. The first start needs --data and makes a cluster of one there; "
-           "later ones need no more than --data.\v"
+           "later ones need no more than --data: the folder remembers the addresses and "
+           "settings of the last start, unless --listen, --http and --peer are all given.\v"
            "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a "
            "line of the configuration file (log-bytes = 4GiB); a flag is stronger than the "
            "environment, which is stronger than the file.\n\n"

@@ -19,6 +19,7 @@ struct folder;
 struct command;
 struct peers;
 struct errands;
+struct settings;
 
 /* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
 enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
@@ -26,7 +27,7 @@ enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
 /* What a system call that the node has no use for gets: an error, the end of the process, or its way. */
 enum seccomp_mode { SECCOMP_AUTO, SECCOMP_KILL, SECCOMP_NO };
 
-/* What the operator set (server/cli/config.c fills it: flag > environment > file > default). */
+/* What the operator set (server/cli/config.c fills it: flag > environment > file > folder > default). */
 struct server_config {
     const char *data;
     char *listen; /* "host:port" or "off" */
@@ -81,6 +82,7 @@ struct server_config {
     char *user; /* of the machine, USER[:GROUP]; NULL: the starter */
     uint32_t seccomp; /* enum seccomp_mode */
     bool core_dumps;
+    struct settings *settings; /* all of these by their names: server/ops/settings.h */
 };
 
 /* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */

@@ -377,6 +377,16 @@ static enum err inspect_starts(
             "the file incarnation was written by a newer version of Duramen; use that version");
     if (err != OK)
         report(inspection, "incarnation: the count of starts cannot be read: %s", err_text(err));
+    struct folder_note *note = malloc(sizeof *note);
+    if (note == NULL) return ERR_NOMEM;
+    err = folder_read_note(path, note);
+    free(note);
+    if (err != OK && err != ERR_NOT_FOUND && err != ERR_MISMATCH) {
+        report(inspection,
+            FOLDER_NOTE_NAME ": the settings of the last start cannot be read: %s; a start with "
+                             "--listen, --http and --peer writes them anew",
+            err_text(err));
+    }
     return OK;
 }
 

@@ -17,6 +17,9 @@ script_test(tracking.py)
 script_test(dashboard.py LABELS "cluster;once;long")
 script_test(ownership.py LABELS "cluster;once;long")
 script_test(dashboard_buckets.py LABELS "cluster;once;long")
+script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
+  test_a_damaged_note_is_said LABELS once)
+script_test(restart.py NAME restart_all LABELS "cluster;long")
 script_test(process.py LABELS quick)
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
