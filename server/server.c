@@ -26,10 +26,12 @@
 #include "server/http/http.h"
 #include "server/jobs/errand.h"
 #include "server/opening.h"
+#include "server/ops/activity.h"
 #include "server/ops/audit.h"
 #include "server/ops/login.h"
 #include "server/ops/secret.h"
 #include "server/ops/settings.h"
+#include "server/ops/slowlog.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -270,6 +272,7 @@ static void on_tick(void *ctx)
     hand_over(server);
     if (server->ticks % TICKS_PER_SECOND == 0) {
         report_tick(server);
+        activity_tick(server);
         audit_tick(server);
     }
     /* often: a member may be damaged in its first second, and needs them then */
@@ -742,6 +745,7 @@ static void close_all(struct server *server, bool checkpoint)
     op_close(&server->op); /* what it asks of other nodes ends before the node */
     if (server->node != NULL) node_close(server->node, checkpoint);
     slowlog_reset(server);
+    activity_close(server);
     if (server->command_stats != NULL) {
         uint32_t count;
         command_table(&count);

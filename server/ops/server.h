@@ -245,6 +245,8 @@ struct server {
     struct list slowlog; /* newest first */
     uint64_t slowlog_next_id;
     struct list monitors; /* sessions that are shown all commands */
+    void (*monitor_given)(void *ctx, const struct call *call); /* op.given for them, if any */
+    struct activity *activity; /* server/ops/activity.h; NULL: nobody has asked lately */
     int64_t latency_threshold_ms; /* 0: nothing is noted in: */
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */

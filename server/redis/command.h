@@ -78,12 +78,6 @@ void watch_on_sent(struct session *session);
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX]);
 
-/* server/redis/command_server.c: keeps a slow command in server->slowlog. */
-void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
-void slowlog_reset(struct server *server);
-/* An argument as the slow log and monitors may show it: never a password. */
-struct bytes argument_shown(const struct call *call, uint32_t position);
-
 /* server/redis/command_describe.c: `category` is without its @. */
 bool in_category(const struct command *command, struct bytes category);
 

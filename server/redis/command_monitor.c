@@ -1,6 +1,9 @@
 #include <stdio.h>
 
+#include "base/escape.h"
 #include "cluster/op/rights.h"
+#include "server/ops/activity.h"
+#include "server/ops/slowlog.h"
 #include "server/redis/command.h"
 
 /* MONITOR: a line for each command that a client gives to this node, wherever it runs then, and for each that a script
@@ -10,28 +13,6 @@
 
 enum { SHOWN_BYTES_MAX = 16 << 10, SHOWN_ARGUMENTS_MAX = 1024 }; /* of one command */
 
-static void append_quoted(struct buffer *line, struct bytes text)
-{
-    static const char special[] = "\\\"\n\r\t\a\b", letters[] = "\\\"nrtab",
-                      digits[] = "0123456789abcdef";
-    uint8_t *start = buffer_reserve(line, 4 * text.size), *at = start;
-    if (start == NULL) return; /* line->failed */
-    for (size_t i = 0; i < text.size; i++) {
-        uint8_t byte = text.at[i];
-        const char *found = memchr(special, byte, sizeof special - 1);
-        if (found == NULL && byte >= ' ' && byte <= '~') {
-            *at++ = byte;
-            continue;
-        }
-        *at++ = '\\';
-        *at++ = (uint8_t)(found != NULL ? letters[found - special] : 'x');
-        if (found != NULL) continue;
-        *at++ = (uint8_t)digits[byte >> 4];
-        *at++ = (uint8_t)digits[byte & 15];
-    }
-    line->size += (size_t)(at - start);
-}
-
 static void append_arguments(struct buffer *line, const struct call *call)
 {
     size_t room = SHOWN_BYTES_MAX;
@@ -40,7 +21,7 @@ static void append_arguments(struct buffer *line, const struct call *call)
         struct bytes argument = argument_shown(call, i);
         size_t size = argument.size < room ? argument.size : room;
         buffer_printf(line, " \"");
-        append_quoted(line, bytes_of(argument.at, size));
+        escape_bytes(line, bytes_of(argument.at, size));
         if (size < argument.size) buffer_printf(line, "... (%zu more bytes)", argument.size - size);
         buffer_printf(line, "\"");
         room -= size;
@@ -93,7 +74,8 @@ void monitor_end(struct session *session)
     if (!list_is_linked(&session->in_monitors)) return;
     list_remove(&session->in_monitors);
     session->client.listens--;
-    if (server->monitors.count == 0) server->op.given = NULL;
+    if (server->monitors.count == 0) server->monitor_given = NULL;
+    activity_listen(server);
 }
 
 static void run_monitor(struct call *call)
@@ -106,7 +88,8 @@ static void run_monitor(struct call *call)
     if (!list_is_linked(&session->in_monitors)) {
         list_append(&session->server->monitors, &session->in_monitors);
         session->client.listens++;
-        call->host->given = on_given;
+        session->server->monitor_given = on_given;
+        activity_listen(session->server);
     }
     reply_ok(call);
 }

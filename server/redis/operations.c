@@ -7,8 +7,10 @@
 #include "cluster/command/families.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/users_news.h"
+#include "server/ops/activity.h"
 #include "server/ops/audit_commands.h"
 #include "server/ops/denials.h"
+#include "server/ops/slowlog.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
@@ -105,6 +107,7 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
         if (stats->latency_ns == NULL) stats->latency_ns = calloc(1, sizeof *stats->latency_ns);
         if (stats->latency_ns != NULL) histogram_record(stats->latency_ns, spent_ns);
     }
+    if (server->activity != NULL) activity_ran(server->activity, call->command, spent_ns);
     if (spent_ns / 1000 >= server->config.slowlog_us) slowlog_record(server, call, spent_ns / 1000);
     if (server->latency_threshold_ms != 0 &&
         spent_ns / 1000000 >= (uint64_t)server->latency_threshold_ms)

@@ -11,6 +11,7 @@
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "server/ops/denials.h"
+#include "server/ops/slowlog.h"
 #include "server/redis/command.h"
 #include "tests/temp_folder.h"
 
