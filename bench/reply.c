@@ -12,7 +12,8 @@ static bool parse_number(struct bytes text, int64_t *number_out)
         negative = text.at[0] == '-';
         i = 1;
     }
-    if (i == text.size || text.size - i > 18) return false;
+    if (i == text.size) return false;
+    if (text.size - i > 18) return bytes_integer(text, number_out);
     int64_t number = 0;
     for (; i < text.size; i++) {
         if (text.at[i] < '0' || text.at[i] > '9') return false;

@@ -28,6 +28,7 @@ add_executable(duramen
   cli/cert.c
   cli/cli.c
   cli/client_http.c
+  cli/client_resp.c
   cli/compact.c
   cli/completion.c
   cli/directory.c
@@ -38,6 +39,7 @@ add_executable(duramen
   cli/main.c
   cli/member.c
   cli/move.c
+  cli/nodes.c
   cli/operator.c
   cli/own.c
   cli/password.c

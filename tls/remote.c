@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/dial.h"
+#include "base/text.h"
 
 enum { HOST_SIZE = 256, PROBE_S = 2 };
 
@@ -28,6 +29,39 @@ static const char *reason_of(unsigned long failure)
     const char *reason = ERR_SYSTEM_ERROR(failure) ? strerror(ERR_GET_REASON(failure))
                                                    : ERR_reason_error_string(failure);
     return reason != NULL ? reason : "no reason is given";
+}
+
+/* ---- addresses ---- */
+
+const char *remote_address(
+    struct bytes typed, const char *port, char target[OPTION_ADDRESS_SIZE], bool *tls)
+{
+    static const struct {
+        const char *start, *port;
+        bool tls;
+    } schemes[] = {{"redis://", REMOTE_RESP_PORT, false}, {"rediss://", REMOTE_RESP_PORT, true},
+        {"http://", REMOTE_HTTP_PORT, false}, {"https://", REMOTE_HTTP_PORT, true}};
+    typed = text_trim(typed);
+    for (size_t i = 0; i < sizeof schemes / sizeof *schemes; i++) {
+        if (!bytes_have_prefix(typed, bytes_of_text(schemes[i].start))) continue;
+        typed = bytes_skip(typed, strlen(schemes[i].start));
+        if (typed.size > 0 && typed.at[typed.size - 1] == '/') typed.size--;
+        if (memchr(typed.at, '@', typed.size) != NULL || memchr(typed.at, '/', typed.size) != NULL)
+            return "write only host and port in a URL; use --user, DURAMEN_PASSWORD and --bucket";
+        port = schemes[i].port;
+        *tls = *tls || schemes[i].tls;
+        break;
+    }
+    char text[2 * OPTION_ADDRESS_SIZE];
+    snprintf(text, sizeof text, "%.*s", (int)typed.size, (const char *)typed.at);
+    size_t size = strlen(text);
+    bool host = strspn(text, "0123456789") < size && strcmp(text, "off") != 0 &&
+        (strchr(text, ':') == NULL || text[size - 1] == ']');
+    if (host) snprintf(text + size, sizeof text - size, ":%s", port);
+    if (option_address(bytes_of_text(text), target, OPTION_ADDRESS_SIZE) == OK &&
+        strcmp(target, "off") != 0)
+        return NULL;
+    return "write HOST:PORT, a port or a host alone, or [::1]:PORT, several separated by commas";
 }
 
 /* ---- the context ---- */

@@ -39,6 +39,14 @@ static inline bool remote_encrypts(const struct remote_access *access)
     return access->tls || access->ca != NULL || access->cert != NULL || access->key != NULL;
 }
 
+#define REMOTE_RESP_PORT "7379"
+#define REMOTE_HTTP_PORT "7380"
+
+/* An address as people write it, into "host:port": also a port of this machine, a host, which gets `port`, or a URL of
+ * redis, rediss, http or https. Sets *tls if the URL asks for it. Returns NULL, or what to write. */
+const char *remote_address(
+    struct bytes typed, const char *port, char target[OPTION_ADDRESS_SIZE], bool *tls);
+
 enum { REMOTE_SENTENCE_SIZE = 384 };
 
 /* What the connections of one struct remote_access share, in any threads. */

@@ -23,7 +23,8 @@ struct transfer {
     CURL *curl;
     char error_body[1024]; /* an error's JSON body, or its start */
     size_t error_size;
-    bool stopped;
+    bool stopped, hung;
+    double alive_s; /* when the node last showed that it lives */
 };
 
 static bool succeeded(long status)
@@ -56,11 +57,20 @@ static int show_progress(
     void *ctx, curl_off_t total, curl_off_t received, curl_off_t up_total, curl_off_t up)
 {
     struct transfer *transfer = ctx;
+    struct client_request *request = transfer->request;
     (void)up_total;
     (void)up;
-    transfer->request->on_progress(transfer->request->ctx, received > 0 ? (uint64_t)received : 0,
-        total > 0 ? (uint64_t)total : 0);
-    return 0;
+    if (request->on_progress != NULL) {
+        request->on_progress(
+            request->ctx, received > 0 ? (uint64_t)received : 0, total > 0 ? (uint64_t)total : 0);
+    }
+    long status = 0;
+    curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (request->hangs == NULL || status != 0 || cli_now_s() - transfer->alive_s < CLIENT_SILENCE_S)
+        return 0;
+    transfer->hung = request->hangs(request->login, request->node);
+    transfer->alive_s = cli_now_s();
+    return transfer->hung;
 }
 
 static void set_code(struct client_request *request, const char *code)
@@ -88,10 +98,10 @@ static void error_message(const struct transfer *transfer, char *target, size_t 
 const char *client_advice(const struct client_login *login, bool forbids)
 {
     if (login->access.user == NULL && login->password[0] == '\0' && !forbids)
-        return "give the password with --password-file, and a user with --user";
+        return "give the password with --password-file or DURAMEN_PASSWORD, and a user with --user";
     return forbids ? "log in as a user who may, with --user and --password-file, or have the right "
                      "given by ACL SETUSER"
-                   : "check --user and the password in --password-file";
+                   : "check --user and the password in --password-file or DURAMEN_PASSWORD";
 }
 
 /* True if TLS is why there was no answer; then the request's detail says how. */
@@ -131,6 +141,9 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     set_code(request, "");
     request->sent = reached && (code != CURLE_OPERATION_TIMEDOUT || connect_us > 0) &&
         (!tls || handshake_us > 0 || status != 0);
+    struct curl_header *type;
+    bool typed = curl_easy_header(transfer->curl, "Duramen-Type", 0, CURLH_HEADER, -1, &type) == 0;
+    snprintf(request->type, sizeof request->type, "%s", typed ? type->value : "");
     if (transfer->stopped) {
         snprintf(request->detail, sizeof request->detail, "the transfer from %s was stopped",
             request->node);
@@ -138,13 +151,15 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     }
     if (code != CURLE_OK) {
         bool connected = status != 0;
+        if (transfer->hung) code = CURLE_OPERATION_TIMEDOUT;
+        if (transfer->hung) curl_error = "it has stopped answering";
         if (!connected && reached && code != CURLE_OPERATION_TIMEDOUT && refused_in_tls(request))
             return ERR_PERMISSION;
         snprintf(request->detail, sizeof request->detail,
             connected ? "the connection to %s was lost (%s)"
                 : tls
                 ? "no node answers HTTPS at %s (%s); name the address of its --tls-http with --node"
-                : "no node answers HTTP at %s (%s); name one with --node HOST:HTTPPORT",
+                : "no node answers HTTP at %s (%s); name one with --node HOST:PORT",
             request->node, curl_error[0] != '\0' ? curl_error : curl_easy_strerror(code));
         bool changes = request->post || request->remove || request->put.at != NULL;
         set_code(request, request->sent && changes ? "unknown" : "unreachable");
@@ -213,7 +228,7 @@ static enum err ask(struct client_request *request, const char *host)
         snprintf(request->detail, sizeof request->detail, "%s", err_text(ERR_NOMEM));
         return ERR_NOMEM;
     }
-    struct transfer transfer = {.request = request, .curl = curl};
+    struct transfer transfer = {.request = request, .curl = curl, .alive_s = cli_now_s()};
     char url[16384], agent[64], curl_error[CURL_ERROR_SIZE] = "";
     bool tls = remote_encrypts(&request->login->access);
     const char *scheme = tls ? "https" : "http";
@@ -255,7 +270,7 @@ static enum err ask(struct client_request *request, const char *host)
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->put.at);
     }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (request->on_progress != NULL) {
+    if (request->on_progress != NULL || request->hangs != NULL) {
         curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
         curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, show_progress);
         curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &transfer);

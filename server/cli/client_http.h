@@ -14,8 +14,13 @@ struct client_login {
 };
 
 /* A well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of two
- * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. */
-#define CLIENT_PROBE "'PROBE /' HTTP/1.0\r\n\r\n"
+ * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. It is longer
+ * than the head of a message between nodes, so that a peer address closes the connection and does not wait for more. */
+#define CLIENT_PROBE                                                                               \
+    "'PROBE /a-duramen-command-asks-whether-this-is-the-resp-or-the-http-address-of-a-node"        \
+    "-and-expects-an-error-for-an-answer' HTTP/1.0\r\n\r\n"
+
+enum { CLIENT_SILENCE_S = 2 }; /* after which a node is suspected of hanging */
 
 struct client_request {
     const char *node; /* "host:port" */
@@ -31,11 +36,14 @@ struct client_request {
     bool (*on_body)(void *ctx, struct bytes bytes);
     /* Called several times a second, with what is known: total 0 is unknown. May be NULL. */
     void (*on_progress)(void *ctx, uint64_t received, uint64_t total);
+    /* Is asked after each CLIENT_SILENCE_S before the answer begins; true gives the transfer up. May be NULL. */
+    bool (*hangs)(const struct client_login *login, const char *node);
     void *ctx;
     /* the result: */
     struct buffer answer; /* the caller's to release */
     long status; /* 0: there was no answer */
     bool sent; /* false: the node has certainly not seen the request */
+    char type[16]; /* the field Duramen-Type */
     char detail[512];
     char code[40]; /* for cli_fail(): the node's, or "unreachable", "tls", "unknown" or "" */
 };

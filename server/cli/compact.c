@@ -17,7 +17,7 @@ static bool fetch_store(struct operator_input *input, struct store_state *state_
 {
     json_t *status = operator_fetch(input, "/status");
     if (status == NULL) return false;
-    input->node_count = input->current + 1; /* the store is this node's own: no other stands in */
+    operator_pin(input); /* the store is this node's own: no other stands in */
     const json_t *store = json_object_get(status, "store");
     state_out->disk = (double)number_of(store, "disk_bytes");
     state_out->compacting = json_is_true(json_object_get(store, "compacting"));

@@ -314,7 +314,7 @@ static int run_set(const struct command_line *line)
     {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7379",                                      \
         "RESP or HTTP addresses of nodes, or ports of this machine, tried in turn; also "          \
         "DURAMEN_NODE",                                                                            \
-        .variable = "DURAMEN_NODE", .take = operator_take_nodes},                                  \
+        .variable = "DURAMEN_NODE", .take = operator_take_resp_nodes},                             \
         LOGIN_OPTIONS
 
 static const struct option_spec get_options[] = {DOOR_OPTIONS, {0}};

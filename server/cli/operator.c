@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "server/cli/operator.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,18 +22,43 @@ bool operator_add_node(struct operator_input *input, struct bytes address)
     return true;
 }
 
-const char *operator_take_nodes(void *values, const char *text)
+static const char *take_nodes(struct operator_input *input, const char *text, const char *port)
 {
-    struct operator_input *input = values;
     input->node_count = 0;
     do {
+        char node[OPTION_ADDRESS_SIZE];
         size_t size = strcspn(text, ",");
-        if (!operator_add_node(input, bytes_of(text, size)))
-            return "write HOST:HTTPPORT (for get and set any HOST:PORT), a port alone or "
-                   "[::1]:PORT, several separated by commas";
+        const char *advice = remote_address(bytes_of(text, size), port, node, &input->tls_url);
+        if (advice != NULL) return advice;
+        (void)operator_add_node(input, bytes_of_text(node));
         text += size + (text[size] == ',');
     } while (*text != '\0');
     return NULL;
+}
+
+const char *operator_take_nodes(void *values, const char *text)
+{
+    return take_nodes(values, text, REMOTE_HTTP_PORT);
+}
+
+const char *operator_take_resp_nodes(void *values, const char *text)
+{
+    return take_nodes(values, text, REMOTE_RESP_PORT);
+}
+
+const char *operator_take_bucket(void *values, const char *text)
+{
+    uint64_t number;
+    size_t size = 0;
+    while (isalnum((unsigned char)text[size]) || (text[size] != '\0' && strchr("_.-", text[size])))
+        size++;
+    ((struct operator_input *)values)->bucket = text;
+    bool valid = isalpha((unsigned char)text[0]) ? text[size] == '\0' && size <= 64
+                                                 : bytes_decimal(bytes_of_text(text), 15, &number);
+    return valid
+        ? NULL
+        : "write a number from 0 to 15, or a letter and up to 63 letters, digits, '_', '.' "
+          "and '-'";
 }
 
 const char *operator_take_password(void *values, const char *text)
@@ -65,17 +91,8 @@ const struct client_login *operator_login(struct operator_input *input)
     const char *variable = password[0] == '\0' ? secure_getenv("DURAMEN_PASSWORD") : NULL;
     if (variable != NULL && variable[0] != '\0')
         snprintf(password, CLI_PASSWORD_SIZE, "%.*s", (int)strcspn(variable, "\r\n"), variable);
+    if (input->tls_url) input->login.access.tls = true;
     return &input->login;
-}
-
-enum err operator_try(struct operator_input *input, struct client_request *request)
-{
-    request->login = operator_login(input);
-    for (;; input->current++) {
-        request->node = operator_node(input);
-        enum err err = client_send(request);
-        if (request->sent || input->current + 1 == input->node_count) return err;
-    }
 }
 
 bool operator_send(struct operator_input *input, struct client_request *request)

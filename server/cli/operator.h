@@ -4,7 +4,7 @@
 #include <jansson.h>
 
 #include "server/cli/cli.h"
-#include "server/cli/client_http.h"
+#include "server/cli/client_resp.h"
 #include "storage/effect.h"
 
 /* What the commands that talk to nodes share: their flags, and requests to the first node that can be reached. */
@@ -16,6 +16,8 @@ struct operator_input {
     char nodes[OPERATOR_NODES_MAX][OPTION_ADDRESS_SIZE];
     size_t node_count;
     size_t current; /* the node that is asked now */
+    bool last_chance; /* no other is left to be asked after it */
+    bool tls_url; /* an address was written as one of TLS */
     struct client_login login; /* to be had by operator_login() */
     /* each command's table names the ones that it has: */
     bool json, local, all, dry_run, together;
@@ -34,22 +36,36 @@ struct operator_input {
         "file whose first line is the password, if the node wants one; else DURAMEN_PASSWORD",     \
         .take = operator_take_password},                                                           \
         REMOTE_OPTIONS(struct operator_input, login.access)
+#define NODE_HELP                                                                                  \
+    "RESP or HTTP addresses of nodes, or ports of this machine, tried in turn; also DURAMEN_NODE"
+/* Of commands that speak HTTP, and of those that prefer RESP. */
 #define NODE_OPTIONS                                                                               \
-    {"node", "HOST:HTTPPORT[,...]", .fallback = "127.0.0.1:7380",                                  \
-        "any node of the cluster; of several, the first that can be reached",                      \
-        .take = operator_take_nodes},                                                              \
+    {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7380", NODE_HELP,                           \
+        .variable = "DURAMEN_NODE", .take = operator_take_nodes},                                  \
         LOGIN_OPTIONS
+#define CLIENT_OPTIONS                                                                             \
+    {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7379", NODE_HELP,                           \
+        .variable = "DURAMEN_NODE", .take = operator_take_resp_nodes},                             \
+        LOGIN_OPTIONS,                                                                             \
+    {                                                                                              \
+        "bucket", "NAME", .letter = 'b', .fallback = "",                                           \
+                          "the bucket, by name or number (default 0)",                             \
+                          .take = operator_take_bucket                                             \
+    }
 #define JSON_OPTION(what)                                                                          \
     {                                                                                              \
         "json", NULL, OPTION_SWITCH, INPUT(json), "", what                                         \
     }
 #define BUCKET_OPTION                                                                              \
     {                                                                                              \
-        "bucket", "NAME", OPTION_TEXT, INPUT(bucket), "",                                          \
+        "bucket", "NAME", OPTION_TEXT, 'b', INPUT(bucket), "",                                     \
             "the key's bucket; not needed if there is only one directory"                          \
     }
 
+/* A host without a port gets the default one of HTTP, or of RESP. */
 const char *operator_take_nodes(void *values, const char *text);
+const char *operator_take_resp_nodes(void *values, const char *text);
+const char *operator_take_bucket(void *values, const char *text);
 const char *operator_take_password(void *values, const char *text);
 /* Appends a node, unless it is there or the list is full. False: that is no address. */
 bool operator_add_node(struct operator_input *input, struct bytes address);
@@ -63,7 +79,27 @@ static inline const char *operator_node(const struct operator_input *input)
     return input->nodes[input->current];
 }
 
-/* Sends the request to the current node, and to the next ones while none has seen it. */
+/* server/cli/nodes.c: */
+
+/* Tries something with the current node. Unless it is done, resp->detail says why. */
+typedef enum client_outcome (*operator_attempt)(
+    struct operator_input *input, struct client_resp *resp, void *ctx);
+/* Tries each node once, beginning with the current one, while the outcome is CLIENT_UNAVAILABLE; if it stays so,
+ * resp->detail tells of them all. */
+enum client_outcome operator_in_turn(
+    struct operator_input *input, struct client_resp *resp, operator_attempt attempt, void *ctx);
+/* For attempts: client_resp_open() with the current node, and a request to what that has found to be HTTP. A request
+ * that only reads is never CLIENT_UNKNOWN. `err_out` may be NULL. */
+enum client_door operator_knock(struct operator_input *input, struct client_resp *resp);
+enum client_outcome operator_http(struct operator_input *input, struct client_resp *resp,
+    struct client_request *request, enum err *err_out);
+/* Connects to the RESP door of the first node that answers, whichever of its addresses was given, logs in, and enters
+ * input->bucket, which must exist. False: resp->detail says why not, and what to do. */
+bool operator_connect(struct operator_input *input, struct client_resp *resp);
+/* From now on no other node stands in for the current one. */
+void operator_pin(struct operator_input *input);
+/* Sends the request to the HTTP door of the current node, and of the others in turn while none has seen it, or, if it
+ * only reads, while none has answered it. ERR_CLOSED: no node was there, or it was lost. */
 enum err operator_try(struct operator_input *input, struct client_request *request);
 /* The same, and complains if it fails. */
 bool operator_send(struct operator_input *input, struct client_request *request);

@@ -49,19 +49,23 @@ static bool find_nodes(struct operator_input *input)
 {
     size_t index;
     const json_t *member;
-    struct client_request request = {
-        .path = "/status", .login = operator_login(input), .within_ms = ANSWER_MS};
-    for (; input->current < input->node_count; input->current++) {
-        request.node = operator_node(input);
-        bool answers = client_send(&request) == OK;
-        json_t *status = operator_json(&request);
-        json_array_foreach(json_object_get(answers ? status : NULL, "members"), index, member)
-            operator_add_member(input, member);
-        json_decref(status);
-        if (answers) return true;
+    struct client_request request = {.path = "/status", .within_ms = ANSWER_MS};
+    if (!operator_send(input, &request)) return false;
+    json_t *status = operator_json(&request);
+    /* each renewal has little time, so addresses of RESP are left out */
+    struct operator_input named = *input;
+    operator_pin(input);
+    for (size_t i = 0; i < named.node_count; i++) {
+        struct client_resp resp = {0};
+        if (i > named.current &&
+            client_resp_open(&resp, operator_login(input), named.nodes[i], 1) != DOOR_RESP)
+            (void)operator_add_node(input, bytes_of_text(named.nodes[i]));
+        client_resp_close(&resp);
     }
-    cli_complain("%s", request.detail);
-    return false;
+    json_array_foreach(json_object_get(status, "members"), index, member)
+        operator_add_member(input, member);
+    json_decref(status);
+    return true;
 }
 
 /* ---- the right ---- */
@@ -209,9 +213,10 @@ static int run_own(const struct command_line *line)
 }
 
 static const struct option_spec options[] = {
-    {"node", "HOST:HTTPPORT[,...]", .fallback = "127.0.0.1:7380",
-        "nodes of the cluster, tried in this order, and then the members that they name",
-        .take = operator_take_nodes},
+    {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7380",
+        "RESP or HTTP addresses of nodes, tried in turn, and then the members that they name; also "
+        "DURAMEN_NODE",
+        .variable = "DURAMEN_NODE", .take = operator_take_nodes},
     LOGIN_OPTIONS, BUCKET_OPTION,
     {"ttl", "TIME", OPTION_MILLIS, INPUT(ttl_ms), "10s",
         "the right ends after so long if it cannot be renewed", .least = TTL_LEAST_MS,

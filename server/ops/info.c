@@ -62,6 +62,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     FIELD("tcp_port", "%d", port != 0 ? port : tls_port); /* as in Redis */
     FIELD("tls_port", "%d", tls_port);
     FIELD("http_address", "%s", server->http_text);
+    FIELD("tls_http_address", "%s", server->tls == NULL ? "" : server->tls->http.text);
     FIELD("node_name", "%s", node_name(server->node));
     FIELD("cluster_id", "%s", node_cluster_id(server->node));
     FIELD("server_time_usec", "%llu", U(node_now_ms(server->node)) * 1000);

@@ -138,7 +138,7 @@ def test_changes_of_members_say_what_they_need():
     refused(2, "leader", "transfer", "n1", "--range", "x", says="--range")
     refused(2, "member", "remove", says="NAME")
     refused(2, "member", "list", "n1", says="unexpected argument")
-    refused(1, "member", "remove", "n1", "--node", "127.0.0.1:1", says="no node answers")
+    refused(1, "member", "remove", "n1", "--node", "127.0.0.1:1", says="cannot be reached")
 
 
 def test_changes_of_members_are_refused_by_a_node_alone():
@@ -474,8 +474,8 @@ def test_no_node_is_a_sentence():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         node = "127.0.0.1:%d" % closed.getsockname()[1]
-        refused(1, "status", "--node", node, says="no node answers HTTP at " + node)
-        refused(1, "member", "list", "--node", node, says="--node HOST:HTTPPORT")
+        refused(1, "status", "--node", node, says=node + " cannot be reached")
+        refused(1, "member", "list", "--node", node, says="--node HOST:PORT")
         out = os.path.join(temp_folder(), "b")
         refused(1, "backup", "--node", node, "--out", out, says=node)
         check(not os.path.exists(out) and not os.path.exists(out + ".partial"), "nothing is left")
