@@ -179,7 +179,7 @@ static bool interrupted(struct server *server)
     return poll(files, 2, JOIN_POLL_MS) > 0 && files[0].revents != 0;
 }
 
-/* Asks until it is answered; the exit code. */
+/* Asks until it is answered, or is to found the cluster: then the result has no number. The exit code. */
 static int ask_to_join(struct server *server, struct join *join)
 {
     const struct server_config *config = &server->config;
@@ -187,7 +187,7 @@ static int ask_to_join(struct server *server, struct join *join)
     uint64_t began_ns = clock->monotonic_ns(clock->ctx), said_ns = 0;
     for (;;) {
         enum err err = join_poll(join);
-        if (err == OK) return 0;
+        if (err == OK || err == ERR_NOT_FOUND) return 0;
         if (err != ERR_AGAIN)
             return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
@@ -214,6 +214,23 @@ static int write_identity(struct folder *folder, const struct folder_identity *i
         err_text(err));
 }
 
+static bool has_data(const struct folder *folder)
+{
+    char path[sizeof folder->db + 16];
+    snprintf(path, sizeof path, "%s/data.mdb", folder->db);
+    return access(path, F_OK) == 0;
+}
+
+static int found_cluster(struct server *server, struct folder *folder)
+{
+    struct folder_identity identity = folder->identity;
+    identity.node_number = FIRST_NUMBER;
+    /* a restored folder has the name of the node that sent the backup */
+    if (is_set(server->config.name))
+        snprintf(identity.name, sizeof identity.name, "%s", server->config.name);
+    return write_identity(folder, &identity);
+}
+
 static int join_cluster(struct server *server, struct folder *folder)
 {
     const struct server_config *config = &server->config;
@@ -223,6 +240,7 @@ static int join_cluster(struct server *server, struct folder *folder)
         .name = is_set(config->name) ? config->name : "",
         .zone = is_set(config->zone) ? config->zone : "",
         .weight = (uint16_t)config->weight,
+        .blank = folder->identity.node_number == 0 && !has_data(folder),
         .peer = server->peer_text,
         .resp = server->resp_text,
         .http = server->http_text};
@@ -233,6 +251,11 @@ static int join_cluster(struct server *server, struct folder *folder)
     *joined = join->result;
     free(join);
     if (code != 0) return code;
+    if (joined->number == 0) {
+        log_info("all nodes of --join have empty folders, so this one starts a new cluster",
+            "join=%s", config->join);
+        return found_cluster(server, folder);
+    }
     struct folder_identity identity = folder->identity;
     memcpy(identity.cluster_id, joined->cluster_id, sizeof identity.cluster_id);
     snprintf(identity.name, sizeof identity.name, "%s", joined->name);
@@ -243,13 +266,6 @@ static int join_cluster(struct server *server, struct folder *folder)
     bytes_hex(bytes_of(identity.cluster_id, 4), cluster);
     log_info("joined", "cluster=%s number=%u name=%s", cluster, joined->number, identity.name);
     return 0;
-}
-
-static bool has_data(const struct folder *folder)
-{
-    char path[sizeof folder->db + 16];
-    snprintf(path, sizeof path, "%s/data.mdb", folder->db);
-    return access(path, F_OK) == 0;
 }
 
 int peer_settle(struct server *server, struct folder *folder)
@@ -276,10 +292,6 @@ int peer_settle(struct server *server, struct folder *folder)
             "%s holds data of a backup and cannot join another cluster; start it "
             "without --join, then let empty nodes join it",
             folder->path);
-    if (peer_seeds(server) != NULL) return join_cluster(server, folder);
-    identity.node_number = FIRST_NUMBER;
-    /* a restored folder has the name of the node that sent the backup */
-    if (is_set(server->config.name))
-        snprintf(identity.name, sizeof identity.name, "%s", server->config.name);
-    return write_identity(folder, &identity);
+    return peer_seeds(server) != NULL ? join_cluster(server, folder)
+                                      : found_cluster(server, folder);
 }

@@ -3,11 +3,12 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "cluster/map/place.h"
 #include "cluster/net/message.h"
 #include "cluster/node/node_internal.h"
 
-enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00, SEEDS_MAX = 64 };
+enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00 };
 
 /* ---- codec: fixed parts, then texts as u8 size | bytes ---- */
 
@@ -56,13 +57,17 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     store_u16(at + 2, question->program.highest);
     store_u16(at + 4, question->prepared);
     at = put_text(at + 6, question->program.version);
-    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0')
+    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0' || question->founders != 0)
         at = put_text(put_text(at, question->tls_resp), question->tls_http);
+    if (question->founders != 0) {
+        store_u64(at, question->founders);
+        at += 8;
+    }
     ASSERT(at - start <= JOIN_MESSAGE_MAX);
     return (size_t)(at - start);
 }
 
-/* Older nodes do not say what they speak, nor anything of TLS. */
+/* Older nodes do not say what they speak, nor anything of TLS or founders. */
 static bool take_program(struct bytes rest, struct join_question *question)
 {
     struct release *program = &question->program;
@@ -75,8 +80,11 @@ static bool take_program(struct bytes rest, struct join_question *question)
     for (const char *at = program->version; *at != '\0'; at++)
         sound = sound && *at > 0x20 && *at < 0x7f;
     if (!take_text(&rest, question->tls_resp, sizeof question->tls_resp) ||
-        !take_text(&rest, question->tls_http, sizeof question->tls_http))
+        !take_text(&rest, question->tls_http, sizeof question->tls_http)) {
         memset(question->tls_resp, 0, sizeof question->tls_resp);
+    } else if (rest.size >= 8) {
+        question->founders = load_u64(rest.at);
+    }
     return sound && program->lowest <= program->highest;
 }
 
@@ -169,6 +177,53 @@ enum err join_answer_decode(struct bytes bytes, bool *refused_out, struct join_r
     return OK;
 }
 
+/* ---- founding ---- */
+
+static uint16_t seed_count(const struct join_request *request)
+{
+    uint16_t count = 0;
+    while (count < JOIN_SEEDS_MAX && request->seeds[count] != NULL)
+        count++;
+    return count;
+}
+
+/* 0, unless the node is blank and its seeds are itself and others. */
+static uint64_t founders_of(const struct join_request *request)
+{
+    uint64_t hash = 0;
+    uint16_t count = seed_count(request), own = 0;
+    for (uint16_t i = 0; i < count; i++) {
+        hash = hash64(hash, bytes_of_text(request->seeds[i]));
+        if (strcmp(request->seeds[i], request->peer) == 0) own++;
+    }
+    return request->blank && own > 0 && own < count ? hash | 1 : 0;
+}
+
+/* Another node asks this one to let it in. It asks each seed in turn, so its word holds for two rounds. */
+static void hear_question(struct join *join, struct bytes body)
+{
+    struct join_question question;
+    if (join->founders == 0 || join_question_decode(body, &question) != OK) return;
+    const struct clock *clock = &join->io->clock;
+    uint16_t count = seed_count(&join->request);
+    uint64_t until_ns = clock->monotonic_ns(clock->ctx) + UINT64_C(2000000) * ASK_EVERY_MS * count;
+    for (uint16_t i = 0; i < count; i++) {
+        if (strcmp(join->request.seeds[i], question.peer) == 0)
+            join->blank_until_ns[i] = question.founders == join->founders ? until_ns : 0;
+    }
+}
+
+static bool is_to_found(const struct join *join, uint64_t now_ns)
+{
+    const struct join_request *request = &join->request;
+    if (join->founders == 0 || strcmp(request->seeds[0], request->peer) != 0) return false;
+    for (uint16_t i = 1; i < seed_count(request); i++) {
+        if (strcmp(request->seeds[i], request->peer) != 0 && join->blank_until_ns[i] <= now_ns)
+            return false;
+    }
+    return true;
+}
+
 /* ---- the machine ---- */
 
 static void on_frame(
@@ -179,6 +234,7 @@ static void on_frame(
     struct join *join = receiver;
     struct message message;
     while (message_next(&frame, &message) == OK) {
+        if (message.type == WIRE_JOIN) hear_question(join, message.body);
         if (message.type != WIRE_JOIN_REPLY || join->done) continue;
         bool refused;
         struct join_result result;
@@ -201,12 +257,12 @@ static void on_event(void *receiver, uint16_t number, enum net_event event)
 
 void join_start(struct join *join, const struct io *io, const struct join_request *request)
 {
-    *join = (struct join){.request = *request, .io = io};
+    *join = (struct join){.request = *request, .io = io, .founders = founders_of(request)};
     struct net_identity identity = {0};
     memcpy(identity.store_id, request->store_id, sizeof identity.store_id);
     const struct net *net = &io->net;
     net->start(net->ctx, &identity, join, on_frame, on_event);
-    for (uint16_t i = 0; request->seeds[i] != NULL && i < SEEDS_MAX; i++)
+    for (uint16_t i = 0; i < seed_count(request); i++)
         (void)net->set_peer(net->ctx, (uint16_t)(SEED_NUMBER + i), request->seeds[i]);
 }
 
@@ -219,6 +275,7 @@ static void ask(struct join *join)
         .replace = request->replace,
         .weight = request->weight,
         .program = request->release == NULL ? release_own : *request->release,
+        .founders = join->founders,
     };
     memcpy(question.store_id, request->store_id, 16);
     memcpy(question.rejoin_store_id, request->rejoin_store_id, 16);
@@ -230,9 +287,7 @@ static void ask(struct join *join)
     uint8_t bytes[JOIN_MESSAGE_MAX];
     struct bytes body = bytes_of(bytes, join_question_encode(bytes, &question));
     /* one seed a time; a lost question is asked again */
-    uint16_t count = 0;
-    while (request->seeds[count] != NULL && count < SEEDS_MAX)
-        count++;
+    uint16_t count = seed_count(request);
     if (count == 0) return;
     uint16_t seed = (uint16_t)(SEED_NUMBER + join->attempts++ % count);
     message_send(&join->io->net, seed, &(struct message){.type = WIRE_JOIN, .body = body});
@@ -250,15 +305,16 @@ enum err join_poll(struct join *join)
     const struct net *net = &join->io->net;
     const struct clock *clock = &join->io->clock;
     (void)net->poll(net->ctx, 64);
-    if (!join->done) {
-        uint64_t now_ns = clock->monotonic_ns(clock->ctx);
+    uint64_t now_ns = clock->monotonic_ns(clock->ctx);
+    if (!join->done && !is_to_found(join, now_ns)) {
         if (now_ns >= join->ask_at_ns) {
             ask(join);
             join->ask_at_ns = now_ns + pause_ms(join) * 1000000;
         }
         return ERR_AGAIN;
     }
-    for (uint16_t i = 0; join->request.seeds[i] != NULL && i < SEEDS_MAX; i++)
+    for (uint16_t i = 0; i < seed_count(&join->request); i++)
         (void)net->set_peer(net->ctx, (uint16_t)(SEED_NUMBER + i), NULL);
+    if (!join->done) return ERR_NOT_FOUND;
     return join->refused ? ERR_PERMISSION : OK;
 }

@@ -9,7 +9,13 @@
 /* How a new node enters a cluster: it asks any running node, by its peer address, and is a member
  * when the meta group has committed its entry; then it knows its number, the cluster's id and
  * number of ranges, and can make its folder. A pure little machine over the network vtable;
- * repeated requests are harmless (the store id tells who asks). */
+ * repeated requests are harmless (the store id tells who asks).
+ *
+ * Nodes that start together with empty folders may all be given one list, which names each of them. Nobody can let them
+ * in; so the first of the list founds the cluster, when each of the others has just asked it with an empty folder and
+ * the same list. Silence is never taken for an empty folder (docs/decisions, a cluster is founded on evidence). */
+
+enum { JOIN_SEEDS_MAX = 64 };
 
 struct join_request {
     const char *const *seeds; /* "host:port" of peers, NULL-terminated */
@@ -18,6 +24,7 @@ struct join_request {
     uint16_t weight; /* as in struct members_identity, like the next */
     uint8_t store_id[16];
     bool replace; /* takes the place of a dead member of that name */
+    bool blank; /* the folder has no data, and has never been a member's */
     /* this is member rejoin_number, whose folder was damaged, with a new folder: */
     uint16_t rejoin_number; /* 0: no */
     uint8_t rejoin_store_id[16];
@@ -38,6 +45,7 @@ struct join_question {
     uint16_t prepared; /* as in struct members_identity */
     char name[64], zone[64], peer[80], resp[80], http[80];
     char tls_resp[80], tls_http[80]; /* "": none; said by members only */
+    uint64_t founders; /* hash of the seeds, if the asker is blank and one of them; else 0 */
 };
 struct join_result;
 size_t join_question_encode(uint8_t *at, const struct join_question *question);
@@ -75,11 +83,13 @@ struct join {
     bool done, refused;
     uint64_t ask_at_ns;
     uint32_t attempts;
+    uint64_t founders; /* as in the question */
+    uint64_t blank_until_ns[JOIN_SEEDS_MAX]; /* how long a seed's word holds that it is blank */
 };
 
 void join_start(struct join *join, const struct io *io, const struct join_request *request);
 /* From a loop every 10 ms or when woken: asks again when due and takes answers. OK: joined; ERR_AGAIN: not yet;
- * ERR_PERMISSION: refused, result.detail says why. */
+ * ERR_PERMISSION: refused, result.detail says why; ERR_NOT_FOUND: there is no cluster yet, and this node founds it. */
 enum err join_poll(struct join *join) MUST_CHECK;
 
 #endif
