@@ -1,0 +1,211 @@
+# Three nodes in Kubernetes, with hourly backups. docs/operations/containers.md says more.
+#
+# Before you apply it: put your own image in place of "duramen:local" (twice), and make the secret:
+#
+#   kubectl create secret generic duramen \
+#     --from-literal=secret="$(openssl rand -hex 32)" --from-literal=password="$(openssl rand -hex 16)"
+---
+# Gives each pod a name that outlives its address. A pod is ready only when it has found a majority,
+# so the names must be there before that.
+apiVersion: v1
+kind: Service
+metadata:
+  name: duramen-nodes
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+  ports:
+    - {name: resp, port: 7379}
+    - {name: http, port: 7380}
+    - {name: peer, port: 7381}
+---
+# For clients: any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: duramen
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  selector: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+  ports:
+    - {name: resp, port: 7379}
+    - {name: http, port: 7380}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: duramen
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: duramen
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  serviceName: duramen-nodes
+  replicas: 3
+  # One pod alone never gets ready, so none may wait for another. Updates still go one pod at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 30  # for a pod to catch up, before an update stops the next
+  selector:
+    matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+    spec:
+      enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 120  # to hand over what it leads, and to write a checkpoint
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: duramen
+          image: duramen:local
+          args: [serve]
+          env:
+            - name: DURAMEN_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: NODES
+              value: duramen-nodes.$(NAMESPACE).svc.cluster.local
+            - name: DURAMEN_PEER
+              value: $(DURAMEN_NAME).$(NODES):7381
+            # The same list in every pod, however many there are. A cluster is founded only if all of these have
+            # empty volumes, so a pod that has lost its volume never founds a second one.
+            - name: DURAMEN_JOIN
+              value: duramen-0.$(NODES):7381,duramen-1.$(NODES):7381,duramen-2.$(NODES):7381
+            - name: DURAMEN_JOIN_TIMEOUT
+              value: 10min
+            # Names by which HTTP clients come. The pod's address and the name in DURAMEN_PEER need no entry.
+            - name: DURAMEN_ALLOWED_HOSTS
+              value: "duramen,duramen.$(NAMESPACE),duramen.$(NAMESPACE).svc,duramen.$(NAMESPACE).svc.cluster.local,\
+                $(DURAMEN_NAME).duramen-nodes"
+            - name: DURAMEN_CLUSTER_SECRET_FILE
+              value: /var/lib/duramen-secrets/secret
+            - name: DURAMEN_PASSWORD_FILE
+              value: /var/lib/duramen-secrets/password
+            # For commands: kubectl exec duramen-0 -- duramen status
+            - name: DURAMEN_PASSWORD
+              valueFrom: {secretKeyRef: {name: duramen, key: password}}
+          ports:
+            - {name: resp, containerPort: 7379}
+            - {name: http, containerPort: 7380}
+            - {name: peer, containerPort: 7381}
+          # These paths need no password. HTTP is served when the node has joined and replayed its log.
+          startupProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 2
+            failureThreshold: 1800
+          # Says nothing of other nodes: a restart does not bring a majority back.
+          livenessProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # With full disks the pods stay in the service, so that clients can read, and delete keys.
+          readinessProbe:
+            httpGet: {path: "/health/ready?for=reads", port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/duramen}
+            - {name: secrets, mountPath: /var/lib/duramen-secrets, readOnly: true}
+      volumes:
+        - name: secrets
+          secret: {secretName: duramen, defaultMode: 288}  # 0440: a node refuses a secret that all can read
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: duramen-backups
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 100Gi}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: duramen-backup
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  schedule: "17 * * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        metadata:
+          labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: backup}
+        spec:
+          restartPolicy: Never
+          enableServiceLinks: false
+          automountServiceAccountToken: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 10001
+            runAsGroup: 10001
+            fsGroup: 10001
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          containers:
+            - name: backup
+              image: duramen:local
+              args: [backup, --node, "duramen:7380", --dir, /var/backups/duramen, --keep, "24"]
+              env:
+                - name: DURAMEN_PASSWORD
+                  valueFrom: {secretKeyRef: {name: duramen, key: password}}
+              resources:
+                requests: {cpu: 100m, memory: 256Mi}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              terminationMessagePolicy: FallbackToLogsOnError
+              volumeMounts:
+                - {name: backups, mountPath: /var/backups/duramen}
+          volumes:
+            - name: backups
+              persistentVolumeClaim: {claimName: duramen-backups}
