@@ -32,6 +32,7 @@
 #include "server/ops/secret.h"
 #include "server/ops/settings.h"
 #include "server/ops/slowlog.h"
+#include "server/ops/verdict.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -280,6 +281,7 @@ static void on_tick(void *ctx)
         rejoin_note_peers(server, server->folder);
         secret_tick(server);
         leave_if_removed(server);
+        verdict_tick(server);
         login_tick(server);
         errands_collect_others(server);
         sessions_tick(server);
@@ -744,6 +746,7 @@ static void close_all(struct server *server, bool checkpoint)
     peer_close(server);
     op_close(&server->op); /* what it asks of other nodes ends before the node */
     if (server->node != NULL) node_close(server->node, checkpoint);
+    verdict_close(server);
     slowlog_reset(server);
     activity_close(server);
     if (server->command_stats != NULL) {

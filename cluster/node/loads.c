@@ -8,6 +8,9 @@
 
 /* Members of an older version send the first part only. */
 enum { LOAD_SIZE = 40, LOAD_HINTS_SIZE = 8, BUSY_SIZE = 16, LOAD_FRESH_MS = 5000 };
+/* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
+ * members pass it on. */
+enum { PROCESS_ENTRY = 0xffff };
 
 void node_set_load(struct node *node, const struct node_load *load)
 {
@@ -33,7 +36,7 @@ static const struct node_busy *busy_of(
 
 static size_t load_size(uint32_t busy)
 {
-    return LOAD_SIZE + LOAD_HINTS_SIZE + (size_t)busy * BUSY_SIZE;
+    return LOAD_SIZE + LOAD_HINTS_SIZE + ((size_t)busy + 1) * BUSY_SIZE;
 }
 
 static void encode(
@@ -53,6 +56,9 @@ static void encode(
         store_u32(at + 8, busy->writes);
         store_u32(at + 12, busy->errors);
     }
+    store_u32(at, PROCESS_ENTRY);
+    store_u32(at + 4, load->troubles);
+    store_u64(at + 8, load->memory_bytes);
 }
 
 void loads_send(struct node *node)
@@ -77,19 +83,20 @@ void loads_copy(struct node *node, uint16_t number, struct buffer *out)
     if (at != NULL) encode(&load, busy, count, at);
 }
 
-static void take_busy(struct peer *peer, struct bytes body)
+static void take_entry(struct peer *peer, const uint8_t *at)
 {
-    size_t count = body.size / BUSY_SIZE;
-    if (count > NODE_BUSY_MAX) count = NODE_BUSY_MAX;
-    if (peer->busy == NULL && count > 0) peer->busy = calloc(NODE_BUSY_MAX, sizeof *peer->busy);
-    peer->busy_count = peer->busy == NULL ? 0 : (uint32_t)count;
-    for (uint32_t i = 0; i < peer->busy_count; i++) {
-        const uint8_t *at = body.at + (size_t)i * BUSY_SIZE;
-        peer->busy[i] = (struct node_busy){.bucket = load_u16(at),
-            .reads = load_u32(at + 4),
-            .writes = load_u32(at + 8),
-            .errors = load_u32(at + 12)};
+    uint16_t bucket = load_u16(at);
+    if (bucket == PROCESS_ENTRY) {
+        peer->load.troubles = load_u32(at + 4);
+        peer->load.memory_bytes = load_u64(at + 8);
     }
+    if (bucket >= NODE_BUCKETS_MAX || peer->busy_count == NODE_BUSY_MAX) return;
+    if (peer->busy == NULL) peer->busy = calloc(NODE_BUSY_MAX, sizeof *peer->busy);
+    if (peer->busy == NULL) return;
+    peer->busy[peer->busy_count++] = (struct node_busy){.bucket = bucket,
+        .reads = load_u32(at + 4),
+        .writes = load_u32(at + 8),
+        .errors = load_u32(at + 12)};
 }
 
 bool loads_take(struct node *node, uint16_t number, struct bytes body)
@@ -106,7 +113,9 @@ bool loads_take(struct node *node, uint16_t number, struct bytes body)
     body = bytes_of(body.at + LOAD_SIZE, body.size - LOAD_SIZE);
     if (body.size >= LOAD_HINTS_SIZE) {
         peer->load.hints = load_u64(body.at);
-        take_busy(peer, bytes_of(body.at + LOAD_HINTS_SIZE, body.size - LOAD_HINTS_SIZE));
+        peer->busy_count = 0;
+        for (size_t at = LOAD_HINTS_SIZE; at + BUSY_SIZE <= body.size; at += BUSY_SIZE)
+            take_entry(peer, body.at + at);
     }
     peer->load_ns = node->host.now_ns;
     return true;

@@ -307,11 +307,20 @@ void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 
 /* ---- the cluster as this node knows it ---- */
 
+/* What is wrong with a member's storage. */
+enum {
+    NODE_DAMAGED = 1, /* stored data fails its checksum */
+    NODE_WAS_DAMAGED = 2, /* some did, since it started */
+    NODE_STALLED = 4, /* a write of its log has waited for longer than a request does */
+};
+
 /* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
 struct node_load {
     uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
     uint64_t store_bytes; /* of the bottom store, in use */
-    uint32_t commands_per_second;
+    uint64_t memory_bytes; /* resident; 0: its version does not say */
+    uint32_t troubles; /* NODE_DAMAGED, ... */
+    uint32_t commands_per_second; /* of its own clients, wherever they run */
     /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */
     uint32_t p50_us, p99_us;
     uint32_t jobs; /* that wait there to be run */

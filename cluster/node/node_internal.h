@@ -83,6 +83,8 @@ struct lead {
     uint64_t numbers_term; /* in which that was last looked at for leading */
     bool level_used; /* level.c: the range says so, in an entry that is committed */
     uint64_t closings_term; /* slots.c: in which this node has heard of all that the range has */
+    /* survey.c */
+    uint64_t keys, keys_ns; /* that it has, and when they were counted; 0: never */
     /* txn.c */
     uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
     /* use.c */

@@ -7,6 +7,7 @@
 
 enum {
     HEARSAY_MS = 5000, /* what is older is not passed on */
+    COUNTED_MS = 1500, /* nor is an older count of keys */
     REPORT_HEAD = 72,
     REPORT_REPLICA = 16,
     REPLICAS_TOLD = 16,
@@ -68,7 +69,7 @@ static size_t encode(const struct range_report *report, struct index_hash hash, 
     store_u64(at + 32, hash.index);
     store_u64(at + 40, hash.hash);
     store_u64(at + 48, report->count);
-    store_u64(at + 56, 0);
+    store_u64(at + 56, report->keys);
     store_u64(at + 64,
         (report->settled ? REPORT_CONFIG_COMMITTED : 0) | (report->joint ? REPORT_JOINT : 0));
     for (uint32_t i = 0; i < report->count; i++) {
@@ -93,6 +94,9 @@ static struct range_report report_of(struct group *group)
         .leader = group->host->config.number,
         .settled = raft->config_index <= raft->commit,
         .joint = raft->config.old_count > 0};
+    const struct lead *lead = lead_of(group);
+    if (lead->keys_ns != 0 && group->host->now_ns - lead->keys_ns < (uint64_t)COUNTED_MS * 1000000)
+        report.keys = lead->keys + 1;
     report.count = replicas_of(group, report.replicas, REPLICAS_TOLD);
     for (uint32_t i = 0; i < report.count; i++) {
         /* what this leader may say it has is what a restart would find */
@@ -219,6 +223,7 @@ static bool decode(
         .applied = load_u64(at + 8),
         .committed = load_u64(at + 16),
         .config_index = load_u64(at + 24),
+        .keys = load_u64(at + 56),
         .leader = leader,
         .settled = (load_u64(at + 64) & REPORT_CONFIG_COMMITTED) != 0,
         .joint = (load_u64(at + 64) & REPORT_JOINT) != 0,

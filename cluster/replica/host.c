@@ -117,8 +117,7 @@ void host_send_dirty(struct replica_host *host)
     host->turn.dirty_count = 0;
 }
 
-/* How long the log's oldest record that is not durable has waited. All ranges share the log. */
-static uint64_t log_stalled_ms(const struct replica_host *host)
+uint64_t host_log_stalled_ms(const struct replica_host *host)
 {
     const struct durable_mark *oldest = RING_FIRST(&host->log.marks);
     return oldest == NULL ? 0 : host->now_mono_ms - oldest->logged_ms;
@@ -150,8 +149,8 @@ static bool tick_group(struct replica_host *host, uint32_t id)
     struct group *group = host->groups[id];
     if (group == NULL || host->at_rest[id]) return true;
     (void)group_tick(group);
-    if (log_stalled_ms(host) >= SLOW_LOG_MS)
-        watch_disk(group, log_stalled_ms(host));
+    if (host_log_stalled_ms(host) >= SLOW_LOG_MS)
+        watch_disk(group, host_log_stalled_ms(host));
     else if (refuses_writes(host))
         watch_disk(group, SLOW_LOG_MS);
     host->at_rest[id] = !host->failed && raft_is_at_rest(&group->raft);

@@ -134,6 +134,7 @@ struct range_report {
     bool settled; /* the configuration is committed */
     bool joint; /* two sets of voters decide together */
     uint64_t config_index;
+    uint64_t keys; /* of clients, + 1; 0: not said */
     uint32_t count;
     struct node_replica replicas[16];
 };
@@ -262,6 +263,8 @@ enum err host_init(struct replica_host *host, const struct replica_config *confi
 void host_deinit(struct replica_host *host);
 /* Advances the cores' time to now_ns. */
 void host_tick(struct replica_host *host);
+/* How long the log's oldest record that is not durable has waited. All ranges share the log. */
+uint64_t host_log_stalled_ms(const struct replica_host *host);
 /* At the end of a turn: starts the rounds that its reads wait for; sends followers what they lack. */
 void host_start_reads(struct replica_host *host);
 void host_send_dirty(struct replica_host *host);

@@ -81,6 +81,7 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
     commands->submitted = commands->submitting = true; /* the reply may come at once */
     commands->submitted = op_submit(client, argc, argv, arguments_size(argc, argv));
     if (commands->submitted) {
+        request->http->server->counters.asked++;
         op_client_flush(client);
         request->throttled = false;
     } else {
@@ -105,9 +106,13 @@ bool request_has_reply(struct request *request)
 void request_close_client(struct request *request)
 {
     struct commands *commands = &request->commands;
+    struct server *server = request->http->server;
     if (commands->client.host == NULL) return;
-    if (request->http->server->audit != NULL)
-        audit_abandoned(request->http->server, &commands->client);
+    /* how long a stream takes says nothing of this node */
+    if (commands->answered && request->read == NULL)
+        histogram_record(
+            &server->report.answers_ns, http_now_ns(request->http) - request->began_ns);
+    if (server->audit != NULL) audit_abandoned(server, &commands->client);
     op_client_close(&commands->client);
     buffer_deinit(&commands->reply);
     *commands = (struct commands){0};

@@ -11,6 +11,7 @@
 #include "server/ops/denials.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
+#include "server/ops/verdict.h"
 
 /* INFO, as Redis has it. */
 
@@ -183,6 +184,11 @@ static void info_replication(struct buffer *out, struct server *server, const st
         alive += members[i].state == NODE_STATE_ALIVE;
     node_cluster_stats(server->node, &stats);
     FIELD("connected_slaves", "%u", alive > 0 ? alive - 1 : 0);
+    struct verdict verdict;
+    verdict_take(server, &verdict);
+    FIELD("verdict", "%s", verdict_label(verdict.state));
+    FIELD("verdict_ranges_refusing", "%u", verdict.ranges_refusing);
+    FIELD("verdict_copies_missing", "%u", verdict.copies_missing);
     FIELD("cluster_members", "%u", count);
     FIELD("ranges_led", "%u", stats.led);
     for (uint32_t i = 0; i < listed; i++)

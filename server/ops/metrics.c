@@ -10,6 +10,7 @@
 #include "server/ops/audit.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
+#include "server/ops/verdict.h"
 
 /* /metrics: Prometheus text. */
 
@@ -314,6 +315,31 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     counter(out, "damaged_values_total", "Values that failed their checksum.", engine->damaged);
 }
 
+static void metrics_verdict(struct buffer *out, struct server *server)
+{
+    struct verdict verdict;
+    uint64_t keys;
+    verdict_take(server, &verdict);
+    about(out, "verdict", "gauge", "1 for what `duramen status` says through this node.");
+    for (enum verdict_state state = VERDICT_OK; state <= VERDICT_NO_WRITES; state++)
+        sample_of(out, "verdict", "state", verdict_label(state), state == verdict.state);
+    gauge(out, "ranges_refusing_writes", "Data ranges that take no writes through this node.",
+        verdict.ranges_refusing);
+    gauge(out, "copies_missing", "Copies of data ranges that are not there, or not whole.",
+        verdict.copies_missing);
+    if (verdict_cluster_keys(server, &keys))
+        gauge(out, "cluster_keys", "Keys of the whole cluster, each counted once.", keys);
+    struct verdict_moves moves = verdict_moves(server);
+    gauge(out, "moves_left_bytes", "All that is still to be moved in the cluster, estimated.",
+        moves.bytes_left);
+    if (moves.eta_s >= 0)
+        gauge(out, "moves_eta_seconds", "Until that is done, if the rates stay as they are.",
+            (uint64_t)moves.eta_s);
+    counter(out, "client_commands_total",
+        "Commands of this node's own clients, by RESP and HTTP, wherever they ran.",
+        server->counters.asked);
+}
+
 static void metrics_cluster(struct buffer *out, struct server *server)
 {
     struct node_cluster_stats stats;
@@ -464,6 +490,7 @@ enum err report_metrics(struct server *server, struct buffer *out)
     metrics_commands(out, server);
     metrics_log(out, &sample);
     metrics_storage(out, server, &sample);
+    metrics_verdict(out, server);
     metrics_cluster(out, server);
     metrics_buckets(out, server);
     metrics_quotas(out, server);

@@ -14,6 +14,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "cluster/node/survey.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
@@ -74,6 +75,16 @@ static uint32_t micros_at(const struct histogram *histogram, double quantile)
     return us > UINT32_MAX ? UINT32_MAX : (uint32_t)us;
 }
 
+static uint32_t troubles_of(struct server *server, const struct engine_stats *engine)
+{
+    struct damage_place place;
+    uint32_t troubles = engine->damaged > 0 ? NODE_WAS_DAMAGED : 0;
+    if (engine->kv.unreadable > 0 || engine_damaged(node_engine(server->node), 0, &place))
+        troubles |= NODE_DAMAGED;
+    if (survey_stalled_ms(server->node) > NODE_DEADLINE_MS) troubles |= NODE_STALLED;
+    return troubles;
+}
+
 /* Tells the other members how this one is doing. */
 static void tell_load(struct server *server)
 {
@@ -82,7 +93,9 @@ static void tell_load(struct server *server)
     struct statvfs disk;
     engine_stats(node_engine(server->node), &engine);
     struct node_load load = {.store_bytes = engine.kv.used_bytes,
-        .commands_per_second = (uint32_t)cache->commands_per_s,
+        .memory_bytes = resident_bytes(),
+        .troubles = troubles_of(server, &engine),
+        .commands_per_second = (uint32_t)(cache->asked_per_s + 0.5),
         .p50_us = micros_at(&cache->answers_ns, 0.5),
         .p99_us = micros_at(&cache->answers_ns, 0.99),
         .jobs = job_queue_length(&server->op),
@@ -97,6 +110,12 @@ static void tell_load(struct server *server)
     if (cache->answers_ns.count > 0) histogram_reset(&cache->answers_ns);
 }
 
+/* CONFIG RESETSTAT lets counters begin anew. */
+static double rate_of(uint64_t now, uint64_t then, double seconds)
+{
+    return (double)(now < then ? now : now - then) / seconds;
+}
+
 void report_tick(struct server *server)
 {
     struct report_cache *cache = &server->report;
@@ -104,9 +123,10 @@ void report_tick(struct server *server)
     uint64_t at = report_now_ns(server);
     double seconds = (double)(at - cache->rated_ns) / 1e9;
     if (cache->rated_ns != 0 && seconds > 0) {
-        cache->commands_per_s = (double)(now->commands - then->commands) / seconds;
-        cache->in_per_s = (double)(now->net_in - then->net_in) / seconds;
-        cache->out_per_s = (double)(now->net_out - then->net_out) / seconds;
+        cache->commands_per_s = rate_of(now->commands, then->commands, seconds);
+        cache->asked_per_s = rate_of(now->asked, then->asked, seconds);
+        cache->in_per_s = rate_of(now->net_in, then->net_in, seconds);
+        cache->out_per_s = rate_of(now->net_out, then->net_out, seconds);
         buckets_tell(server, seconds);
     }
     cache->rated_ns = at;

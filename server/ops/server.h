@@ -97,6 +97,7 @@ struct tracking_stats {
 
 struct server_counters {
     uint64_t commands;
+    uint64_t asked; /* commands of this node's own clients, wherever they run */
     uint64_t connections;
     uint64_t connections_rejected;
     uint64_t net_in;
@@ -138,7 +139,7 @@ struct report_cache {
     uint64_t rated_ns; /* when these were taken: */
     struct server_counters rated;
     struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
-    double commands_per_s, in_per_s, out_per_s; /* in the second before */
+    double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };
 
@@ -239,6 +240,7 @@ struct server {
     const char *exposed_address;
     bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
     struct report_cache report;
+    struct verdict_watch *verdict; /* server/ops/verdict.c's; NULL: it has not looked yet */
     struct history *history; /* server/ops/history.h; NULL: none yet */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];

@@ -8,6 +8,7 @@
 #include "server/ops/report_internal.h"
 #include "server/ops/secret.h"
 #include "server/ops/tls.h"
+#include "server/ops/verdict.h"
 
 /* /status: the node and its ranges as JSON. */
 
@@ -36,6 +37,15 @@ static void text_or_null(struct buffer *out, const char *name, const char *value
 static void text(struct buffer *out, const char *name, const char *value)
 {
     text_or_null(out, name, value == NULL ? "" : value);
+}
+
+static void number_or_null(struct buffer *out, const char *name, bool known, uint64_t value)
+{
+    separate(out);
+    if (known)
+        buffer_printf(out, "\"%s\":%llu", name, U(value));
+    else
+        buffer_printf(out, "\"%s\":null", name);
 }
 
 /* Writes the name of a node, or its number if it has none. */
@@ -80,9 +90,42 @@ static void status_load(struct buffer *out, const struct node_load *load)
     if (load->disk_total == 0) return;
     buffer_printf(out,
         ",\"load\":{\"commands_per_second\":%u,\"p50_us\":%u,\"p99_us\":%u,\"disk_free\":%llu,"
-        "\"disk_total\":%llu,\"disk_full\":%s,\"store_bytes\":%llu}",
+        "\"disk_total\":%llu,\"disk_full\":%s,\"store_bytes\":%llu",
         load->commands_per_second, load->p50_us, load->p99_us, U(load->disk_free),
         U(load->disk_total), BOOL(load->disk_free == 0), U(load->store_bytes));
+    number_or_null(out, "memory_bytes", load->memory_bytes != 0, load->memory_bytes);
+    buffer_printf(out, "}");
+}
+
+static void status_standing(struct buffer *out, const struct verdict_member *member)
+{
+    buffer_printf(out,
+        ",\"reachable\":%s,\"leaving\":%s,\"leads\":%u,\"copies\":{\"whole\":%u,\"missing\":%u}",
+        BOOL(member->reachable), BOOL(member->leaving), member->leads, member->whole,
+        member->missing);
+    number_or_null(out, "state_seconds", member->state_s >= 0, (uint64_t)member->state_s);
+    number_or_null(
+        out, "repair_in_seconds", member->repair_in_s >= 0, (uint64_t)member->repair_in_s);
+}
+
+static void status_verdict(struct buffer *out, struct server *server)
+{
+    struct verdict verdict;
+    uint64_t keys = 0;
+    verdict_take(server, &verdict);
+    buffer_printf(out, ",\"verdict\":{");
+    text(out, "state", verdict_name(verdict.state));
+    text(out, "why", verdict.why);
+    text_or_null(out, "advice", verdict.advice[0] == '\0' ? NULL : verdict.advice);
+    buffer_printf(out, ",\"notes\":[");
+    for (uint32_t i = 0; i < verdict.note_count; i++) {
+        separate(out);
+        (void)!json_quote(out, bytes_of_text(verdict.notes[i])); /* `out` remembers */
+    }
+    buffer_printf(out, "],\"ranges_refusing\":%u,\"copies_missing\":%u}", verdict.ranges_refusing,
+        verdict.copies_missing);
+    bool known = verdict_cluster_keys(server, &keys);
+    number_or_null(out, "cluster_keys", known, keys);
 }
 
 /* A program that does not say its version speaks the first protocol. */
@@ -111,7 +154,9 @@ static void status_members(struct buffer *out, struct server *server)
         buffer_printf(out, ",\"weight\":%g", member->weight / 100.0);
         text(out, "state", report_state_name(member->state));
         status_program(out, &member->program);
-        status_load(out, &member->load);
+        struct verdict_member standing = verdict_member(server, member->number);
+        status_standing(out, &standing);
+        if (standing.reachable) status_load(out, &member->load);
         secret_status_member(server, member->number, out);
         buffer_printf(out, "}");
     }
@@ -149,6 +194,11 @@ static void status_moves(struct buffer *out, struct server *server)
         "\"at_once\":%u,\"rate_now\":%llu}",
         BOOL(moving.settings.paused), BOOL(moving.settings.paused_all), U(moving.settings.rate),
         BOOL(!moving.settings.chosen), moving.settings.at_once, U(moving.rate));
+    struct verdict_moves all = verdict_moves(server);
+    buffer_printf(out, ",\"moves_total\":{\"copies\":%u,\"bytes_left\":%llu,\"rate\":%llu",
+        all.copies, U(all.bytes_left), U(all.rate));
+    number_or_null(out, "eta_seconds", all.eta_s >= 0, (uint64_t)all.eta_s);
+    buffer_printf(out, "}");
 }
 
 static void status_backup(struct buffer *out, const struct server *server)
@@ -265,6 +315,7 @@ enum err report_status(struct server *server, struct buffer *out)
     text(out, "version", release_own.version);
     buffer_printf(out, ",\"level\":%u", node_level(server->node));
     secret_status(server, out);
+    status_verdict(out, server); /* before what is as of it */
     buffer_printf(out, ",\"members\":[");
     status_members(out, server);
     buffer_printf(out, "],\"ranges\":[");

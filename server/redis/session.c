@@ -477,6 +477,7 @@ static size_t run_commands(
                 wait_for_retry(session);
                 return used;
             }
+            server->counters.asked += argc > 0;
             used += consumed;
             break;
         case RESP_REFUSED:

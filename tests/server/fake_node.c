@@ -7,6 +7,7 @@
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
 #include "cluster/node/quota.h"
+#include "cluster/node/survey.h"
 #include "cluster/node/users.h"
 #include "cluster/op/execute.h"
 
@@ -781,6 +782,30 @@ void node_moving(const struct node *node, struct node_moving *out)
 {
     (void)node;
     *out = (struct node_moving){0};
+}
+
+uint32_t survey_members(const struct node *node, struct survey_member *out, uint32_t max)
+{
+    if (max > 0)
+        *out = (struct survey_member){.number = node_number(node), .name = "n1", .answers = true};
+    return 1;
+}
+
+void survey_range(const struct node *node, uint16_t range, struct survey_range *out)
+{
+    *out = (struct survey_range){0};
+    node_range_status(node, range, &out->status);
+}
+
+void survey_set_keys(struct node *node, uint16_t range, uint64_t keys)
+{
+    (void)node, (void)range, (void)keys;
+}
+
+uint64_t survey_stalled_ms(const struct node *node)
+{
+    (void)node;
+    return 0;
 }
 
 void node_set_load(struct node *node, const struct node_load *load)
