@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 int file_open_folder(int at, const char *path)
@@ -15,6 +17,14 @@ enum err file_sync_folder(int at, const char *path)
     int fd = file_open_folder(at, path);
     enum err err = fd >= 0 && fsync(fd) == 0 ? OK : err_from_errno(errno);
     if (fd >= 0) close(fd);
+    return err;
+}
+
+enum err file_sync_folder_of(const char *file)
+{
+    char *copy = strdup(file);
+    enum err err = copy == NULL ? ERR_NOMEM : file_sync_folder(AT_FDCWD, dirname(copy));
+    free(copy);
     return err;
 }
 

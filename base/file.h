@@ -13,6 +13,8 @@
 int file_open_folder(int at, const char *path);
 /* Makes creations, renames and removals in the folder durable. */
 enum err file_sync_folder(int at, const char *path) MUST_CHECK;
+/* The same for the folder that the file is in. */
+enum err file_sync_folder_of(const char *file) MUST_CHECK;
 /* Writes all of it, but not durably. */
 enum err file_write_all(int fd, struct bytes bytes) MUST_CHECK;
 /* Reads `capacity` bytes, fewer only at the end of the file. */

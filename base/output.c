@@ -60,6 +60,12 @@ void output_begin_stream(void)
     output.stream = true;
 }
 
+void output_error_line(void)
+{
+    write_error(EXIT_FAILURE, NULL);
+    fflush(stdout);
+}
+
 /* `target` has room for ESCAPE_SIZE bytes for each of the text's, and the NUL. */
 static void escape(struct bytes text, char *target)
 {

@@ -17,6 +17,8 @@ void output_set_json(bool json);
 bool output_json(void);
 /* From here on standard output has one JSON value a line, of which an error may be the last. */
 void output_begin_stream(void);
+/* For a stream that goes on after a failure: writes the error object of the last complaint now. */
+void output_error_line(void);
 
 /* Writes "duramen COMMAND: SENTENCE" as one line, with control characters and what is not UTF-8 as \xNN. `command` may be
  * NULL. `code` is that of the error object, such as a node has given; NULL or "": the name of the exit code, which is

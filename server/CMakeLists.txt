@@ -24,6 +24,12 @@ layer(server_lib SOURCES server.c address.c tls_ports.c reload.c peer.c seeds.c 
 layer(server_config SOURCES cli/config.c cli/config_file.c cli/machine.c cli/paths.c USES cluster_map)
 add_executable(duramen
   cli/backup.c
+  cli/backup_fetch.c
+  cli/backup_finish.c
+  cli/backup_folder.c
+  cli/backup_key.c
+  cli/backup_series.c
+  cli/backup_stop.c
   cli/bucket.c
   cli/cert.c
   cli/cli.c

@@ -66,11 +66,21 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *directory* KEY [--bucket NAME] [--json] [--node _HOST:HTTPPORT_]
 	Shows who has the right to a key, who waits for it, the tree by which requests for it travel, and what has happened lately.
 
-*backup* --out _FILE_ [--node _HOST:HTTPPORT_] [--local]
+*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:HTTPPORT_] [--local]
 	Copies all data of a running cluster, as of one moment, into one compressed and checksummed file. Any node can be asked.
 	The file appears, or is replaced, when all of it is on disk and was checked; until then it is called FILE.partial. \- is
 	standard output. To a device or a named pipe the backup is written as it comes. With \--local it is only what this node
-	itself has, perhaps old: for when a majority is lost for good.
+	itself has, perhaps old: for when a majority is lost for good. \--key-file encrypts it; *restore* and *verify* take
+	the same flag. \--after runs a shell command once the file is verified, with its path as $1 and in DURAMEN_BACKUP_FILE, for
+	\--after-timeout at most; if that fails, so does the backup.
+
+*backup* --dir _DIR_ [--keep _N_] [--every _TIME_] [--key-file _FILE_] [--after _COMMAND_]
+	The same into a new file in DIR, named by the time in UTC. Then all but the newest N good backups of this cluster are
+	removed; other files stay. With \--every it goes on until it is stopped, also after failures. duramen-backup.timer runs it
+	hourly, with the settings in /etc/duramen/backup.conf, once it is enabled.
+
+*backup* --make-key _FILE_
+	Writes a new key for \--key-file.
 
 *compact* [--node _HOST:HTTPPORT_]
 	Gives disk space that removed data has left in that node's store back to the file system. An idle node does it by itself.

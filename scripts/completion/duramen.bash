@@ -18,10 +18,10 @@ _duramen()
         bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --json --bucket --help' ;;
-        backup) words=' --node --password-file --user --tls --ca --cert --key --out --local --json --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        restore) words=' --in --data --node --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
-        verify) words=' --json --help' ;;
+        restore) words=' --in --data --node --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
+        verify) words=' --key-file --json --help' ;;
         bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --json --help' ;;

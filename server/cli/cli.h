@@ -5,6 +5,7 @@
 
 struct client_login;
 struct config;
+struct encryption_key;
 
 /* The program's subcommands, and what they share. */
 
@@ -45,7 +46,8 @@ void cli_bar(double part, double bytes, double seconds, double left);
 
 /* Fills the empty cluster that `node` ("host:port" of HTTP) belongs to from a backup, or goes on with that. Says
  * what came of it; returns the exit code. server/cli/fill.c. */
-int cli_fill(const char *file, const char *node, const struct client_login *login);
+int cli_fill(const char *file, const struct encryption_key *key, const char *node,
+    const struct client_login *login);
 /* Says so if the cluster that was backed up was ahead of this machine's clock: the restored one is, too. */
 void cli_note_time(int64_t time_ms);
 

@@ -7,8 +7,8 @@
 
 #include "base/thread.h"
 #include "cluster/op/fill_source.h"
+#include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
-#include "storage/archive/backup.h"
 
 /* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and
  * it is learnt what there is; then come its data, a comparison of all that with what is in the cluster, the large
@@ -45,6 +45,7 @@ enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
 struct fill_run {
     const char *node;
     const struct client_login *login;
+    const struct encryption_key *key;
     char id[64];
     struct source source;
     struct source_room room;
@@ -385,8 +386,9 @@ static enum err send_all(
     int started = 0;
     while (started < LANES && thread_start(&run->lanes[started], config) == OK)
         started++;
-    enum err err =
-        started == 0 ? ERR_NOMEM : backup_read(file, send_entries, run, info, detail, size);
+    enum err err = started == 0
+        ? ERR_NOMEM
+        : backup_read(file, run->key, send_entries, run, info, detail, size);
     if (err == OK) err = push(run);
     thread_lock(run->lanes);
     run->ended = true;
@@ -473,7 +475,8 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     return CLI_DONE;
 }
 
-int cli_fill(const char *file, const char *node, const struct client_login *login)
+int cli_fill(const char *file, const struct encryption_key *key, const char *node,
+    const struct client_login *login)
 {
     char detail[512] = "";
     struct backup_info info = {0};
@@ -486,11 +489,13 @@ int cli_fill(const char *file, const char *node, const struct client_login *logi
     if (run == NULL) return CLI_FAILED;
     run->node = node;
     run->login = login;
+    run->key = key;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    enum err err = backup_read(file, look, run, &info, detail, sizeof detail);
+    enum err err = backup_read(file, key, look, run, &info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
     if (err == OK) {
+        backup_key_note_unused(key, &info);
         run->entries = info.entries;
         run->source.ranges = info.ranges;
         run->source.time_ms = info.time_ms;

@@ -6,9 +6,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
 #include "server/cli/paths.h"
-#include "storage/archive/backup.h"
 
 /* The commands that work on files while no node runs on them: restore and verify. */
 
@@ -69,23 +69,26 @@ static int run_restore(const struct command_line *line)
     if (input->data != NULL &&
         path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
+    struct encryption_key room;
+    const struct encryption_key *key = backup_key_read(input->key_file, &room);
     if (running && !input->dry_run)
-        return cli_fill(input->in, operator_node(input), operator_login(input));
+        return cli_fill(input->in, key, operator_node(input), operator_login(input));
     struct backup_info info = {0};
     char detail[512] = "";
     double shown = 0;
     bool terminal = isatty(STDERR_FILENO) != 0;
     enum err err;
     if (input->data == NULL)
-        err = backup_verify(input->in, &info, detail, sizeof detail);
+        err = backup_verify(input->in, key, &info, detail, sizeof detail);
     else
-        err = backup_restore(input->in, input->data, input->dry_run, terminal ? show_restore : NULL,
-            &shown, &info, detail, sizeof detail);
+        err = backup_restore(input->in, key, input->data, input->dry_run,
+            terminal ? show_restore : NULL, &shown, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
     if (err != OK) {
         cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
+    backup_key_note_unused(key, &info);
     cli_note_time(info.time_ms);
     print_backup(input->dry_run ? input->in : input->data, &info,
         input->dry_run ? "can be restored" : "restored");
@@ -98,7 +101,7 @@ static const struct option_spec restore_options[] = {
     {"node", "HOST:HTTPPORT", .fallback = "",
         "instead of --data: fill the empty cluster that this node belongs to",
         .take = operator_take_nodes},
-    LOGIN_OPTIONS,
+    BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "read and check everything, change nothing"},
     {0}};
@@ -154,17 +157,25 @@ static int run_verify(const struct command_line *line)
 
     struct backup_info info = {0};
     char detail[512] = "";
-    enum err err = backup_verify(path, &info, detail, sizeof detail);
+    const struct operator_input *input = line->values;
+    struct encryption_key room;
+    const struct encryption_key *key = backup_key_read(input->key_file, &room);
+    enum err err = backup_verify(path, key, &info, detail, sizeof detail);
     if (err != OK) {
         cli_complain("%s: %s", path, detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
+    backup_key_note_unused(key, &info);
     print_backup(path, &info, "sound");
     return CLI_DONE;
 }
 
+static const struct option_spec verify_options[] = {
+    BACKUP_KEY_OPTION("the key of an encrypted backup"), {0}};
+
 const struct subcommand cli_verify = {"verify",
     "check every checksum of a stopped node's folder or of a backup", run_verify,
-    .usage = "DIR|FILE", 1, 1, .missing = "write what to verify: a data folder or a backup file",
+    OPERATOR(verify_options), .usage = "DIR|FILE", 1, 1,
+    .missing = "write what to verify: a data folder or a backup file",
     .doc = "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
            "input). Exit code 3 and a line for each damage on standard error if there is any."};

@@ -66,22 +66,26 @@ struct backup_info {
     uint64_t users;
     uint64_t bytes;
     uint32_t checksum; /* of the whole file: tells it from others */
+    bool encrypted;
 };
 
-/* Reads a whole backup file and checks every checksum. `detail` gets one sentence on
- * ERR_CORRUPT. */
-enum err backup_verify(
-    const char *file, struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
+struct encryption_key; /* storage/archive/encryption.h */
+
+/* Reads a whole backup file and checks every checksum. `key` is for an encrypted one, and may be NULL; ERR_PERMISSION
+ * if it is not the file's. `detail` gets one sentence. */
+enum err backup_verify(const char *file, const struct encryption_key *key,
+    struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
 /* The same, and gives the content of each block of entries, checked, to entries() (backup_entry_next() reads it). What
  * entries() returns ends it, and is returned. */
-enum err backup_read(const char *file, enum err (*entries)(void *ctx, struct bytes raw), void *ctx,
-    struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
+enum err backup_read(const char *file, const struct encryption_key *key,
+    enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
+    char *detail, size_t detail_size) MUST_CHECK;
 /* Restores into `folder`, which must be absent or empty (ERR_EXISTS): builds a temporary folder
  * beside it, syncs, renames. dry_run: only reads and checks. progress may be NULL. `detail` as above.
  * Every range of the restored store has RANGE_META_GENESIS: a node that starts on it is a new cluster. Of range
  * 0 only buckets and users are restored. */
-enum err backup_restore(const char *file, const char *folder, bool dry_run,
-    void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
+enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
+    bool dry_run, void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
     struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
 
 /* Verifies a stopped node's folder: identity, log, every stored value. found() gets a sentence

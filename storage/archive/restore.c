@@ -14,6 +14,7 @@
 #include "base/hash.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
+#include "storage/archive/encryption.h"
 #include "storage/cut_off.h"
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
@@ -40,8 +41,9 @@ enum { READ_STEP = 1 << 20, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 
 struct reader {
     const char *name;
     int fd;
-    uint64_t offset; /* bytes taken so far */
-    uint64_t size; /* of the file; 0: not known */
+    uint64_t offset; /* plain bytes taken so far */
+    uint64_t taken, size; /* of the file as it is; 0: its size is not known */
+    struct encryption *encryption; /* NULL: it is plain */
     struct backup_codec codec;
     struct backup_header header;
     struct backup_footer footer; /* counted here, compared with the file's */
@@ -85,12 +87,30 @@ static enum err damaged(struct reader *reader, uint64_t offset, const char *what
         reader->codec.sequence, offset, what);
 }
 
-/* Exactly `size` bytes; ERR_TRUNCATED at the end of the file. */
+static enum err read_from_file(void *ctx, void *to, size_t size, size_t *size_out)
+{
+    struct reader *reader = ctx;
+    enum err err = file_read_all(reader->fd, to, size, size_out);
+    if (err != OK) return explain(reader, err, "cannot be read (%s).", strerror(errno));
+    reader->taken += *size_out;
+    return OK;
+}
+
+static enum err read_decrypted(struct reader *reader, void *to, size_t size, size_t *size_out)
+{
+    enum err err = encryption_read(reader->encryption, to, size, size_out);
+    const char *damage = encryption_damage(reader->encryption);
+    if (damage[0] == '\0') return err;
+    return explain(
+        reader, err, "%s; the backup is damaged and cannot be used, take another.", damage);
+}
+
+/* Exactly `size` plain bytes; ERR_TRUNCATED at the end of the file. */
 static enum err read_bytes(struct reader *reader, void *to, size_t size)
 {
     size_t got = 0;
-    enum err err = file_read_all(reader->fd, to, size, &got);
-    if (err != OK) return explain(reader, err, "cannot be read (%s).", strerror(errno));
+    TRY(reader->encryption != NULL ? read_decrypted(reader, to, size, &got)
+                                   : read_from_file(reader, to, size, &got));
     reader->offset += got;
     return got == size ? OK : ERR_TRUNCATED;
 }
@@ -240,12 +260,29 @@ static enum err read_block(struct reader *reader, const struct sink *sink, bool 
             return explain(reader, err, "restoring stopped: %s.", err_text(err));
         TRY(err);
     }
-    if (sink->progress != NULL) sink->progress(sink->progress_ctx, reader->offset, reader->size);
+    if (sink->progress != NULL) sink->progress(sink->progress_ctx, reader->taken, reader->size);
     return OK;
 }
 
-static enum err reader_open(
-    struct reader *reader, const char *file, char *detail, size_t detail_size)
+/* Reads the plain header, which in an encrypted file stands behind another. */
+static enum err read_header(
+    struct reader *reader, const struct encryption_key *key, uint8_t header[BACKUP_HEADER_SIZE])
+{
+    TRY(read_bytes(reader, header, BACKUP_HEADER_SIZE));
+    if (!encryption_is_header(header)) return OK;
+    if (key == NULL)
+        return explain(reader, ERR_PERMISSION, "is encrypted; give its key with --key-file FILE.");
+    enum err err = encryption_open_reader(key, header, read_from_file, reader, &reader->encryption);
+    if (err == ERR_PERMISSION)
+        return explain(reader, err,
+            "was encrypted with another key; give --key-file the key that it was made with.");
+    if (err != OK) return explain(reader, err, "%s.", err_text(err));
+    reader->offset = 0;
+    return read_bytes(reader, header, BACKUP_HEADER_SIZE);
+}
+
+static enum err reader_open(struct reader *reader, const char *file,
+    const struct encryption_key *key, char *detail, size_t detail_size)
 {
     *reader = (struct reader){.name = file, .fd = -1, .detail = detail, .detail_size = detail_size};
     if (detail_size > 0) detail[0] = 0;
@@ -260,7 +297,7 @@ static enum err reader_open(
     reader->size = S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
 
     uint8_t header[BACKUP_HEADER_SIZE];
-    enum err err = read_bytes(reader, header, sizeof header);
+    enum err err = read_header(reader, key, header);
     if (err == ERR_TRUNCATED) return explain(reader, ERR_CORRUPT, "is too short to be a backup.");
     TRY(err);
     err = backup_header_decode(header, &reader->header, &reader->format);
@@ -284,6 +321,7 @@ static enum err reader_open(
 static void reader_close(struct reader *reader)
 {
     if (reader->fd >= 0) close(reader->fd);
+    encryption_close(reader->encryption);
     if (reader->codec.zstd != NULL) backup_unpacker_deinit(&reader->codec);
     buffer_deinit(&reader->stored);
     buffer_deinit(&reader->raw);
@@ -340,7 +378,8 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .entries = reader->footer.entries,
         .keys = count_keys(reader),
         .users = reader->users,
-        .bytes = reader->offset,
+        .bytes = reader->taken,
+        .encrypted = reader->encryption != NULL,
         .checksum = reader->codec.chain,
     };
     bytes_hex(bytes_of(reader->header.cluster_id, 16), info_out->cluster_id);
@@ -666,11 +705,11 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
 }
 
 /* Reads the whole file into the sink; with a `folder`, restores it there. */
-static enum err read_file(const char *file, struct sink sink, const char *folder,
-    struct backup_info *info_out, char *detail, size_t detail_size)
+static enum err read_file(const char *file, const struct encryption_key *key, struct sink sink,
+    const char *folder, struct backup_info *info_out, char *detail, size_t detail_size)
 {
     struct reader reader;
-    enum err err = reader_open(&reader, file, detail, detail_size);
+    enum err err = reader_open(&reader, file, key, detail, detail_size);
     if (err == OK)
         err = folder == NULL ? read_all(&reader, &sink) : restore_into(&reader, &sink, folder);
     if (err == OK) fill_info(&reader, info_out);
@@ -678,24 +717,25 @@ static enum err read_file(const char *file, struct sink sink, const char *folder
     return err;
 }
 
-enum err backup_verify(
-    const char *file, struct backup_info *info_out, char *detail, size_t detail_size)
-{
-    return read_file(file, (struct sink){0}, NULL, info_out, detail, detail_size);
-}
-
-enum err backup_read(const char *file, enum err (*entries)(void *ctx, struct bytes raw), void *ctx,
+enum err backup_verify(const char *file, const struct encryption_key *key,
     struct backup_info *info_out, char *detail, size_t detail_size)
 {
-    struct sink sink = {.ctx = ctx, .batch = entries};
-    return read_file(file, sink, NULL, info_out, detail, detail_size);
+    return read_file(file, key, (struct sink){0}, NULL, info_out, detail, detail_size);
 }
 
-enum err backup_restore(const char *file, const char *folder, bool dry_run,
-    void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
+enum err backup_read(const char *file, const struct encryption_key *key,
+    enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
+    char *detail, size_t detail_size)
+{
+    struct sink sink = {.ctx = ctx, .batch = entries};
+    return read_file(file, key, sink, NULL, info_out, detail, detail_size);
+}
+
+enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
+    bool dry_run, void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
     struct backup_info *info_out, char *detail, size_t detail_size)
 {
     ASSERT(detail_size > 0);
     struct sink sink = {.progress = progress, .progress_ctx = ctx};
-    return read_file(file, sink, dry_run ? NULL : folder, info_out, detail, detail_size);
+    return read_file(file, key, sink, dry_run ? NULL : folder, info_out, detail, detail_size);
 }

@@ -108,8 +108,9 @@ Test(verify, a_fresh_and_a_restored_folder_are_sound)
     harness_write_file(file, buffer_view(&taking.out));
     taking_end(&taking);
     struct backup_info info;
-    cr_assert_eq(backup_restore(file, restored, false, NULL, NULL, &info, detail, sizeof detail),
-        OK, "%s", detail);
+    cr_assert_eq(
+        backup_restore(file, NULL, restored, false, NULL, NULL, &info, detail, sizeof detail), OK,
+        "%s", detail);
     cr_assert_eq(verify(restored, &findings), OK, "%s", findings.text);
 
     char fresh[160];
@@ -316,8 +317,7 @@ static void write_starts(const char *name)
 {
     char text[128] = "duramen incarnation\nformat 2\nmore\n";
     size_t size = strlen(text);
-    size += (size_t)snprintf(
-        text + size, sizeof text - size, "crc %08x\n", crc32c(0, text, size));
+    size += (size_t)snprintf(text + size, sizeof text - size, "crc %08x\n", crc32c(0, text, size));
     harness_write_file(name, bytes_of(text, size));
 }
 

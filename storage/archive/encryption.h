@@ -1,0 +1,54 @@
+#ifndef STORAGE_ARCHIVE_ENCRYPTION_H
+#define STORAGE_ARCHIVE_ENCRYPTION_H
+
+#include "base/buffer.h"
+#include "storage/archive/backup_format.h"
+
+/* An encrypted backup (docs/formats/backup.md): a header, then the whole plain file in chunks of libsodium's
+ * secretstream. No plain byte is given out before its chunk is authenticated, and a file without its last chunk is
+ * never taken for whole. No files here: bytes come and go through the caller. */
+
+enum {
+    ENCRYPTION_SECRET_MIN = 16,
+    ENCRYPTION_NEW_SECRET_SIZE = 32,
+    ENCRYPTION_CHUNK = 64 << 10, /* plain bytes in each but the last */
+    ENCRYPTION_CHUNK_HEAD = 16,
+    ENCRYPTION_CHUNK_EXTRA = ENCRYPTION_CHUNK_HEAD + 17, /* the head, the tag, the authenticator */
+};
+
+/* What a key file stands for. Each backup has a key of its own, made of this and a salt. */
+struct encryption_key {
+    uint8_t bytes[32];
+};
+
+/* Of the content of a key file; line ends at the end of a text do not count. ERR_INVALID: it is too short. */
+enum err encryption_key_of(struct bytes secret, struct encryption_key *key_out) MUST_CHECK;
+enum err encryption_new_secret(uint8_t secret_out[ENCRYPTION_NEW_SECRET_SIZE]) MUST_CHECK;
+/* The first bytes of a file are the undamaged header of an encrypted backup. */
+bool encryption_is_header(const uint8_t header[BACKUP_HEADER_SIZE]);
+
+/* One file that is written, or read. After an error it can only be closed. */
+struct encryption;
+/* NULL is allowed. */
+void encryption_close(struct encryption *stream);
+
+/* These append to `out`: the header; the chunks that are full; the last chunk. ERR_NOMEM. */
+enum err encryption_open_writer(const struct encryption_key *key, struct buffer *out,
+    struct encryption **stream_out) MUST_CHECK;
+enum err encryption_write(
+    struct encryption *stream, struct bytes plain, struct buffer *out) MUST_CHECK;
+enum err encryption_finish(struct encryption *stream, struct buffer *out) MUST_CHECK;
+
+/* Gives `size` bytes of the file, fewer only at its end. */
+typedef enum err (*encryption_source)(void *ctx, void *to, size_t size, size_t *size_out);
+/* `source` goes on behind the header. ERR_PERMISSION: the file was encrypted with another key. ERR_NOMEM. */
+enum err encryption_open_reader(const struct encryption_key *key,
+    const uint8_t header[BACKUP_HEADER_SIZE], encryption_source source, void *ctx,
+    struct encryption **stream_out) MUST_CHECK;
+/* As an encryption_source, of the plain file. ERR_CORRUPT: encryption_damage() says how; or what the source says. */
+enum err encryption_read(
+    struct encryption *stream, void *to, size_t size, size_t *size_out) MUST_CHECK;
+/* What to say of the file: "is cut off ..."; "" if nothing is wrong with its bytes. */
+const char *encryption_damage(const struct encryption *stream);
+
+#endif
