@@ -254,13 +254,17 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
     struct bytes prefix = forward_get_text(reader);
     struct bytes after = forward_get_text(reader);
     /* an empty one is the start, unless it is said that the empty key was shown */
-    bool resume = after.size > 0 || (!forward_at_end(reader) && forward_get_u8(reader) != 0);
+    bool resume = (!forward_at_end(reader) && forward_get_u8(reader) != 0) || after.size > 0;
+    /* an older version does not read this, and tells the keys that are in the range at the moment */
+    bool objects = !forward_at_end(reader) && forward_get_u8(reader) != 0;
     if (reader->failed || limit == 0) return execution_malformed(execution);
     if (!resume) after.at = NULL;
     bool more = false;
+    uint16_t stored =
+        (uint16_t)(bucket + (objects && bucket < NODE_BUCKETS_MAX ? NODE_HOME_BUCKETS : 0));
     enum err err = leaderless_concerns(host->node, bucket)
         ? page_without_leader(host, execution->range, bucket, prefix, after, limit, &more, &page)
-        : node_page(host->node, execution->range, bucket, prefix, after, limit, &more, visit_entry,
+        : node_page(host->node, execution->range, stored, prefix, after, limit, &more, visit_entry,
               &page);
     if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
     if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;

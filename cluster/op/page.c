@@ -69,7 +69,9 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     forward_put_u32(body, request->bytes / 4);
     forward_put_text(body, request->prefix);
     forward_put_text(body, request->after);
-    if (request->after.at != NULL && request->after.size == 0) forward_put_u8(body, 1);
+    bool behind_empty = request->after.at != NULL && request->after.size == 0;
+    if (behind_empty || request->objects) forward_put_u8(body, behind_empty);
+    if (request->objects) forward_put_u8(body, 1);
 }
 
 static void advance(struct source *source)
@@ -110,7 +112,8 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
 
 static struct sight sight_for(const struct page_request *request)
 {
-    return sight_of(request->client, command_find(bytes_of_text("get")), request->bucket);
+    const char *needs = request->objects ? "own.info" : "get";
+    return sight_of(request->client, command_find(bytes_of_text(needs)), request->bucket);
 }
 
 static void go_behind(struct page *page, struct bytes key)
@@ -330,8 +333,9 @@ enum err page_read(struct page *page,
     struct reading reading = {.visit = visit, .ctx = ctx};
     ASSERT(page->scatter.running == 0);
     if (page->source_count > 0) return merge(page, &reading, more_out);
-    enum err err = node_page(request->host->node, 0, request->bucket, request->prefix,
-        request->after, request->limit, more_out, visit_here, &reading);
+    uint16_t stored = (uint16_t)(request->bucket + (request->objects ? NODE_HOME_BUCKETS : 0));
+    enum err err = node_page(request->host->node, 0, stored, request->prefix, request->after,
+        request->limit, more_out, visit_here, &reading);
     *more_out = *more_out || reading.cut;
     return err;
 }

@@ -410,6 +410,7 @@ struct listing {
     struct buffer out;
     uint64_t count;
     int64_t now_ms;
+    bool names_only;
     bool merges; /* the sets of such a bucket have always had an empty value here */
     enum err err;
     uint8_t last[KEY_SIZE_MAX];
@@ -431,6 +432,7 @@ static enum err append_entry(struct listing *listing, struct bytes key, const st
         TRY(http_base64_append(out, key, false));
         TRY(buffer_append(out, "\"", 1));
     }
+    if (listing->names_only) return buffer_append(out, "}", 1);
     if (value->flags != TYPE_STRING)
         TRY(buffer_printf(out, ",\"type\":\"%s\"", type_name(value->flags)));
     if (value->flags == TYPE_STRING || listing->merges) {
@@ -496,13 +498,19 @@ static bool read_cursor(
     return err == OK;
 }
 
+static bool lists_objects(const struct request *request)
+{
+    return (request->route->flags & ROUTE_OBJECTS) != 0;
+}
+
 /* The page as JSON, in request->value. */
 static void write_listing(struct request *request)
 {
     bool more = false;
     struct node *node = request->http->server->node;
-    struct listing listing = {
-        .now_ms = node_now_ms(node), .merges = leaderless_merges(node, request->bucket)};
+    struct listing listing = {.now_ms = node_now_ms(node),
+        .names_only = lists_objects(request),
+        .merges = leaderless_merges(node, request->bucket)};
     enum err err = buffer_append(&listing.out, "{\"entries\":[", 12);
     if (err == OK) err = page_read(request->page, each_entry, &listing, &more);
     if (err == OK) err = listing.err;
@@ -551,9 +559,11 @@ void request_list_keys(struct request *request)
         return;
     }
     if (limit > PAGE_LIMIT_MAX) limit = PAGE_LIMIT_MAX;
-    if (own_concerns(request->http->server->node, request->bucket)) {
+    if (own_concerns(request->http->server->node, request->bucket) != lists_objects(request)) {
         request_fail(request, 400, "not_in_mode",
-            "the keys of a directory bucket move between ranges: there is no list of them");
+            lists_objects(request)
+                ? "only the keys of a directory bucket have owners: list this one's at .../kv"
+                : "the keys of a directory bucket move between ranges: there is no list of them");
         return;
     }
     struct bytes prefix = parameter_value(&parameters[0]), from = {0};
@@ -561,6 +571,7 @@ void request_list_keys(struct request *request)
     struct page_request wanted = {.host = &request->http->server->op,
         .client = request_client(request),
         .bucket = request->bucket,
+        .objects = lists_objects(request),
         .prefix = prefix,
         .after = from,
         .limit = (uint32_t)limit,

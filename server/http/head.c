@@ -22,6 +22,7 @@ static const struct route routes[] = {
         {.read = "bucket|info BUCKET", .write = NEEDS_NO_MORE, .delete = "bucket|drop BUCKET"}},
     {"/own/", IN_BUCKET, TAIL_KEY, READ ", POST, DELETE", request_run_own, 0, 0,
         {.read = "own.check KEY", .write = NEEDS_NO_MORE, .delete = "own.release KEY"}},
+    {"/own", IN_BUCKET, TAIL_NONE, READ, request_list_keys, ROUTE_OBJECTS, 0, {.read = "scan"}},
     {"/buckets", AT_ROOT, TAIL_NONE, READ, request_list_buckets, 0, 0, {.read = "bucket|list"}},
     {"/directory/", AT_ROOT, TAIL_BUCKET_KEY, READ, request_show_directory, 0, 0,
         {.read = "own.info KEY"}},

@@ -31,6 +31,7 @@ enum route_flags {
     ROUTE_COUNTED = 4, /* as a read or write of its bucket */
     ROUTE_PUBLIC = 8, /* needs no password */
     ROUTE_EVERYWHERE = 16, /* its rights are needed for all keys of all buckets */
+    ROUTE_OBJECTS = 32, /* it lists what has an owner, in place of keys and values */
 };
 
 /* For each kind of method, the commands whose rights it needs, as "bucket|drop BUCKET, get KEY": the capitals stand for

@@ -276,6 +276,28 @@ def test_the_newest_that_has_happened_is_shown():
         check((len(owners), owners[-1]["epoch"]) == (256, epoch), len(owners), owners[-1], epoch)
 
 
+def test_the_keys_in_use_are_listed():
+    def listed(node, query="", **options):
+        status, page = ask(node, "GET", "/buckets/jobs/own" + query, **options)
+        check(status == 200 and all(list(entry) == ["key"] for entry in page["entries"]), status, page)
+        return [entry["key"] for entry in page["entries"]], page["cursor"]
+
+    for count in (1, 2):
+        with Cluster(count, ranges=4) as cluster:
+            first, last = cluster[0], cluster[-1]
+            make_directory(first)
+            client = last.enter("jobs")
+            check(listed(last) == ([], None))
+            client.must("OWN", "held", "TTL", 600000)
+            client.pipeline([("SET", key, "v") for key in ("a1", "a2", "{tag}x", "{tag}y")])
+            check(listed(first) == (["a1", "a2", "held", "tag"], None), "each once, also one without a value:", listed(first))
+            keys, cursor = listed(last, "?prefix=a&limit=1")
+            check(keys == ["a1"] and listed(last, "?prefix=a&cursor=" + cursor) == (["a2"], None), keys)
+            refused(first, "GET", "/buckets/0/own", 400, "not_in_mode")
+            client.must("ACL", "SETUSER", "u", "on", ">secret", "+scan", "+own.info", "~a2", "~h*")
+            check(listed(first, headers={"Authorization": "Bearer u:secret"}) == (["a2", "held"], None), "only the user's own")
+
+
 def test_other_sites_and_strangers_are_refused():
     with Node() as node:
         make_directory(node)

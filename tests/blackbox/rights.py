@@ -254,7 +254,7 @@ ROUTES = (
     ("GET", "/route/k", "+cluster|keyslot"), ("GET", "/buckets", "+bucket|list"), ("GET", "/buckets/b", "+bucket|info %R~* bucket:b"),
     ("PUT", "/buckets/c", "+bucket|create bucket:c"), ("DELETE", "/buckets/c", "+bucket|drop %W~* bucket:c"),
     ("PUT", "/buckets/5", "+bucket|set %W~* bucket:5"), ("PUT", "/buckets/6", "+bucket|set %W~* bucket:6"),
-    ("POST", "/buckets/d/own/k", "+own %W~k bucket:d"),
+    ("POST", "/buckets/d/own/k", "+own %W~k bucket:d"), ("GET", "/buckets/d/own", "+scan bucket:d"),
     ("POST", "/buckets/d/own/k?epoch=1", "+own.renew %W~k bucket:d"), ("GET", "/buckets/d/own/k?epoch=1", "+own.check %R~k bucket:d"),
     ("DELETE", "/buckets/d/own/k?epoch=1", "+own.release %W~k bucket:d"), ("GET", "/directory/d/k", "+own.info %R~k bucket:d"),
     ("POST", "/publish/c", "+publish &c"), ("GET", "/subscribe?channel=c&pattern=p*", "+subscribe +psubscribe &c &p*"),
