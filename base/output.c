@@ -1,8 +1,12 @@
 #define _GNU_SOURCE
 #include "base/output.h"
 
-#include <stdio.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <wchar.h>
 
@@ -12,19 +16,20 @@ enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
 
 static struct {
     bool json, stream;
+    FILE *diverted; /* what was standard output */
     pid_t process; /* that has asked for JSON: its children are not to write the error, too */
     char code[CODE_SIZE];
     char message[ESCAPE_SIZE * SENTENCE_MAX]; /* UTF-8 without control characters */
 } output;
 
-static void put_string(const char *text)
+static void put_string(FILE *out, const char *text)
 {
-    putchar('"');
+    fputc('"', out);
     for (; *text != '\0'; text++) {
-        if (*text == '"' || *text == '\\') putchar('\\');
-        putchar(*text);
+        if (*text == '"' || *text == '\\') fputc('\\', out);
+        fputc(*text, out);
     }
-    putchar('"');
+    fputc('"', out);
 }
 
 static void write_error(int exit_code, void *ctx)
@@ -33,15 +38,16 @@ static void write_error(int exit_code, void *ctx)
         NULL, "failed", "usage", "corrupt", "durability_lost", "not_found"};
     (void)ctx;
     if (!output.json || exit_code == 0 || getpid() != output.process) return;
+    FILE *out = output_results();
     /* a stream of C has no orientation until something is written to it */
-    bool printed = fwide(stdout, 0) != 0, complained = output.message[0] != '\0';
+    bool printed = fwide(out, 0) != 0, complained = output.message[0] != '\0';
     if (printed && !(output.stream && complained)) return;
     bool named = exit_code > 0 && (size_t)exit_code < sizeof codes / sizeof *codes;
-    fputs("{\"error\":{\"code\":", stdout);
-    put_string(output.code[0] != '\0' ? output.code : codes[named ? exit_code : 1]);
-    fputs(",\"message\":", stdout);
-    put_string(complained ? output.message : "the command failed; see standard error");
-    puts("}}");
+    fputs("{\"error\":{\"code\":", out);
+    put_string(out, output.code[0] != '\0' ? output.code : codes[named ? exit_code : 1]);
+    fputs(",\"message\":", out);
+    put_string(out, complained ? output.message : "the command failed; see standard error");
+    fputs("}}\n", out);
 }
 
 void output_set_json(bool json)
@@ -64,6 +70,61 @@ void output_error_line(void)
 {
     write_error(EXIT_FAILURE, NULL);
     fflush(stdout);
+}
+
+bool output_divert(void)
+{
+    if (!output.json) return true;
+    int fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    output.diverted = fd < 0 ? NULL : fdopen(fd, "w");
+    if (output.diverted == NULL || dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
+        return output_unwritable(NULL, "standard output");
+    setvbuf(stdout, NULL, _IOLBF, 0); /* in order with complaints */
+    return true;
+}
+
+FILE *output_results(void)
+{
+    return output.diverted != NULL ? output.diverted : stdout;
+}
+
+FILE *output_open(const char *path)
+{
+    return strcmp(path, "-") == 0 ? output_results() : fopen(path, "we");
+}
+
+bool output_close(FILE *file)
+{
+    bool written = ferror(file) == 0;
+    return (file == output_results() ? fflush(file) : fclose(file)) == 0 && written;
+}
+
+bool output_unwritable(const char *command, const char *path)
+{
+    output_complain(command, NULL, "%s cannot be written: %m; %s", path, output_advice(errno));
+    return false;
+}
+
+bool output_may_write(const char *command, const char *path)
+{
+    char copy[PATH_MAX];
+    struct stat status;
+    if (path == NULL || strcmp(path, "-") == 0) return true;
+    snprintf(copy, sizeof copy, "%s", path);
+    bool there = stat(path, &status) == 0, folder = there && S_ISDIR(status.st_mode);
+    if (folder) errno = EISDIR;
+    return (!folder && access(there ? path : dirname(copy), W_OK) == 0) ||
+        output_unwritable(command, path);
+}
+
+const char *output_advice(int number)
+{
+    if (number == EACCES || number == EPERM) return "check its permissions, or run as its owner";
+    if (number == ENOSPC || number == EDQUOT) return "free some space, or choose another disk";
+    if (number == EROFS) return "choose a place that is not read-only";
+    if (number == EISDIR) return "name a file, not a folder";
+    if (number == EEXIST) return "choose another name, or remove it first";
+    return number == EIO ? "check the disk" : "check the path";
 }
 
 /* `target` has room for ESCAPE_SIZE bytes for each of the text's, and the NUL. */

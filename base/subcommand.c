@@ -11,8 +11,9 @@
 #include "base/suggest.h"
 #include "base/text.h"
 
-/* The syntax is that of getopt_long(): flags and words in any order, -- before words that look like flags, the start of
- * a flag's name for all of it. Not so its complaints, which it prints itself, without a mend and not as JSON. */
+/* The syntax is GNU's: flags and words in any order, -- before words that look like flags, the start of a flag's name
+ * for all of it. The C library's parser is not used because it prints complaints itself, which say nothing of what to
+ * do and cannot be had as JSON. */
 
 enum { ROWS_MAX = 64, SHOWN_MAX = 80 };
 
@@ -27,7 +28,7 @@ enum { SHARED_JSON, SHARED_HELP, SHARED_USAGE, SHARED_COUNT };
 static const char *const synonyms[][3] = {{"p|port|host|address|addr|bind", "node", "listen"},
     {"n|u|url|server|nodes|endpoint|endpoints", "node"}, {"d|dir|data-dir|datadir|path", "data"},
     {"a|pass|auth|requirepass", "password-file"}, {"o|output|to", "out", "data"},
-    {"f|i|file|input|from", "in", "out"}, {"c|f|file|conf|config-file", "config"},
+    {"f|i|file|input|from", "in", "out"}, {"c|f|file|conf|config-file", "config"}, {"c", "clients"},
     {"db|database", "bucket"}, {"ex|expire", "ttl"}, {"cacert", "ca"}, {"maxmemory", "memory"},
     {"secret|cluster-secret", "cluster-secret-file"}, {"j|o|format|output", "json"}};
 
@@ -44,15 +45,6 @@ void subcommand_refuse(const struct command_line *line, const char *format, ...)
     output_vcomplain(line->command->name, NULL, format, arguments);
     va_end(arguments);
     exit(SUBCOMMAND_WRONG_USAGE);
-}
-
-void subcommand_refuse_word(const struct command_line *line, const char *word)
-{
-    subcommand_refuse(line, "unexpected argument '%.*s'; %s, or see `duramen %s --help`", SHOWN_MAX,
-        word,
-        line->word_count > 1 ? "leave it out, put quotes around a value with spaces"
-                             : "put its flag before it",
-        line->command->name);
 }
 
 bool subcommand_given(const struct command_line *line, const char *name)
@@ -107,6 +99,7 @@ static const char *flag_meant(const struct subcommand *command, const char *name
             if (row_named(command, synonyms[i][j]) != NULL) return synonyms[i][j];
         }
     }
+    if (strlen(name) < 2) return NULL; /* one letter is like too many */
     struct suggest suggest;
     suggest_begin(&suggest, name);
     const struct option_spec *spec;
@@ -122,8 +115,9 @@ static _Noreturn void refuse_flag(
     const char *meant = flag_meant(line->command, name);
     if (meant != NULL)
         subcommand_refuse(line, "there is no flag %s%s; did you mean --%s?", dashes, name, meant);
-    subcommand_refuse(line, "there is no flag %s%s; `duramen %s --help` lists them", dashes, name,
-        line->command->name);
+    bool free_words = line->command->words_most > 0 && line->command->actions == NULL;
+    subcommand_refuse(line, "there is no flag %s%s; `duramen %s --help` lists them%s", dashes, name,
+        line->command->name, free_words ? ", and what is not a flag may follow --" : "");
 }
 
 /* The flag with that name, or the only one that begins so. --json does not take an abbreviation from another flag. */
@@ -193,6 +187,9 @@ static void take_flag(struct parser *parser, const struct option_spec *spec, cha
     if (text != NULL && spec->argument == NULL)
         subcommand_refuse(line, "--%s takes no value; write it alone", spec->name);
     if (text == NULL && needs_value(spec)) text = next_value(parser, spec);
+    if (text == NULL && spec->argument != NULL && *parser->next != NULL &&
+        option_word("yes|no", *parser->next) >= 0)
+        text = *parser->next++;
     if (strcmp(spec->name, "json") == 0) parser->json = text == NULL || strcmp(text, "-") == 0;
     if (spec == &shared_rows[SHARED_JSON]) return;
     if (spec == &shared_rows[SHARED_HELP] || spec == &shared_rows[SHARED_USAGE]) {
@@ -255,6 +252,45 @@ static void take_defaults(const struct command_line *line)
 
 /* ---- words ---- */
 
+/* The flag that a lone word was probably meant for; NULL: none. */
+static const char *flag_for_word(const struct command_line *line, const char *word)
+{
+    static const char *const flags[] = {"config", "in", "out", "data", "seed", "node"};
+    bool numbered = strpbrk(word, "0123456789") != NULL;
+    for (size_t i = strstr(word, ".conf") != NULL ? 0 : 1; i < (numbered ? 6 : 4); i++) {
+        if (row_named(line->command, flags[i]) != NULL && !subcommand_given(line, flags[i]))
+            return flags[i];
+    }
+    return NULL;
+}
+
+void subcommand_refuse_word(const struct command_line *line, const char *word)
+{
+    const struct subcommand *command = line->command;
+    const char *flag = command->words_most == 0 ? flag_for_word(line, word) : NULL;
+    if (flag != NULL) {
+        subcommand_refuse(line, "unexpected argument '%.*s'; did you mean --%s %.*s?", SHOWN_MAX,
+            word, flag, SHOWN_MAX, word);
+    }
+    struct bytes forms = bytes_of_text(command->usage != NULL ? command->usage : ""), form;
+    while (text_line(&forms, &form)) {
+        if (command->actions != NULL && !bytes_have_prefix(form, bytes_of_text(line->words[0])))
+            continue;
+        subcommand_refuse(line, "unexpected argument '%.*s'; write `duramen %s %.*s`%s", SHOWN_MAX,
+            word, command->name, (int)form.size, (const char *)form.at,
+            command->actions == NULL ? ", with quotes around anything that has spaces" : "");
+    }
+    subcommand_refuse(line, "unexpected argument '%.*s'; leave it out, or see `duramen %s --help`",
+        SHOWN_MAX, word, command->name);
+}
+
+void subcommand_only_for(const struct command_line *line, const char *flag, const char *actions)
+{
+    if (!subcommand_given(line, flag) || option_word(actions, line->words[0]) >= 0) return;
+    subcommand_refuse(line, "--%s does not go with %s; leave it out, or use it with `%s %s`", flag,
+        line->words[0], line->command->name, actions);
+}
+
 static void take_action(struct command_line *line)
 {
     static char list[] = "list";
@@ -264,7 +300,7 @@ static void take_action(struct command_line *line)
     line->action = option_word(command->actions, line->words[0]);
     if (line->action < 0)
         subcommand_refuse(
-            line, "'%.*s' is not known; %s", SHOWN_MAX, line->words[0], command->missing);
+            line, "there is no action '%.*s'; %s", SHOWN_MAX, line->words[0], command->missing);
 }
 
 static void check_words(struct command_line *line)

@@ -5,8 +5,8 @@
 #include "base/output.h"
 
 /* A subcommand of the program as data: its flags, its words and its help. Parsing, --help, suggestions for typos and
- * the shells' completions all read this one description. Every subcommand has --json (base/output.h), --help and --usage;
- * a row of its own that is called json takes the place of the first. */
+ * the shells' completions all read this one description. Every subcommand has --json (base/output.h), --help and
+ * --usage; a row of its own that is called json takes the place of the first. */
 
 enum { SUBCOMMAND_WRONG_USAGE = 2 }; /* the exit code */
 
@@ -44,6 +44,8 @@ _Noreturn void subcommand_refuse(const struct command_line *line, const char *fo
     __attribute__((format(printf, 2, 3)));
 /* Likewise, of a word that the command has no use for. */
 _Noreturn void subcommand_refuse_word(const struct command_line *line, const char *word);
+/* Refuses the flag with any action but these, which are separated by '|'. */
+void subcommand_only_for(const struct command_line *line, const char *flag, const char *actions);
 
 /* The command's rows, then those that all commands have; NULL behind the last. */
 const struct option_spec *subcommand_row(const struct subcommand *command, int index);

@@ -50,6 +50,7 @@ add_executable(duramen
   cli/own.c
   cli/password.c
   cli/reload.c
+  cli/result.c
   cli/route.c
   cli/secret.c
   cli/serve.c cli/last_start.c

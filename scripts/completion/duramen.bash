@@ -13,11 +13,11 @@ _duramen()
         status) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
-        move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --json --all --at-once --help' ;;
+        move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --all --at-once --json --help' ;;
         route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --json --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --help' ;;
+        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --json --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
-        directory) words=' --node --password-file --user --tls --ca --cert --key --json --bucket --help' ;;
+        directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
         backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         restore) words=' --in --data --node --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
@@ -25,7 +25,7 @@ _duramen()
         bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --json --help' ;;
-        secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --json --until --use --new --old --help' ;;
+        secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --until --use --new --old --json --help' ;;
         cert) words=' --dir --host --name --client --days --force --json --help' ;;
         config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         completion) words='bash zsh fish --json --help' ;;

@@ -5,8 +5,9 @@
 #include <string.h>
 
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
-/* `duramen bucket`: buckets of a kind. */
+/* `duramen bucket`. */
 
 /* Sets input->bucket to the only directory there is. False after complaining. */
 static bool find_directory(struct operator_input *input)
@@ -25,8 +26,8 @@ static bool find_directory(struct operator_input *input)
     if (count > 1)
         cli_complain("there are %zu directory buckets; say which one with --bucket NAME", count);
     else if (count == 0)
-        cli_complain("there is no directory bucket; make one: "
-                     "duramen bucket create NAME --mode directory");
+        cli_complain("there is no directory bucket; make one with `duramen bucket create NAME "
+                     "--mode directory`");
     input->bucket = input->directory;
     return count == 1;
 }
@@ -39,7 +40,8 @@ int operator_directory_path(
         client_path_add(path, size, bytes_of_text(input->bucket));
     snprintf(path + strlen(path), size - strlen(path), "%s", between);
     if (fits && client_path_add(path, size, bytes_of_text(key))) return CLI_DONE;
-    cli_complain("a key of a directory has up to 400 bytes, and the name of its bucket up to 64");
+    cli_complain("the key or the bucket's name is too long; use at most 400 bytes for a key of a "
+                 "directory, and 64 for its bucket");
     return CLI_USAGE;
 }
 
@@ -87,8 +89,7 @@ static int change(
     if (settings != NULL) request.put = bytes_of_text(settings);
     if (!operator_send(line->values, &request)) return CLI_FAILED;
     buffer_deinit(&request.answer);
-    printf("the bucket %s is %s\n", line->words[1], result);
-    return CLI_DONE;
+    return result_done("the bucket %s is %s", line->words[1], result);
 }
 
 /* Adds what is given of a quota to the settings; returns how many parts that is. */
@@ -99,7 +100,8 @@ static size_t add_quota(const struct command_line *line, json_t *settings)
     uint64_t bytes;
     if (input->max_bytes != NULL) {
         if (option_size(input->max_bytes, &bytes) != OK || bytes > INT64_MAX)
-            subcommand_refuse(line, "--max-bytes is a size, such as 64MiB");
+            subcommand_refuse(line, "--max-bytes: '%.80s' is not valid; write a size such as 64MiB",
+                input->max_bytes);
         json_object_set_new(settings, "max_bytes", json_integer((json_int_t)bytes));
     }
     if (input->max_keys != NULL)
@@ -124,17 +126,28 @@ static int run_bucket(const struct command_line *line)
     char body[1024] = "";
     size_t size = json_dumpb(settings, body, sizeof body - 1, JSON_COMPACT);
     json_decref(settings);
-    if (size == 0 || size >= sizeof body) subcommand_refuse(line, "a setting is no short text");
+    if (size == 0 || size >= sizeof body)
+        subcommand_refuse(
+            line, "a flag has a value that is too long or not UTF-8; see `duramen bucket --help`");
     if (line->action == SET && (!sets || (input->together && limits)))
-        subcommand_refuse(line, "set takes --together and no more, or the parts of a quota");
-    if (line->action == CREATE && sets) subcommand_refuse(line, "create needs --mode leader, too");
+        subcommand_refuse(line,
+            "set needs either --together, or any of --max-keys, --max-bytes and --eviction; give "
+            "one of the two");
+    if (line->action == CREATE && sets)
+        subcommand_refuse(line, "create needs a mode; add --mode leader");
     if (given && line->action != CREATE && line->action != SET)
-        subcommand_refuse(line, "%s takes no settings", action);
-    if (line->action == LIST && name != NULL) subcommand_refuse(line, "list takes no NAME");
+        subcommand_refuse(line,
+            "%s takes no settings; leave them out, or use `bucket create` or `bucket set`", action);
+    if (line->action == LIST && name != NULL) subcommand_refuse_word(line, name);
     if (line->action == LIST) return operator_show(input, "/buckets", print_buckets);
-    if (name == NULL) subcommand_refuse(line, "%s needs the NAME of a bucket", action);
+    if (name == NULL)
+        subcommand_refuse(
+            line, "%s needs the NAME of a bucket; write bucket %s NAME", action, action);
     if (name[0] == '\0' || !client_path_add(path, sizeof path, bytes_of_text(name)))
-        subcommand_refuse(line, "'%.80s' is no name of a bucket", name);
+        subcommand_refuse(line,
+            "'%.80s' is not a bucket's name; write a letter and up to 63 letters, digits, '_', '.' "
+            "or '-'",
+            name);
     if (line->action == INFO) return operator_show(input, path, print_buckets);
     if (line->action == DROP) return change(line, path, NULL, "gone");
     return change(line, path, body,
@@ -144,9 +157,8 @@ static int run_bucket(const struct command_line *line)
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
-    JSON_OPTION("list, info: print the node's answer as it is"),
     {"mode", "MODE", OPTION_TEXT, INPUT(mode), "",
-        "create: leader, as any bucket; directory, whose keys move to who uses them; quorum or "
+        "create: leader, the usual one; directory, whose keys move to who uses them; quorum or "
         "gossip, which have no leaders"},
     {"protocol", "PROTOCOL", OPTION_TEXT, INPUT(protocol), "",
         "create, for a directory: arrow, ivy or arvy"},
@@ -159,22 +171,22 @@ static const struct option_spec options[] = {NODE_OPTIONS,
     {"together", NULL, OPTION_SWITCH, INPUT(together), "",
         "create, set: all its keys are in one range, so that any of them go into one transaction"},
     {"max-keys", "N", OPTION_TEXT, INPUT(max_keys), "",
-        "create, set: keys that it may have; 0: any"},
+        "create, set: the most keys that it may have; 0: no limit"},
     {"max-bytes", "SIZE", OPTION_TEXT, INPUT(max_bytes), "",
-        "create, set: bytes that its keys and values may have; 0: any"},
+        "create, set: the most bytes of its keys and values; 0: no limit"},
     {"eviction", "POLICY", OPTION_TEXT, INPUT(eviction), "",
         "create, set: what happens at the quota, as in Redis: noeviction, allkeys-lru, "
         "allkeys-lfu, "
         "volatile-ttl and others"},
     {0}};
 
-const struct subcommand cli_bucket = {"bucket", "make, show and drop buckets of a kind", run_bucket,
+const struct subcommand cli_bucket = {"bucket", "create, show, change and drop buckets", run_bucket,
     OPERATOR(options),
     "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --together\n"
     "set NAME [--max-keys N] [--max-bytes SIZE] [--eviction POLICY]",
     1, 2, .actions = "create|list|info|drop|set",
-    .missing = "write what to do: bucket create NAME --mode MODE, bucket list, bucket info NAME or "
-               "bucket drop NAME",
-    .doc = "Makes buckets of a kind, shows and drops them.\v"
+    .missing = "write bucket create NAME --mode MODE, bucket list, bucket info NAME, bucket set "
+               "NAME or bucket drop NAME",
+    .doc = "Creates buckets, shows them, sets their quotas, and drops them.\v"
            "In a directory the exclusive right to a key, and its value, move to whoever uses "
-           "the key (`duramen own`). What is in a bucket that is dropped is gone."};
+           "the key (`duramen own`). Dropping a bucket deletes all its keys."};

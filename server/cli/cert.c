@@ -11,6 +11,7 @@
 #include "base/file.h"
 #include "base/io.h"
 #include "server/cli/cli.h"
+#include "server/cli/result.h"
 #include "tls/certificate.h"
 
 /* `duramen cert`: a folder with a CA and the certificates that it has signed, each as NAME.crt and NAME.key.
@@ -37,6 +38,7 @@ struct folder {
     int fd;
     struct certificate ca;
     int64_t now_s;
+    json_t *told; /* the certificates, with --json */
 };
 
 static const char *take_hosts(void *values, const char *text)
@@ -86,7 +88,8 @@ static bool read_file(const struct folder *folder, const char *name, const char 
     if (done) {
         buffer_wrote(text, size);
     } else {
-        cli_complain("%s/%s cannot be read: %m", folder->input->dir, file);
+        cli_complain(
+            "%s/%s cannot be read: %m; %s", folder->input->dir, file, output_advice(errno));
     }
     if (fd >= 0) close(fd);
     *found = true;
@@ -105,7 +108,8 @@ static bool write_file(const struct folder *folder, const char *name, const char
     bool done = fd >= 0 && file_write_all(fd, buffer_view(text)) == OK && fsync(fd) == 0 &&
         renameat(folder->fd, partial, folder->fd, file) == 0 && fsync(folder->fd) == 0;
     if (!done) {
-        cli_complain("%s/%s cannot be written: %m", folder->input->dir, file);
+        cli_complain(
+            "%s/%s cannot be written: %m; %s", folder->input->dir, file, output_advice(errno));
         unlinkat(folder->fd, partial, 0);
     }
     if (fd >= 0) close(fd);
@@ -122,11 +126,27 @@ static bool make(const struct folder *folder, const char *name,
         write_file(folder, name, "crt", &made->text, 0644);
 }
 
+enum role { ROLE_CA, ROLE_NODE, ROLE_CLIENT };
+
 static void tell(
-    const struct folder *folder, bool made, const char *name, const char *what, const char *whom)
+    const struct folder *folder, bool made, const char *name, enum role role, const char *whom)
 {
-    printf("%s %s/%s.crt and %s.key: %s%s\n", made ? "made" : "kept", folder->input->dir, name,
-        name, what, whom);
+    static const char *const roles[][2] = {
+        {"ca", "the CA; all get ca.crt, nobody needs ca.key but this command"},
+        {"node", "a node at "}, {"client", "a client, as the user "}};
+    const char *dir = folder->input->dir;
+    if (!output_json()) {
+        printf("%s %s/%s.crt and %s.key: %s%s\n", made ? "made" : "kept", dir, name, name,
+            roles[role][1], whom);
+        return;
+    }
+    char cert[PATH_MAX + NAME_SIZE + 8], key[sizeof cert];
+    snprintf(cert, sizeof cert, "%s/%s.crt", dir, name);
+    snprintf(key, sizeof key, "%s/%s.key", dir, name);
+    json_array_append_new(folder->told,
+        json_pack("{ss ss sb so so ss?}", "name", name, "role", roles[role][0], "made", made,
+            "cert", result_text(cert), "key", result_text(key), "hosts",
+            role == ROLE_NODE ? whom : NULL));
 }
 
 static bool provide_ca(struct folder *folder, bool *made_out)
@@ -140,12 +160,12 @@ static bool provide_ca(struct folder *folder, bool *made_out)
     const char *wrong = found ? certificate_check(&order, NULL, &folder->ca) : NULL;
     if (wrong != NULL) {
         cli_complain(
-            "%s/ca.crt %s; a CA is never replaced: mend that, or name a new folder with --dir",
+            "%s/ca.crt %s; a CA is never replaced: fix that, or name a new folder with --dir",
             folder->input->dir, wrong);
         return false;
     }
     if (!found && !make(folder, "ca", &order, &folder->ca)) return false;
-    tell(folder, !found, "ca", "the CA; all get ca.crt, nobody needs ca.key but this command", "");
+    tell(folder, !found, "ca", ROLE_CA, "");
     *made_out = !found;
     return true;
 }
@@ -166,8 +186,8 @@ static bool provide(
         cli_complain("%s/%s.crt %s; --force replaces it", folder->input->dir, name, wrong);
     order.hosts = hosts;
     fine = fine && wrong == NULL && (found || make(folder, name, &order, &made));
-    if (fine && hosts != NULL) tell(folder, !found, name, "a node at ", found ? needed : hosts);
-    if (fine && hosts == NULL) tell(folder, !found, name, "a client, as the user ", name);
+    if (fine && hosts != NULL) tell(folder, !found, name, ROLE_NODE, found ? needed : hosts);
+    if (fine && hosts == NULL) tell(folder, !found, name, ROLE_CLIENT, name);
     certificate_deinit(&old);
     certificate_deinit(&made);
     return fine;
@@ -227,6 +247,8 @@ static bool fill_folder(const struct command_line *line, struct folder *folder)
     for (size_t i = 0; i < input->client_count; i++) {
         if (!provide(folder, input->clients[i], NULL, NULL)) return false;
     }
+    if (output_json())
+        return result_print(json_pack("{sO}", "certificates", folder->told)) == CLI_DONE;
     struct buffer dir = {0};
     quote(input->dir, &dir);
     if (!dir.failed) print_next(input, (const char *)dir.at, server);
@@ -243,17 +265,22 @@ static int run_cert(const struct command_line *line)
         taken = taken || strcmp(client, "ca") == 0 || strcmp(client, input->name) == 0;
     }
     if (taken)
-        subcommand_refuse(line, "the CA (ca), the node and each client need a name of their own");
+        subcommand_refuse(line,
+            "the CA (ca), the node and each client need a name of their own; change --name or "
+            "--client");
     struct clock clock = clock_real();
     struct folder folder = {input, -1, .now_s = clock.wall_ms(clock.ctx) / 1000};
     if (mkdir(input->dir, 0755) == 0 || errno == EEXIST)
         folder.fd = file_open_folder(AT_FDCWD, input->dir);
     if (folder.fd < 0) {
-        cli_complain("the folder '%s' cannot be made or opened: %m", input->dir);
+        cli_complain(
+            "the folder '%s' cannot be made or opened: %m; %s", input->dir, output_advice(errno));
         return CLI_FAILED;
     }
     (void)flock(folder.fd, LOCK_EX); /* two at once would make two CAs; not all file systems can */
+    folder.told = json_array();
     bool fine = fill_folder(line, &folder);
+    json_decref(folder.told);
     certificate_deinit(&folder.ca);
     close(folder.fd);
     return fine ? CLI_DONE : CLI_FAILED;

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* duramen compact. */
 
@@ -40,17 +41,22 @@ static int run_compact(const struct command_line *line)
         if (!fetch_store(input, &after)) return CLI_FAILED;
     } while (after.compacting);
     if (strcmp(after.error, "-") != 0) {
-        cli_complain("%s gave nothing back: %s%s", operator_node(input), after.error,
+        cli_complain("%s could not free disk space: %s; %s", operator_node(input), after.error,
             strcmp(after.error, err_text(ERR_UNSUPPORTED)) == 0
-                ? "; the file system of its data folder cannot take space out of a file"
-                : "");
+                ? "its data folder needs a file system that can punch holes, such as ext4 or XFS"
+                : "see its log");
         return CLI_FAILED;
+    }
+    double freed = before.disk > after.disk ? before.disk - after.disk : 0;
+    if (output_json()) {
+        return result_print(json_pack("{so sI sI sI}", "node", result_text(operator_node(input)),
+            "disk_bytes", (json_int_t)after.disk, "disk_bytes_before", (json_int_t)before.disk,
+            "freed_bytes", (json_int_t)freed));
     }
     printf("%s: the store takes %s of disk space, before %s; %s given back\n", operator_node(input),
         cli_bytes(after.disk, sizes[0], sizeof sizes[0]),
         cli_bytes(before.disk, sizes[1], sizeof sizes[1]),
-        cli_bytes(
-            before.disk > after.disk ? before.disk - after.disk : 0, sizes[2], sizeof sizes[2]));
+        cli_bytes(freed, sizes[2], sizeof sizes[2]));
     return CLI_DONE;
 }
 
@@ -59,5 +65,5 @@ static const struct option_spec compact_options[] = {NODE_OPTIONS, {0}};
 const struct subcommand cli_compact = {"compact",
     "give a node's unused disk space back to the file system", run_compact,
     OPERATOR(compact_options),
-    .doc = "Gives the disk space of what was removed from a node, or left it for others, back "
-           "to the file system, while the node goes on. An idle node does this by itself."};
+    .doc = "Gives the disk space of deleted keys, and of ranges that have moved away, back to the "
+           "file system while the node runs. An idle node does this by itself."};

@@ -257,7 +257,7 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     const char *wanted = text[0] != '\0' ? text : setting->fallback;
     bool unset = wanted[0] == '\0';
     if (meant.size >= sizeof text || (!unset && !option_parse(setting, wanted, &parsed))) {
-        config_say(complain, ctx, "%s: '%.120s' is no value for %s; %s", place,
+        config_say(complain, ctx, "%s: '%.120s' is not valid for %s; %s", place,
             setting->kind == OPTION_SECRET ? "(hidden)" : text, setting->name, parsed.advice);
         return ERR_INVALID;
     }

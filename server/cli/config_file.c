@@ -75,9 +75,9 @@ static void take_line(struct file_reader *reader, struct bytes line)
     line = text_trim(line);
     if (line.size == 0 || line.at[0] == '#' || line.at[0] == ';') return;
     if (memchr(line.at, '\0', line.size) != NULL) {
-        complain_line(reader, "has a NUL byte; a configuration file is text");
+        complain_line(reader, "has a NUL byte; save the file as plain text");
     } else if (line.at[0] == '[') {
-        complain_line(reader, "has a section; the file is flat, one `name = value` a line");
+        complain_line(reader, "has a section; remove it, and write one `name = value` a line");
     } else if (line.size >= sizeof text) {
         complain_line(reader, "is longer than %zu bytes; shorten it", sizeof text - 1);
     } else {
@@ -86,7 +86,7 @@ static void take_line(struct file_reader *reader, struct bytes line)
         size_t end = strcspn(text, "=:");
         struct bytes name = text_trim(bytes_of(text, end));
         if (text[end] == '\0' || name.size == 0) {
-            complain_line(reader, "is no setting; write `name = value`");
+            complain_line(reader, "is not a setting; write `name = value`");
         } else {
             text[name.size] = '\0';
             take_pair(reader, text, text + end + 1);
@@ -99,7 +99,7 @@ enum err config_read(struct config *config, const char *file_name, struct bytes 
 {
     struct bytes rest, line;
     const char *wrong = content.size > CONFIG_FILE_MAX
-        ? "is larger than 1 MiB; this is no configuration file"
+        ? "is larger than 1 MiB; name a configuration file with --config"
         : text_open(content, &rest);
     if (wrong != NULL) {
         config_say(complain, ctx, "%s: %s", file_name, wrong);

@@ -207,12 +207,11 @@ static int run_directory(const struct command_line *line)
     return code != CLI_DONE ? code : operator_show(line->values, path, print_directory);
 }
 
-static const struct option_spec options[] = {
-    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), BUCKET_OPTION, {0}};
+static const struct option_spec options[] = {NODE_OPTIONS, BUCKET_OPTION, {0}};
 
 const struct subcommand cli_directory = {"directory",
-    "show who has the right to a key, and who waits for it", run_directory, OPERATOR(options),
-    "KEY", 1, 1, .missing = "which key? write: directory KEY",
+    "show who holds the exclusive right to a key, and who waits", run_directory, OPERATOR(options),
+    "KEY", 1, 1, .missing = "the key is missing; write directory KEY",
     .doc = "Shows who has the exclusive right to a key of a directory bucket, who waits for "
            "it, and the tree by which requests for it travel: each vertex stands below the one "
            "that its link leads to, and the queue ends at the first."};

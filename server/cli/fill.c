@@ -9,6 +9,7 @@
 #include "cluster/op/fill_source.h"
 #include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and
  * it is learnt what there is; then come its data, a comparison of all that with what is in the cluster, the large
@@ -67,6 +68,8 @@ struct fill_run {
     bool ended; /* there will be no further batches */
     bool failed;
     bool told; /* that it waits */
+    bool reached; /* some request has got to the node */
+    char code[sizeof((struct client_request *)0)->code]; /* of the last refusal */
     char detail[512];
 };
 
@@ -104,12 +107,18 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
         *number_out =
             (uint64_t)json_integer_value(json_object_iter_value(json_object_iter(answer)));
         json_decref(answer);
+        thread_lock(run->lanes);
+        run->reached = run->reached || request.sent;
+        thread_unlock(run->lanes);
         if (err == OK) return 200;
         snprintf(detail, detail_size, "%s", request.detail);
         thread_lock(run->lanes);
         double since = run->progressed > began ? run->progressed : began;
         double waited = cli_now_s() - since;
-        bool gives_up = run->failed || !worth_another_try(err, status) || waited > PATIENCE_S;
+        /* who has never reached the node most likely has a wrong address */
+        bool gives_up =
+            run->failed || !run->reached || !worth_another_try(err, status) || waited > PATIENCE_S;
+        if (gives_up && !run->failed) memcpy(run->code, request.code, sizeof run->code);
         bool tells = !gives_up && !run->told && waited > TELL_S;
         if (tells) run->told = true;
         thread_unlock(run->lanes);
@@ -423,7 +432,7 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, c
     enum err err = send_all(run, file, &info, detail, size);
     if (run->terminal) fputs("\r\033[K", stderr);
     if (err != OK || info.checksum == checked->checksum) return err;
-    snprintf(detail, size, "%s was changed while it was read", file);
+    snprintf(detail, size, "%s was changed while it was read; let nothing write to it", file);
     return ERR_MISMATCH;
 }
 
@@ -433,7 +442,7 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     char detail[512] = "", parameters[64], size[32];
     uint64_t number, entries = run->entries;
     if (!begin(run, detail, sizeof detail)) {
-        cli_complain("%s", detail);
+        cli_fail(run->code, "%s", detail);
         return CLI_FAILED;
     }
     uint64_t from = run->from;
@@ -456,19 +465,24 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     /* with the last request, for they may not allow another */
     struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
     if (err != OK || ask_patiently(run, parameters, users, &number, detail, sizeof detail) != 200) {
-        cli_complain("the restore is not complete: %s; the same command goes on with it",
+        cli_complain("the restore is not complete: %s; run the same command again to go on",
             detail[0] != '\0' ? detail : err_text(err));
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     }
     cli_note_time(checked->time_ms);
     if (checked->users > 0)
         fprintf(stderr,
-            "the backup's %llu users hold now, in the place of those with their names\n",
+            "the backup's %llu users are restored, and replace those of the same names\n",
             (unsigned long long)checked->users);
     if (from > entries) run->keys = checked->keys; /* they were compared before */
     if (checked->keys > run->keys)
         fprintf(stderr, "%llu keys of the backup have expired since\n",
             (unsigned long long)(checked->keys - run->keys));
+    if (output_json()) {
+        struct backup_info restored = *checked;
+        restored.keys = run->keys;
+        return result_print(result_backup(run->node, &restored, "restored"));
+    }
     printf("%s: restored, %llu entries as of LSN %llu, %s, %llu keys\n", run->node,
         (unsigned long long)entries, (unsigned long long)checked->end_lsn,
         cli_bytes((double)run->bytes, size, sizeof size), (unsigned long long)run->keys);
@@ -481,8 +495,8 @@ int cli_fill(const char *file, const struct encryption_key *key, const char *nod
     char detail[512] = "";
     struct backup_info info = {0};
     if (strcmp(file, "-") == 0) {
-        cli_complain("a running cluster is filled from a file, which is read several times: first "
-                     "all of it is checked");
+        cli_complain("a cluster cannot be filled from standard input, as the backup is read "
+                     "several times; save it, and give --in FILE");
         return CLI_USAGE;
     }
     struct fill_run *run = calloc(1, sizeof *run);

@@ -9,6 +9,7 @@
 #include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
 #include "server/cli/paths.h"
+#include "server/cli/result.h"
 
 /* The commands that work on files while no node runs on them: restore and verify. */
 
@@ -31,8 +32,19 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
         fprintf(stderr, "\r%llu\033[K", (unsigned long long)done);
 }
 
-static void print_backup(const char *path, const struct backup_info *info, const char *what)
+json_t *result_backup(const char *place, const struct backup_info *info, const char *what)
 {
+    return json_pack("{ss so s{ss so sI sI sI sI sI sI sI sI}}", "result", what, "place",
+        result_text(place), "backup", "cluster_id", info->cluster_id, "node",
+        result_text(info->name), "time_ms", (json_int_t)info->time_ms, "ranges",
+        (json_int_t)info->ranges, "nodes", (json_int_t)info->nodes, "entries",
+        (json_int_t)info->entries, "lsn", (json_int_t)info->end_lsn, "bytes",
+        (json_int_t)info->bytes, "users", (json_int_t)info->users, "keys", (json_int_t)info->keys);
+}
+
+static int print_backup(const char *path, const struct backup_info *info, const char *what)
+{
+    if (output_json()) return result_print(result_backup(path, info, what));
     char size[32], from[32] = "", users[32] = "";
     if (info->nodes > 1) snprintf(from, sizeof from, " from %u nodes", info->nodes);
     if (info->users > 0)
@@ -42,6 +54,7 @@ static void print_backup(const char *path, const struct backup_info *info, const
         path, what, info->cluster_id, info->name, info->ranges, from,
         (unsigned long long)info->entries, (unsigned long long)info->end_lsn,
         cli_bytes((double)info->bytes, size, sizeof size), users, (unsigned long long)info->keys);
+    return CLI_DONE;
 }
 
 void cli_note_time(int64_t time_ms)
@@ -62,10 +75,13 @@ static int run_restore(const struct command_line *line)
     struct operator_input *input = line->values;
     bool running = input->node_count > 0;
     if (input->in == NULL || (input->data == NULL && !running && !input->dry_run))
-        subcommand_refuse(line, "give --in FILE and --data DIR, or --node HOST:HTTPPORT");
+        subcommand_refuse(line,
+            "name the backup and where it goes: give --in FILE and --data DIR, or --in FILE and "
+            "--node HOST:PORT");
     if (input->node_count + (input->data != NULL) > 1)
-        subcommand_refuse(
-            line, "it goes into a folder (--data) or to one node of a cluster (--node), not both");
+        subcommand_refuse(line,
+            "a backup goes into a folder or to one node of a cluster, not both; give only --data "
+            "DIR or one --node");
     if (input->data != NULL &&
         path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
@@ -90,9 +106,8 @@ static int run_restore(const struct command_line *line)
     }
     backup_key_note_unused(key, &info);
     cli_note_time(info.time_ms);
-    print_backup(input->dry_run ? input->in : input->data, &info,
+    return print_backup(input->dry_run ? input->in : input->data, &info,
         input->dry_run ? "can be restored" : "restored");
-    return CLI_DONE;
 }
 
 static const struct option_spec restore_options[] = {
@@ -109,8 +124,8 @@ static const struct option_spec restore_options[] = {
 const struct subcommand cli_restore = {"restore",
     "make a data folder from a backup, or fill a cluster", run_restore, OPERATOR(restore_options),
     .doc = "Makes a data folder from a backup, which appears only when all of it is on disk, or "
-           "fills a running, empty cluster of any size. If that is broken off, the same "
-           "command goes on.\vExamples:\n"
+           "fills a running, empty cluster of any size. If that is interrupted, run the same "
+           "command again to go on.\vExamples:\n"
            "  duramen restore --in monday.backup --data ./data\n"
            "  duramen restore --in monday.backup --node db1:7380"};
 
@@ -134,10 +149,16 @@ static int verify_folder(const char *path)
                 (unsigned long long)damages);
         else if (err == ERR_BUSY)
             cli_complain("a node runs on %s; stop it first", path);
+        else if (detail[0] != '\0')
+            cli_complain("%s", detail);
         else
-            cli_complain(
-                "%s cannot be verified: %s", path, detail[0] != '\0' ? detail : err_text(err));
+            cli_complain("%s cannot be verified: %s; check the disk", path, err_text(err));
         return exit_code_of(err);
+    }
+    if (output_json()) {
+        return result_print(
+            json_pack("{ss so s{sI sI}}", "result", "sound", "place", result_text(path), "folder",
+                "values", (json_int_t)values, "log_records", (json_int_t)records));
     }
     printf("%s: sound, %llu values and %llu log records checked\n", path,
         (unsigned long long)values, (unsigned long long)records);
@@ -150,7 +171,7 @@ static int run_verify(const struct command_line *line)
     struct stat status;
     bool standard_input = strcmp(path, "-") == 0;
     if (!standard_input && stat(path, &status) != 0) {
-        cli_complain("%s cannot be looked at: %m", path);
+        cli_complain("%s cannot be opened: %m; %s", path, output_advice(errno));
         return CLI_FAILED;
     }
     if (!standard_input && S_ISDIR(status.st_mode)) return verify_folder(path);
@@ -162,12 +183,11 @@ static int run_verify(const struct command_line *line)
     const struct encryption_key *key = backup_key_read(input->key_file, &room);
     enum err err = backup_verify(path, key, &info, detail, sizeof detail);
     if (err != OK) {
-        cli_complain("%s: %s", path, detail[0] != '\0' ? detail : err_text(err));
+        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
     backup_key_note_unused(key, &info);
-    print_backup(path, &info, "sound");
-    return CLI_DONE;
+    return print_backup(path, &info, "sound");
 }
 
 static const struct option_spec verify_options[] = {
@@ -178,4 +198,5 @@ const struct subcommand cli_verify = {"verify",
     OPERATOR(verify_options), .usage = "DIR|FILE", 1, 1,
     .missing = "write what to verify: a data folder or a backup file",
     .doc = "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
-           "input). Exit code 3 and a line for each damage on standard error if there is any."};
+           "input). If there is damage, each place is a line on standard error, and the exit code "
+           "is 3."};

@@ -255,7 +255,7 @@ static _Noreturn void run_command(
     sigprocmask(SIG_SETMASK, mask, NULL);
     execvp(command[0], command);
     int code = errno == ENOENT ? 127 : 126;
-    cli_complain("%s: %m", command[0]);
+    cli_complain("%s cannot be run: %m; check its name, its permissions and PATH", command[0]);
     _exit(code);
 }
 

@@ -190,8 +190,8 @@ static void occupy_standard_streams(void)
 /* Output that did not reach its file is a failure like any other. */
 static int finish(int code)
 {
-    if (fflush(stdout) == 0 && !ferror(stdout)) return code;
-    cli_complain("standard output cannot be written: %m");
+    if (output_close(output_results())) return code;
+    cli_complain("standard output cannot be written: %m; check where it is redirected to");
     return code == CLI_DONE ? CLI_FAILED : code;
 }
 

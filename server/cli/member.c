@@ -4,8 +4,11 @@
 #include <string.h>
 
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* duramen member and duramen leader. */
+
+enum { NAME_SIZE_MAX = 63 };
 
 static const char *version_of(const json_t *member)
 {
@@ -42,10 +45,14 @@ static int change(const struct command_line *line, const char *more)
 {
     char path[512];
     const char *action = line->words[0], *name = line->words[1];
-    if (name == NULL) subcommand_refuse(line, "%s needs the NAME of a member", action);
+    if (name == NULL)
+        subcommand_refuse(
+            line, "%s needs the NAME of a member; `duramen member list` shows them", action);
     snprintf(path, sizeof path, "/admin/%s/%s?name=", line->command->name, action);
-    if (!client_path_add(path, sizeof path - strlen(more), bytes_of_text(name)))
-        subcommand_refuse(line, "'%.80s' is no name of a member", name);
+    if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX ||
+        !client_path_add(path, sizeof path - strlen(more), bytes_of_text(name)))
+        subcommand_refuse(
+            line, "'%.80s' is not a member's name; `duramen member list` shows them", name);
     snprintf(path + strlen(path), sizeof path - strlen(path), "%s", more);
     return operator_change(line->values, path);
 }
@@ -54,7 +61,12 @@ static int run_member(const struct command_line *line)
 {
     if (strcmp(line->words[0], "list") != 0) return change(line, "");
     if (line->word_count > 1) subcommand_refuse_word(line, line->words[1]);
-    return operator_show(line->values, "/status", member_print_table);
+    if (!output_json()) return operator_show(line->values, "/status", member_print_table);
+    json_t *status = operator_fetch(line->values, "/status");
+    if (status == NULL) return CLI_FAILED;
+    int code = result_print(json_pack("{sO?}", "members", json_object_get(status, "members")));
+    json_decref(status);
+    return code;
 }
 
 static const struct option_spec node_options[] = {NODE_OPTIONS, {0}};
@@ -62,10 +74,11 @@ static const struct option_spec node_options[] = {NODE_OPTIONS, {0}};
 const struct subcommand cli_member = {"member", "list, remove or replace members of the cluster",
     run_member, OPERATOR(node_options), "list\nremove NAME\nreplace NAME", 1, 2,
     .actions = "list|remove|replace",
-    .missing = "write what to do: member list, member remove NAME or member replace NAME",
-    .doc = "Lists the members of the cluster, removes one for good, or takes the replicas away "
-           "from a dead one so that others carry them.\v"
-           "A change is refused if a quorum of some range would be lost by it."};
+    .missing = "write member list, member remove NAME or member replace NAME (a node is added with "
+               "`duramen serve --join`)",
+    .doc = "Lists the members of the cluster, or removes one for good. replace lets a new node "
+           "with an empty folder join under the name of a dead one.\v"
+           "A change is refused if it would leave some data without a majority of its copies."};
 
 static int run_leader(const struct command_line *line)
 {
@@ -77,11 +90,11 @@ static int run_leader(const struct command_line *line)
 
 static const struct option_spec leader_options[] = {NODE_OPTIONS,
     {"range", "N", OPTION_NUMBER, INPUT(range), "",
-        "only the range with this id (0 is the meta range); else all", .most = 99999},
+        "only this range (0 holds the list of members); else all", .most = 99999},
     {0}};
 
 const struct subcommand cli_leader = {"leader", "move the leadership of ranges to a member",
     run_leader, OPERATOR(leader_options), "transfer NAME", 1, 2, .actions = "transfer",
-    .missing = "write what to do: leader transfer NAME",
+    .missing = "write leader transfer NAME",
     .doc = "Moves the leadership of ranges to a member. It stays there for ten minutes, or until "
-           "the node that it was taken from starts anew."};
+           "the node that it was taken from restarts."};

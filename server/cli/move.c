@@ -6,6 +6,7 @@
 
 #include "cluster/map/move_settings.h"
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* `duramen move`: what is on its way between nodes, and how fast it may be. */
 
@@ -73,12 +74,11 @@ static int list_moves(struct operator_input *input)
     json_t *settings = json_object_get(status, "move_settings");
     bool known = moves != NULL && settings != NULL;
     if (!known) {
-        cli_complain("%s does not know of moves; is it an older program?", operator_node(input));
-    } else if (input->json) {
-        json_t *shown = json_pack("{s:O,s:O}", "moves", moves, "move_settings", settings);
-        known = json_dumpf(shown, stdout, JSON_COMPACT) == 0;
-        putchar('\n');
-        json_decref(shown);
+        cli_complain("%s does not report moves; upgrade it, or ask another node with --node",
+            operator_node(input));
+    } else if (output_json()) {
+        known = result_print(json_pack("{sOsO}", "moves", moves, "move_settings", settings)) ==
+            CLI_DONE;
     } else {
         print_list(moves, settings);
     }
@@ -96,8 +96,9 @@ static int limit_moves(const struct command_line *line)
     uint64_t bytes;
     if (text == NULL) {
         if (input->at_once == 0)
-            subcommand_refuse(
-                line, "limit needs a RATE, like 50MiB (a second, for each node), off or default");
+            subcommand_refuse(line,
+                "limit needs a RATE; write what each node may send in a second, like 50MiB, or off "
+                "or default");
     } else if (option_word("off|default", text) >= 0) {
         snprintf(rate, sizeof rate, "rate=%s", text);
     } else if (option_size(text, &bytes) == OK && bytes >= MOVE_RATE_MIN &&
@@ -105,8 +106,8 @@ static int limit_moves(const struct command_line *line)
         snprintf(rate, sizeof rate, "rate=%llu", (unsigned long long)bytes);
     } else {
         subcommand_refuse(line,
-            "'%.80s' is no limit; write a rate like 50MiB (a second, at least 1KiB), or off; "
-            "`duramen move pause` stops all moves",
+            "'%.80s' is not a rate; write bytes a second, like 50MiB (at least 1KiB), or off, or "
+            "stop moves with `duramen move pause`",
             text);
     }
     if (input->at_once > 0)
@@ -120,20 +121,18 @@ static int run_move(const struct command_line *line)
     enum { LIST, PAUSE, RESUME, LIMIT };
     struct operator_input *input = line->values;
     int action = line->action;
-    if (((line->word_count > 1 || input->at_once > 0) && action != LIMIT) ||
-        (input->all && action != PAUSE) || (input->json && action != LIST))
-        subcommand_refuse(line,
-            "%s takes nothing like that; `duramen move --help` tells what it takes",
-            line->words[0]);
+    if (line->word_count > 1 && action != LIMIT) subcommand_refuse_word(line, line->words[1]);
+    subcommand_only_for(line, "at-once", "limit");
+    subcommand_only_for(line, "all", "pause");
     if (action == LIST) return list_moves(input);
     if (action == LIMIT) return limit_moves(line);
     if (action == RESUME) return operator_change(input, "/admin/move/resume");
     return operator_change(input, input->all ? "/admin/move/pause?all=yes" : "/admin/move/pause");
 }
 
-static const struct option_spec options[] = {NODE_OPTIONS, JSON_OPTION("list: as JSON"),
+static const struct option_spec options[] = {NODE_OPTIONS,
     {"all", NULL, OPTION_SWITCH, INPUT(all), "",
-        "pause: also the copies that ranges lack, so they stay in danger"},
+        "pause: also stop the repair of missing copies, which leaves data at risk"},
     {"at-once", "N", OPTION_NUMBER, INPUT(at_once), "",
         "limit: snapshots that a node sends at a time, 1 to 4 (default 4)", .least = 1,
         .most = MOVES_AT_ONCE_MAX},
@@ -143,7 +142,7 @@ const struct subcommand cli_move = {"move",
     "show, pause or limit the copying of ranges between nodes", run_move, OPERATOR(options),
     "list\npause [--all]\nresume\nlimit RATE [--at-once N]", 1, 2,
     .actions = "list|pause|resume|limit",
-    .missing = "write what to do: move list, move pause, move resume or move limit RATE",
+    .missing = "write move list, move pause, move resume or move limit RATE",
     .doc = "Shows what ranges are being copied from node to node, stops that, or limits it.\v"
            "RATE is what each node may send in a second, like 50MiB; off: no limit; default: "
            "100MiB, less while clients would suffer. A pause lasts until `resume`, also over "

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "server/cli/result.h"
 
 /* The nodes that a command may ask, and requests to them. */
 
@@ -115,7 +116,8 @@ json_t *operator_fetch(struct operator_input *input, const char *path)
     struct client_request request = {.path = path};
     if (!operator_send(input, &request)) return NULL;
     json_t *answer = operator_json(&request);
-    if (answer == NULL) cli_complain("the answer of %s is no JSON", request.node);
+    if (answer == NULL)
+        cli_complain("%s does not answer like a Duramen node; check --node", request.node);
     return answer;
 }
 
@@ -142,13 +144,7 @@ int operator_change(struct operator_input *input, const char *path)
     struct client_request request = {.path = path, .post = true};
     if (!operator_send(input, &request)) return CLI_FAILED;
     json_t *answer = operator_json(&request);
-    const char *done = answer == NULL ? "done" : text_of(answer, "done");
-    if (output_json()) {
-        json_t *result = json_pack("{ss}", "done", done);
-        json_dumpf(result, stdout, JSON_COMPACT);
-        json_decref(result);
-    }
-    puts(output_json() ? "" : done);
+    int code = result_done("%s", answer == NULL ? "done" : text_of(answer, "done"));
     json_decref(answer);
-    return CLI_DONE;
+    return code;
 }

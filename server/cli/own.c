@@ -16,6 +16,7 @@
 #include "base/thread.h"
 #include "server/cli/guard.h"
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 enum {
     TTL_LEAST_MS = 100,
@@ -34,6 +35,7 @@ struct right {
     struct guard *guard; /* knows when it ends, unless it is renewed */
     struct thread keeper; /* is stopped when the command has ended */
     char detail[512]; /* what the last node said that did not renew it */
+    char code[sizeof((struct client_request *)0)->code];
 };
 
 static uint64_t ms_until(uint64_t ns)
@@ -91,6 +93,7 @@ static enum said ask(
     long status = request.status;
     json_t *answer = operator_json(&request);
     if (err != OK) memcpy(right->detail, request.detail, sizeof right->detail);
+    if (err != OK) memcpy(right->code, request.code, sizeof right->code);
     if (epoch_out != NULL) *epoch_out = (uint64_t)number_of(answer, "epoch");
     json_decref(answer);
     if (err == OK) return SAID_YES;
@@ -130,10 +133,12 @@ static bool acquire(struct right *right)
         if (said == SAID_NOTHING) usleep(RETRY_MS * 1000);
     }
     if (said == SAID_NO)
-        cli_complain("the right to '%.80s' did not come within %.1f s", right->key,
-            (double)input->wait_ms / 1000);
+        cli_fail("owned",
+            "the right to '%.80s' did not come within %.1f s, as another client holds it; try "
+            "again, or give a longer --wait",
+            right->key, (double)input->wait_ms / 1000);
     else
-        cli_complain("%s", right->detail);
+        cli_fail(right->code, "%s", right->detail);
     return false;
 }
 
@@ -191,18 +196,26 @@ static int run(struct right *right, char **command)
     bool stopped = !guard_wait(right->guard, &status);
     thread_stop(&right->keeper);
     if (stopped) {
-        cli_complain("the right to '%.80s' was lost, so the command was stopped: %s", right->key,
-            right->detail);
+        cli_fail("fenced",
+            "the right to '%.80s' was lost, so the command was stopped: %s; check `duramen "
+            "status`, and run it again",
+            right->key, right->detail);
         return CLI_FAILED;
     }
-    return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+    int code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+    if (output_json() &&
+        result_print(json_pack("{so so sI si}", "key", result_text(right->key), "bucket",
+            result_text(right->input->bucket), "epoch", (json_int_t)right->epoch, "exit_code",
+            code)) != CLI_DONE)
+        return CLI_FAILED;
+    return code;
 }
 
 static int run_own(const struct command_line *line)
 {
     struct operator_input *input = line->values;
     struct right right = {.input = input, .key = line->words[0], .path = "/buckets/"};
-    if (!find_nodes(input)) return CLI_FAILED;
+    if (!output_divert() || !find_nodes(input)) return CLI_FAILED;
     int code = operator_directory_path(input, "/own/", right.key, right.path, sizeof right.path);
     if (code != CLI_DONE) return code;
     right.guard = guard_new(0, input->ttl_ms * MS / 6);
@@ -227,11 +240,12 @@ static const struct option_spec options[] = {
 
 const struct subcommand cli_own = {"own", "run a command while it has the exclusive right to a key",
     run_own, OPERATOR(options), "KEY -- COMMAND [ARG...]", 2, SIZE_MAX,
-    .missing = "write which key, and what to run: own KEY -- COMMAND [ARG...]",
+    .missing = "the key or the command is missing; write own KEY -- COMMAND [ARG...]",
     .doc = "Waits for the exclusive right to a key of a directory bucket, and runs a command "
            "while it has it.\v"
            "The command finds the right's epoch in DURAMEN_FENCE, and DURAMEN_KEY and "
            "DURAMEN_BUCKET: what it writes with that fence is refused once the right is lost. "
            "Then, or shortly before the right would end, it gets SIGTERM, and SIGKILL 5 s later "
            "or when the right ends.\n\nThe exit status is the command's (128 + N if signal N "
-           "ended it; 126, 127: it cannot be run), or 1 if the right did not come or was lost."};
+           "ended it; 126, 127: it cannot be run), or 1 if the right did not come or was lost. "
+           "With --json the command's output goes to standard error."};

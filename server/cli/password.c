@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 #include "base/text.h"
 #include "server/cli/cli.h"
 #include "server/cli/config.h"
+#include "server/cli/result.h"
 
 /* Passwords, which nodes and commands read from the same files, and `duramen passwd`. */
 
@@ -53,13 +55,15 @@ static bool read_password(const char *path, bool optional, char target[CLI_PASSW
 {
     FILE *file = fopen(path, "re");
     if (file == NULL) {
-        cli_complain("%s cannot be opened: %m", path);
+        cli_complain("the password file %s cannot be opened: %m; %s%s", path, output_advice(errno),
+            optional ? ", or put the password itself into DURAMEN_PASSWORD" : "");
         return false;
     }
     setvbuf(file, NULL, _IONBF, 0); /* no copy stays in memory */
     const char *wrong = take_line(file, optional, target);
     fclose(file);
-    if (wrong != NULL) cli_complain("%s %s", path, wrong);
+    if (wrong != NULL)
+        cli_complain("%s %s; name a file whose first line is the password", path, wrong);
     return wrong == NULL;
 }
 
@@ -67,8 +71,8 @@ void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE])
 {
     if (!read_password(path, true, target)) exit(CLI_FAILED);
     if (!is_hashed(target)) return;
-    cli_complain("%s has the hash of a password, which is for nodes; commands need the password "
-                 "itself",
+    cli_complain("%s has the hash of a password, which is for nodes; give commands a file with the "
+                 "password itself",
         path);
     exit(CLI_FAILED);
 }
@@ -80,7 +84,7 @@ static bool find_password(const struct config *config, char target[CLI_PASSWORD_
     if (config->password_file != NULL) return read_password(config->password_file, false, target);
     if (config->password == NULL) return true;
     if (strlen(config->password) >= CLI_PASSWORD_SIZE) {
-        cli_complain("requirepass must have less than %d bytes", CLI_PASSWORD_SIZE);
+        cli_complain("requirepass is too long; use less than %d bytes", CLI_PASSWORD_SIZE);
         return false;
     }
     memcpy(target, config->password, strlen(config->password) + 1);
@@ -94,12 +98,13 @@ int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE])
     target[0] = '\0';
     if (!find_password(config, secret)) return CLI_USAGE;
     if (is_hashed(secret) && strlen(secret) >= CLI_HASH_SIZE) {
-        cli_complain("%s is no password hash; make one with `duramen passwd`", origin);
+        cli_complain("%s is not a valid password hash; make one with `duramen passwd`", origin);
         return CLI_USAGE;
     }
     if (!text_is_utf8(bytes_of_text(secret))) {
         cli_complain(
-            "%s: the password is not UTF-8, so that most who type it send other bytes", origin);
+            "%s: the password is not UTF-8, so typing it will not log in; save it as UTF-8",
+            origin);
     }
     enum err err = OK;
     if (is_hashed(secret)) {
@@ -150,14 +155,14 @@ static int run_passwd(const struct command_line *line)
     const char *wrong =
         terminal ? ask_password("Password", secret) : take_line(stdin, false, secret);
     if (wrong != NULL) {
-        cli_complain("standard input %s", wrong);
+        cli_complain("standard input %s; type a password, or pipe one in", wrong);
     } else if (terminal && (ask_password("Again", again) != NULL || strcmp(secret, again) != 0)) {
-        cli_complain("the two are not the same; nothing was made");
+        cli_complain("the two passwords are not the same; try again");
     } else {
         enum err err = auth_hash(secret, hash, sizeof hash);
         if (err == OK) {
-            puts(hash);
-            code = CLI_DONE;
+            code = output_json() ? result_print(json_pack("{ss}", "hash", hash)) : CLI_DONE;
+            if (!output_json()) puts(hash);
         } else {
             cli_complain("the password cannot be hashed: %s", err_text(err));
         }
@@ -167,7 +172,7 @@ static int run_passwd(const struct command_line *line)
     return code;
 }
 
-const struct subcommand cli_passwd = {"passwd",
-    "turn a password into the form that configuration files take", run_passwd,
+const struct subcommand cli_passwd = {"passwd", "hash a password for a configuration file",
+    run_passwd,
     .doc = "Reads a password from the terminal or from standard input and prints its argon2id "
            "hash, for requirepass or a password-file."};

@@ -77,7 +77,8 @@ enum err path_check(
 {
     const char *flaw = exists(path) ? NULL : flaw_of(path);
     if (flaw == NULL) return OK;
-    config_say(complain, ctx, "%s: %s '%s' does not exist, and %s", place, name, path, flaw);
+    config_say(complain, ctx, "%s: %s '%s' does not exist, and %s%s", place, name, path, flaw,
+        strchr(flaw, ';') != NULL ? "" : "; correct the path");
     return ERR_INVALID;
 }
 

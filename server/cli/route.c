@@ -14,7 +14,7 @@ static void print_way(const char *title, const json_t *route, const char *hops, 
         printf("%" JSON_INTEGER_FORMAT " hop%s: ", json_integer_value(count),
             json_integer_value(count) == 1 ? "" : "s");
     else
-        printf("not known to its end: ");
+        printf("incomplete: ");
     json_array_foreach(json_object_get(route, path), index, name)
     {
         printf("%s%s", index == 0 ? "" : " > ", json_string_value(name));
@@ -45,14 +45,14 @@ static int run_route(const struct command_line *line)
     char path[7 + KEY_ROOM + 1] = "/route/";
     struct bytes key = bytes_of_text(line->words[0]);
     if (key.size > KEY_SIZE_MAX || !client_path_add(path, sizeof path, key))
-        subcommand_refuse(line, "the key is over the limit of %d bytes", KEY_SIZE_MAX);
+        subcommand_refuse(
+            line, "the key is over the limit of %d bytes; use a shorter one", KEY_SIZE_MAX);
     return operator_show(line->values, path, print_route);
 }
 
-static const struct option_spec options[] = {
-    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), {0}};
+static const struct option_spec options[] = {NODE_OPTIONS, {0}};
 
 const struct subcommand cli_route = {"route", "show where a key is, and how its requests get there",
-    run_route, OPERATOR(options), "KEY", 1, 1, .missing = "which key? write: route KEY",
+    run_route, OPERATOR(options), "KEY", 1, 1, .missing = "the key is missing; write route KEY",
     .doc = "Shows where a key is and which way its requests take from a node: by the map of all "
            "leaders, and by asking from node to node (serve --routing)."};

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 #include "server/ops/secret_file.h"
 
 /* `duramen secret`: makes and combines files with the secret of a cluster, and changes that of a running one. */
@@ -42,7 +43,14 @@ static bool write_file(const char *path, const struct secrets *secrets, bool rep
 
 static int print_file(const char *path, const struct secrets *secrets)
 {
-    char name[SECRET_NAME_SIZE];
+    char name[SECRET_NAME_SIZE], other[SECRET_NAME_SIZE];
+    if (output_json()) {
+        secret_name(secrets->other.fingerprint, other);
+        return result_print(json_pack("{so ss ss? ss?}", "file", result_text(path), "uses",
+            secret_name(secrets->used.fingerprint, name), "new",
+            secrets->stage == SECRETS_NEW ? other : NULL, "old",
+            secrets->stage == SECRETS_OLD ? other : NULL));
+    }
     printf("%s: uses %s", path, secret_name(secrets->used.fingerprint, name));
     if (secrets->stage != SECRETS_ONE) {
         printf(", %s %s", secrets->stage == SECRETS_NEW ? "new" : "old",
@@ -71,7 +79,8 @@ static int combine(const struct secret_input *input, const char *path, struct se
         secrets->stage = input->fresh != NULL ? SECRETS_NEW : SECRETS_OLD;
     }
     if (secrets->used.fingerprint == secrets->other.fingerprint) {
-        cli_complain("%s and %s have the same secret", input->use, other_path);
+        cli_complain("%s and %s have the same secret; make another with `duramen secret new FILE`",
+            input->use, other_path);
         return CLI_FAILED;
     }
     return write_file(path, secrets, true) ? print_file(path, secrets) : CLI_FAILED;
@@ -99,7 +108,7 @@ static void print_members(const json_t *answer, const char *node)
         } else if (text_of(member, "trouble")[0] != '\0') {
             printf("its file %s\n", text_of(member, "trouble"));
         } else {
-            printf("%s%s\n", is_true(member, "settled") ? "ready" : "connections are going over",
+            printf("%s%s\n", is_true(member, "settled") ? "ready" : "reconnecting",
                 is_true(member, "writable") ? "" : ", file is read-only");
         }
     }
@@ -113,7 +122,7 @@ static void print_step(const char *step, const char *to, const char *until)
     if (strcmp(step, "done") == 0 && strcmp(until, "drop") == 0) {
         printf("done: all members have the secret %s alone, in their files too\n", to);
     } else if (strcmp(step, "done") == 0) {
-        printf("all members %s the secret %s; `duramen secret rotate` goes on\n", until, to);
+        printf("all members %s the secret %s; run `duramen secret rotate` to go on\n", until, to);
     }
     fflush(stdout);
 }
@@ -143,17 +152,20 @@ static int take_steps(struct secret_input *input, struct bytes body)
         bool stuck = cli_now_s() - since_s > STEP_WITHIN_S;
         if (stuck) {
             print_members(answer, NULL);
-            cli_complain("not all members take this step; both secrets stay valid; mend what "
-                         "hinders them, and rotate again");
+            cli_complain("the rotation is stuck, and both secrets stay valid; see `duramen secret "
+                         "status` for the members that are not ready, fix them, and rotate again");
         }
         json_decref(answer);
         if (stuck) return CLI_FAILED;
-        if (strcmp(step, "done") == 0) return CLI_DONE;
+        if (strcmp(step, "done") != 0) continue;
+        return output_json() ? result_print(json_pack("{ss ss}", "secret", to, "step", until))
+                             : CLI_DONE;
     }
 }
 
 static int rotate(struct secret_input *input, const char *path, struct secrets *secrets)
 {
+    if (!output_divert()) return CLI_FAILED; /* the steps are progress */
     if (path == NULL) return take_steps(input, bytes_of(NULL, 0));
     if (!read_one(path, secrets)) return CLI_FAILED;
     uint8_t text[SECRETS_TEXT_MAX];
@@ -170,19 +182,23 @@ static void check_line(const struct command_line *line)
 {
     const struct secret_input *input = line->values;
     enum action action = (enum action)line->action;
-    bool file = line->word_count > 1, combines = input->use != NULL || input->old != NULL;
-    if (action < STATUS && !file) subcommand_refuse(line, "%s needs a FILE", line->words[0]);
-    if (action == COMBINE && (input->use == NULL || (input->fresh != NULL && input->old != NULL)))
-        subcommand_refuse(line, "combine needs --use FILE, and may have --new FILE or --old FILE");
-    if ((action == STATUS && file) || (action != COMBINE && combines) ||
-        (input->fresh != NULL && action != COMBINE && (action != ROTATE || file)) ||
-        (input->until != NULL && action != ROTATE) || (input->node.json && action != STATUS)) {
-        subcommand_refuse(line,
-            "%s takes nothing like that; `duramen secret --help` tells what it takes",
-            line->words[0]);
+    bool file = line->word_count > 1;
+    if (action < STATUS && !file) {
+        subcommand_refuse(
+            line, "%s needs a FILE; write secret %s FILE", line->words[0], line->words[0]);
     }
+    if (action == COMBINE && (input->use == NULL || (input->fresh != NULL && input->old != NULL)))
+        subcommand_refuse(line,
+            "combine needs --use FILE; give that, and at most one of --new FILE and --old FILE");
+    if (file && (action == STATUS || (action == ROTATE && input->fresh != NULL)))
+        subcommand_refuse_word(line, line->words[1]);
+    subcommand_only_for(line, "use", "combine");
+    subcommand_only_for(line, "old", "combine");
+    subcommand_only_for(line, "new", "combine|rotate");
+    subcommand_only_for(line, "until", "rotate");
     if (input->until != NULL && option_word("accept|use|drop", input->until) < 0)
-        subcommand_refuse(line, "--until takes accept, use or drop");
+        subcommand_refuse(
+            line, "--until: '%.80s' is not valid; write accept, use or drop", input->until);
 }
 
 static int act(const struct command_line *line, struct secrets *secrets)
@@ -222,9 +238,9 @@ static int run_secret(const struct command_line *line)
         name, "FILE", OPTION_TEXT, OPTION_FIELD(struct secret_input, member), "", what             \
     }
 
-static const struct option_spec options[] = {NODE_OPTIONS, JSON_OPTION("status: as JSON"),
+static const struct option_spec options[] = {NODE_OPTIONS,
     {"until", "STEP", OPTION_TEXT, OPTION_FIELD(struct secret_input, until), "",
-        "rotate: stop behind this step: accept, use or drop"},
+        "rotate: stop after this step: accept, use or drop"},
     FILE_OPTION("use", use, "combine: the secret to use"),
     FILE_OPTION("new", fresh, "combine, rotate: the secret that will be used next"),
     FILE_OPTION("old", old, "combine: the secret that was used before"), {0}};
@@ -234,17 +250,17 @@ const struct subcommand cli_secret = {"secret",
     sizeof(struct secret_input),
     "rotate [FILE]\nstatus\nnew FILE\nshow FILE\ncombine FILE --use FILE [--new FILE | --old FILE]",
     1, 2, .actions = "new|show|combine|status|rotate",
-    .missing = "write what to do: secret rotate, status, new FILE, show FILE or combine FILE",
+    .missing = "write secret rotate, status, new FILE, show FILE or combine FILE",
     .doc = "Makes the secret that the nodes of a cluster share, or changes it while they serve "
            "clients. Only fingerprints are shown, never secrets.\v"
            "rotate changes the secret of all members, through any one of them: `duramen secret "
-           "rotate --node HOST:HTTPPORT`. All accept the new secret, then use it, then drop the "
+           "rotate --node HOST:PORT`. All accept the new secret, then use it, then drop the "
            "old one, and each writes that into its cluster-secret-file. The new secret is random, "
            "or that of FILE, which is sent to the node. While a member is away, no step is taken. "
            "After an interruption, run it again.\n\n"
            "status shows what each member uses and accepts. new makes a file with a random secret. "
-           "show tells what a file has.\n\n"
+           "show prints the fingerprints in a file.\n\n"
            "combine is for files that the nodes cannot write. It writes FILE from files with one "
            "secret each. Take three steps, each on all nodes, with `duramen config reload`, SIGHUP "
-           "or a restart behind it: --use OLD --new NEW; then --use NEW --old OLD; then --use "
+           "or a restart after it: --use OLD --new NEW; then --use NEW --old OLD; then --use "
            "NEW."};

@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,7 @@
 #include "server/cli/last_start.h"
 #include "server/cli/machine.h"
 #include "server/cli/paths.h"
+#include "server/cli/result.h"
 #include "server/ops/settings.h"
 #include "server/server.h"
 #include "storage/folder.h"
@@ -44,7 +46,7 @@ static enum err read_config_file(struct config *config)
 {
     FILE *file = fopen(config->file, "re");
     if (file == NULL) {
-        cli_complain("%s cannot be opened: %m", config->file);
+        cli_complain("--config %s cannot be opened: %m; %s", config->file, output_advice(errno));
         return ERR_IO;
     }
     setvbuf(file, NULL, _IONBF, 0); /* no copy of a password stays in memory */
@@ -52,7 +54,7 @@ static enum err read_config_file(struct config *config)
     char *content = malloc(CONFIG_FILE_MAX + 1);
     size_t size = content == NULL ? 0 : fread(content, 1, CONFIG_FILE_MAX + 1, file);
     if (ferror(file)) {
-        cli_complain("%s cannot be read: %m", config->file);
+        cli_complain("--config %s cannot be read: %m; %s", config->file, output_advice(errno));
         err = ERR_IO;
     } else if (content != NULL) {
         err =
@@ -93,7 +95,8 @@ static void take_setting(const struct command_line *line, int index, char *argum
     const char *text = argument != NULL ? argument : "yes";
     char place[64];
     snprintf(place, sizeof place, "--%s", setting->name);
-    if (text[0] == '\0') subcommand_refuse(line, "%s needs a value", place);
+    if (text[0] == '\0')
+        subcommand_refuse(line, "%s needs a value; write %s %s", place, place, setting->argument);
     enum err err =
         config_set(line->values, index, CONFIG_FLAG, place, text, cli_complain_setting, NULL);
     if (err == ERR_NOMEM) cli_complain("%s", err_text(err));
@@ -121,7 +124,7 @@ static bool settle_name(const struct config *config, const struct folder_identit
     if (wanted == NULL || identity->node_number == 0 || strcmp(wanted, identity->name) == 0)
         return true;
     cli_complain("%s: name is %s, but %s is the folder of %s, whose name cannot be changed; leave "
-                 "the setting out, or look whether data is right",
+                 "the setting out, or check --data",
         config->values[config_find("name")].place, wanted, config->server.data, identity->name);
     /* 0.2 kept the name that was in the backup, whatever its first start was given */
     return folder_is_restored(identity);
@@ -202,7 +205,8 @@ static int run_server(struct config *config)
     if (code != CLI_DONE) return code;
     if (config_check_tls(config, cli_complain_setting, NULL) != OK) return CLI_USAGE;
     if (config->server.data == NULL) {
-        cli_complain("where is the data? give --data DIR (a folder; made if absent)");
+        cli_complain(
+            "the data folder is missing; give --data DIR, which is created if it does not exist");
         return CLI_USAGE;
     }
     char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
@@ -246,6 +250,33 @@ const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_se
            "  duramen serve --data /var/lib/duramen\n"
            "  duramen serve --data ./data --listen 7000 --http off\n"
            "  duramen serve --config /etc/duramen/duramen.conf"};
+
+/* What `config show` or `config list` tell of a setting; `value` is NULL for the latter. */
+static json_t *setting_json(const struct option_spec *setting, const struct config_value *value)
+{
+    char variable[64];
+    config_variable(setting, variable, sizeof variable);
+    if (value == NULL) {
+        return json_pack("{ss ss ss? ss? sb ss}", "name", setting->name, "argument",
+            setting->argument, "variable", setting->only_flag ? NULL : variable, "default",
+            setting->fallback[0] != '\0' ? setting->fallback : NULL, "in_file",
+            !setting->not_in_file, "help", setting->help);
+    }
+    bool hidden = setting->kind == OPTION_SECRET && value->text != NULL;
+    return json_pack("{ss so so}", "name", setting->name, "value",
+        result_text(hidden ? "(set)" : value->text), "origin",
+        result_text(value->origin == CONFIG_DEFAULT ? "default" : value->place));
+}
+
+static int print_settings_json(const struct config *config)
+{
+    json_t *all = json_array();
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        json_array_append_new(
+            all, setting_json(&config_settings[i], config != NULL ? &config->values[i] : NULL));
+    }
+    return result_print(json_pack("{so}", "settings", all));
+}
 
 static void show_config(const struct config *config)
 {
@@ -291,20 +322,28 @@ static int run_config(const struct command_line *line)
     if (code == CLI_DONE && line->action == CHECK &&
         config_check_tls(line->values, cli_complain_setting, NULL) != OK)
         code = CLI_USAGE;
-    if (code == CLI_DONE && line->action == CHECK) puts("all settings are valid");
-    if (code == CLI_DONE && line->action == SHOW) show_config(line->values);
-    if (line->action == LIST) list_settings();
+    if (code == CLI_DONE && line->action == CHECK) {
+        code = result_done("all settings are valid");
+    } else if (code == CLI_DONE && output_json()) {
+        code = print_settings_json(line->action == SHOW ? line->values : NULL);
+    } else if (code == CLI_DONE && line->action == SHOW) {
+        show_config(line->values);
+    } else if (code == CLI_DONE) {
+        list_settings();
+    }
     config_deinit(line->values);
     return code;
 }
 
 const struct subcommand cli_config = {"config",
     "check, list or show the settings; reload a node's certificate", run_config, config_settings,
-    sizeof(struct config), "check|show|list\nreload [--node HOST:HTTPPORT]", 1, 1,
-    .actions = "check|show|list|reload", .missing = "write what to do: check, show, list or reload",
+    sizeof(struct config), "check|show|list\nreload [--node HOST:PORT]", 1, 1,
+    .actions = "check|show|list|reload",
+    .missing = "write check, show, list or reload (a running node's settings: CONFIG GET and "
+               "CONFIG SET in `duramen cli`)",
     .take = take_setting,
     .doc = "Reads flags, environment and configuration file as `duramen serve` does. "
-           "check: says what is wrong (exit code 2) or that all is well. "
+           "check: says what is wrong (exit code 2) or that all settings are valid. "
            "show: prints every setting and where it came from. "
            "list: prints what settings there are, as the manual has them. "
            "reload: makes a running node read its certificate again; it has flags of its own."};

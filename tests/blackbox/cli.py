@@ -256,7 +256,7 @@ def test_wrong_files_name_the_line():
     folder = temp_folder()
     path = write(folder, "wrong.conf", "name = n1\nlisen = 1\nmemory = much\nnonsense\n[a]\nname = n2\n")
     result = refused(2, "config", "check", "--config", path)
-    for says in (":2: there is no setting 'lisen'", "did you mean 'listen'?", ":3: 'much'", ":4: is no setting",
+    for says in (":2: there is no setting 'lisen'", "did you mean 'listen'?", ":3: 'much'", ":4: is not a setting",
                  ":5: has a section", ":6: sets 'name' again, after line 1"):
         check(says in result.err, says, result.err)
     refused(2, "serve", "--data", os.path.join(folder, "data"), "--config", path, says=":2:")
@@ -598,7 +598,7 @@ def test_a_backup_that_comes_over_wrong_is_not_kept():
     with open(out, encoding="utf-8") as file:
         check(file.read() == "the one before", "the old backup stays until the new one is sound")
     with Impostor(200, b"{]") as node:
-        refused(1, "status", "--node", node, says="no JSON")
+        refused(1, "status", "--node", node, says="does not answer like a Duramen node")
     with Impostor(200, b"[]") as node:
         check(run("status", "--node", node).code in (0, 1), "an odd answer does no harm")
 

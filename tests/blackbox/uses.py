@@ -26,6 +26,7 @@ CORRECTED: dict[str, str] = {
 # Complaints that are worded anew, and what they still have to say. They stay one line, with the same exit code.
 REWORDED = {
     "$ duramen serve --data": "--data",
+    "$ duramen verify nothing": "No such file or directory",
     "$ duramen member remove n1": "n1 is the only member",
     "$ duramen member replace nobody": 'there is no member called "nobody"',
     "$ duramen leader transfer nobody": "there is no ",
