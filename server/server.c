@@ -29,6 +29,7 @@
 #include "server/ops/activity.h"
 #include "server/ops/audit.h"
 #include "server/ops/login.h"
+#include "server/ops/report_timeline.h"
 #include "server/ops/secret.h"
 #include "server/ops/settings.h"
 #include "server/ops/slowlog.h"
@@ -273,6 +274,7 @@ static void on_tick(void *ctx)
     hand_over(server);
     if (server->ticks % TICKS_PER_SECOND == 0) {
         report_tick(server);
+        report_note_timeline(server);
         activity_tick(server);
         audit_tick(server);
     }
@@ -747,6 +749,7 @@ static void close_all(struct server *server, bool checkpoint)
     op_close(&server->op); /* what it asks of other nodes ends before the node */
     if (server->node != NULL) node_close(server->node, checkpoint);
     verdict_close(server);
+    timeline_close(server->timeline);
     slowlog_reset(server);
     activity_close(server);
     if (server->command_stats != NULL) {

@@ -32,6 +32,7 @@ static const struct route routes[] = {
     {"/status", AT_ROOT, TAIL_NONE, READ, request_show_status, 0, 0, {.read = "info"}},
     {"/status/stream", AT_ROOT, TAIL_NONE, "GET", request_follow_status, 0, 0, {.read = "info"}},
     {"/metrics", AT_ROOT, TAIL_NONE, READ, request_show_metrics, 0, 0, {.read = "info"}},
+    {"/history", AT_ROOT, TAIL_NONE, READ, request_show_history, 0, 0, {.read = "info"}},
     {"/activity", AT_ROOT, TAIL_NONE, READ, request_show_activity, 0, 0, {.read = "info"}},
     {"/health/live", AT_ROOT, TAIL_NONE, READ, request_show_live, ROUTE_PUBLIC, 0,
         {.read = NEEDS_NO_MORE}},

@@ -443,6 +443,7 @@ bool request_has_bucket(struct request *request, bool *make_out);
 /* server/http/reports.c, backup.c, restore.c, watch.c, way.c */
 void request_show_asset(struct request *request);
 void request_show_status(struct request *request);
+void request_show_history(struct request *request);
 void request_show_metrics(struct request *request);
 void request_show_activity(struct request *request);
 void request_show_live(struct request *request);

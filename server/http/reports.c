@@ -1,7 +1,8 @@
-/* The dashboard's files, the status, metrics and health. */
+/* The dashboard's files, the status, history, metrics and health. */
 
 #include "cluster/codec/versioned.h"
 #include "server/http/internal.h"
+#include "server/ops/report_timeline.h"
 
 void request_show_asset(struct request *request)
 {
@@ -39,6 +40,20 @@ void request_show_status(struct request *request)
 void request_show_metrics(struct request *request)
 {
     show_report(request, "text/plain; version=0.0.4; charset=utf-8", report_metrics);
+}
+
+void request_show_history(struct request *request)
+{
+    struct parameter since = {.name = "since_ms"};
+    uint64_t since_ms = 0;
+    if (request_query(request, &since, 1) != OK ||
+        !parameter_number(&since, 0, INT64_MAX, &since_ms)) {
+        request->outcome = outcome_of(
+            400, "bad_query", "this path takes only since_ms, a time in milliseconds since 1970");
+        return;
+    }
+    enum err err = report_timeline(request->http->server, (int64_t)since_ms, &request->value);
+    request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
 }
 
 void request_show_live(struct request *request)

@@ -241,7 +241,7 @@ struct server {
     bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
     struct report_cache report;
     struct verdict_watch *verdict; /* server/ops/verdict.c's; NULL: it has not looked yet */
-    struct history *history; /* server/ops/history.h; NULL: none yet */
+    struct timeline *timeline; /* server/ops/timeline.h; NULL: none yet */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
     struct list slowlog; /* newest first */

@@ -25,7 +25,8 @@ CORRECTED: dict[str, str] = {
 # One of each kind of path. What stands in braces is any.
 PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buckets/{bucket}/kv", "/buckets/{bucket}/kv/{key}",
          "/buckets/{bucket}/txn", "/buckets/{bucket}/own/{key}", "/buckets/{bucket}/route/{key}", "/directory/{bucket}/{key}",
-         "/route/{key}", "/status", "/status/stream", "/metrics", "/activity", "/health/live", "/health/ready", "/backup", "/restore/{id}",
+         "/route/{key}", "/status", "/status/stream", "/metrics", "/activity", "/history",
+         "/health/live", "/health/ready", "/backup", "/restore/{id}",
          "/backup/verified",
          "/admin/secret", "/admin/secret/rotate",
          "/admin/compact", "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",

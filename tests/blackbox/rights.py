@@ -259,7 +259,7 @@ ROUTES = (
     ("DELETE", "/buckets/d/own/k?epoch=1", "+own.release %W~k bucket:d"), ("GET", "/directory/d/k", "+own.info %R~k bucket:d"),
     ("POST", "/publish/c", "+publish &c"), ("GET", "/subscribe?channel=c&pattern=p*", "+subscribe +psubscribe &c &p*"),
     ("GET", "/status", "+info"), ("GET", "/status/stream", "+info"), ("GET", "/metrics", "+info"),
-    ("GET", "/activity", "+info"),
+    ("GET", "/activity", "+info"), ("GET", "/history", "+info"),
     ("GET", "/backup", "+dump +acl|list %R~* allbuckets"), ("POST", "/restore/1", "+restore +bucket|create %W~* allbuckets"),
     ("POST", "/backup/verified", "+dump +acl|list %R~* allbuckets"),
     ("POST", "/admin/member/remove", "+cluster|forget"), ("POST", "/admin/member/replace", "+cluster|forget"),

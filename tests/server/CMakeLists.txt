@@ -8,3 +8,4 @@ unit_test(test_channels SOURCES test_channels.c played_server.c fake_node.c USES
 unit_test(test_auth SOURCES test_auth.c USES server_ops SUITES auth)
 unit_test(test_share SOURCES test_share.c USES server_ops SUITES share)
 unit_test(test_hitters SOURCES test_hitters.c USES server_ops SUITES hitters)
+unit_test(test_timeline SOURCES test_timeline.c USES server_ops SUITES timeline)
