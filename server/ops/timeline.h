@@ -4,8 +4,8 @@
 #include "base/buffer.h"
 #include "cluster/node/node.h"
 
-/* The last hour of the cluster as one node has seen it: figures every few seconds, and events, which are the differences
- * between one look and the next. It is kept in memory of a bounded size. Pure. */
+/* The last hour of the cluster as one node has seen it: figures every few seconds, and events, which are the
+ * differences between one look and the next. It is kept in memory of a bounded size. Pure. */
 
 enum {
     TIMELINE_STEP_S = 5,
