@@ -1,5 +1,6 @@
 unit_test(test_backup SOURCES test_backup.c taking.c ../harness.c ../replicated.c USES sim_world storage_archive SUITES backup LABELS search)
 unit_test(test_verify SOURCES test_verify.c taking.c ../harness.c USES storage_archive SUITES verify LABELS search)
+unit_test(test_encryption USES storage_archive SUITES encryption)
 if(TARGET test_backup)
   target_compile_definitions(test_backup PRIVATE GOLDEN="${PROJECT_SOURCE_DIR}/tests/golden/backup")
 endif()
