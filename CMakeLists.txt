@@ -8,28 +8,17 @@ option(DURAMEN_COVERAGE "Instrument for gcov" OFF)
 option(DURAMEN_BENCH_ROCKSDB "Let the bench drive RocksDB in process, if librocksdb is there" ON)
 option(DURAMEN_LTO "Optimise the program across its sources when it is linked (gcc)" OFF)
 set(DURAMEN_SANITIZE "" CACHE STRING "Sanitizers, as for -fsanitize=")
+# -DDURAMEN_TESTS=OFF leaves all tests out, as does the lack of Criterion unless it is ON
+if(NOT CMAKE_BUILD_TYPE)
+  set(CMAKE_BUILD_TYPE Release)
+endif()
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 
-find_package(PkgConfig REQUIRED)
-find_package(Threads REQUIRED)
-pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
-pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing)
-pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
-pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
-pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
-pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
-pkg_check_modules(SECCOMP REQUIRED IMPORTED_TARGET libseccomp)
-pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3)
-pkg_check_modules(LUA REQUIRED IMPORTED_TARGET lua5.1)
-find_package(nng CONFIG REQUIRED)
-if(DURAMEN_CRITERION)
-  pkg_check_modules(CRITERION REQUIRED IMPORTED_TARGET criterion)
-endif()
+include(cmake/dependencies.cmake)
 
 add_library(flags INTERFACE)
 target_include_directories(flags INTERFACE ${PROJECT_SOURCE_DIR})
@@ -38,7 +27,8 @@ target_compile_options(flags INTERFACE
   -Wpointer-arith -Wwrite-strings -Wimplicit-fallthrough
   -fstack-protector-strong -fno-omit-frame-pointer
   $<$<BOOL:${DURAMEN_WERROR}>:-Werror>
-  $<$<CONFIG:Release>:-O2 -g -fcf-protection>)
+  $<$<CONFIG:Release>:-O2 -g>
+  $<$<AND:$<CONFIG:Release>,$<STREQUAL:${CMAKE_SYSTEM_PROCESSOR},x86_64>>:-fcf-protection>)
 target_link_options(flags INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
 if(DURAMEN_SANITIZE)
   target_compile_options(flags INTERFACE -fsanitize=${DURAMEN_SANITIZE} -fno-sanitize-recover=all)
@@ -73,7 +63,9 @@ add_subdirectory(cluster)
 add_subdirectory(server)
 add_subdirectory(sim)
 add_subdirectory(bench)
-add_subdirectory(tests)
+if(DURAMEN_TESTS)
+  add_subdirectory(tests)
+endif()
 
 # A command passes through small functions of many files. Only those on its way are optimised together, since that takes
 # long. Tests link the plain code of the same objects, which lets them put functions of their own in front.

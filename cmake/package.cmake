@@ -3,22 +3,25 @@ if(NOT TARGET duramen)
   return()
 endif()
 include(GNUInstallDirs)
+set(CMAKE_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
+  OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)
 set(packaging ${PROJECT_SOURCE_DIR}/packaging)
 
 install(TARGETS duramen RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES README.md CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(FILES docs/ARCHITECTURE.md docs/OPERATIONS.md docs/LIMITS.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/operations DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} PATTERN man EXCLUDE)
 install(FILES scripts/completion/duramen.bash
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME duramen)
-install(FILES scripts/completion/_duramen DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions)
 install(FILES scripts/completion/duramen.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d)
-install(FILES ${packaging}/duramen.service DESTINATION lib/systemd/system)
 install(FILES ${packaging}/duramen.sysusers DESTINATION lib/sysusers.d RENAME duramen.conf)
-# only where the service that reads it goes, not into a home folder's prefix
-install(CODE "if(CMAKE_INSTALL_PREFIX STREQUAL \"/usr\")
-  file(INSTALL DESTINATION /etc/duramen TYPE FILE FILES \"${packaging}/duramen.conf\")
-endif()")
+install(CODE "
+  set(source [[${PROJECT_SOURCE_DIR}]])
+  set(bindir [[${CMAKE_INSTALL_BINDIR}]])
+  set(datadir [[${CMAKE_INSTALL_DATADIR}]])
+  include([[${CMAKE_CURRENT_LIST_DIR}/install.cmake]])")
+# all that is installed, and nothing else
+add_custom_target(installed)
+add_dependencies(installed duramen changelog)
 
 find_program(SCDOC scdoc)
 if(SCDOC)
@@ -28,6 +31,9 @@ if(SCDOC)
     DEPENDS ${PROJECT_SOURCE_DIR}/docs/man/duramen.1.scd VERBATIM)
   add_custom_target(manual ALL DEPENDS ${manual})
   install(FILES ${manual} DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+  add_dependencies(installed manual)
+else()
+  message(STATUS "scdoc is not installed, so the man page is left out")
 endif()
 set(changelog ${PROJECT_BINARY_DIR}/changelog.gz)
 add_custom_command(OUTPUT ${changelog} COMMAND sh -c "gzip -9nc '${packaging}/changelog' > '${changelog}'"
@@ -46,12 +52,15 @@ set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "durable key-value store for Redis clients
 set(CPACK_DEBIAN_PACKAGE_DESCRIPTION
 "Duramen speaks the Redis protocol and HTTP, and acknowledges a write when it
 is on disk. Data is kept in LMDB, new writes in memory, and a write-ahead log
-is before both, so that many clients share one disk write.")
+is before both, so that many clients share one disk write.
+
+The same program is the client. Installing it starts neither a node nor backups.")
 set(CPACK_DEBIAN_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
-set(CPACK_DEBIAN_PACKAGE_RECOMMENDS redis-tools)
+set(CPACK_DEBIAN_PACKAGE_DEPENDS passwd)
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS redis-tools)
+set(CPACK_DEBIAN_PACKAGE_PROVIDES duramen-tools)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${packaging}/postinst ${packaging}/prerm ${packaging}/postrm ${packaging}/conffiles)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
-set(CPACK_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)
 include(CPack)

@@ -74,6 +74,14 @@ script_test(redis_suite.sh SERIAL LABELS long)
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;long")
 script_test(clients.sh LABELS long)
 script_test(backup.py LABELS quick)
+script_test(backup_series.py ARGS test_only_old_good_backups_of_this_cluster_go test_the_command_after_and_the_last_success
+  test_encrypted_backups test_two_loops_outlive_their_node_and_end_on_a_signal LABELS once)
+script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follows_its_cluster
+  test_a_signal_at_any_moment_leaves_whole_backups test_a_full_disk_removes_nothing LABELS "cluster;once;long")
+script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
+script_test(packages.py NAME packages_all ARGS test_the_program_runs_from_its_tarball test_the_sources_build_from_their_tarball
+  test_lintian_finds_no_error test_the_package_is_installed_upgraded_removed_and_purged SERIAL LABELS "once;long")
+set_tests_properties(packages_all PROPERTIES TIMEOUT 3600)
 script_test(golden_folders.py LABELS "cluster;once")
 script_test(restore_whole.py LABELS long)
 script_test(compact.py LABELS long)
