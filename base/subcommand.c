@@ -320,6 +320,7 @@ static void take_arguments(struct parser *parser)
         char *text = *parser->next++;
         if (ended || !is_flag(text)) {
             line->words[line->word_count++] = text;
+            line->quoted_count += ended;
         } else if (text[1] != '-') {
             take_short_flags(parser, text + 1);
         } else if (text[2] != '\0') {

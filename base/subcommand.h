@@ -16,6 +16,7 @@ struct command_line {
         values; /* the struct that the rows describe: zeroed, then filled from flags and defaults */
     char **words; /* the arguments that are no flags; ends with NULL */
     size_t word_count;
+    size_t quoted_count; /* of them, at the end: those behind -- */
     int action; /* index of the first word among the subcommand's actions */
     uint64_t given; /* a bit for each row whose flag was there */
 };

@@ -63,10 +63,33 @@ static bool had_errors(const struct run_result *results, uint32_t count)
     return false;
 }
 
-static int run(const struct command_line *line)
+/* If none is found, all are kept. */
+static bool find_nodes(struct bench_options *options, bench_finder find, char *why, size_t why_size)
 {
-    const struct bench_options *options = line->values;
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < options->node_count; i++) {
+        bool last = found == 0 && i + 1 == options->node_count;
+        if (find(&options->access, options->password, last, options->nodes[i], why, why_size)) {
+            memmove(options->nodes[found++], options->nodes[i], sizeof options->nodes[i]);
+        } else if (!last) {
+            output_complain("bench", NULL, "a node is left out: %s", why);
+        }
+    }
+    if (found > 0) options->node_count = found;
+    return found > 0;
+}
+
+int bench_run(const struct command_line *line, bench_finder find)
+{
+    struct bench_options *options = line->values;
+    char why[640];
+    bool asks = find != NULL && options->engines == NULL && options->emit == NULL;
+    bool found = !asks || find_nodes(options, find, why, sizeof why);
     options_finish(line);
+    if (!found) {
+        output_complain("bench", "unreachable", "%s", why);
+        return 1;
+    }
     if (options->emit != NULL) return emit(options) ? 0 : 1;
 
     struct run_result *results = calloc(ENGINES_MAX, sizeof *results);
@@ -81,6 +104,11 @@ static int run(const struct command_line *line)
         result_deinit(&results[i]);
     free(results);
     return fine ? 0 : 1;
+}
+
+static int run(const struct command_line *line)
+{
+    return bench_run(line, NULL);
 }
 
 const struct subcommand bench_command = {"bench", "measure a server or an engine under load", run,

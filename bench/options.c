@@ -75,9 +75,10 @@ static const char *take_nodes(void *values, const char *text)
     struct bench_options *options = values;
     for (size_t size;; text += size + 1) {
         size = strcspn(text, ",");
-        if (size == 0 || size >= sizeof *options->nodes || options->node_count == NODES_MAX)
-            return "write HOST:PORT, up to 64 separated by commas";
-        memcpy(options->nodes[options->node_count++], text, size);
+        if (options->node_count == NODES_MAX) return "write up to 64 addresses";
+        const char *advice = remote_address(bytes_of(text, size), REMOTE_RESP_PORT,
+            options->nodes[options->node_count++], &options->access.tls_url);
+        if (advice != NULL) return advice;
         if (text[size] == '\0') return NULL;
     }
 }
@@ -85,9 +86,11 @@ static const char *take_nodes(void *values, const char *text)
 const struct option_spec bench_flags[] = {
     {.help = "Target"},
     {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7379",
-        "RESP server to load (default 127.0.0.1:7379). Several, here or by repeating the flag, are "
-        "nodes of one cluster: connections are spread over them in turn",
-        .take = take_nodes},
+        "RESP server to load, or a node's HTTP address (default 127.0.0.1:7379; also "
+        "DURAMEN_NODE). "
+        "Several, here or by repeating the flag, are nodes of one cluster: connections are spread "
+        "over those that answer",
+        .variable = "DURAMEN_NODE", .take = take_nodes},
     {"password", "TEXT", OPTION_SECRET, FIELD(password), "",
         "AUTH with it (or set DURAMEN_PASSWORD)", .variable = "DURAMEN_PASSWORD"},
     REMOTE_OPTIONS(struct bench_options, access),
@@ -155,7 +158,7 @@ const struct option_spec bench_flags[] = {
         .words = "uniform|zipfian|latest|sweep"},
     {"theta", "X", OPTION_REAL, FIELD(mix.theta), "0.99", "Skew of zipfian, above 0 and below 1",
         .up_to = 0.9999},
-    {"bucket", "NAME", OPTION_TEXT, FIELD(bucket), "",
+    {"bucket", "NAME", OPTION_TEXT, 'b', FIELD(bucket), "",
         "Bucket of the keys; made if there is none, as a directory or with --mode (own and "
         "own-incr: bench)"},
     {"mode", "MODE", OPTION_WORD, FIELD(mode), "",

@@ -9,7 +9,7 @@ layer(server_redis
   SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
-          redis/command_acl.c redis/command_watch.c redis/command_tracking.c
+          redis/command_acl.c redis/command_watch.c redis/command_page.c redis/command_tracking.c
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/activity.c http/reload.c http/backup.c http/restore.c
@@ -30,6 +30,7 @@ add_executable(duramen
   cli/backup_key.c
   cli/backup_series.c
   cli/backup_stop.c
+  cli/bench_nodes.c
   cli/bucket.c
   cli/cert.c
   cli/cli.c
@@ -37,11 +38,15 @@ add_executable(duramen
   cli/client_resp.c
   cli/compact.c
   cli/completion.c
+  cli/del.c
   cli/directory.c
   cli/fill.c
   cli/folder.c
+  cli/get.c
   cli/guard.c
+  cli/key_text.c
   cli/keys.c
+  cli/last_start.c
   cli/main.c
   cli/member.c
   cli/move.c
@@ -52,8 +57,11 @@ add_executable(duramen
   cli/reload.c
   cli/result.c
   cli/route.c
+  cli/scan.c
   cli/secret.c
-  cli/serve.c cli/last_start.c
-  cli/status.c)
+  cli/serve.c
+  cli/set.c
+  cli/status.c
+  cli/watch.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -11,6 +11,7 @@
 
 struct remote_access {
     bool tls;
+    bool tls_url; /* an address was written as one of TLS */
     const char *ca; /* NULL: the system's CAs */
     const char *cert, *key; /* NULL: none; without `key`, that is in the file of `cert` */
     const char *user; /* NULL: the default user, or the certificate's */
@@ -36,7 +37,8 @@ struct remote_access {
 /* Who names a file of TLS and forgets --tls does not want a password sent in the clear. */
 static inline bool remote_encrypts(const struct remote_access *access)
 {
-    return access->tls || access->ca != NULL || access->cert != NULL || access->key != NULL;
+    return access->tls || access->tls_url || access->ca != NULL || access->cert != NULL ||
+        access->key != NULL;
 }
 
 #define REMOTE_RESP_PORT "7379"

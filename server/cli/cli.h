@@ -3,8 +3,8 @@
 
 #include "base/subcommand.h"
 
-struct client_login;
 struct config;
+struct operator_input;
 struct encryption_key;
 
 /* The program's subcommands, and what they share. */
@@ -12,9 +12,10 @@ struct encryption_key;
 /* Exit codes, as README and manual list them. */
 enum cli_exit { CLI_DONE, CLI_FAILED, CLI_USAGE, CLI_DAMAGED, CLI_DURABILITY, CLI_ABSENT };
 
-extern const struct subcommand cli_serve, cli_get, cli_set, cli_status, cli_member, cli_leader,
-    cli_move, cli_route, cli_bucket, cli_own, cli_directory, cli_backup, cli_compact, cli_restore,
-    cli_verify, cli_passwd, cli_secret, cli_cert, cli_config, cli_config_reload, cli_completion;
+extern const struct subcommand cli_serve, cli_get, cli_set, cli_put, cli_del, cli_scan, cli_watch,
+    cli_status, cli_member, cli_leader, cli_move, cli_route, cli_bucket, cli_own, cli_directory,
+    cli_backup, cli_compact, cli_restore, cli_verify, cli_passwd, cli_secret, cli_cert, cli_config,
+    cli_config_reload, cli_completion;
 /* All subcommands, for main, help, suggestions and the shells' completions. Ends with NULL. */
 extern const struct subcommand *const cli_commands[];
 
@@ -44,10 +45,11 @@ bool cli_progress_due(double *shown_s);
  * `left`: seconds, below 0 if nobody knows. */
 void cli_bar(double part, double bytes, double seconds, double left);
 
-/* Fills the empty cluster that `node` ("host:port" of HTTP) belongs to from a backup, or goes on with that. Says
- * what came of it; returns the exit code. server/cli/fill.c. */
-int cli_fill(const char *file, const struct encryption_key *key, const char *node,
-    const struct client_login *login);
+/* Fills the empty cluster that the nodes belong to from the backup `in`, or goes on with that. Says what came of it;
+ * returns the exit code. server/cli/fill.c. */
+int cli_fill(struct operator_input *input, const struct encryption_key *key);
+/* Runs bench_command with the nodes that can be found. server/cli/bench_nodes.c. */
+int cli_run_bench(const struct command_line *line);
 /* Says so if the cluster that was backed up was ahead of this machine's clock: the restored one is, too. */
 void cli_note_time(int64_t time_ms);
 

@@ -64,6 +64,8 @@ static int show_progress(
         request->on_progress(
             request->ctx, received > 0 ? (uint64_t)received : 0, total > 0 ? (uint64_t)total : 0);
     }
+    transfer->hung = request->gives_up != NULL && request->gives_up(request->ctx);
+    if (transfer->hung) return 1;
     long status = 0;
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
     if (request->hangs == NULL || status != 0 || cli_now_s() - transfer->alive_s < CLIENT_SILENCE_S)
@@ -262,6 +264,7 @@ static enum err ask(struct client_request *request, const char *host)
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, "");
     }
     struct curl_slist *fields = host == NULL ? NULL : curl_slist_append(NULL, host);
+    if (request->field != NULL) fields = curl_slist_append(fields, request->field);
     if (request->put.at != NULL) {
         /* without asking first whether the body may come: it would wait for the answer */
         fields = curl_slist_append(fields, "Expect:");
@@ -270,7 +273,7 @@ static enum err ask(struct client_request *request, const char *host)
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->put.at);
     }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (request->on_progress != NULL || request->hangs != NULL) {
+    if (request->on_progress != NULL || request->hangs != NULL || request->gives_up != NULL) {
         curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
         curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, show_progress);
         curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &transfer);

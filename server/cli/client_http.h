@@ -14,8 +14,8 @@ struct client_login {
 };
 
 /* A well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of two
- * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. It is longer
- * than the head of a message between nodes, so that a peer address closes the connection and does not wait for more. */
+ * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. It is
+ * longer than the head of a message between nodes, so that a peer address closes the connection and does not wait. */
 #define CLIENT_PROBE                                                                               \
     "'PROBE /a-duramen-command-asks-whether-this-is-the-resp-or-the-http-address-of-a-node"        \
     "-and-expects-an-error-for-an-answer' HTTP/1.0\r\n\r\n"
@@ -27,6 +27,7 @@ struct client_request {
     const char *path; /* "/status" */
     const char *what; /* what it is for, to be named if it fails without a reason; NULL: the path */
     const struct client_login *login;
+    const char *field; /* a further line of the head; may be NULL */
     bool post; /* without a body; else GET */
     struct bytes put; /* at != NULL: PUT with this body */
     bool remove; /* DELETE */
@@ -38,6 +39,8 @@ struct client_request {
     void (*on_progress)(void *ctx, uint64_t received, uint64_t total);
     /* Is asked after each CLIENT_SILENCE_S before the answer begins; true gives the transfer up. May be NULL. */
     bool (*hangs)(const struct client_login *login, const char *node);
+    /* Is asked at least once a second, all along; likewise. May be NULL. */
+    bool (*gives_up)(void *ctx);
     void *ctx;
     /* the result: */
     struct buffer answer; /* the caller's to release */

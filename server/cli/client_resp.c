@@ -312,23 +312,28 @@ enum client_outcome client_resp_login(struct client_resp *resp)
     return has(resp->reply, "without any password") ? CLIENT_DONE : harmless(outcome);
 }
 
-/* SELECT makes a bucket that is not there, so BUCKET INFO is asked first, if the user may. */
+enum client_outcome client_resp_lacks(struct client_resp *resp, const char *bucket)
+{
+    client_resp_fail(resp, CLIENT_REFUSED, "has no bucket '%s'%s; `duramen bucket ls` lists them",
+        bucket, resp->login->access.user != NULL ? " for this user" : "");
+    set_code(resp, "bucket_not_found");
+    return CLIENT_REFUSED;
+}
+
+/* SELECT makes a bucket that is not there, so the list is asked for first. If the node does not give it, as to a user
+ * without that right, SELECT decides. */
 enum client_outcome client_resp_select(struct client_resp *resp, const char *bucket, bool *made_out)
 {
     if (bucket == NULL || strcmp(bucket, "0") == 0) return CLIENT_DONE;
     bool absent = false;
     if (bucket[0] > '9') {
-        enum client_outcome outcome = client_resp_ask(resp, "BUCKET", "INFO", bucket, NULL);
-        absent = outcome == CLIENT_REFUSED && has(resp->reply, "no such bucket");
-        if (outcome != CLIENT_DONE && !absent && !client_resp_said(resp, "NOPERM "))
-            return harmless(outcome);
+        char entry[128];
+        snprintf(entry, sizeof entry, "\nname\r\n$%zu\r\n%s\r\n", strlen(bucket), bucket);
+        absent = client_resp_ask(resp, "BUCKET", "LIST", NULL) == CLIENT_DONE &&
+            !has(resp->reply, entry);
+        if (!resp->open) return CLIENT_UNAVAILABLE;
     }
-    if (absent && made_out == NULL) {
-        client_resp_fail(
-            resp, CLIENT_REFUSED, "has no bucket '%s'; `duramen bucket ls` lists them", bucket);
-        set_code(resp, "bucket_not_found");
-        return CLIENT_REFUSED;
-    }
+    if (absent && made_out == NULL) return client_resp_lacks(resp, bucket);
     enum client_outcome outcome = harmless(client_resp_ask(resp, "SELECT", bucket, NULL));
     if (absent && outcome == CLIENT_DONE) *made_out = true;
     return outcome;

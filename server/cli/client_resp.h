@@ -51,9 +51,12 @@ enum client_door client_resp_open(struct client_resp *resp, const struct client_
 void client_resp_close(struct client_resp *resp);
 /* Says AUTH, if there is a user or a password. Never CLIENT_UNKNOWN. */
 enum client_outcome client_resp_login(struct client_resp *resp);
-/* Enters a bucket; NULL is none. One that does not exist is refused, unless there is `made_out`. Never CLIENT_UNKNOWN. */
+/* Enters a bucket; NULL is none. One that does not exist is refused, unless there is `made_out`. Never
+ * CLIENT_UNKNOWN. */
 enum client_outcome client_resp_select(
     struct client_resp *resp, const char *bucket, bool *made_out);
+/* Says that the node has no such bucket. Returns CLIENT_REFUSED. */
+enum client_outcome client_resp_lacks(struct client_resp *resp, const char *bucket);
 
 /* False: the node has not got the whole command. */
 bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_t count) MUST_CHECK;

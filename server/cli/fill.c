@@ -489,9 +489,20 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     return CLI_DONE;
 }
 
-int cli_fill(const char *file, const struct encryption_key *key, const char *node,
-    const struct client_login *login)
+/* One node is stayed with, as the steps of a restore build on each other. False after complaining. */
+static bool find_node(struct fill_run *run, struct operator_input *input)
 {
+    struct client_request request = {.path = "/health/live"};
+    if (!operator_send(input, &request)) return false;
+    buffer_deinit(&request.answer);
+    run->node = operator_node(input);
+    run->login = operator_login(input);
+    return true;
+}
+
+int cli_fill(struct operator_input *input, const struct encryption_key *key)
+{
+    const char *file = input->in;
     char detail[512] = "";
     struct backup_info info = {0};
     if (strcmp(file, "-") == 0) {
@@ -501,8 +512,6 @@ int cli_fill(const char *file, const struct encryption_key *key, const char *nod
     }
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;
-    run->node = node;
-    run->login = login;
     run->key = key;
     run->terminal = isatty(STDERR_FILENO) != 0;
     enum err err = backup_read(file, key, look, run, &info, detail, sizeof detail);
@@ -515,7 +524,7 @@ int cli_fill(const char *file, const struct encryption_key *key, const char *nod
         run->source.time_ms = info.time_ms;
         snprintf(run->id, sizeof run->id, "%s%08x%08llx", info.cluster_id, info.checksum,
             (unsigned long long)info.end_lsn);
-        code = fill(run, file, &info);
+        if (find_node(run, input)) code = fill(run, file, &info);
     } else {
         cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
     }

@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -73,22 +74,28 @@ void cli_note_time(int64_t time_ms)
 static int run_restore(const struct command_line *line)
 {
     struct operator_input *input = line->values;
+    /* the environment's nodes count only if nothing else says where the backup goes */
+    const char *nodes =
+        input->node_count > 0 || input->data != NULL ? NULL : secure_getenv("DURAMEN_NODE");
+    const char *advice =
+        nodes != NULL && nodes[0] != '\0' ? operator_take_nodes(input, nodes) : NULL;
+    if (advice != NULL)
+        subcommand_refuse(line, "DURAMEN_NODE: '%.120s' is not valid; %s", nodes, advice);
     bool running = input->node_count > 0;
     if (input->in == NULL || (input->data == NULL && !running && !input->dry_run))
         subcommand_refuse(line,
             "name the backup and where it goes: give --in FILE and --data DIR, or --in FILE and "
             "--node HOST:PORT");
-    if (input->node_count + (input->data != NULL) > 1)
+    if (running && input->data != NULL)
         subcommand_refuse(line,
-            "a backup goes into a folder or to one node of a cluster, not both; give only --data "
-            "DIR or one --node");
+            "a backup goes into a folder or into a cluster, not both; give only --data DIR or only "
+            "--node");
     if (input->data != NULL &&
         path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
         return CLI_USAGE;
     struct encryption_key room;
     const struct encryption_key *key = backup_key_read(input->key_file, &room);
-    if (running && !input->dry_run)
-        return cli_fill(input->in, key, operator_node(input), operator_login(input));
+    if (running && !input->dry_run) return cli_fill(input, key);
     struct backup_info info = {0};
     char detail[512] = "";
     double shown = 0;
@@ -113,8 +120,8 @@ static int run_restore(const struct command_line *line)
 static const struct option_spec restore_options[] = {
     {"in", "FILE", OPTION_TEXT, INPUT(in), "", "the backup; - is standard input"},
     {"data", "DIR", OPTION_TEXT, INPUT(data), "", "the new data folder; must be absent or empty"},
-    {"node", "HOST:HTTPPORT", .fallback = "",
-        "instead of --data: fill the empty cluster that this node belongs to",
+    {"node", "HOST:PORT[,...]", .fallback = "",
+        "instead of --data: fill the empty cluster that these nodes belong to; also DURAMEN_NODE",
         .take = operator_take_nodes},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",

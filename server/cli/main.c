@@ -25,10 +25,11 @@ static int run_version(const struct command_line *line)
 static const struct subcommand cli_version = {
     "version", "print the version", run_version, .doc = "Prints the version."};
 
-const struct subcommand *const cli_commands[] = {&cli_serve, &cli_get, &cli_set, &cli_status,
-    &cli_member, &cli_leader, &cli_move, &cli_route, &cli_bucket, &cli_own, &cli_directory,
-    &cli_backup, &cli_compact, &cli_restore, &cli_verify, &bench_command, &sim_command, &cli_passwd,
-    &cli_secret, &cli_cert, &cli_config, &cli_completion, &cli_version, NULL};
+const struct subcommand *const cli_commands[] = {&cli_serve, &cli_get, &cli_set, &cli_put, &cli_del,
+    &cli_scan, &cli_watch, &cli_status, &cli_member, &cli_leader, &cli_move, &cli_route,
+    &cli_bucket, &cli_own, &cli_directory, &cli_backup, &cli_compact, &cli_restore, &cli_verify,
+    &bench_command, &sim_command, &cli_passwd, &cli_secret, &cli_cert, &cli_config, &cli_completion,
+    &cli_version, NULL};
 
 static void print_help(FILE *out)
 {
@@ -173,7 +174,9 @@ static int run(int argc, char **argv)
     index = find_word(argv, 1, is_nothing);
     if (command == &cli_config && argv[index] != NULL && strcmp(argv[index], "reload") == 0)
         return subcommand_run(&cli_config_reload, argc - 1, without(argv, index));
-    return subcommand_run(command, argc, argv);
+    struct subcommand chosen = *command;
+    if (command == &bench_command) chosen.run = cli_run_bench;
+    return subcommand_run(&chosen, argc, argv);
 }
 
 /* A process started with 0, 1 or 2 closed would give those numbers to its data files and then print

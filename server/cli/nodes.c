@@ -46,9 +46,8 @@ enum client_outcome operator_in_turn(
     size_t used = strlen(all);
     if (!advised) {
         snprintf(all + used, sizeof all - used, "; %s",
-            strcmp(resp->code, "unavailable") == 0
-                ? "`duramen status` says what the cluster lacks"
-                : "name a running node with --node HOST:PORT or DURAMEN_NODE");
+            strcmp(resp->code, "unavailable") == 0 ? "`duramen status` says what the cluster lacks"
+                                                   : OPERATOR_NODE_ADVICE);
     }
     memcpy(resp->detail, all, sizeof all);
     return CLIENT_UNAVAILABLE;
@@ -241,6 +240,66 @@ enum err operator_try(struct operator_input *input, struct client_request *reque
         memcpy(request->detail, resp.detail, sizeof request->detail);
     }
     return errand.err;
+}
+
+static bool is_loopback(const char *address)
+{
+    return strncmp(address, "127.", 4) == 0 || strncmp(address, "[::1]:", 6) == 0 ||
+        strncmp(address, "localhost:", 10) == 0;
+}
+
+/* Of CLUSTER NODES: "id host:port@peer flags ...". Returns whether the node itself is on the port that was named. */
+static bool learn_by_resp(struct operator_input *members, struct bytes text, const char *named)
+{
+    bool direct = false;
+    for (struct bytes line; text_line(&text, &line);) {
+        char row[256], address[OPTION_ADDRESS_SIZE];
+        snprintf(row, sizeof row, "%.*s", (int)line.size, (const char *)line.at);
+        if (sscanf(row, "%*s %95[^@ ]", address) != 1) continue;
+        if (strstr(row, " myself,") != NULL) {
+            direct = strcmp(port_of(address), port_of(named)) == 0;
+        } else if (strcmp(port_of(address), ":0") != 0) {
+            (void)operator_add_node(members, bytes_of_text(address));
+        }
+    }
+    return direct;
+}
+
+static bool learn_by_http(struct operator_input *members, const json_t *status, const char *named)
+{
+    const char *door = remote_encrypts(&members->login.access) ? "tls_http" : "http";
+    bool direct = false;
+    size_t index;
+    const json_t *member;
+    json_array_foreach(json_object_get(status, "members"), index, member)
+    {
+        if (strcmp(text_of(member, "name"), text_of(status, "node")) == 0) {
+            direct = strcmp(port_of(text_of(member, door)), port_of(named)) == 0;
+        } else if (strcmp(text_of(member, "state"), "left") != 0) {
+            operator_add_member(members, member);
+        }
+    }
+    return direct;
+}
+
+bool operator_learn(struct operator_input *input, struct client_resp *resp, enum client_door door)
+{
+    struct operator_input members = *input;
+    struct client_request request = {.path = "/status"};
+    enum client_outcome outcome = door == DOOR_RESP
+        ? client_resp_ask(resp, "CLUSTER", "NODES", NULL)
+        : operator_http(input, resp, &request, NULL);
+    json_t *status = operator_json(&request);
+    const char *named = operator_node(input);
+    bool direct = outcome == CLIENT_DONE &&
+        (door == DOOR_RESP ? learn_by_resp(&members, resp->reply, named)
+                           : learn_by_http(&members, status, named));
+    json_decref(status);
+    for (size_t i = input->node_count; direct && i < members.node_count; i++) {
+        if (is_loopback(named) || !is_loopback(members.nodes[i]))
+            (void)operator_add_node(input, bytes_of_text(members.nodes[i]));
+    }
+    return outcome == CLIENT_DONE || outcome == CLIENT_REFUSED;
 }
 
 void operator_pin(struct operator_input *input)

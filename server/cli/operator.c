@@ -29,7 +29,8 @@ static const char *take_nodes(struct operator_input *input, const char *text, co
     do {
         char node[OPTION_ADDRESS_SIZE];
         size_t size = strcspn(text, ",");
-        const char *advice = remote_address(bytes_of(text, size), port, node, &input->tls_url);
+        const char *advice =
+            remote_address(bytes_of(text, size), port, node, &input->login.access.tls_url);
         if (advice != NULL) return advice;
         (void)operator_add_node(input, bytes_of_text(node));
         text += size + (text[size] == ',');
@@ -92,7 +93,6 @@ const struct client_login *operator_login(struct operator_input *input)
     const char *variable = password[0] == '\0' ? secure_getenv("DURAMEN_PASSWORD") : NULL;
     if (variable != NULL && variable[0] != '\0')
         snprintf(password, CLI_PASSWORD_SIZE, "%.*s", (int)strcspn(variable, "\r\n"), variable);
-    if (input->tls_url) input->login.access.tls = true;
     return &input->login;
 }
 

@@ -17,7 +17,6 @@ struct operator_input {
     size_t node_count;
     size_t current; /* the node that is asked now */
     bool last_chance; /* no other is left to be asked after it */
-    bool tls_url; /* an address was written as one of TLS */
     struct client_login login; /* to be had by operator_login() */
     /* each command's table names the ones that it has: */
     bool json, local, all, dry_run, together;
@@ -36,6 +35,7 @@ struct operator_input {
         "file whose first line is the password, if the node wants one; else DURAMEN_PASSWORD",     \
         .take = operator_take_password},                                                           \
         REMOTE_OPTIONS(struct operator_input, login.access)
+#define OPERATOR_NODE_ADVICE "name a running node with --node HOST:PORT or DURAMEN_NODE"
 #define NODE_HELP                                                                                  \
     "RESP or HTTP addresses of nodes, or ports of this machine, tried in turn; also DURAMEN_NODE"
 /* Of commands that speak HTTP, and of those that prefer RESP. */
@@ -43,15 +43,14 @@ struct operator_input {
     {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7380", NODE_HELP,                           \
         .variable = "DURAMEN_NODE", .take = operator_take_nodes},                                  \
         LOGIN_OPTIONS
-#define CLIENT_OPTIONS                                                                             \
-    {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7379", NODE_HELP,                           \
-        .variable = "DURAMEN_NODE", .take = operator_take_resp_nodes},                             \
-        LOGIN_OPTIONS,                                                                             \
-    {                                                                                              \
-        "bucket", "NAME", .letter = 'b', .fallback = "",                                           \
-                          "the bucket, by name or number (default 0)",                             \
-                          .take = operator_take_bucket                                             \
-    }
+/* clang-format off */
+#define CLIENT_OPTIONS                                                                              \
+    {"node", "HOST:PORT[,...]", .fallback = "127.0.0.1:7379", NODE_HELP,                            \
+        .variable = "DURAMEN_NODE", .take = operator_take_resp_nodes},                              \
+    LOGIN_OPTIONS,                                                                                  \
+    {"bucket", "NAME", .letter = 'b', .fallback = "", "the bucket, by name or number (default 0)",  \
+        .take = operator_take_bucket}
+/* clang-format on */
 #define JSON_OPTION(what)                                                                          \
     {                                                                                              \
         "json", NULL, OPTION_SWITCH, INPUT(json), "", what                                         \
@@ -96,6 +95,9 @@ enum client_outcome operator_http(struct operator_input *input, struct client_re
 /* Connects to the RESP door of the first node that answers, whichever of its addresses was given, logs in, and enters
  * input->bucket, which must exist. False: resp->detail says why not, and what to do. */
 bool operator_connect(struct operator_input *input, struct client_resp *resp);
+/* Appends the addresses of the other members at the same kind of `door`, as the node that `resp` has knocked at names
+ * them, unless it shows that they would mean something else from here. False: ask again at another time. */
+bool operator_learn(struct operator_input *input, struct client_resp *resp, enum client_door door);
 /* From now on no other node stands in for the current one. */
 void operator_pin(struct operator_input *input);
 /* Sends the request to the HTTP door of the current node, and of the others in turn while none has seen it, or, if it

@@ -31,6 +31,7 @@ void operations_register(void)
     command_table_add(commands_cluster);
     command_table_add(commands_tracking);
     command_table_add(commands_watch);
+    command_table_add(commands_page);
 }
 
 static struct command_stats *stats_of(const struct server *server, const struct command *command)

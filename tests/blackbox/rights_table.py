@@ -39,7 +39,7 @@ xdel W 1-1|xdelex W ids 1 1-1|xsetid W 1-1|xtrim W maxlen 1
 eval return(1) 2 RW RW|eval_ro return(1) 2 R R|evalsha x 1 RW|evalsha_ro x 1 R|fcall x 1 RW|fcall_ro x 1 R
 job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW
-keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here
+keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here|duramen.page x;here
 dbsize;all R|randomkey;all R|cluster countkeysinslot 0;all R|flushdb;all W|flushall;all W;everywhere
 monitor;all R;everywhere|slowlog get;all R;everywhere
 select 0;bucket 0|select 1;bucket 1|bucket info 1;bucket 1;all R|bucket drop 1;bucket 1;all W|bucket set 1 x;bucket 1;all W

@@ -1,0 +1,26 @@
+#ifndef SERVER_CLI_KEY_TEXT_H
+#define SERVER_CLI_KEY_TEXT_H
+
+#include <jansson.h>
+
+#include "base/buffer.h"
+
+/* Keys and values as the client commands print and read them. Pure. `out` remembers a lack of memory. */
+
+enum key_form {
+    FORM_BYTES, /* as they are */
+    FORM_HEX,
+    /* As they are if that is text without control characters, else in quotes and escaped as by redis-cli: */
+    FORM_FIELD, /* for a part of a line. What begins with a quote, and nothing at all, are quoted too */
+    FORM_LINES, /* for a terminal; line ends and tabs count as text */
+};
+
+void key_text_put(struct buffer *out, struct bytes bytes, enum key_form form);
+/* Appends "NAME":"text", or "NAME_base64":"..." for what is not UTF-8. */
+void key_text_put_member(struct buffer *out, const char *name, struct bytes bytes);
+/* Reads such a member into `out`, in place of what that had. False: there is none. */
+bool key_text_get_member(const json_t *object, const char *name, struct buffer *out);
+/* Appends the bytes that pairs of hex digits stand for; white space is skipped. False: that is not what it has. */
+bool key_text_from_hex(struct buffer *out, struct bytes text) MUST_CHECK;
+
+#endif
