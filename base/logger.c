@@ -16,7 +16,7 @@ enum { LINE_MAX_BYTES = 2048, PLACES = 64, PER_SECOND = 10 };
 
 static atomic_int least_level = LOG_INFO;
 static atomic_bool as_json;
-static bool journal;
+static atomic_bool journal;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct place {

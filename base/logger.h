@@ -9,6 +9,7 @@
  * pass values or secrets; text from clients is escaped here. Thread-safe. */
 /* LOG_NONE is only for logger_setup(): nothing is written. */
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR, LOG_NONE };
+#define LOG_LEVELS "debug|info|warn|error" /* as settings name them */
 
 /* From now on lines below the level `least` are dropped; json: lines are JSON objects. */
 void logger_setup(enum log_level least, bool json);

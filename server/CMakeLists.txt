@@ -2,7 +2,7 @@ layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c USES tls PkgConfig::URING)
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/timeline.c ops/report_timeline.c ops/metrics.c ops/metrics_quotas.c ops/quotas.c ops/status.c ops/verdict.c ops/diagnosis.c ops/info.c ops/auth.c ops/login.c ops/clients.c
-          ops/buckets.c ops/audit.c ops/audit_sink.c ops/audit_commands.c ops/tls.c ops/secret.c ops/secret_file.c ops/denials.c ops/share.c
+          ops/buckets.c ops/audit.c ops/audit_sink.c ops/audit_commands.c ops/tls.c ops/secret.c ops/secret_file.c ops/denials.c ops/redact.c ops/settings.c ops/share.c
           ops/slowlog.c ops/hitters.c ops/activity.c
   USES server_loop cluster_command cluster_net PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis

@@ -366,7 +366,7 @@ static int start_listening(struct server *server)
  * metrics) have some left when clients have taken all of theirs. Exit code. */
 static int share_descriptors(struct server *server)
 {
-    enum { LEAST = 64, OWN = 96, HTTP_LEAST = 4, HTTP_PART = 32, SPARE_PART = 10 };
+    enum { LEAST = 64, OWN = 96, HTTP_LEAST = 4, HTTP_PART = 32 };
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < files.rlim_max) {
         files.rlim_cur = files.rlim_max;
@@ -387,15 +387,14 @@ static int share_descriptors(struct server *server)
     if (http < HTTP_LEAST) http = HTTP_LEAST;
     if (http > HTTP_CONNECTIONS_MAX) http = HTTP_CONNECTIONS_MAX;
     server->http_connections_max = (uint32_t)http;
-    if (wanted > left - http) {
-        server->config.connections_max = (uint32_t)(left - http);
+    uint32_t most = left - http < UINT32_MAX ? (uint32_t)(left - http) : UINT32_MAX;
+    server->config.settings->connections_most = most;
+    settings_limit_connections(server, wanted < most ? (uint32_t)wanted : most);
+    if (wanted > most) {
         log_warn("fewer connections than configured: the limit of open files is too low",
-            "connections=%u http_connections=%u files=%llu", server->config.connections_max,
-            server->http_connections_max, (unsigned long long)files.rlim_cur);
+            "connections=%u http_connections=%u files=%llu", most, server->http_connections_max,
+            (unsigned long long)files.rlim_cur);
     }
-    uint64_t spare = left - http - server->config.connections_max;
-    server->connections_spare =
-        (uint32_t)(spare < wanted / SPARE_PART ? spare : wanted / SPARE_PART);
     return 0;
 }
 

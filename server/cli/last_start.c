@@ -10,7 +10,6 @@
 #include "base/text.h"
 #include "server/address.h"
 #include "server/cli/cli.h"
-#include "server/ops/tls.h"
 #include "storage/folder.h"
 
 /* An address is remembered together with all that guarded it, or the start is refused: a password by the path of its
@@ -171,16 +170,6 @@ int last_start_recall(struct config *config)
 
 /* ---- writing ---- */
 
-/* "host:port" or "off". */
-static const char *served_at(const struct server *server, const char *name)
-{
-    if (strcmp(name, "listen") == 0) return server->resp_text;
-    if (strcmp(name, "http") == 0) return server->http_text;
-    if (strcmp(name, "peer") == 0) return server->peer_text;
-    if (server->tls == NULL) return "off";
-    return strcmp(name, "tls-listen") == 0 ? server->tls->resp.text : server->tls->http.text;
-}
-
 /* The host stays as it was given: a name may have another address next time. */
 static void put_address(struct buffer *lines, const struct config_value *value, const char *served)
 {
@@ -216,7 +205,7 @@ static void put_setting(
     bool kept = setting->kind != OPTION_SECRET && strpbrk(value->text, "\r\n") == NULL;
     buffer_printf(lines, "%s %s", from_file ? "file" : "given", setting->name);
     if (kept && setting->kind == OPTION_ADDRESS) {
-        put_address(lines, value, served_at(server, setting->name));
+        put_address(lines, value, settings_served_at(server, setting->name));
     } else if (kept && names_file(index, value->text)) {
         put_path(lines, value->text);
     } else if (kept) {

@@ -66,7 +66,7 @@ static enum err read_config_file(struct config *config)
     return err;
 }
 
-/* Flags are in `config` already; adds defaults, environment, file and what the folder remembers. Returns an exit code. */
+/* Flags are in `config` already; adds defaults, environment, file and the folder's. Returns an exit code. */
 static int complete_config(struct config *config)
 {
     if (config_init(config) != OK) return CLI_FAILED;
@@ -183,19 +183,19 @@ static int run_with_settings(struct config *config, struct process *process)
 {
     _Static_assert(
         offsetof(struct config, server) == 0, "the table's fields are the server's, too");
+    _Static_assert((int)CONFIG_SETTINGS <= SETTINGS_MAX, "CONFIG has room for all");
     struct setting rows[CONFIG_SETTINGS];
-    struct settings settings = {rows, CONFIG_SETTINGS, on_served, config};
+    struct settings settings = {rows, CONFIG_SETTINGS, .served = on_served, config};
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         const struct config_value *value = &config->values[i];
         rows[i] = (struct setting){&config_settings[i],
-            config_settings[i].kind == OPTION_SECRET ? NULL : value->text,
             .remembered = value->origin == CONFIG_FOLDER, .picked = value->picked};
     }
     struct server_config server = config->server;
     server.settings = &settings;
     int code = server_run(&server, process);
     for (int i = 0; i < CONFIG_SETTINGS; i++)
-        free(rows[i].changed);
+        free(rows[i].room);
     return code;
 }
 
@@ -221,8 +221,7 @@ static int run_server(struct config *config)
     if (hash[0] != '\0') config->server.password_hash = hash;
     if (cli_hash_older_password(config, older_hash))
         config->server.older_password_hash = older_hash;
-    enum log_level level =
-        (enum log_level)option_word("debug|info|warn|error", config->server.log_level);
+    enum log_level level = (enum log_level)option_word(LOG_LEVELS, config->server.log_level);
     logger_setup(level, config->server.log_json);
     signal(SIGPIPE, SIG_IGN);
     /* a daemon may have no standard output: nobody waits for its one line then */

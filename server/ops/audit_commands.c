@@ -4,6 +4,7 @@
 
 #include "cluster/call/users.h"
 #include "cluster/op/transaction.h"
+#include "server/ops/redact.h"
 
 enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
 
@@ -69,15 +70,6 @@ static void put_word(struct buffer *words, struct bytes word)
     if (cut) buffer_printf(words, AUDIT_CUT);
 }
 
-/* A rule that adds or removes a password, or its hash; or the value of requirepass. */
-static bool is_secret(const struct audited *row, const struct bytes *argv, uint32_t position)
-{
-    if (position < 3) return false;
-    if (strcmp(row->name, "acl|setuser") != 0)
-        return argument_is(argv[position - 1], "requirepass");
-    return argv[position].size > 0 && strchr("><#!", argv[position].at[0]) != NULL;
-}
-
 /* NULL: it is none, or there is no memory. */
 static struct change *change_of(const struct call *call, uint16_t bucket,
     const struct command *command, uint32_t argc, const struct bytes *argv)
@@ -90,7 +82,7 @@ static struct change *change_of(const struct call *call, uint16_t bucket,
     if (change == NULL) return NULL;
     change->client = call->client;
     for (uint32_t i = 0; i < argc && i < row->words; i++) {
-        put_word(&change->words, is_secret(row, argv, i) ? bytes_of_text("(redacted)") : argv[i]);
+        put_word(&change->words, redact_argument(row->name, argv, i, true));
         if (i < row->words_unless_done) change->size_unless_done = change->words.size;
     }
     if (strcmp(row->name, "flushdb") == 0) {

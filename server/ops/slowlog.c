@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "cluster/call/call.h"
+#include "server/ops/redact.h"
 
 enum { SLOWLOG_ARGUMENTS = 32, SLOWLOG_ARGUMENT_SIZE = 128, SLOWLOG_ROOM = 192 };
 
@@ -21,23 +22,9 @@ void slowlog_reset(struct server *server)
     slowlog_trim(server, 0);
 }
 
-static bool is_secret(const struct call *call, uint32_t position)
-{
-    if (strcmp(call->command->name, "auth") == 0) return position >= 1;
-    /* rules that are wrong may be passwords without their mark; a dry run may be of AUTH */
-    if (strcmp(call->command->name, "acl|setuser") == 0) return position >= 3;
-    if (strcmp(call->command->name, "acl|dryrun") == 0) return position >= 4;
-    if (strcmp(call->command->name, "config|set") == 0)
-        return position > 2 && argument_is(call->argv[position - 1], "requirepass");
-    if (strcmp(call->command->name, "hello") != 0) return false;
-    /* the two behind any AUTH, however wrong the rest is */
-    return (position > 1 && argument_is(call->argv[position - 1], "auth")) ||
-        (position > 2 && argument_is(call->argv[position - 2], "auth"));
-}
-
 struct bytes argument_shown(const struct call *call, uint32_t position)
 {
-    return is_secret(call, position) ? bytes_of_text("(redacted)") : call->argv[position];
+    return redact_argument(call->command->name, call->argv, position, false);
 }
 
 /* One argument as it is kept, in at most SLOWLOG_ROOM bytes. */

@@ -20,13 +20,14 @@
 #include "cluster/op/rights.h"
 #include "cluster/op/users.h"
 #include "server/ops/denials.h"
+#include "server/ops/settings.h"
 #include "server/ops/slowlog.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
 
-/* CONFIG. A parameter is here if the program has it, or if clients and benchmarks ask for it and
- * there is one true answer. Only a few can be set while running; setting one of the others to what it
- * is anyway is accepted, for scripts that do so to be sure. */
+/* CONFIG. A parameter of Redis is here if the program has it, or if clients and benchmarks ask for it and
+ * there is one true answer; behind them come the node's settings under their own names. Setting one that cannot change
+ * to what it is anyway is accepted, for scripts that do so to be sure. */
 
 struct parameter {
     const char *name;
@@ -38,9 +39,11 @@ struct parameter {
     /* Instead of both, of a text. Returns why it cannot be `value`, or NULL; and only then `sets` it. */
     const char *(*take)(struct call *call, struct bytes value, bool sets);
     char room[96]; /* for a `text` that is NULL although it has a take() */
+    struct setting *setting; /* instead of all these */
+    const char *flag; /* that changes it at a start */
 };
 
-enum { PARAMETERS = 48, NUMBER_SIZE = 24 };
+enum { REDIS_PARAMETERS = 50, PARAMETERS = REDIS_PARAMETERS + SETTINGS_MAX, NUMBER_SIZE = 24 };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -163,13 +166,52 @@ static struct parameter parameter_at(const char *name, int64_t *place, int64_t l
 static void set_script_timeout(struct server *server, int64_t value)
 {
     bool safe = value > 0 && value < SCRIPT_TIMEOUT_MAX_MS;
-    server->op.script_timeout_ms = safe ? value : SCRIPT_TIMEOUT_MAX_MS;
+    server->config.script_timeout_ms = safe ? (uint32_t)value : SCRIPT_TIMEOUT_MAX_MS;
+    server->op.script_timeout_ms = server->config.script_timeout_ms;
 }
 
 static struct parameter script_timeout(const struct server *server, const char *name)
 {
     return (struct parameter){
         name, .number = server->op.script_timeout_ms, .set = set_script_timeout, .most = INT64_MAX};
+}
+
+/* Redis' name for a setting that takes the same values. */
+static struct parameter setting_parameter(
+    const struct server *server, const char *name, const char *own_name)
+{
+    return (struct parameter){name, .setting = settings_find(server->config.settings, own_name)};
+}
+
+/* Redis' words beside ours; the first for one of ours is what it is shown as. */
+static const char *const log_levels[][2] = {{"debug", "debug"}, {"notice", "info"},
+    {"verbose", "info"}, {"warning", "warn"}, {"error", "error"}, {"nothing", "error"},
+    {"info", "info"}, {"warn", "warn"}};
+enum { LOG_WORDS = sizeof log_levels / sizeof *log_levels };
+
+static const char *take_log_level(struct call *call, struct bytes value, bool sets)
+{
+    struct server *server = call_server(call);
+    struct setting *setting = settings_find(server->config.settings, "log-level");
+    char room[SETTING_ROOM];
+    size_t i = 0;
+    if (setting == NULL) return "can't set immutable config";
+    while (i < LOG_WORDS && !argument_is(value, log_levels[i][0]))
+        i++;
+    if (i == LOG_WORDS)
+        return "argument(s) must be one of the following: debug, verbose, notice, warning, nothing";
+    struct bytes own = bytes_of_text(log_levels[i][1]);
+    if (!sets) return setting_refusal(server, setting, own, room) != NULL ? "out of memory" : NULL;
+    setting_change(server, setting, own);
+    return NULL;
+}
+
+static struct parameter log_level_parameter(const struct server_config *config)
+{
+    size_t i = 0;
+    while (config->log_level != NULL && strcmp(log_levels[i][1], config->log_level) != 0)
+        i++;
+    return (struct parameter){"loglevel", log_levels[i][0], .take = take_log_level};
 }
 
 /* maxmemory and its policy are the quota of the selected bucket: range 0 sets them, after all other parameters. */
@@ -242,8 +284,7 @@ static void set_quota(struct call *call)
         reply_ok(call);
 }
 
-/* Fills in all parameters with their present values. */
-static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
+static void redis_parameters_take(struct call *call, struct parameter out[REDIS_PARAMETERS])
 {
     struct server *server = call_server(call);
     struct bucket_quota quota = quota_figures(call->host, call->bucket).quota;
@@ -261,7 +302,7 @@ static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
         push_limits_parameter(&server->push_limits),
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"databases", .number = 16},
-        {"dir", .text = config->data == NULL ? "" : config->data},
+        {"dir", .text = config->data == NULL ? "" : config->data, .flag = "--data DIR"},
         parameter_at("hash-max-listpack-entries", &limits->hash_entries, 0, INT64_MAX),
         parameter_at("hash-max-listpack-value", &limits->hash_value, 0, INT64_MAX),
         parameter_at("hash-max-ziplist-entries", &limits->hash_entries, 0, INT64_MAX),
@@ -272,12 +313,14 @@ static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
         parameter_at("list-compress-depth", &limits->list_compress_depth, 0, INT32_MAX),
         parameter_at("list-max-listpack-size", &limits->list_size, INT32_MIN, INT32_MAX),
         parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
+        log_level_parameter(config),
         script_timeout(server, "lua-time-limit"),
-        {"maxclients", .number = config->connections_max},
+        setting_parameter(server, "maxclients", "connections"),
         maxmemory_parameter(&quota),
+        setting_parameter(server, "maxmemory-clients", "client-memory"),
         policy_parameter(&quota),
         classes_parameter(server),
-        {"port", .text = colon == NULL ? "0" : colon + 1},
+        {"port", .text = colon == NULL ? "0" : colon + 1, .flag = "--listen HOST:PORT"},
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
         {"replica-read-only", .text = "yes"},
         {"save", .text = ""},
@@ -299,7 +342,8 @@ static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
             .take = config_tls_take_cert},
         {"tls-key-file", .text = config->tls_key == NULL ? "" : config->tls_key,
             .take = config_tls_take_key},
-        {"tls-port", .text = tls_colon == NULL ? "0" : tls_colon + 1},
+        {"tls-port", .text = tls_colon == NULL ? "0" : tls_colon + 1,
+            .flag = "--tls-listen HOST:PORT"},
         {"tls-prefer-server-ciphers", .text = "yes"},
         {"tls-protocols", .text = config_tls_protocols(server), .take = config_tls_take_protocols},
         {"tracking-table-max-keys", .number = server->tracking_keys_max, .set = set_tracking_keys,
@@ -309,8 +353,23 @@ static void parameters_take(struct call *call, struct parameter out[PARAMETERS])
         parameter_at("zset-max-ziplist-entries", &limits->zset_entries, 0, INT64_MAX),
         parameter_at("zset-max-ziplist-value", &limits->zset_value, 0, INT64_MAX),
     };
-    _Static_assert(sizeof all == PARAMETERS * sizeof *all, "PARAMETERS counts them");
+    _Static_assert(sizeof all == REDIS_PARAMETERS * sizeof *all, "REDIS_PARAMETERS counts them");
     memcpy(out, all, sizeof all);
+}
+
+/* Fills in all parameters with their present values; returns how many there are. */
+static size_t parameters_take(struct call *call, struct parameter out[PARAMETERS])
+{
+    const struct settings *settings = call_server(call)->config.settings;
+    size_t count = REDIS_PARAMETERS;
+    redis_parameters_take(call, out);
+    for (uint32_t i = 0; settings != NULL && i < settings->count; i++) {
+        struct setting *setting = &settings->rows[i];
+        /* that of the same name is for all nodes */
+        if (strcmp(setting->spec->name, "notify-keyspace-events") != 0)
+            out[count++] = (struct parameter){setting->spec->name, .setting = setting};
+    }
+    return count;
 }
 
 static struct bytes number_text(int64_t number, char room[NUMBER_SIZE])
@@ -325,13 +384,23 @@ static struct bytes parameter_text(const struct parameter *parameter, char room[
                                    : number_text(parameter->number, room);
 }
 
+/* NULL: it is not shown. */
+static const char *parameter_shown(
+    struct call *call, const struct parameter *parameter, char room[SETTING_ROOM])
+{
+    if (parameter->setting != NULL)
+        return setting_text(call_server(call), parameter->setting, room);
+    return (const char *)parameter_text(parameter, room).at;
+}
+
 static void run_config_get(struct call *call)
 {
     struct bytes names[PARAMETERS] = {{0}}; /* a name given whole is shown as it was spelled */
     uint64_t count = 0, work = 0;
+    char room[SETTING_ROOM];
     struct parameter parameters[PARAMETERS];
-    parameters_take(call, parameters);
-    for (size_t i = 0; i < PARAMETERS; i++) {
+    size_t known = parameters_take(call, parameters);
+    for (size_t i = 0; i < known; i++) {
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
             if (work > GLOB_WORK_MAX) {
@@ -344,28 +413,36 @@ static void run_config_get(struct call *call)
                 names[i] = name;
             }
         }
+        if (names[i].size > 0 && parameter_shown(call, &parameters[i], room) == NULL)
+            names[i].size = 0;
         count += names[i].size > 0;
     }
     resp_map(call->answer.out, call_version(call), count);
-    for (size_t i = 0; i < PARAMETERS; i++) {
+    for (size_t i = 0; i < known; i++) {
         if (names[i].size == 0) continue;
-        char room[NUMBER_SIZE];
         resp_bulk(call->answer.out, names[i]);
-        resp_bulk(call->answer.out, parameter_text(&parameters[i], room));
+        answer_text(&call->answer, parameter_shown(call, &parameters[i], room));
     }
 }
 
-/* Takes `value` as the parameter's number. Returns why it cannot become that; NULL: it can. */
+/* Returns why it cannot become `value`; NULL: it can, and a number is noted in the parameter. */
 static const char *parameter_refusal(
-    struct parameter *parameter, struct bytes value, char *room, size_t room_size)
+    struct call *call, struct parameter *parameter, struct bytes value, char room[SETTING_ROOM])
 {
-    if (parameter->set == NULL && parameter->place == NULL)
-        return bytes_equal(parameter_text(parameter, room), value) ? NULL
-                                                                   : "can't set immutable config";
+    if (parameter->setting != NULL)
+        return setting_refusal(call_server(call), parameter->setting, value, room);
+    if (parameter->take != NULL) return parameter->take(call, value, false);
+    if (parameter->set == NULL && parameter->place == NULL) {
+        if (bytes_equal(parameter_text(parameter, room), value)) return NULL;
+        if (parameter->flag == NULL) return "can't set immutable config";
+        snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with %s",
+            parameter->flag);
+        return room;
+    }
     if (!bytes_integer(value, &parameter->number))
         return "argument couldn't be parsed into an integer";
     if (parameter->number < parameter->least || parameter->number > parameter->most) {
-        snprintf(room, room_size, "argument must be between %lld and %lld inclusive",
+        snprintf(room, SETTING_ROOM, "argument must be between %lld and %lld inclusive",
             (long long)parameter->least, (long long)parameter->most);
         return room;
     }
@@ -399,30 +476,29 @@ static void run_config_set(struct call *call)
     /* first all are checked, then all are set: a command that fails has changed nothing */
     struct parameter parameters[PARAMETERS];
     uint32_t chosen[PARAMETERS] = {0}; /* the argument that has its value */
-    parameters_take(call, parameters);
+    size_t known = parameters_take(call, parameters);
     if (call->argc % 2 != 0) {
         reply_syntax_error(call);
         return;
     }
     for (uint32_t i = 2; i < call->argc; i += 2) {
         struct bytes name = call->argv[i];
-        char room[96];
+        char room[SETTING_ROOM];
         size_t at = 0;
         if (argument_is(name, "requirepass")) {
             set_password(call, call->argv[i + 1]);
             return;
         }
-        while (at < PARAMETERS && !argument_is(name, parameters[at].name))
+        while (at < known && !argument_is(name, parameters[at].name))
             at++;
-        if (at == PARAMETERS) {
+        if (at == known) {
             resp_error(call->answer.out,
                 "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
             return;
         }
-        const char *refusal = chosen[at] != 0 ? "duplicate parameter"
-            : parameters[at].take != NULL
-            ? parameters[at].take(call, call->argv[i + 1], false)
-            : parameter_refusal(&parameters[at], call->argv[i + 1], room, sizeof room);
+        const char *refusal = chosen[at] != 0
+            ? "duplicate parameter"
+            : parameter_refusal(call, &parameters[at], call->argv[i + 1], room);
         if (refusal != NULL) {
             resp_error(call->answer.out,
                 "ERR CONFIG SET failed (possibly related to argument '%s') - %s",
@@ -431,13 +507,22 @@ static void run_config_set(struct call *call)
         }
         chosen[at] = i + 1;
     }
-    for (size_t i = 0; i < PARAMETERS; i++) {
+    for (size_t i = 0; i < known; i++) {
         if (chosen[i] == 0) continue;
+        if (parameters[i].setting != NULL)
+            setting_change(call_server(call), parameters[i].setting, call->argv[chosen[i]]);
         if (parameters[i].place != NULL) *parameters[i].place = parameters[i].number;
         if (parameters[i].set != NULL) parameters[i].set(call_server(call), parameters[i].number);
         if (parameters[i].take != NULL) (void)parameters[i].take(call, call->argv[chosen[i]], true);
     }
     set_quota(call);
+}
+
+static void run_config_rewrite(struct call *call)
+{
+    resp_error(call->answer.out,
+        "ERR changes by CONFIG SET last until the node stops; to keep one, put it into the "
+        "configuration file, or give it as a flag at the next start");
 }
 
 static void run_config_resetstat(struct call *call)
@@ -670,6 +755,8 @@ const struct command commands_server[] = {
         "Show helpful text about the different subcommands", "@slow"},
     {"config|resetstat", 2, ADMIN, 0, 0, 0, run_config_resetstat, "server", "2.0.0", "O(1)",
         "Reset the stats returned by INFO", ADMIN_SLOW},
+    {"config|rewrite", 2, ADMIN, 0, 0, 0, run_config_rewrite, "server", "2.8.0", "O(1)",
+        "Refused: a change by CONFIG SET lasts until the node stops", ADMIN_SLOW},
     {"config|set", -4, ADMIN, 0, 0, 0, run_config_set, "server", "2.0.0",
         "O(N) when N is the number of configuration parameters provided",
         "Set configuration parameters to the given values", ADMIN_SLOW},

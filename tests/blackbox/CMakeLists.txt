@@ -17,6 +17,8 @@ script_test(tracking.py)
 script_test(dashboard.py LABELS "cluster;once;long")
 script_test(ownership.py LABELS "cluster;once;long")
 script_test(dashboard_buckets.py LABELS "cluster;once;long")
+script_test(config_set.py ARGS test_each_setting_changes_or_names_its_flag test_changes_take_effect LABELS once)
+script_test(config_set.py NAME config_set_cluster ARGS test_deadline_and_replacement_in_a_cluster LABELS "cluster;long")
 script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
   test_a_damaged_note_is_said LABELS once)
 script_test(restart.py NAME restart_all LABELS "cluster;long")

@@ -57,7 +57,7 @@ client: caching getname getredir help id info kill list no-evict no-touch reply 
 cluster: addslots addslotsrange bumpepoch delslots delslotsrange failover flushslots forget help info keyslot meet myid
 cluster: myshardid nodes replicas replicate reset saveconfig set-config-epoch setslot shards slaves slots
 command: count docs getkeys getkeysandflags help info list
-config: get help resetstat set
+config: get help resetstat rewrite set
 function: delete dump flush help kill list load restore stats
 job: cancel define drop help list names result show wait
 latency: doctor graph help histogram history latest reset

@@ -1,0 +1,13 @@
+#include "cluster/node/tuning.h"
+
+#include "cluster/node/node_internal.h"
+
+void node_set_deadline(struct node *node, uint32_t deadline_ms)
+{
+    node->config.deadline_ms = node->host.config.deadline_ms = deadline_ms;
+}
+
+void node_set_replace_after(struct node *node, uint32_t seconds)
+{
+    node->config.replace_after_s = seconds;
+}
