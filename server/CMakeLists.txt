@@ -62,6 +62,9 @@ add_executable(duramen
   cli/serve.c
   cli/set.c
   cli/status.c
+  cli/status_details.c
+  cli/status_older.c
+  cli/status_text.c
   cli/watch.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -214,13 +214,34 @@ static bool may_go_home(struct node *node, struct group *group, const struct rec
         passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS);
 }
 
+/* A leader whose disk is full refuses writes that a majority with room would take: it hands over to one of these.
+ * Without such a majority it stays, for another could do no better. */
+static bool hands_over_when_full(struct node *node, struct group *group)
+{
+    const struct raft *raft = &group->raft;
+    if (node->load.disk_total == 0 || node->load.disk_free != 0) return false;
+    if (!passed(node, lead_of(group)->transfer_ns, HANDOVER_EVERY_MS)) return false;
+    uint16_t heirs[RAFT_PEERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < raft->progress_count; i++) {
+        const struct raft_progress *progress = &raft->progress[i];
+        struct node_load load = load_of(node, progress->node);
+        if (raft_config_is_voter(&raft->config, progress->node) &&
+            is_active(node, raft, progress) && (load.disk_total == 0 || load.disk_free != 0))
+            heirs[count++] = progress->node;
+    }
+    if (count * 2 <= raft->config.voter_count) return false;
+    lead_of(group)->transfer_ns = node->host.now_ns;
+    return group_transfer(group, heirs[group->id % count]);
+}
+
 static void reconcile_group(struct node *node, struct group *group)
 {
     enum { TOLD_MS = 50 };
     struct raft *raft = &group->raft;
     const struct raft_config *config = &raft->config;
     ASSERT(raft->role == RAFT_LEADER && raft->progress_count <= RAFT_PEERS_MAX);
-    if (raft->transfer_to != 0) return;
+    if (raft->transfer_to != 0 || hands_over_when_full(node, group)) return;
     struct reconcile_peer peers[RAFT_PEERS_MAX];
     uint16_t observers[MEMBERS_MAX];
     struct reconcile_input input = {

@@ -59,13 +59,15 @@ void survey_range(const struct node *node, uint16_t range, struct survey_range *
     correct_own(group, &out->status);
     if (group != NULL && group->raft.role == RAFT_LEADER) {
         out->served = node_serves(node, range);
+        out->current = node_has(node, range);
         return;
     }
     out->served = out->status.leader != 0 && out->status.leader != node->config.number;
     out->status.changing = report->joint || !report->settled;
     out->age_ms = (node->host.now_ns - report->heard_ns) / 1000000;
-    out->counted = out->served && report->keys != 0 &&
-        out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
+    bool fresh = report->heard_ns != 0 && out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
+    out->current = fresh && node_has(node, range) && group->applied >= report->committed;
+    out->counted = fresh && report->keys != 0;
     out->keys = out->counted ? report->keys - 1 : 0;
 }
 

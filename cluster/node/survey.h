@@ -26,12 +26,13 @@ struct survey_range {
     const uint16_t
         *placed; /* the members that shall have a copy; lives until the node's next turn */
     uint32_t placed_count;
+    bool current; /* the copy here has all that was committed when its leader last reported */
     bool counted; /* its leader has said lately how many keys it has: */
     uint64_t keys;
 };
 void survey_range(const struct node *node, uint16_t range, struct survey_range *out);
 
-/* The keys of a range that this node leads, for its reports of the next seconds. */
+/* The keys of this node's copy of a range, for its reports of the next seconds, should it lead. */
 void survey_set_keys(struct node *node, uint16_t range, uint64_t keys);
 
 /* For how long the oldest write of this node's log has waited for the disk. */

@@ -144,7 +144,13 @@ int operator_change(struct operator_input *input, const char *path)
     struct client_request request = {.path = path, .post = true};
     if (!operator_send(input, &request)) return CLI_FAILED;
     json_t *answer = operator_json(&request);
-    int code = result_done("%s", answer == NULL ? "done" : text_of(answer, "done"));
+    const char *done = answer == NULL ? "done" : text_of(answer, "done");
+    const char *warning = json_string_value(json_object_get(answer, "warning"));
+    int code = warning != NULL && output_json()
+        ? result_print(json_pack("{ss ss}", "done", done, "warning", warning))
+        : result_done("%s", done);
+    (void)fflush(stdout); /* before the warning; a failure is noticed at the exit */
+    if (warning != NULL) cli_complain("warning: %s", warning);
     json_decref(answer);
     return code;
 }

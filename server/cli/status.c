@@ -1,187 +1,281 @@
+#define _GNU_SOURCE
+#include "server/cli/status.h"
+
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
+#include <time.h>
+#include <unistd.h>
 
-#include "server/cli/member.h"
+#include "base/text.h"
 #include "server/cli/operator.h"
 
-/* duramen status. */
+/* duramen status: once, until the cluster is well, or again and again. */
 
-/* Some members could do more than the cluster's level allows. */
-static void print_between(const json_t *status)
+enum { WAIT_STEP_MS = 200, PERIOD_LEAST_MS = 100 };
+
+struct status_input {
+    struct operator_input nodes; /* first */
+    bool details;
+    uint64_t watch_ms, wait_ms;
+};
+
+/* ---- asking ---- */
+
+struct look {
+    struct buffer text; /* as the node has said it; empty if a verdict had to be added */
+    json_t *status; /* NULL: there is none, and `detail` says why */
+    bool hopeless; /* asking again would not help */
+    char detail[CLIENT_DETAIL_SIZE], code[40];
+};
+
+static void look_deinit(struct look *look)
 {
-    size_t index;
-    const json_t *member;
-    json_int_t lowest = INT32_MAX, highest = 0, level = number_of(status, "level");
-    const char *oldest = "";
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
-        json_int_t protocol = number_of(member, "protocol");
-        if (protocol > highest) highest = protocol;
-        if (protocol >= lowest) continue;
-        lowest = protocol;
-        oldest = text_of(member, "name");
-    }
-    if (highest <= level) return;
-    if (lowest <= level)
-        printf("\nthe cluster is between versions: what is new waits until all members can do it, "
-               "and %s cannot yet\n",
-            oldest);
-    else
-        printf("\nthe cluster is between versions: its members prepare their folders for what is "
-               "new\n");
+    buffer_deinit(&look->text);
+    json_decref(look->status);
+    *look = (struct look){0};
 }
 
-/* One line a leader: how many ranges it leads, and how far the slowest voter of any of them is behind. */
-static void print_leader(const json_t *ranges, const char *leader)
+/* Through the door that was named, as a node may have no other. An older one says nothing by RESP. */
+static enum client_outcome ask(struct operator_input *input, struct client_resp *resp, void *ctx)
 {
-    size_t index, place, led = 0;
-    json_int_t lag = 0, unapplied = 0;
-    const json_t *range, *replica;
-    json_array_foreach(ranges, index, range)
-    {
-        if (strcmp(text_of(range, "leader"), leader) != 0) continue;
-        led++;
-        json_int_t committed = number_of(range, "committed");
-        if (committed - number_of(range, "applied") > unapplied)
-            unapplied = committed - number_of(range, "applied");
-        json_array_foreach(json_object_get(range, "replicas"), place, replica)
-        {
-            json_int_t behind = committed - number_of(replica, "match");
-            if (behind > lag) lag = behind;
-        }
+    struct look *look = ctx;
+    enum client_door door = operator_knock(input, resp);
+    if (door == DOOR_NONE) return CLIENT_UNAVAILABLE;
+    if (door != DOOR_RESP) {
+        struct client_request request = {.path = "/status"};
+        enum err err;
+        enum client_outcome outcome = operator_http(input, resp, &request, &err);
+        look->hopeless = err == ERR_PERMISSION;
+        if (outcome == CLIENT_DONE && request.answer.size == 0) buffer_printf(&request.answer, "?");
+        look->text = request.answer;
+        if (outcome != CLIENT_DONE) buffer_deinit(&look->text);
+        return outcome;
     }
-    printf("%-20s %-8zu %-12" JSON_INTEGER_FORMAT " %" JSON_INTEGER_FORMAT "\n",
-        strcmp(leader, "-") == 0 ? "(none)" : leader, led, lag, unapplied);
+    enum client_outcome outcome = client_resp_login(resp);
+    if (outcome == CLIENT_DONE) outcome = client_resp_ask(resp, "INFO", "status", NULL);
+    look->hopeless = outcome == CLIENT_REFUSED;
+    if (outcome != CLIENT_DONE) return look->hopeless ? outcome : CLIENT_UNAVAILABLE;
+    struct bytes rest = resp->reply, name = bytes_of_text("status:");
+    for (struct bytes line; text_line(&rest, &line);) {
+        if (bytes_have_prefix(line, name))
+            (void)!buffer_append(&look->text, line.at + name.size, line.size - name.size);
+    }
+    return CLIENT_DONE;
 }
 
-static void print_ranges(const json_t *ranges)
+/* False: look->detail says why not. */
+static bool fetch(struct operator_input *input, struct look *look)
 {
-    printf("\n%-20s %-8s %-12s %s\n", "LEADER", "RANGES", "LAG", "UNAPPLIED");
-    size_t index;
-    const json_t *range;
-    json_array_foreach(ranges, index, range)
-    {
-        const char *leader = text_of(range, "leader");
-        bool first = true;
-        for (size_t i = 0; i < index && first; i++)
-            first = strcmp(text_of(json_array_get(ranges, i), "leader"), leader) != 0;
-        if (first) print_leader(ranges, leader);
+    struct client_resp resp = {0};
+    enum client_outcome outcome = operator_in_turn(input, &resp, ask, look);
+    client_resp_close(&resp);
+    if (outcome != CLIENT_DONE) {
+        snprintf(look->detail, sizeof look->detail, "%s", resp.detail);
+        snprintf(look->code, sizeof look->code, "%s", resp.code);
+        return false;
     }
+    if (look->text.size > 0) return true;
+    struct client_request request = {.path = "/status"};
+    enum err err = operator_try(input, &request);
+    look->text = request.answer;
+    look->hopeless = err == ERR_PERMISSION;
+    snprintf(look->detail, sizeof look->detail, "%s", request.detail);
+    snprintf(look->code, sizeof look->code, "%s", request.code);
+    return err == OK;
 }
 
-/* "12.5 MiB" for what counts bytes, else the value as JSON has it, without quotes. */
-static void print_value(const char *name, const json_t *value, bool bytes)
+static void look_anew(struct operator_input *input, struct look *look)
 {
-    char size[32];
-    size_t length = strlen(name);
-    bool named = length > 6 && strcmp(name + length - 6, "_bytes") == 0;
-    if ((bytes || named) && json_is_integer(value)) {
-        fputs(cli_bytes((double)json_integer_value(value), size, sizeof size), stdout);
-    } else if (json_is_string(value)) {
-        fputs(json_string_value(value), stdout);
-    } else {
-        char *text = json_dumps(value, JSON_ENCODE_ANY | JSON_REAL_PRECISION(4));
-        fputs(text != NULL ? text : "-", stdout);
-        free(text);
-    }
+    look_deinit(look);
+    if (!fetch(input, look)) return;
+    look->status = json_loadb((const char *)look->text.at, look->text.size, 0, NULL);
+    if (json_object_get(look->status, "verdict") == NULL) buffer_deinit(&look->text);
+    if (status_complete(look->status)) return;
+    snprintf(look->detail, sizeof look->detail,
+        "the answer of %s is no JSON of a Duramen node; name a node with --node HOST:PORT",
+        operator_node(input));
+    json_decref(look->status);
+    look->status = NULL;
+    input->current = (input->current + 1) % input->node_count;
 }
 
-/* Whatever else the node says about itself, in its order: "memory  rss 12.5 MiB, memtable 19 KiB". */
-static void print_details(const json_t *status)
+static bool is_ok(const struct look *look)
 {
-    static const char *const known[] = {
-        "node", "cluster_id", "version", "members", "ranges", "wal", "meta", "io"};
-    const char *name, *part;
-    const json_t *value, *part_value;
-    json_object_foreach((json_t *)status, name, value)
-    {
-        bool shown = json_is_array(value);
-        for (size_t i = 0; i < sizeof known / sizeof *known; i++)
-            shown = shown || strcmp(known[i], name) == 0;
-        if (shown) continue;
-        bool bytes = strcmp(name, "memory") == 0 || strcmp(name, "disk") == 0;
-        int width = printf("%s ", name);
-        printf("%*s", width < 12 ? 12 - width : 0, "");
-        if (!json_is_object(value)) print_value(name, value, bytes);
-        const char *separator = "";
-        json_object_foreach((json_t *)value, part, part_value)
-        {
-            printf("%s%s ", separator, part);
-            print_value(part, part_value, bytes);
-            separator = ", ";
-        }
+    return strcmp(text_of(json_object_get(look->status, "verdict"), "state"), "OK") == 0;
+}
+
+/* ---- showing ---- */
+
+static bool on_screen(void)
+{
+    const char *terminal = getenv("TERM");
+    return isatty(STDOUT_FILENO) && (terminal == NULL || strcmp(terminal, "dumb") != 0);
+}
+
+static bool in_colour(void)
+{
+    const char *none = getenv("NO_COLOR");
+    return on_screen() && (none == NULL || none[0] == '\0');
+}
+
+static void show(const struct status_input *input, struct look *look)
+{
+    struct bytes text = text_without_end(buffer_view(&look->text));
+    if (output_json()) {
+        if (text.size > 0)
+            fwrite(text.at, 1, text.size, stdout);
+        else
+            json_dumpf(look->status, stdout, JSON_COMPACT | JSON_REAL_PRECISION(10));
         putchar('\n');
+        return;
+    }
+    status_make_printable(look->status);
+    if (input->details) {
+        status_print_details(look->status, operator_node(&input->nodes));
+        putchar('\n');
+        status_print_verdict(look->status, in_colour());
+    } else {
+        status_print(look->status, operator_node(&input->nodes), in_colour());
     }
 }
 
-/* What is not as it should be: ranges without a leader or with too few voters, learners, replicas under repair. */
-static void print_trouble(const json_t *ranges)
+/* In the place of a status, while --watch goes on. */
+static void show_silence(const struct look *look)
 {
-    size_t index, place, leaderless = 0, learners = 0, faulty = 0, incoming = 0;
-    double progress = 0;
-    const json_t *range, *replica;
-    json_array_foreach(ranges, index, range)
-    {
-        if (json_is_null(json_object_get(range, "leader"))) leaderless++;
-        double done = json_number_value(json_object_get(range, "catching_up"));
-        if (done < 1) {
-            incoming++;
-            progress += done;
+    json_t *sentence = json_string(look->detail);
+    if (sentence == NULL) sentence = json_string("no node answers");
+    if (output_json()) {
+        json_t *error = json_pack("{s{sssO}}", "error", "code",
+            look->code[0] != '\0' ? look->code : "failed", "message", sentence);
+        json_dumpf(error, stdout, JSON_COMPACT);
+        json_decref(error);
+    } else {
+        status_make_printable(sentence);
+        printf("NO ANSWER - %s.", json_string_value(sentence));
+    }
+    putchar('\n');
+    json_decref(sentence);
+}
+
+/* ---- the three ways ---- */
+
+static void sleep_ms(uint64_t ms)
+{
+    struct timespec time = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
+    (void)nanosleep(&time, NULL); /* a signal only makes the next look come sooner */
+}
+
+static int watch(struct status_input *input)
+{
+    bool redraws = on_screen() && !output_json(), answered = false;
+    struct look look = {0};
+    setvbuf(stdout, NULL, _IOFBF, 1 << 16); /* a picture at once */
+    output_begin_stream();
+    for (bool first = true;; first = false) {
+        look_anew(&input->nodes, &look);
+        if (look.status == NULL && look.hopeless && !answered) break;
+        if (redraws)
+            fputs("\033[H\033[J", stdout);
+        else if (!first && !output_json())
+            putchar('\n');
+        size_t index;
+        const json_t *member;
+        json_array_foreach(json_object_get(look.status, "members"), index, member)
+            operator_add_member(&input->nodes, member);
+        answered = answered || look.status != NULL;
+        if (look.status != NULL)
+            show(input, &look);
+        else
+            show_silence(&look);
+        if (fflush(stdout) != 0) {
+            snprintf(look.detail, sizeof look.detail, "standard output cannot be written: %m");
+            break;
         }
-        json_array_foreach(json_object_get(range, "replicas"), place, replica)
-        {
-            if (strcmp(text_of(replica, "role"), "learner") == 0) learners++;
-            if (json_is_true(json_object_get(replica, "faulty"))) faulty++;
-        }
+        sleep_ms(input->watch_ms);
     }
-    if (leaderless > 0) printf("\n%zu ranges have no leader that this node knows of\n", leaderless);
-    if (learners > 0) printf("\n%zu replicas are learners: they catch up, then vote\n", learners);
-    if (faulty > 0) printf("\n%zu replicas are under repair\n", faulty);
-    if (incoming > 0)
-        printf("\n%zu ranges are being copied to this node, %.0f%% of them so far\n", incoming,
-            100 * progress / (double)incoming);
+    cli_fail(look.code, "%s", look.detail);
+    look_deinit(&look);
+    return CLI_FAILED;
 }
 
-static void print_full(const json_t *members)
+/* Without --wait the time is over after the first look. */
+static int look_until_ok(struct status_input *input)
 {
-    size_t index;
-    const json_t *member;
-    json_array_foreach(members, index, member)
-    {
-        if (json_is_true(json_object_get(json_object_get(member, "load"), "disk_full")))
-            printf("\n%s refuses writes: its disk is full\n", text_of(member, "name"));
+    double seconds = (double)input->wait_ms / 1000, end_s = cli_now_s() + seconds;
+    bool told = !isatty(STDERR_FILENO);
+    struct look look = {0};
+    for (;; sleep_ms(WAIT_STEP_MS)) {
+        look_anew(&input->nodes, &look);
+        if (is_ok(&look) || (look.status == NULL && look.hopeless) || cli_now_s() >= end_s) break;
+        if (told || cli_now_s() < end_s - seconds + 2) continue;
+        fprintf(stderr, "waiting up to %g s for OK ...\n", seconds);
+        told = true;
     }
+    bool ok = is_ok(&look);
+    if (look.status == NULL)
+        cli_fail(look.code, "%s", look.detail);
+    else
+        show(input, &look);
+    if (look.status != NULL && !ok && input->wait_ms > 0) {
+        fflush(stdout);
+        cli_complain("the cluster is still not OK after %g s; do what the status says, or wait "
+                     "longer with --wait=TIME",
+            seconds);
+    }
+    look_deinit(&look);
+    return ok ? CLI_DONE : CLI_FAILED;
 }
 
-static void print_status(const json_t *status, const char *node)
+static const char *take_time(const char *text, uint64_t least_ms, uint64_t *ms_out)
 {
-    printf("node        %s at %s, version %s\n", text_of(status, "node"), node,
-        text_of(status, "version"));
-    printf("cluster     %s\n", text_of(status, "cluster_id"));
-    const json_t *wal = json_object_get(status, "wal");
-    char size[32];
-    printf("log         last %" JSON_INTEGER_FORMAT ", durable %" JSON_INTEGER_FORMAT
-           ", checkpoint %" JSON_INTEGER_FORMAT ", %s on disk, %s\n",
-        number_of(wal, "last"), number_of(wal, "durable"), number_of(wal, "checkpoint"),
-        cli_bytes((double)number_of(wal, "bytes"), size, sizeof size), text_of(status, "io"));
-    print_details(status);
-    member_print_table(status, node);
-    print_ranges(json_object_get(status, "ranges"));
-    print_trouble(json_object_get(status, "ranges"));
-    print_full(json_object_get(status, "members"));
-    print_between(status);
+    uint64_t us;
+    if (option_duration(text, 1000000, &us) != OK || us / 1000 < least_ms)
+        return least_ms > 0 ? "write a time like 2s, at least 100ms"
+                            : "write a time like 30s or 10m";
+    *ms_out = us / 1000;
+    return NULL;
+}
+
+static const char *take_watch(void *values, const char *text)
+{
+    return take_time(text, PERIOD_LEAST_MS, &((struct status_input *)values)->watch_ms);
+}
+
+static const char *take_wait(void *values, const char *text)
+{
+    return take_time(text, 0, &((struct status_input *)values)->wait_ms);
 }
 
 static int run_status(const struct command_line *line)
 {
-    return operator_show(line->values, "/status", print_status);
+    struct status_input *input = line->values;
+    bool waits = subcommand_given(line, "wait"), watches = subcommand_given(line, "watch");
+    if (waits && watches)
+        subcommand_refuse(line, "--wait ends at OK and --watch never does; give one of them");
+    /* `--wait 30s` */
+    const char *word = line->words[0];
+    if (word != NULL &&
+        (!(waits || watches) || (waits ? take_wait : take_watch)(input, word) != NULL))
+        subcommand_refuse_word(line, word);
+    return watches ? watch(input) : look_until_ok(input);
 }
 
-static const struct option_spec status_options[] = {
-    NODE_OPTIONS, JSON_OPTION("print the node's answer as it is"), {0}};
+static const struct option_spec options[] = {NODE_OPTIONS,
+    JSON_OPTION("print the node's answer as it is"),
+    {"watch", "TIME", OPTION_SWITCH, .fallback = "",
+        "show it again every second, or every TIME, until Ctrl-C", .implied = "1s",
+        .take = take_watch},
+    {"wait", "TIME", OPTION_SWITCH, .fallback = "",
+        "wait until it is OK, for a minute or for TIME, also while no node answers yet",
+        .implied = "60s", .take = take_wait},
+    {"details", NULL, OPTION_SWITCH, OPTION_FIELD(struct status_input, details), "",
+        "show all figures of the node: log, memory, store, addresses, lag"},
+    {0}};
 
 const struct subcommand cli_status = {"status",
-    "show members, ranges, log, memory, disk and health of a node", run_status,
-    OPERATOR(status_options),
-    .doc = "Shows a node and its cluster: members, leaders, lag, log, memory, disk, health."};
+    "say whether the cluster is OK, and if not, why and what to do", run_status, options,
+    sizeof(struct status_input), .words_most = 1,
+    .doc = "Says OK, DEGRADED or NO WRITES, why, and what to do; then shows a row for each node.\v"
+           "DEGRADED: writes are taken, but something needs attention. NO WRITES: some or all "
+           "ranges refuse writes through the node that was asked. The exit code is 0 for OK, and "
+           "1 for anything else."};

@@ -6,6 +6,7 @@
 #include "cluster/op/once.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
+#include "server/ops/verdict.h"
 
 /* Requests to keys, pages of keys, and the operator's changes: what may concern other nodes. */
 
@@ -244,11 +245,15 @@ void request_run_key(struct request *request)
 
 /* ---- operator's changes ---- */
 
-/* {"done":"sentence"} */
-static void take_done(struct request *request)
+/* {"done":"sentence"}, and "warning" if there is one. */
+static void take_done(struct request *request, const char *warning)
 {
     buffer_printf(&request->value, "{\"done\":");
     (void)!json_quote(&request->value, bytes_of_text(request->message)); /* value.failed */
+    if (warning != NULL) {
+        buffer_printf(&request->value, ",\"warning\":");
+        (void)!json_quote(&request->value, bytes_of_text(warning));
+    }
     buffer_printf(&request->value, "}\n");
     request->outcome = request->value.failed
         ? outcome_of(503, "no_memory", "done, but memory is used up")
@@ -278,7 +283,7 @@ static void sum_up_transfer(struct request *request)
     }
     snprintf(request->message, sizeof request->message, "%u ranges are led by %s now",
         request->admin_done, request->code);
-    take_done(request);
+    take_done(request, NULL);
 }
 
 static void on_admin(struct node_request *remote, enum node_outcome outcome, struct bytes reply)
@@ -301,7 +306,10 @@ static void on_admin(struct node_request *remote, enum node_outcome outcome, str
     } else if (all && replied) {
         sum_up_transfer(request);
     } else if (done) {
-        take_done(request);
+        char warning[VERDICT_NOTE_MAX];
+        bool warns = request->route->admin == NODE_MEMBER_REMOVE &&
+            verdict_warn_removal(request->http->server, request->code, warning);
+        take_done(request, warns ? warning : NULL);
     }
     request_answer(request);
 }
@@ -401,7 +409,7 @@ void request_compact(struct request *request)
     }
     snprintf(request->message, sizeof request->message,
         err == OK ? "the compaction has begun" : "a compaction is under way");
-    take_done(request);
+    take_done(request, NULL);
 }
 
 /* ---- lists of keys ---- */

@@ -195,8 +195,9 @@ static bool has_its_copies(const struct diagnosis *diagnosis, const struct diagn
     return memory->whole_ms != 0 && diagnosis->now_ms - memory->whole_ms < COPY_PATIENCE_MS;
 }
 
-static void count_copies(
-    struct diagnosis *diagnosis, const struct diagnosis_range *range, bool complete)
+/* A copy that is on its way is missing only where the range has too few voters: else it merely replaces another. */
+static void count_copies(struct diagnosis *diagnosis, const struct diagnosis_range *range,
+    const struct tally *tally, bool complete)
 {
     for (uint32_t i = 0; i < range->copy_count; i++) {
         const struct diagnosis_copy *copy = &range->copies[i];
@@ -204,7 +205,9 @@ static void count_copies(
         if (member == NULL) continue;
         bool whole = is_up(member) && copy->voter && (copy->whole || complete);
         if (!whole && !complete && is_up(member)) member->awaited = true;
-        if (!range->meta) ++*(whole ? &member->whole : &member->missing);
+        if (range->meta) continue;
+        member->whole += whole;
+        member->missing += !whole && (copy->voter || tally->voters < range->wanted);
     }
 }
 
@@ -221,7 +224,7 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
         memory->blocked_ms = diagnosis->now_ms;
     bool refuses = memory->blocked_ms != 0 && diagnosis->now_ms - memory->blocked_ms >= patience_ms;
     bool complete = has_its_copies(diagnosis, range, &tally, memory);
-    count_copies(diagnosis, range, complete);
+    count_copies(diagnosis, range, &tally, complete);
     if (range->meta) {
         diagnosis->meta_short = !complete;
         diagnosis->meta_refuses = refuses;
@@ -419,6 +422,26 @@ static void note_fragility(const struct diagnosis *diagnosis, struct verdict *ve
         NOTE(verdict, "with --replicas %u, the failure of any node stops writes to its ranges%s",
             copies, copies == 1 ? ", and the loss of its disk loses them" : "");
     }
+}
+
+static bool carries_on(const struct diagnosis_member *member)
+{
+    return is_up(member) && stays(member);
+}
+
+bool diagnosis_is_fragile(const struct diagnosis *diagnosis, char sentence_out[VERDICT_NOTE_MAX])
+{
+    struct names left = names_of(diagnosis, carries_on);
+    if (left.count == 0 || left.count >= 3) return false;
+    sentence_out[0] = '\0';
+    append(sentence_out, VERDICT_NOTE_MAX,
+        left.count == 2 ? "only two running nodes are left, %s, and the failure of either now "
+                          "stops %s; add a third with --join"
+                        : "only one running node is left, %s, and its failure now stops %s and may "
+                          "lose the data; add two with --join",
+        left.text,
+        left.count == 2 && diagnosis->replicas == 1 ? "writes to its ranges" : "all writes");
+    return true;
 }
 
 static void add_notes(const struct diagnosis *diagnosis, struct verdict *verdict)

@@ -108,4 +108,7 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
     struct diagnosis_memory *memory);
 void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdict_out);
 
+/* With the members that stay and are up, one more failure stops writes. The sentence says so. */
+bool diagnosis_is_fragile(const struct diagnosis *diagnosis, char sentence_out[VERDICT_NOTE_MAX]);
+
 #endif

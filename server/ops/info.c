@@ -379,10 +379,20 @@ static uint32_t info_meant(struct bytes name)
     return bytes_is_word(name, "default") ? standard : 0;
 }
 
+/* /status in one line, for `duramen status` where there is no HTTP. It is no part of "all". */
+static enum err info_status(struct server *server, struct buffer *out)
+{
+    buffer_printf(out, "# Status\r\nstatus:");
+    TRY(report_status(server, out));
+    out->size--; /* its line's end */
+    return buffer_printf(out, "\r\n");
+}
+
 enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
     const struct bytes *names, struct buffer *out)
 {
     struct sample sample;
+    if (count == 1 && bytes_is_word(names[0], "status")) return info_status(server, out);
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);

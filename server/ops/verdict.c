@@ -273,6 +273,17 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
     snprintf(verdict_out->advice, VERDICT_TEXT_MAX, "free memory there, or lower --memory");
 }
 
+bool verdict_warn_removal(
+    struct server *server, const char *name, char sentence_out[VERDICT_NOTE_MAX])
+{
+    struct verdict_watch *watch = look(server);
+    if (watch == NULL) return false;
+    /* the table here may not say so yet */
+    for (uint32_t i = 0; i < watch->count; i++)
+        watch->members[i].leaving |= strcmp(watch->members[i].name, name) == 0;
+    return diagnosis_is_fragile(&watch->diagnosis, sentence_out);
+}
+
 struct verdict_member verdict_member(const struct server *server, uint16_t number)
 {
     const struct verdict_watch *watch = server->verdict;
@@ -327,9 +338,7 @@ bool verdict_cluster_keys(struct server *server, uint64_t *keys_out)
     for (uint32_t id = 1; id <= node_ranges(node); id++) {
         struct survey_range range;
         survey_range(node, (uint16_t)id, &range);
-        const struct node_replica *own = replica_on(&range.status, node_number(node));
-        bool current = range.served && own != NULL && own->voter && own->whole;
-        if (current && exact)
+        if ((range.current || node_alone(node)) && exact)
             keys += keys_here(server, (uint16_t)id);
         else if (range.counted)
             keys += range.keys;
@@ -354,7 +363,7 @@ static void count_for_others(struct server *server, struct verdict_watch *watch)
     if (!node_counted(node)) return;
     watch->counted = watch->applied;
     for (uint32_t id = 1; id <= node_ranges(node); id++) {
-        if (node_serves(node, (uint16_t)id))
+        if (node_has(node, (uint16_t)id))
             survey_set_keys(node, (uint16_t)id, keys_here(server, (uint16_t)id));
     }
 }

@@ -10,6 +10,10 @@
 /* Judges now. */
 void verdict_take(struct server *server, struct verdict *verdict_out);
 
+/* The member with this name is being removed. True: those that stay survive no failure, and the sentence says so. */
+bool verdict_warn_removal(
+    struct server *server, const char *name, char sentence_out[VERDICT_NOTE_MAX]);
+
 /* The rest is as of the last verdict_take(). */
 
 struct verdict_member {
