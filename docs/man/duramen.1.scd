@@ -28,12 +28,17 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	does not answer within 3 s is passed over. A write whose outcome is not known is not sent again; the command says so and
 	fails. A key or value that begins with \- and is no number stands behind \-\-.
 
-*status* [--node _HOST:HTTPPORT_] [--json]
-	Shows members, ranges by leader, lag, log, memory, disk and health.
+*status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details] [--json]
+	Begins with one line: OK, DEGRADED (writes are taken, but something needs attention) or NO WRITES, why, and what to do.
+	Then a row for each node: up or dead since when, ranges led, copies whole and missing, disk, memory, version, and when
+	repair begins. Any living node will do. The exit status is 0 for OK, else 1. *--wait* waits until it is OK, for a minute
+	or for TIME, also while no node answers yet. *--watch* shows it again every second, or every TIME, and asks other members
+	when its node dies. *--details* shows all figures of the node in place of the rows. NO_COLOR turns colour off.
 
 *member* list, *member* remove NAME, *member* replace NAME
 	Lists the members of the cluster; removes one for good, after its data was copied to others; or allows a new node with an
-	empty folder to take the name and place of a dead one. Refused if some range would lose its majority.
+	empty folder to take the name and place of a dead one. Refused if some range would lose its majority. A removal that
+	leaves fewer than three running nodes warns.
 
 *leader* transfer NAME [--range N]
 	Moves the leadership of all ranges, or of one, to a member. It stays there for ten minutes, or until

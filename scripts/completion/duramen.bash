@@ -10,7 +10,7 @@ _duramen()
         serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         get) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         set) words=' --node --password-file --user --tls --ca --cert --key --ttl --json --help' ;;
-        status) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        status) words=' --node --password-file --user --tls --ca --cert --key --json --watch --wait --details --help' ;;
         member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --all --at-once --json --help' ;;

@@ -92,7 +92,7 @@ static void look_anew(struct operator_input *input, struct look *look)
     if (json_object_get(look->status, "verdict") == NULL) buffer_deinit(&look->text);
     if (status_complete(look->status)) return;
     snprintf(look->detail, sizeof look->detail,
-        "the answer of %s is no JSON of a Duramen node; name a node with --node HOST:PORT",
+        "%s does not answer like a Duramen node; name one with --node HOST:PORT",
         operator_node(input));
     json_decref(look->status);
     look->status = NULL;

@@ -485,7 +485,7 @@ def test_no_node_is_a_sentence():
 def test_status():
     with Node(args=["--name", "alpha"]) as node:
         node.client().must("SET", "k", "v")
-        result = run("status", "--node", node.ready["http"])
+        result = run("status", "--details", "--node", node.ready["http"])
         check(result.code == 0, result)
         for word in ("alpha", "alive", node.ready["resp"], "LEADER", "LAG", "durable", "disk", "memory", "health"):
             check(word in result.out, word, result.out)

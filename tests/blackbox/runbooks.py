@@ -135,7 +135,8 @@ class Story:
             "votes": lambda: len(votes(self.machines[name], name)) > 0,
             "dead": lambda: members(here).get(name) == "dead",
             "gone": lambda: members(here).get(name, "left") == "left",
-            "leaderless": lambda: leaders(self.machines[name]) == {None},
+            "refuses": lambda: self.machines[name].status()["verdict"]["state"] == "NO WRITES"
+            and leaders(self.machines[name]) == {None},
             "leaders": lambda: None not in leaders(self.machines[name]),
             "leads": lambda: leaders(here) == {name},
         }
@@ -156,7 +157,7 @@ class Story:
                          lambda match: "%s/%s%s" % (self.root, match[1] or name, match[2]), command)
         return command.replace("127.0.0.1:7380", self.machines[name].address + ":7380").replace("10.0.0.", self.network)
 
-    def run(self, name, command):
+    def run(self, name, command, code):
         machine = self.machines[name]
         self.commands += 1
         if command.startswith("systemctl "):
@@ -167,7 +168,7 @@ class Story:
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60,
             env={**os.environ, "PROGRAM": DURAMEN, "NODE": machine.address + ":7380"})
         out = done.stdout.replace("%s/%s/" % (self.root, name), "/").replace(self.network, "10.0.0.")
-        check(done.returncode == 0, "%s# %s: exit code %d\n%s" % (name, command, done.returncode, out))
+        check(done.returncode == code, "%s# %s: exit code %d\n%s" % (name, command, done.returncode, out))
         return out
 
     def compare(self, command, out, expected):
@@ -192,7 +193,8 @@ class Story:
             expected = []
             while lines and not re.match(r"[a-g]# ", lines[0]):
                 expected.append(lines.pop(0))
-            self.compare(command, self.run(name, command), expected)
+            unwell = expected[:1] and expected[0].startswith(("DEGRADED", "NO WRITES"))
+            self.compare(command, self.run(name, command, 1 if unwell else 0), expected)
 
     def tell(self, page):
         for match in re.finditer(r"<!-- (until|do): (\w+) (\w+) -->|^```console\n(.*?)\n```$", page, re.M | re.S):

@@ -150,7 +150,7 @@ def test_every_command_on_three_nodes():
     with Cluster(3, ranges=4, args=PKI.serve()) as cluster:
         lock(cluster[0])
         there = at(cluster[1], "http") + login
-        for command in ("set k v", "get k", "status", "member list", "leader transfer n3", "move list", "route k", "compact",
+        for command in ("set k v", "get k", "status --wait", "member list", "leader transfer n3", "move list", "route k", "compact",
                         "bucket create d --mode directory", "bucket list", "directory job", "config reload", "backup --out " + backup):
             refused(*command.split(), *at(cluster[1], "http"), *TRUST, says=["--password-file"])
             done(*command.split(), *there)
@@ -161,7 +161,7 @@ def test_every_command_on_three_nodes():
                 client.must("ACL", "SETUSER", "admin%d" % i, "on", ">secret", "~*", "+@all")
             done(*BENCH, *TRUST, "--user", "admin", "--password", "secret", *members,
                  *(word for node in cluster for word in at(node, "resp")))
-        check(len(json.loads(done("status", "--json", *there))["members"]) == 3)
+        check(len(json.loads(done("status", "--wait", "--json", *there))["members"]) == 3)
 
         # its node dies while it has the right: it goes on with another member, which it has to find at its address with TLS
         kill = "kill -9 %d; sleep 12" % cluster[1].pid

@@ -31,6 +31,11 @@ REWORDED = {
     "$ duramen member replace nobody": 'there is no member called "nobody"',
     "$ duramen leader transfer nobody": "there is no ",
 }
+# Outputs that have moved behind a flag, where they have to be whole.
+MOVED = {
+    # `status` has to begin with the verdict since 0.7.0, and shows a row a node in the place of raw fields
+    "$~ duramen status": "$~ duramen status --details",
+}
 ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact")
 HEADERS = ("content-type", "etag", "allow", "retry-after", "accept-encoding")
 SETTINGS = "data = here\nname = a\nlisten = 127.0.0.1:7379\nhttp = 127.0.0.1:7380\npeer = 127.0.0.1:7381\n"
@@ -141,7 +146,7 @@ def run_all(path):
     with Node(args=["--name", "n1", "--ranges", "16", "--memory", "64MiB", "--log-bytes", "512MiB"]) as node:
         session = Session(node)
         for first, answer in parse(text):
-            yield first, answer, session.run(first) if first.startswith("$") else None
+            yield first, answer, session.run(MOVED.get(first, first)) if first.startswith("$") else None
 
 
 def record(path):

@@ -37,7 +37,7 @@ def told(node):
     status = json.loads(node.http("GET", "/status")[2])
     return {who for who, full in (
         ("ready", code == 503), ("metrics", b"\nduramen_log_full 1\n" in node.http("GET", "/metrics")[2]),
-        ("json", status["disk"]["full"]), ("status", "the disk is full" in run("status", "--node", node.http_address).out)) if full}
+        ("json", status["disk"]["full"]), ("status", run("status", "--node", node.http_address).out.startswith("NO WRITES"))) if full}
 
 
 def fill_by_clients(client, size):
