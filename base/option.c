@@ -51,7 +51,7 @@ static enum err parse_amount(const char *text, uint64_t *value_out)
 enum err option_duration(const char *text, uint64_t unit_us, uint64_t *us_out)
 {
     const struct unit units[] = {{"", unit_us}, {"us", 1}, {"ms", 1000}, {"s", 1000000},
-        {"m", 60000000}, {"min", 60000000}, {"h", 3600000000}, {NULL, 0}};
+        {"m", 60000000}, {"min", 60000000}, {"h", 3600000000}, {"d", 86400000000}, {NULL, 0}};
     return parse_scaled(text, units, us_out);
 }
 

@@ -54,7 +54,7 @@ set(CPACK_DEBIAN_PACKAGE_DESCRIPTION
 is on disk. Data is kept in LMDB, new writes in memory, and a write-ahead log
 is before both, so that many clients share one disk write.
 
-The same program is the client. Installing it starts neither a node nor backups.")
+The same program is the client. Installing it starts no service.")
 set(CPACK_DEBIAN_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_DEPENDS passwd)

@@ -115,7 +115,7 @@ static int backup_to_device(struct backup_input *input, const char *out)
         return CLI_FAILED;
     }
     if (code == CLI_DONE && output_json())
-        backup_print_json(json_pack("{s:o}", "stream", backup_json_path(out)));
+        return result_print(json_pack("{s:o}", "stream", result_text(out)));
     return code;
 }
 
@@ -182,11 +182,8 @@ static int make_key(const struct command_line *line)
         subcommand_refuse(line, "--make-key needs the name of a new file");
     if (path_check("--make-key", "file", path, cli_complain_setting, NULL) != OK) return CLI_USAGE;
     if (!backup_key_make(path)) return CLI_FAILED;
-    if (output_json())
-        backup_print_json(json_pack("{s:o}", "key_file", backup_json_path(path)));
-    else
-        printf(
-            "%s: a new key; keep a copy elsewhere, for without it no backup can be read\n", path);
+    if (output_json()) return result_print(json_pack("{s:o}", "key_file", result_text(path)));
+    printf("%s: a new key; keep a copy elsewhere, for without it no backup can be read\n", path);
     return CLI_DONE;
 }
 
@@ -238,7 +235,7 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
         "stay",
         .least = 1, .most = 1000000},
     {"every", "TIME", OPTION_MILLIS, BACKUP(every_ms), "",
-        "back up now, and then so often until stopped: 15m, 1h, 24h", .least = 100,
+        "back up now, and then so often until stopped: 15m, 1h, 1d", .least = 100,
         .most = UINT64_C(1) << 40},
     {"after", "COMMAND", OPTION_TEXT, BACKUP(after), "",
         "shell command to run after each verified backup, with the file as $1 and "

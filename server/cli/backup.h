@@ -3,6 +3,7 @@
 
 #include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* The parts of `duramen backup`. Whatever fails here has complained. */
 
@@ -52,10 +53,6 @@ enum err backup_read_back(const char *path, const struct encryption_key *key,
  * `removed`: the paths of old backups that went, or NULL. Returns the exit code. */
 int backup_finish(struct backup_input *input, const char *path, const char *name,
     const struct backup_info *info, json_t *removed);
-/* A path as a JSON string, with '?' for bytes that are not UTF-8. */
-json_t *backup_json_path(const char *path);
-/* Prints the value as one line, and releases it. */
-void backup_print_json(json_t *result);
 
 /* ---- backup_series.c: --dir ---- */
 

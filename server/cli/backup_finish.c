@@ -9,7 +9,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/text.h"
 #include "server/cli/backup.h"
 
 /* What follows a verified backup: the operator's command, the cluster's record of the success, the result. */
@@ -111,25 +110,6 @@ static bool record_success(struct operator_input *input, const struct backup_inf
     }
 }
 
-json_t *backup_json_path(const char *path)
-{
-    char *copy = strdup(path);
-    for (char *at = copy; at != NULL && *at != '\0';) {
-        size_t size = text_character(bytes_of_text(at));
-        if (size == 0) *at = '?';
-        at += size;
-    }
-    json_t *text = json_string(copy);
-    free(copy);
-    return text;
-}
-
-void backup_print_json(json_t *result)
-{
-    if (json_dumpf(result, stdout, JSON_COMPACT) == 0) putchar('\n');
-    json_decref(result);
-}
-
 static void print_text(const char *name, const struct backup_info *info, const json_t *removed)
 {
     char size[32];
@@ -144,16 +124,15 @@ static void print_text(const char *name, const struct backup_info *info, const j
     }
 }
 
-static void print_json(
+static int print_json(
     const char *name, const struct backup_info *info, json_t *removed, bool recorded)
 {
     json_t *result = json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b}", "file",
-        backup_json_path(name), "cluster_id", info->cluster_id, "started_ms",
-        (json_int_t)info->wall_ms, "keys", (json_int_t)info->keys, "entries",
-        (json_int_t)info->entries, "lsn", (json_int_t)info->end_lsn, "bytes",
-        (json_int_t)info->bytes, "encrypted", info->encrypted, "removed",
-        removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded);
-    backup_print_json(result);
+        result_text(name), "cluster_id", info->cluster_id, "started_ms", (json_int_t)info->wall_ms,
+        "keys", (json_int_t)info->keys, "entries", (json_int_t)info->entries, "lsn",
+        (json_int_t)info->end_lsn, "bytes", (json_int_t)info->bytes, "encrypted", info->encrypted,
+        "removed", removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded);
+    return result_print(result);
 }
 
 int backup_finish(struct backup_input *input, const char *path, const char *name,
@@ -170,7 +149,7 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     }
     /* what one node has by itself may be old */
     bool recorded = !input->operator.local && record_success(&input->operator, info);
-    if (output_json()) print_json(name, info, removed, recorded);
+    int code = output_json() ? print_json(name, info, removed, recorded) : CLI_DONE;
     fflush(stdout);
-    return CLI_DONE;
+    return code;
 }

@@ -174,7 +174,7 @@ static bool remove_old(struct round *round)
         done = path != NULL;
         if (done && is_good(round, path) && ++kept > keep) {
             done = unlink(path) == 0 || errno == ENOENT;
-            if (done) json_array_append_new(round->removed, backup_json_path(path));
+            if (done) json_array_append_new(round->removed, result_text(path));
             if (!done) cli_complain("the old backup %s cannot be removed: %m", path);
         }
         free(path);
