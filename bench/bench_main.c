@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include "base/output.h"
 #include "bench/bench.h"
 
 #include <stdlib.h>
@@ -9,7 +10,7 @@
 /* The load as RESP commands in a file: for `redis-cli --pipe`, and as the same bytes for other tools. */
 static bool emit(const struct bench_options *options)
 {
-    FILE *out = strcmp(options->emit, "-") == 0 ? stdout : fopen(options->emit, "we");
+    FILE *out = output_open(options->emit);
     uint8_t *value = malloc((size_t)options->value_size + 1);
     struct prng prng;
     bool fine = out != NULL && value != NULL;
@@ -28,28 +29,22 @@ static bool emit(const struct bench_options *options)
         fwrite(value, 1, options->value_size, out);
         fine = fwrite("\r\n", 1, 2, out) == 2;
     }
-    fine = out != NULL && (out == stdout ? fflush(out) == 0 : fclose(out) == 0) && fine;
+    fine = out != NULL && output_close(out) && fine;
     free(value);
-    if (!fine) {
-        fprintf(stderr, "duramen bench: cannot write %s; is the disk full?\n", options->emit);
-    }
-    return fine;
+    return fine || output_unwritable("bench", options->emit);
 }
 
 static bool write_reports(
     const struct bench_options *options, const struct run_result *results, uint32_t count)
 {
     bool fine = true;
-    bool json_to_stdout = options->json != NULL && strcmp(options->json, "-") == 0;
-    report_print(json_to_stdout ? stderr : stdout, options, results, count);
+    report_print(output_json() ? stderr : stdout, options, results, count);
     if (options->json != NULL && !report_json(options->json, options, results, count)) {
-        fprintf(stderr, "duramen bench: cannot write the JSON file %s\n", options->json);
-        fine = false;
+        fine = output_unwritable("bench", options->json);
     }
     if (options->plot != NULL && !options->load_only &&
         !plot_write(options->plot, options, results, count)) {
-        fprintf(stderr, "duramen bench: cannot write the picture %s\n", options->plot);
-        fine = false;
+        fine = output_unwritable("bench", options->plot);
     }
     return fine;
 }
@@ -90,7 +85,11 @@ int bench_run(const struct command_line *line, bench_finder find)
         output_complain("bench", "unreachable", "%s", why);
         return 1;
     }
+    if (options->emit != NULL && output_json())
+        subcommand_refuse(line, "--emit measures nothing and has no report; leave --json out");
     if (options->emit != NULL) return emit(options) ? 0 : 1;
+    if (!output_may_write("bench", options->json) || !output_may_write("bench", options->plot))
+        return 1;
 
     struct run_result *results = calloc(ENGINES_MAX, sizeof *results);
     if (results == NULL) return 1;

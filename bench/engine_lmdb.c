@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/output.h"
 #include "bench/engine.h"
 
 /* LMDB by itself, one tree: what the engine's bottom store could do at best, and what one synced
@@ -36,7 +37,7 @@ static enum err err_of(int code)
     if (code == MDB_SUCCESS) return OK;
     if (code == MDB_NOTFOUND) return ERR_NOT_FOUND;
     if (code == MDB_MAP_FULL) return ERR_FULL;
-    fprintf(stderr, "duramen bench: lmdb: %s\n", mdb_strerror(code));
+    output_complain("bench", NULL, "lmdb: %s", mdb_strerror(code));
     return code > 0 ? err_from_errno(code) : ERR_IO;
 }
 

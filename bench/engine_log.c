@@ -5,6 +5,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/output.h"
 #include "bench/engine.h"
 #include "cluster/map/release.h"
 #include "storage/effect.h"
@@ -71,7 +72,7 @@ static enum err log_engine_open(const struct engine_setup *setup, void **engine_
     struct wal_recovery report;
     err = wal_open(&config, &report, &engine->wal);
     if (err != OK) {
-        fprintf(stderr, "duramen bench: cannot open the log: %s\n", report.detail);
+        output_complain("bench", NULL, "cannot open the log: %s", report.detail);
         disk_close(&engine->io.disk);
         close(engine->wake);
         free(engine);

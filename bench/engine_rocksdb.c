@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/output.h"
 #include "bench/engine.h"
 
 /* RocksDB through its C interface, opened at run time: the one program that also serves must neither link
@@ -71,7 +72,7 @@ struct rocks {
 static enum err complain(struct rocks *engine, char *error)
 {
     if (error == NULL) return OK;
-    fprintf(stderr, "duramen bench: rocksdb: %s\n", error);
+    output_complain("bench", NULL, "rocksdb: %s", error);
     engine->calls.free(error);
     return ERR_IO;
 }
@@ -85,15 +86,14 @@ static bool open_library(struct rocks *engine)
         snprintf(engine->library_name, sizeof engine->library_name, "%s", names[i]);
     }
     if (engine->library == NULL) {
-        fprintf(stderr,
-            "duramen bench: librocksdb is not installed (%s); on Debian: librocksdb-dev\n",
-            dlerror());
+        output_complain("bench", NULL,
+            "librocksdb is not installed (%s); on Debian: librocksdb-dev", dlerror());
         return false;
     }
 #define FIND(name)                                                                                 \
     *(void **)&engine->calls.name = dlsym(engine->library, "rocksdb_" #name);                      \
     if (engine->calls.name == NULL) {                                                              \
-        fprintf(stderr, "duramen bench: this librocksdb has no rocksdb_" #name "\n");              \
+        output_complain("bench", NULL, "this librocksdb has no rocksdb_" #name);                   \
         return false;                                                                              \
     }
     ROCKSDB_CALLS(FIND)

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/output.h"
 #include "bench/engine.h"
 
 /* Engines in this process, under the same workloads as a server. All of them are opened and loaded first,
@@ -58,7 +59,7 @@ static const struct engine_driver *const drivers[] = {
 
 static bool complain(const struct target *target, const char *doing, enum err err)
 {
-    fprintf(stderr, "duramen bench: %s: %s: %s\n", target->name, doing, err_text(err));
+    output_complain("bench", NULL, "%s: %s: %s", target->name, doing, err_text(err));
     return false;
 }
 
@@ -349,7 +350,8 @@ static bool can_do(const struct target *target, const struct bench_options *opti
         fine = driver->get != NULL;
     }
     if (!fine) {
-        fprintf(stderr, "duramen bench: engine %s cannot run workload %s\n", target->name,
+        output_complain("bench", NULL,
+            "engine %s cannot run workload %s; choose another --workload", target->name,
             options->workload_name);
     }
     return fine;
@@ -377,9 +379,9 @@ static bool parse_target(const char *text, struct target *target, enum log_io lo
         }
     }
     if (!known) {
-        fprintf(stderr,
-            "duramen bench: no engine '%s'; there are duramen, lmdb, rocksdb%s, log, disk, and "
-            "NAME:auto, dsync, ring-dsync, ring-link, posix\n",
+        output_complain("bench", NULL,
+            "there is no engine '%s'; write duramen, lmdb, rocksdb%s, log, disk, or "
+            "NAME:auto, dsync, ring-dsync, ring-link, posix",
             text,
 #ifdef BENCH_ROCKSDB
             ""
@@ -400,7 +402,8 @@ static bool parse_targets(
     snprintf(list, sizeof list, "%s", options->engines);
     for (char *each = strsep(&rest, ","); each != NULL; each = strsep(&rest, ",")) {
         if (count == ENGINES_MAX) {
-            fprintf(stderr, "duramen bench: at most %d engines in one run\n", ENGINES_MAX);
+            output_complain(
+                "bench", NULL, "there are too many engines; name at most %d", ENGINES_MAX);
             return false;
         }
         if (!parse_target(each, &targets[count], options->log_io)) return false;
@@ -448,8 +451,8 @@ static bool prepare(struct target *target, const struct bench_options *options, 
         .checkpoint = options->checkpoint && options->workload != WORKLOAD_APPLY};
     snprintf(result->name, sizeof result->name, "%s", target->name);
     if (mkdir(target->folder, 0700) != 0) {
-        fprintf(stderr, "duramen bench: cannot make the folder %s: %s\n", target->folder,
-            strerror(errno));
+        output_complain(
+            "bench", NULL, "cannot make the folder %s: %s", target->folder, strerror(errno));
         return false;
     }
     enum err err = driver->open(&setup, &target->engine);
@@ -591,7 +594,7 @@ static bool make_root(const struct bench_options *options, char *root, size_t si
         snprintf(root, size, "%s/duramen-bench.XXXXXX", base == NULL ? "/var/tmp" : base);
     }
     if (mkdtemp(root) == NULL) {
-        fprintf(stderr, "duramen bench: cannot make a folder %s: %s; choose another with --dir\n",
+        output_complain("bench", NULL, "cannot make a folder %s: %s; choose another with --dir",
             root, strerror(errno));
         return false;
     }

@@ -11,6 +11,7 @@
 
 #include "base/buffer.h"
 #include "base/check.h"
+#include "base/output.h"
 #include "bench/ask.h"
 #include "bench/reply.h"
 #include "bench/target.h"
@@ -538,7 +539,7 @@ static void run_loop(struct generator *generator)
         }
         if (generator->alive == 0) {
             generator->worker->failed = true;
-            fprintf(stderr, "duramen bench: all connections were lost; see the server's log\n");
+            output_complain("bench", NULL, "all connections were lost; see the server's log");
             return;
         }
         if (options->rate > 0 && issuing) {
@@ -599,7 +600,7 @@ static bool generator_init(struct generator *generator, struct worker *worker)
     if (generator->connections == NULL || generator->slots == NULL || generator->chained == NULL ||
         generator->queue == NULL || generator->received == NULL ||
         !asker_init(&generator->asker, worker)) {
-        fprintf(stderr, "duramen bench: out of memory; use fewer clients or a shorter pipeline\n");
+        output_complain("bench", NULL, "out of memory; use fewer clients or a shorter pipeline");
         return false;
     }
     return open_connections(generator);
@@ -665,7 +666,7 @@ static bool load_share(const struct bench_options *loading, uint64_t first, uint
         *seconds_out = loaded.shown->seconds;
         const struct recorder *recorder = loaded.shown->recorder;
         if (recorder_error_count(recorder) > 0) {
-            fprintf(stderr, "duramen bench: loading failed: %s (%s)\n", recorder->errors[0].name,
+            output_complain("bench", NULL, "loading failed: %s (%s)", recorder->errors[0].name,
                 recorder->errors[0].example);
             fine = false;
         }
@@ -739,7 +740,7 @@ bool load_resp(const struct bench_options *options, struct run_result *result)
     struct bench_options reaching = *options;
     char sentence[REMOTE_SENTENCE_SIZE];
     if (!remote_context_init(&reaching.context, &options->access, sentence)) {
-        fprintf(stderr, "duramen bench: %s\n", sentence);
+        output_complain("bench", NULL, "%s", sentence);
         return false;
     }
     bool fine = run_rounds(&reaching, result);

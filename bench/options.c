@@ -95,11 +95,11 @@ const struct option_spec bench_flags[] = {
         "AUTH with it (or set DURAMEN_PASSWORD)", .variable = "DURAMEN_PASSWORD"},
     REMOTE_OPTIONS(struct bench_options, access),
     {"users", "N", OPTION_AMOUNT, FIELD(users), "",
-        "Spread the connections over N users: the name of --user with 0 to N-1 behind it",
-        .least = 1, .most = 1000000},
+        "Spread the connections over N users: the name of --user followed by 0 to N-1", .least = 1,
+        .most = 1000000},
     {"resp3", NULL, OPTION_SWITCH, FIELD(resp3), "", "Open connections with HELLO 3"},
     {"wait", "N", OPTION_AMOUNT, FIELD(wait), "",
-        "Send WAIT N behind every SET; both are one operation (Redis with replicas)", .least = 1,
+        "Send WAIT N after every SET; both are one operation (Redis with replicas)", .least = 1,
         .most = 9},
     {"engine", "NAME[,NAME...]", OPTION_TEXT, FIELD(engines), "",
         "Instead of a server, engines in this process: duramen, lmdb, rocksdb, log, disk. Several "
@@ -191,7 +191,7 @@ const struct option_spec bench_flags[] = {
         .implied = "scan"},
     {.help = "Output"},
     {"json", "FILE", OPTION_TEXT, FIELD(json), "",
-        "Everything as one JSON object ('-': standard output)"},
+        "Everything as one JSON object; with - or without a FILE on standard output"},
     {"plot", "FILE.svg", OPTION_TEXT, FIELD(plot), "", "Latency and throughput as a picture"},
     {"emit", "FILE", OPTION_TEXT, FIELD(emit), "",
         "Write the load as RESP commands into FILE ('-': standard output) and stop"},
@@ -219,9 +219,11 @@ static void finish_commands(const struct command_line *line, struct bench_option
         return;
     }
     if (names[0] == NULL && options->workload != WORKLOAD_SET)
-        subcommand_refuse(line, "workload %s takes no --command", options->workload_name);
+        subcommand_refuse(
+            line, "workload %s takes no --command; leave one of them out", options->workload_name);
     if (queue && (command->operation != OPERATION_POP || command->loader != queue_adder.loader))
-        subcommand_refuse(line, "the --command of a queue is zpopmin or zremrangebyrank");
+        subcommand_refuse(
+            line, "a queue cannot use this --command; write zpopmin or zremrangebyrank");
     if (!queue) options->workload_name = command->name;
     memset(options->mix.parts, 0, sizeof options->mix.parts);
     use_command(options, command);
@@ -233,14 +235,17 @@ static void finish_collections(const struct command_line *line, struct bench_opt
     const struct collection_command *command = options->command;
     bool queue = options->workload == WORKLOAD_QUEUE;
     if (command == NULL && workloads[options->workload].commands[0] == NULL) {
-        if (options->elements > 0) subcommand_refuse(line, "--elements is for collections");
+        if (options->elements > 0)
+            subcommand_refuse(line,
+                "--elements is for collections; add --workload hash, list, sets, zset or queue");
         return;
     }
     finish_commands(line, options);
     if (options->engines != NULL || options->emit != NULL || options->wait > 0)
-        subcommand_refuse(line, "--engine, --emit and --wait are for strings, not for collections");
+        subcommand_refuse(line,
+            "--engine, --emit and --wait are for strings, not for collections; leave them out");
     if (options->load && options->loader == NULL)
-        subcommand_refuse(line, "%s counts from nothing: leave --load out", options->workload_name);
+        subcommand_refuse(line, "%s starts with no data; leave --load out", options->workload_name);
     if (!subcommand_given(line, "keys")) options->keys = queue ? 1 : 100000;
     if (!subcommand_given(line, "value-size")) options->value_size = 16;
     if (options->elements == 0) {
@@ -248,7 +253,7 @@ static void finish_collections(const struct command_line *line, struct bench_opt
         options->elements = queue ? 10000 : span ? ELEMENTS_AT_ONCE : 10;
     }
     if (options->value_size > 64 << 10)
-        subcommand_refuse(line, "--value-size is at most 64 KiB for collections");
+        subcommand_refuse(line, "--value-size is too large for collections; write at most 64KiB");
     if (options->commands[OPERATION_POP] != NULL) options->load = true;
     if (options->mix.parts[OPERATION_POP] == 0) return;
     if (!subcommand_given(line, "distribution")) options->mix.distribution = DISTRIBUTION_SWEEP;
@@ -285,7 +290,8 @@ static void finish_mode(const struct command_line *line, struct bench_options *o
     }
     for (int operation = 0; operation < OPERATION_COUNT; operation++) {
         if (parts[operation] > 0 && (modes[i].lacks >> operation & 1) != 0)
-            subcommand_refuse(line, "workload %s does not run in a bucket of mode %s: %s",
+            subcommand_refuse(line,
+                "workload %s does not run in a bucket of mode %s: %s; choose another --mode",
                 options->workload_name, options->mode, modes[i].reason);
     }
 }
@@ -300,25 +306,25 @@ static void finish_shares(const struct command_line *line, struct bench_options 
     if (own && options->bucket == NULL) options->bucket = "bench";
     if (own || local) options->mix.shares = options->node_count;
     if (options->keys < options->mix.shares)
-        subcommand_refuse(line, "--keys is below the number of nodes, which share them");
+        subcommand_refuse(line, "--keys is below the number of nodes, which share them; raise it");
     if (options->engines != NULL &&
         (options->bucket != NULL || local || workload == WORKLOAD_WATCH || jobs)) {
         subcommand_refuse(line,
             "--bucket, --mode, --locality and workloads own, own-incr, watch, jobs and trips are "
-            "for RESP");
+            "for RESP; leave them or --engine out");
     }
     if (workload == WORKLOAD_OWN_INCR && options->load)
         subcommand_refuse(
-            line, "--load writes values, and own-incr counts from nothing: leave it out");
+            line, "--load writes values, and own-incr starts with no data; leave it out");
     if (jobs && options->load)
-        subcommand_refuse(line, "jobs write the keys that they miss: leave --load out");
+        subcommand_refuse(line, "jobs write the keys that they miss; leave --load out");
     if ((workload != WORKLOAD_OWN && workload != WORKLOAD_WATCH && workload != WORKLOAD_TRIPS) ||
         options->load_only)
         return;
     /* who waits for one right while it has another may wait for one who waits for that */
     if (options->pipeline > 1 || options->wait > 0) {
         subcommand_refuse(line,
-            "workload %s has one request after the other: no --pipeline, no --wait",
+            "workload %s sends one request at a time; leave --pipeline and --wait out",
             options->workload_name);
     }
 }
@@ -334,7 +340,7 @@ void options_finish(const struct command_line *line)
     if (!subcommand_given(line, "distribution"))
         mix->distribution = workloads[options->workload].distribution;
     if (options->users > 0 && options->access.user == NULL)
-        subcommand_refuse(line, "--users needs --user, with which their names begin");
+        subcommand_refuse(line, "--users needs --user, with which their names begin; add it");
     if (options->access.key != NULL && options->access.cert == NULL)
         subcommand_refuse(line, "--key is that of the certificate in --cert; did you mean --keys?");
     if (options->load_only) options->load = true;
@@ -351,7 +357,8 @@ void options_finish(const struct command_line *line)
                 line, "--in-flight is for engines; over RESP use --clients and --pipeline");
         }
     } else if (options->rate > 0) {
-        subcommand_refuse(line, "--rate is for RESP; engines run in a closed loop");
+        subcommand_refuse(
+            line, "--rate is for RESP, as engines run in a closed loop; leave it out");
     }
     if (options->mix.distribution == DISTRIBUTION_LATEST && options->keys < 2) {
         subcommand_refuse(line, "--distribution latest needs --keys of at least 2");

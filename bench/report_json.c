@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/buffer.h"
+#include "base/output.h"
 #include "bench/bench_internal.h"
 #include "cluster/map/release.h"
 
@@ -177,9 +178,9 @@ bool report_json(const char *file, const struct bench_options *options,
     free(room);
 
     bool fine = last == OK;
-    FILE *to = strcmp(file, "-") == 0 ? stdout : fopen(file, "we");
+    FILE *to = output_open(file);
     fine = fine && to != NULL && fwrite(out.at, 1, out.size, to) == out.size;
-    fine = to != NULL && (to == stdout ? fflush(to) == 0 : fclose(to) == 0) && fine;
+    fine = to != NULL && output_close(to) && fine;
     buffer_deinit(&out);
     return fine;
 }

@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 
 #include "base/buffer.h"
+#include "base/output.h"
 #include "bench/reply.h"
 
 /* Sends one command and waits for its reply, whose raw bytes go into *raw (if it is not NULL). */
@@ -64,7 +65,9 @@ static bool select_bucket(struct remote *remote, const char *bucket)
     char text[160];
     buffer_printf(&command, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%s\r\n", strlen(bucket), bucket);
     bool refused = is_refused(remote, &command, text, sizeof text);
-    if (refused) fprintf(stderr, "duramen bench: bucket %s cannot be selected: %s\n", bucket, text);
+    if (refused)
+        output_complain(
+            "bench", NULL, "bucket %s cannot be selected: %s; check --bucket", bucket, text);
     buffer_deinit(&command);
     return !refused;
 }
@@ -113,13 +116,16 @@ static bool say_hello(
     if (!refused) return true;
     bool unclear = text[0] == 0 || strstr(text, "TLS") != NULL;
     if (unclear && remote_refused(remote, node, sentence))
-        fprintf(stderr, "duramen bench: %s\n", sentence);
+        output_complain("bench", NULL, "%s", sentence);
     else if (needless && text[0] != 0)
         return true;
     else if (text[0] != 0)
-        fprintf(stderr, "duramen bench: the server refused the greeting: %s\n", text);
+        output_complain("bench", NULL,
+            "the server refused the connection: %s; check --node, --user and --password", text);
     else
-        fprintf(stderr, "duramen bench: the server closed the connection at the greeting\n");
+        output_complain("bench", NULL,
+            "the server closed the connection at once; check that --node is a port for Redis "
+            "clients");
     return false;
 }
 
@@ -131,10 +137,10 @@ static bool log_in(
     char sentence[REMOTE_SENTENCE_SIZE];
     enum err err = remote_open(remote, &options->context, node, GREETING_S, sentence);
     if (err == ERR_CLOSED) {
-        fprintf(stderr, "duramen bench: cannot connect to %s, which%s; is the server running?\n",
-            node, sentence + strnlen(node, strlen(sentence)));
+        output_complain("bench", "unreachable",
+            "%s; start the server, or name it with --node HOST:PORT", sentence);
     } else if (err != OK) {
-        fprintf(stderr, "duramen bench: %s\n", sentence);
+        output_complain("bench", NULL, "%s", sentence);
     }
     if (err != OK) return false;
     if (say_hello(remote, options, node, number)) return true;
@@ -164,7 +170,7 @@ static bool has_mode(struct remote *remote, const struct bench_options *options)
     struct bytes told = buffer_view(&raw);
     fine = fine && memmem(told.at, told.size, mode, (size_t)size) != NULL;
     if (!fine)
-        fprintf(stderr, "duramen bench: bucket %s is there, and not of mode %s; name another one\n",
+        output_complain("bench", NULL, "bucket %s is there, and not of mode %s; name another one",
             options->bucket, options->mode);
     buffer_deinit(&command);
     buffer_deinit(&raw);
@@ -186,7 +192,7 @@ bool target_make_bucket(const struct bench_options *options)
         bool there = strstr(text, "there is a bucket of this name") != NULL;
         fine = there && (options->mode == NULL || has_mode(remote, options));
         if (!there)
-            fprintf(stderr, "duramen bench: bucket %s cannot be made: %s\n", options->bucket, text);
+            output_complain("bench", NULL, "bucket %s cannot be made: %s", options->bucket, text);
     }
     buffer_deinit(&command);
     remote_close(remote);
@@ -213,7 +219,7 @@ bool target_define_job(const struct bench_options *options)
         strlen(TARGET_JOB), TARGET_JOB, strlen(program), program);
     bool fine = true;
     if (is_refused(remote, &command, text, sizeof text)) {
-        fprintf(stderr, "duramen bench: the job cannot be defined: %s\n", text);
+        output_complain("bench", NULL, "the job cannot be defined: %s", text);
         fine = false;
     }
     buffer_deinit(&command);

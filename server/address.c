@@ -42,8 +42,9 @@ static int resolve(const char *flag, const char *text, struct addrinfo **found_o
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE | AI_NUMERICSERV};
     int code = getaddrinfo(name[0] == '\0' ? NULL : name, colon + 1, &hints, found_out);
     if (code == 0) return 0;
-    return SERVER_FAIL(
-        EXIT_FAILED, "--%s %s: this name has no address now: %s", flag, text, gai_strerror(code));
+    return SERVER_FAIL(EXIT_FAILED,
+        "--%s %s: this name cannot be resolved: %s; check it, or write an IP address", flag, text,
+        gai_strerror(code));
 }
 
 /* A socket bound to the first of the addresses that this machine has, and that others can reach only if `open`; -1:

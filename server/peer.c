@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/output.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
@@ -21,7 +22,7 @@
 enum {
     SEEDS_MAX = 16,
     JOIN_POLL_MS = 10,
-    JOIN_SAY_MS = 5000,
+    JOIN_SAY_MS = 2000, /* a join that works takes less */
     FIRST_NUMBER = 1,
 };
 
@@ -184,22 +185,29 @@ static int ask_to_join(struct server *server, struct join *join)
 {
     const struct server_config *config = &server->config;
     const struct clock *clock = &server->io.clock;
-    uint64_t began_ns = clock->monotonic_ns(clock->ctx), said_ns = 0;
+    uint64_t began_ns = clock->monotonic_ns(clock->ctx);
+    char why[SEEDS_WHY_SIZE] = "";
     for (;;) {
         enum err err = join_poll(join);
         if (err == OK || err == ERR_NOT_FOUND) return 0;
         if (err != ERR_AGAIN)
             return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
-        uint64_t now_ns = clock->monotonic_ns(clock->ctx);
-        if (now_ns - began_ns > config->join_timeout_s * UINT64_C(1000000000))
-            return SERVER_FAIL(EXIT_FAILED,
-                "--join %s: nobody has let this node in within %u seconds; check the "
-                "address, the secret, and that a majority of the cluster runs",
-                config->join, config->join_timeout_s);
-        if (said_ns == 0 || now_ns - said_ns > JOIN_SAY_MS * UINT64_C(1000000)) {
-            server_complain("asking %s to let this node join", config->join);
-            said_ns = now_ns;
+        uint64_t waited_ms = (clock->monotonic_ns(clock->ctx) - began_ns) / 1000000;
+        uint64_t limit_ms = config->join_timeout_s * UINT64_C(1000);
+        bool late = waited_ms > limit_ms;
+        if (late || (waited_ms > JOIN_SAY_MS && why[0] == '\0')) {
+            if (seeds_diagnose(peer_seeds(server), server->peer_text, why))
+                return SERVER_FAIL(EXIT_FAILED, "this node cannot join: %s", why);
+            if (late) {
+                output_complain(NULL, "unreachable",
+                    "nobody has let this node in within %u seconds (--join-timeout): %s",
+                    config->join_timeout_s, why);
+                return EXIT_FAILED;
+            }
+            if (limit_ms > 2 * JOIN_SAY_MS)
+                server_complain(
+                    "still trying to join, for up to %u seconds: %s", config->join_timeout_s, why);
         }
         if (interrupted(server))
             return SERVER_FAIL(PEER_STOPPED, "stopped before this node was a member");
@@ -210,7 +218,8 @@ static int write_identity(struct folder *folder, const struct folder_identity *i
 {
     enum err err = folder_rewrite_identity(folder, identity);
     if (err == OK) return 0;
-    return SERVER_FAIL(EXIT_FAILED, "%s: who this node is cannot be written down: %s", folder->path,
+    return SERVER_FAIL(EXIT_FAILED,
+        "%s/identity cannot be written: %s; check its disk and permissions", folder->path,
         err_text(err));
 }
 

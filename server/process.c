@@ -194,11 +194,14 @@ static const char *filter_calls(const struct server_config *config)
 
 int process_settle(struct process *process, const struct server_config *config)
 {
-    if (process->settled) return 0;
+    if (process->filter != NULL) return 0;
     int code = process->leaves_root ? leave_root(process, config) : 0;
     if (code != 0) return code;
-    const char *filter = filter_calls(config);
-    log_info("the process", "uid=%u gid=%u seccomp=\"%s\"", getuid(), getgid(), filter);
-    process->settled = true;
+    process->filter = filter_calls(config);
     return 0;
+}
+
+void process_log(const struct process *process)
+{
+    log_info("the process", "uid=%u gid=%u seccomp=\"%s\"", getuid(), getgid(), process->filter);
 }

@@ -1,7 +1,11 @@
 #include "server/seeds.h"
 
 #include <poll.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
+#include "base/dial.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
 #include "server/rejoin.h"
@@ -89,4 +93,53 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
             "join=%s data=%s", server->config.join, folder->path);
     }
     return true;
+}
+
+enum port { PORT_CLOSED, PORT_RESP, PORT_HTTP, PORT_SILENT };
+
+/* RESP and HTTP each refuse this line in their own way. It is shorter than a packet, so a peer port ignores it. */
+static enum port look_at(const char *address, const char **reason_out)
+{
+    enum { CONNECT_S = 1, ANSWER_MS = 500 };
+    static const char probe[] = "'PROBE /' HTTP/1.0\r\n\r\n";
+    struct pollfd port = {.fd = dial(address, CONNECT_S, reason_out), .events = POLLIN};
+    char first = '\0';
+    if (port.fd < 0) return PORT_CLOSED;
+    if (send(port.fd, probe, sizeof probe - 1, MSG_NOSIGNAL) > 0 && poll(&port, 1, ANSWER_MS) > 0)
+        (void)!recv(port.fd, &first, 1, 0); /* nothing is silence */
+    close(port.fd);
+    return first == '-' ? PORT_RESP : first == 'H' ? PORT_HTTP : PORT_SILENT;
+}
+
+bool seeds_diagnose(const char *const *seeds, const char *own, char why_out[SEEDS_WHY_SIZE])
+{
+    enum { LOOKS_MAX = 3 };
+    size_t i = 0, for_clients = 0;
+    snprintf(why_out, SEEDS_WHY_SIZE,
+        "that is this node's own address; give --join the --peer address of another node");
+    for (; seeds[i] != NULL && i < LOOKS_MAX; i++) {
+        const char *reason;
+        if (strcmp(seeds[i], own) == 0) continue;
+        enum port port = look_at(seeds[i], &reason);
+        if (port == PORT_SILENT) {
+            snprintf(why_out, SEEDS_WHY_SIZE,
+                "%s does not answer; check that both nodes have the same secret "
+                "(--cluster-secret-file), and that a majority of the cluster runs",
+                seeds[i]);
+            return false;
+        }
+        if (port != PORT_CLOSED) {
+            for_clients++;
+            snprintf(why_out, SEEDS_WHY_SIZE,
+                "%s is a port for %s clients; give --join that node's --peer address (port 7381 by "
+                "default)",
+                seeds[i], port == PORT_RESP ? "Redis" : "HTTP");
+        } else if (for_clients == 0) {
+            snprintf(why_out, SEEDS_WHY_SIZE,
+                "%s cannot be reached (%s); start that node, or give --join the --peer address of "
+                "one that runs",
+                seeds[i], reason);
+        }
+    }
+    return seeds[i] == NULL && for_clients == i;
 }

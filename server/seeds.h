@@ -9,4 +9,9 @@
  * of no other member. Warns where that cannot be told. `seeds` ends with NULL. */
 bool seeds_fit(struct server *server, struct folder *folder, const char *const *seeds);
 
+/* Why a join gets no answer, as far as a look at the ports of `seeds` tells: the cause and what to do. Blocks for a
+ * moment. `own`: this node's peer address. True: all are ports for clients, so that waiting will not help. */
+enum { SEEDS_WHY_SIZE = 320 };
+bool seeds_diagnose(const char *const *seeds, const char *own, char why_out[SEEDS_WHY_SIZE]);
+
 #endif

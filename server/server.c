@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/logger.h"
+#include "base/output.h"
 #include "cluster/call/messages.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
@@ -73,12 +74,10 @@ enum {
 
 void server_complain(const char *format, ...)
 {
-    char line[1024];
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(line, sizeof line, format, arguments);
+    output_vcomplain(NULL, NULL, format, arguments);
     va_end(arguments);
-    fprintf(stderr, "duramen: %s\n", line);
 }
 
 /* ---- the loop ---- */
@@ -333,6 +332,13 @@ static void on_signal(void *ctx)
 
 /* ---- addresses ---- */
 
+static int refuse_same(const char *flag, const char *address, const char *other, const char *others)
+{
+    if (strchr(address, ':') == NULL || strcmp(address, others) != 0) return 0;
+    return SERVER_FAIL(
+        EXIT_USAGE, "--%s and --%s are both %s; give each a port of its own", flag, other, address);
+}
+
 static int bind_all(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -344,7 +350,12 @@ static int bind_all(struct server *server)
     if (code == 0 && (tls == NULL || !tls->http.shared))
         code = address_bind(server, "http", config->http, true, &server->http_fd,
             &server->http_address, server->http_text, sizeof server->http_text);
-    return code == 0 ? peer_open(server) : code;
+    if (code == 0) code = peer_open(server);
+    /* until they are listened on, the system lets them share a port */
+    const char *resp = server->resp_text, *http = server->http_text, *peer = server->peer_text;
+    if (code == 0) code = refuse_same("listen", resp, "http", http);
+    if (code == 0) code = refuse_same("listen", resp, "peer", peer);
+    return code == 0 ? refuse_same("http", http, "peer", peer) : code;
 }
 
 static int start_listening(struct server *server)
@@ -352,11 +363,12 @@ static int start_listening(struct server *server)
     if (server->listen_fd >= 0 &&
         (listen(server->listen_fd, LISTEN_BACKLOG) != 0 ||
             loop_listen(server->loop, server->listen_fd, session_accept, server) != OK))
-        return SERVER_FAIL(
-            EXIT_FAILED, "--listen %s cannot be listened on: %m", server->config.listen);
+        return SERVER_FAIL(EXIT_FAILED,
+            "--listen %s cannot be listened on: %m; choose another port", server->config.listen);
     if (server->http_fd >= 0 &&
         (listen(server->http_fd, LISTEN_BACKLOG) != 0 || http_open(server, server->http_fd) != OK))
-        return SERVER_FAIL(EXIT_FAILED, "--http %s cannot be served: %m", server->config.http);
+        return SERVER_FAIL(EXIT_FAILED, "--http %s cannot be served: %m; choose another port",
+            server->config.http);
     return tls_ports_listen(server);
 }
 
@@ -483,7 +495,9 @@ static int lead_alone(struct server *server)
         bool late = clock->monotonic_ns(clock->ctx) >= until_ns;
         if (leads && (late || node_level(node) == release_own.highest)) return 0;
         if (late)
-            return SERVER_FAIL(EXIT_FAILED, "%s: this node alone does not come to lead its ranges",
+            return SERVER_FAIL(EXIT_FAILED,
+                "%s: this node could not take the lead of its own data in time; check that the "
+                "disk works, and start it again",
                 server->config.data);
         node_turn_begin(node);
         enum err err = node_poll(node);
@@ -647,6 +661,14 @@ static int open_node(struct server *server, struct folder *folder)
         bool renewed = damaged && rejoin_folder(server, folder, detail, true);
         opening_ends(opening);
         if (renewed) return EXIT_AGAIN;
+        if (err == ERR_FULL) {
+            output_complain(NULL, "full",
+                "%s: the data cannot be opened: %s; free some space on its disk, or move the "
+                "folder "
+                "to a larger one",
+                config->data, err_text(err));
+            return exit_code_of(err);
+        }
         const char *way = damaged && rejoin_known_peers(folder, known, JOIN_PEERS_MAX) > 1
             ? "; or, as a member of a cluster: run `duramen member replace NAME` at another member "
               "and start here with an empty folder and --join"
@@ -696,6 +718,29 @@ static void set_limits(struct server *server)
         .unauthenticated = true};
 }
 
+/* The addresses are the system's own texts, with nothing that JSON would escape. */
+static void print_ready(const struct server *server)
+{
+    const struct server_tls *tls = server->tls;
+    const char *const addresses[][3] = {{"resp", "resp", server->resp_text},
+        {"http", "http", server->http_text}, {"peer", "peer", server->peer_text},
+        {"tls-resp", "tls_resp", tls != NULL ? tls->resp.text : "off"},
+        {"tls-http", "tls_http", tls != NULL ? tls->http.text : "off"}};
+    bool json = output_json();
+    output_begin_stream();
+    fputs(json ? "{\"ready\":true" : "ready", stdout);
+    for (size_t i = 0; i < (json || tls != NULL ? 5u : 3u); i++) {
+        const char *name = addresses[i][json], *address = addresses[i][2];
+        if (json && strcmp(address, "off") == 0) {
+            printf(",\"%s\":null", name);
+        } else {
+            printf(json ? ",\"%s\":\"%s\"" : " %s=%s", name, address);
+        }
+    }
+    puts(json ? "}" : "");
+    fflush(stdout);
+}
+
 static int serve(struct server *server)
 {
     uint32_t count;
@@ -718,12 +763,7 @@ static int serve(struct server *server)
     server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;
-    printf(
-        "ready resp=%s http=%s peer=%s", server->resp_text, server->http_text, server->peer_text);
-    if (server->tls != NULL)
-        printf(" tls-resp=%s tls-http=%s", server->tls->resp.text, server->tls->http.text);
-    printf("\n");
-    fflush(stdout);
+    print_ready(server);
     notify("READY=1\n");
     loop_run(server->loop);
     notify("STOPPING=1\n");
@@ -763,7 +803,8 @@ static void close_all(struct server *server, bool checkpoint)
     if (server->signal_fd >= 0) close(server->signal_fd);
 }
 
-static int run_in_folder(struct server *server, struct folder *folder)
+static int run_in_folder(
+    struct server *server, struct folder *folder, const struct process *process)
 {
     server->folder = folder;
     int settled = peer_settle(server, folder);
@@ -784,6 +825,7 @@ static int run_in_folder(struct server *server, struct folder *folder)
     int code = open_the_loop(server);
     if (code == 0) disk.set_wake(disk.ctx, wake_loop, server);
     if (code == 0) code = open_node(server, folder);
+    if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
     if (code == 0) code = serve(server);
     close_all(server, code == 0);
     disk_close(&disk);
@@ -817,7 +859,7 @@ static int run_once(struct server_config *config, struct process *process)
         if (config->name != NULL) snprintf(wanted.name, sizeof wanted.name, "%s", config->name);
         enum err err = folder_open(config->data, false, &wanted, folder, detail, sizeof detail);
         if (err == OK) {
-            code = run_in_folder(server, folder);
+            code = run_in_folder(server, folder, process);
             folder_close(folder);
         } else {
             code = SERVER_FAIL(exit_code_of(err), "%s", detail[0] != '\0' ? detail : err_text(err));

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/io.h"
+#include "base/output.h"
 #include "cluster/map/release.h"
 
 /* A run is a forked child that leaves its result in memory shared with the campaign. A child without a result has
@@ -138,8 +139,8 @@ static void failed(const struct campaign *campaign, const struct slot *slot, con
     FILE *file = fopen(campaign->options->failures, "a");
     if (file != NULL) print_failure(campaign, slot, file, verdict, detail);
     if (file == NULL || fclose(file) != 0)
-        fprintf(stderr, "duramen sim: %s cannot be written: %s\n", campaign->options->failures,
-            strerror(errno));
+        output_complain(
+            "sim", NULL, "%s cannot be written: %s", campaign->options->failures, strerror(errno));
 }
 
 static void crashed(struct campaign *campaign, const struct slot *slot, int status)
@@ -202,7 +203,7 @@ static void start_runs(struct campaign *campaign)
         if (campaign->slots[i].pid != 0) continue;
         if (campaign->stopping || (most > 0 && campaign->started == most)) return;
         if (!start_run(campaign, &campaign->slots[i])) {
-            fprintf(stderr, "duramen sim: no further run can be started: %s\n", strerror(errno));
+            output_complain("sim", NULL, "no further run can be started: %s", strerror(errno));
             campaign->stopping = true;
         }
     }

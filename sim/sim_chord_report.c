@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/buffer.h"
+#include "base/output.h"
 #include "sim/sim_chord.h"
 
 /* The command line of the chord scenario, and what it prints and writes. */
@@ -49,22 +50,22 @@ static bool read_options(
         .churn_ms = CHURN_DEFAULT_MS,
         .half_life_s = HALF_LIFE_DEFAULT_S};
     if (arguments->nodes > CHORD_SIM_NODES_MAX) {
-        fprintf(stderr, "duramen: --nodes takes at most %d with --scenario chord\n",
-            CHORD_SIM_NODES_MAX);
+        output_complain(
+            "sim", NULL, "--nodes takes at most %d with --scenario chord", CHORD_SIM_NODES_MAX);
         return false;
     }
     if (arguments->nodes != 0) options->nodes = (uint32_t)arguments->nodes;
     if (options->nodes > CHURN_DEFAULT_NODES)
         options->churn_ms = (uint64_t)CHURN_DEFAULT_MS * CHURN_DEFAULT_NODES / options->nodes;
     if (arguments->ticks > 100u * 86400 * 7) {
-        fprintf(stderr, "duramen: --ticks takes at most a week, 60480000\n");
+        output_complain("sim", NULL, "--ticks takes at most a week, 60480000");
         return false;
     }
     if (arguments->ticks != 0) options->churn_ms = arguments->ticks * TICK_MS;
     if (arguments->churn != NULL && !read_half_life(arguments->churn, &options->half_life_s)) {
-        fprintf(stderr,
-            "duramen: --churn takes the time in which half of the nodes are replaced, from 10 "
-            "seconds on, like 600 or 10min, or off\n");
+        output_complain("sim", NULL,
+            "--churn takes the time in which half of the nodes are replaced, from 10 "
+            "seconds on, like 600 or 10min, or off");
         return false;
     }
     uint64_t most = options->churn_ms * LOOKUPS_PER_S_MAX / 1000 + 1;
@@ -118,10 +119,10 @@ static void print_table(
 static bool write_file(const char *path, struct buffer *text)
 {
     struct bytes bytes = buffer_view(text);
-    FILE *file = text->failed ? NULL : fopen(path, "w");
+    FILE *file = text->failed ? NULL : output_open(path);
     bool written = file != NULL && fwrite(bytes.at, 1, bytes.size, file) == bytes.size;
-    if (file != NULL && fclose(file) != 0) written = false;
-    if (!written) fprintf(stderr, "duramen: %s cannot be written\n", path);
+    if (file != NULL && !output_close(file)) written = false;
+    if (!written) output_unwritable("sim", path);
     buffer_deinit(text);
     return written;
 }
@@ -205,7 +206,7 @@ int sim_chord_command(const struct sim_chord_arguments *arguments)
     struct sim_chord_result result;
     if (!read_options(arguments, &options)) return EXIT_USAGE;
     if (!sim_chord_run(&options, &result)) {
-        fprintf(stderr, "duramen: not enough memory for %u nodes\n", options.nodes);
+        output_complain("sim", NULL, "not enough memory for %u nodes; try fewer", options.nodes);
         return EXIT_FAILED;
     }
     print_table(&options, &result);

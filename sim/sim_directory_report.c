@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/output.h"
 #include "sim/sim_directory.h"
 
 enum { SETS = 8, REQUESTS = 10000, LOADS = SIM_LOAD_WORST + 1 };
@@ -58,7 +59,7 @@ static bool measure(const struct row *row, uint64_t seed, uint32_t vertices,
 static bool write_json(const struct sim_directory_options *options,
     const struct sim_directory_result *result, struct sim_directory_cost costs[ROWS][LOADS])
 {
-    FILE *file = fopen(options->json, "w");
+    FILE *file = output_open(options->json);
     if (file == NULL) return false;
     fprintf(file,
         "{\"seed\":%" PRIu64 ",\"runs\":%" PRIu32 ",\"grants\":%" PRIu64 ",\"repairs\":%" PRIu64
@@ -73,7 +74,7 @@ static bool write_json(const struct sim_directory_options *options,
             i == 0 ? "" : ",", policy_of(row), row->tree, loads[i % LOADS], cost->hops, cost->way);
     }
     fprintf(file, "]}\n");
-    return fclose(file) == 0;
+    return output_close(file);
 }
 
 static bool print_costs(
@@ -122,9 +123,9 @@ static bool draw(const struct sim_directory_options *options, bool *written_out)
 static int failed(const char *file)
 {
     if (file == NULL)
-        fprintf(stderr, "duramen: out of memory\n");
+        output_complain("sim", NULL, "out of memory");
     else
-        fprintf(stderr, "duramen: %s cannot be written: %m\n", file);
+        output_unwritable("sim", file);
     return 1;
 }
 

@@ -126,7 +126,9 @@ static const struct option_spec flags[] = {
     {"churn", "TIME", OPTION_TEXT, FIELD(churn), "",
         "With chord: time in which half of the nodes are replaced, like 600 or 10min (default), or "
         "off"},
-    {"json", "FILE", OPTION_TEXT, FIELD(json), "", "With these: writes the figures there, too"},
+    {"json", "FILE", OPTION_TEXT, FIELD(json), "",
+        "Write the outcome, or the figures of these four, as JSON; with - or without a FILE to "
+        "standard output"},
     {"plot", "FILE.svg", OPTION_TEXT, FIELD(plot), "",
         "With chord: draws how many lookups took how many hops; with directory: how long the way "
         "of a request is, by policy, tree and number of vertices"},
@@ -159,31 +161,36 @@ static void check_together(const struct arguments *arguments, const struct comma
     const struct model *model = model_of(arguments);
     uint64_t nodes = arguments->nodes;
     if (!map_ranges_valid((uint32_t)arguments->ranges))
-        subcommand_refuse(line, "--ranges needs a power of two, up to %d", MAP_RANGES_MAX);
+        subcommand_refuse(
+            line, "--ranges is not valid; write a power of two, up to %d", MAP_RANGES_MAX);
     if (arguments->trace != NULL && (model == NULL || model->run != run_directory))
-        subcommand_refuse(line, "--trace is for --scenario directory");
+        subcommand_refuse(line, "--trace is for --scenario directory; add that");
     if (model != NULL) {
         if (nodes != 0 && (nodes < model->nodes_least || nodes > model->nodes_max))
             subcommand_refuse(line,
-                "--nodes needs a number from %" PRIu64 " to %" PRIu64 " with %s",
+                "--nodes is not valid; write a number from %" PRIu64 " to %" PRIu64 " with %s",
                 model->nodes_least, model->nodes_max, model->name);
         if (arguments->campaign)
-            subcommand_refuse(line, "--campaign is of clusters, not of %s", model->name);
+            subcommand_refuse(
+                line, "--campaign runs clusters, not %s; leave one of them out", model->name);
         return;
     }
     if (nodes == 2 || nodes > NODES_MAX)
-        subcommand_refuse(line, "--nodes needs 1, or a number from 3 to %d", NODES_MAX);
-    if (arguments->churn != NULL || arguments->json != NULL || arguments->plot != NULL)
+        subcommand_refuse(
+            line, "--nodes is not valid; write 1, or a number from 3 to %d", NODES_MAX);
+    if (arguments->churn != NULL || arguments->plot != NULL)
         subcommand_refuse(line,
-            "--churn, --json and --plot are for --scenario placement, scale, chord and directory");
+            "--churn and --plot are for --scenario chord or directory; add that, or leave them "
+            "out");
     if (arguments->scenario != NULL &&
         !known_scenario(
             arguments->scenario, nodes == 1 ? sim_scenarios() : sim_cluster_scenarios()))
-        subcommand_refuse(line, "unknown scenario '%s' for this number of nodes; see --help",
+        subcommand_refuse(line,
+            "unknown scenario '%s' for this number of nodes; `duramen sim --help` lists them",
             arguments->scenario);
     if (arguments->campaign && nodes == 1)
         subcommand_refuse(
-            line, "--campaign is of clusters; leave --nodes out, or 3 to %d", NODES_MAX);
+            line, "--campaign runs clusters; leave --nodes out, or write 3 to %d", NODES_MAX);
 }
 
 static const char *verdict(enum sim_outcome outcome)
@@ -278,25 +285,8 @@ static int campaign(const struct arguments *arguments)
     return sim_campaign(&options);
 }
 
-static int run_simulator(const struct command_line *line)
+static int run_seeds(struct arguments arguments)
 {
-    struct arguments arguments = *(struct arguments *)line->values;
-    arguments.ticked = subcommand_given(line, "ticks");
-    arguments.counted = subcommand_given(line, "runs");
-    check_together(&arguments, line);
-    if (!subcommand_given(line, "seed")) {
-        struct timespec now;
-        timespec_get(&now, TIME_UTC);
-        arguments.seed = (uint64_t)now.tv_sec * 1000003u + (uint64_t)now.tv_nsec % 1000003u;
-    }
-    printf("seed %" PRIu64 ", duramen %s\n", arguments.seed, release_own.version);
-    fflush(stdout);
-    logger_setup(arguments.verbose ? LOG_DEBUG : LOG_NONE, false);
-    if (arguments.campaign) return campaign(&arguments);
-    if (arguments.runs == 0) arguments.runs = 1;
-    const struct model *model = model_of(&arguments);
-    if (arguments.nodes == 0) arguments.nodes = model != NULL ? model->nodes : DEFAULT_NODES;
-    if (model != NULL) return model->run(&arguments);
     int code = 0;
     struct sim_totals totals = {0};
     uint64_t began_ns = real_ns();
@@ -310,6 +300,47 @@ static int run_simulator(const struct command_line *line)
     }
     if (arguments.nodes > 1) print_totals(&totals, real_ns() - began_ns, arguments.coverage);
     return code;
+}
+
+/* For --json, of runs that have no figures of their own. Returns the exit code. */
+static int write_outcome(const struct arguments *arguments, int code)
+{
+    if (arguments->json == NULL) return code;
+    FILE *file = output_open(arguments->json);
+    if (file != NULL) {
+        fprintf(file, "{\"seed\":%" PRIu64 ",\"outcome\":\"%s\"}\n", arguments->seed,
+            code == 0                   ? "ok"
+                : code == EXIT_LIVENESS ? "stuck"
+                                        : "unsafe");
+    }
+    bool written =
+        (file != NULL && output_close(file)) || output_unwritable("sim", arguments->json);
+    return written || code != 0 ? code : EXIT_FAILURE;
+}
+
+static int run_simulator(const struct command_line *line)
+{
+    struct arguments arguments = *(struct arguments *)line->values;
+    arguments.ticked = subcommand_given(line, "ticks");
+    arguments.counted = subcommand_given(line, "runs");
+    check_together(&arguments, line);
+    if (!subcommand_given(line, "seed")) {
+        struct timespec now;
+        timespec_get(&now, TIME_UTC);
+        arguments.seed = (uint64_t)now.tv_sec * 1000003u + (uint64_t)now.tv_nsec % 1000003u;
+    }
+    if (!output_may_write("sim", arguments.json) || !output_may_write("sim", arguments.plot) ||
+        !output_may_write("sim", arguments.trace) || !output_divert())
+        return EXIT_FAILURE;
+    printf("seed %" PRIu64 ", duramen %s\n", arguments.seed, release_own.version);
+    fflush(stdout);
+    logger_setup(arguments.verbose ? LOG_DEBUG : LOG_NONE, false);
+    if (arguments.campaign) return write_outcome(&arguments, campaign(&arguments));
+    if (arguments.runs == 0) arguments.runs = 1;
+    const struct model *model = model_of(&arguments);
+    if (arguments.nodes == 0) arguments.nodes = model != NULL ? model->nodes : DEFAULT_NODES;
+    if (model != NULL && arguments.trace == NULL) return model->run(&arguments);
+    return write_outcome(&arguments, model != NULL ? model->run(&arguments) : run_seeds(arguments));
 }
 
 const struct subcommand sim_command = {"sim", "run the deterministic simulator", run_simulator,

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/output.h"
 #include "cluster/map/place.h"
 
 enum { NUMBERS_MAX = PLACE_NODES_MAX + 1 };
@@ -113,7 +114,7 @@ static void print_row(const char *what, uint32_t nodes, const struct figures *fi
 static bool write_json(const struct sim_placement_options *options, const struct figures *grown,
     const struct figures *joined, const struct figures *left)
 {
-    FILE *file = fopen(options->json, "w");
+    FILE *file = output_open(options->json);
     if (file == NULL) return false;
     fprintf(file,
         "{\"nodes\":%" PRIu32 ",\"ranges\":%" PRIu32 ",\"replicas\":%" PRIu32
@@ -124,8 +125,7 @@ static bool write_json(const struct sim_placement_options *options, const struct
         options->nodes, options->ranges, options->replicas, grown->copies_min, grown->copies_max,
         grown->leads_min, grown->leads_max, joined->moved, joined->least, joined->handed_over,
         left->moved, left->least);
-    bool written = ferror(file) == 0;
-    return fclose(file) == 0 && written;
+    return output_close(file);
 }
 
 static bool is_even(const struct figures *figures)
@@ -159,7 +159,7 @@ static int run(struct world *world)
     struct figures left = change(world);
     print_row("one leaves", world->count, &left);
     if (options->json != NULL && !write_json(options, &grown, &joined, &left)) {
-        fprintf(stderr, "duramen sim: %s cannot be written: %m\n", options->json);
+        output_unwritable("sim", options->json);
         return 1;
     }
     return is_even(&grown) && is_even(&joined) && is_even(&left) ? 0 : 1;
@@ -178,7 +178,7 @@ int sim_placement(const struct sim_placement_options *options)
     if (world->before != NULL && world->now != NULL && world->work != NULL) {
         code = run(world);
     } else {
-        fprintf(stderr, "duramen sim: no memory\n");
+        output_complain("sim", NULL, "out of memory; try fewer --nodes");
     }
     free(world->before);
     free(world->now);

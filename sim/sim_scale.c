@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/output.h"
 #include "base/prng.h"
 #include "cluster/node/join.h"
 #include "cluster/node/node.h"
@@ -444,9 +445,9 @@ void sim_scale_run(const struct sim_scale_options *options, struct sim_scale_res
 static int write_json(
     const struct sim_scale_options *options, const struct sim_scale_result *result)
 {
-    FILE *file = fopen(options->json, "w");
+    FILE *file = output_open(options->json);
     if (file == NULL) {
-        fprintf(stderr, "duramen sim: %s cannot be written\n", options->json);
+        output_unwritable("sim", options->json);
         return 1;
     }
     fprintf(file,
@@ -458,7 +459,7 @@ static int write_json(
         result->joined_s, result->frames_mean, result->frames_most, result->bytes_mean,
         result->bytes_most, result->informed, (unsigned long long)result->table_copies,
         (unsigned long long)result->memory, result->led_again_s, result->known_s);
-    return fclose(file) == 0 ? 0 : 1;
+    return output_close(file) || output_unwritable("sim", options->json) ? 0 : 1;
 }
 
 int sim_scale(const struct sim_scale_options *options)

@@ -85,7 +85,9 @@ enum err folder_read_identity(
     enum err err = read_identity(fd, path, identity_out, detail, detail_size);
     if (err == ERR_NOT_FOUND)
         snprintf(detail, detail_size,
-            "%s has no identity file: it is not a Duramen data folder, or the file is lost.", path);
+            "%s has no identity file: it is not a Duramen data folder, or the file is lost; check "
+            "the path.",
+            path);
     close(fd);
     return err;
 }

@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "tls/openssl_internal.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/output.h"
 
 /* From files to a context. Each file is opened once and judged by its descriptor, so that what is checked is what is
  * read, also behind links that are being replaced. */
@@ -53,7 +55,7 @@ static enum err read_file(struct loading *loading, const char *what, const char 
     forget_file(loading);
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a pipe would wait for its writer */
     if (fd < 0 || fstat(fd, &status) != 0) {
-        err = REFUSE(loading, "the %s %s cannot be read: %m", what, path);
+        err = REFUSE(loading, "the %s %s cannot be read: %m; %s", what, path, output_advice(errno));
     } else if (!S_ISREG(status.st_mode) || status.st_size > FILE_MAX) {
         err = REFUSE(loading, "the %s %s is not a regular file of at most 4 MiB", what, path);
     } else if (secret && !file_is_private(&status)) {
@@ -63,7 +65,8 @@ static enum err read_file(struct loading *loading, const char *what, const char 
         size_t size = (size_t)status.st_size;
         void *at = buffer_reserve(&loading->file, size + 1);
         if (at == NULL || file_read_all(fd, at, size, &loading->file.size) != OK)
-            err = REFUSE(loading, "the %s %s cannot be read: %m", what, path);
+            err = REFUSE(
+                loading, "the %s %s cannot be read: %m; %s", what, path, output_advice(errno));
     }
     if (fd >= 0) close(fd);
     return err;
@@ -138,7 +141,10 @@ static enum err load_chain(struct loading *loading)
     }
     sk_X509_INFO_pop_free(items, X509_INFO_free);
     if (count > 0) return err;
-    return REFUSE(loading, "%s holds no certificate in PEM form, or a damaged one", path);
+    return REFUSE(loading,
+        "%s holds no certificate in PEM form, or a damaged one; name the right file, or make one "
+        "with `duramen cert`",
+        path);
 }
 
 static enum err load_key(struct loading *loading)
@@ -157,7 +163,10 @@ static enum err load_key(struct loading *loading)
             path, path);
     }
     if (key == NULL)
-        return REFUSE(loading, "%s holds no private key in PEM form, or a damaged one", path);
+        return REFUSE(loading,
+            "%s holds no private key in PEM form, or a damaged one; name the right file, or make "
+            "one with `duramen cert`",
+            path);
     bool fits = X509_check_private_key(SSL_CTX_get0_certificate(ssl), key) == 1 &&
         SSL_CTX_use_PrivateKey(ssl, key) == 1;
     EVP_PKEY_free(key);
@@ -192,7 +201,10 @@ static enum err load_authorities(struct loading *loading)
     if (!added)
         return REFUSE(loading, "the CA file %s cannot be used: %s", path, tls_take_reason());
     if (count > 0) return OK;
-    return REFUSE(loading, "%s holds no certificate in PEM form, or a damaged one", path);
+    return REFUSE(loading,
+        "%s holds no certificate in PEM form, or a damaged one; name the right file, or make one "
+        "with `duramen cert`",
+        path);
 }
 
 static bool set_rules(SSL_CTX *ssl, const struct tls_rules *rules)

@@ -88,9 +88,11 @@ static bool complain_of_file(char *sentence, const char *flag, const char *path,
 {
     unsigned long failure = ERR_get_error();
     if (ERR_SYSTEM_ERROR(failure)) {
-        say(sentence, "--%s %s cannot be read: %s", flag, path, reason_of(failure));
+        say(sentence, "--%s %s cannot be read: %s; check the path and its permissions", flag, path,
+            reason_of(failure));
     } else {
-        say(sentence, "--%s %s must have %s (%s)", flag, path, wanted, reason_of(failure));
+        say(sentence, "--%s %s must have %s (%s); name the right file", flag, path, wanted,
+            reason_of(failure));
     }
     return false;
 }

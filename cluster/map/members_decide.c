@@ -90,8 +90,9 @@ static bool keeps_majorities(const struct members *members, const struct member 
         if (first_dead == 0) first_dead = numbers[i];
     }
     if (count == 0) {
-        return refuse(
-            decision, "%s is the only member; the data would be lost with it", victim->name);
+        return refuse(decision,
+            "%s is the only member; the data would be lost with it, so let another node join first",
+            victim->name);
     }
     if (!looks_alive(alive, victim->number)) return true;
     uint32_t holders, alive_holders;
@@ -160,12 +161,14 @@ static bool details_legal(const struct members *members, const struct members_id
     for (uint32_t i = 0; i < 5; i++) {
         unsigned room = i < 3 ? MEMBERS_ADDRESS_MAX : MEMBERS_TLS_MAX;
         if (!printable(text_or_empty(addresses[i]), room)) {
-            return refuse(
-                decision, "an address has more than %u characters, or illegal ones", room - 1);
+            return refuse(decision,
+                "an address has more than %u characters, or some that are not allowed; change it",
+                room - 1);
         }
     }
     if (!printable(text_or_empty(identity->zone), MEMBERS_ZONE_MAX)) {
-        return refuse(decision, "the zone has more than %u characters, or illegal ones",
+        return refuse(decision,
+            "the zone has more than %u characters, or some that are not allowed; change it",
             MEMBERS_ZONE_MAX - 1u);
     }
     return true;
@@ -321,7 +324,8 @@ static bool join_taken(const struct members *members, const struct member *holde
 {
     if (!replace && !holder->replaceable) {
         return refuse(decision,
-            "%s is a member with another data folder; if that folder is lost, run `duramen member "
+            "%s is a member with another data folder; choose another --name or, if that folder is "
+            "lost, run `duramen member "
             "replace %s`",
             holder->name, holder->name);
     }
@@ -343,7 +347,8 @@ bool members_decide_found(const struct members *members, const struct members_id
     ASSERT(replicas >= 1 && replicas <= MEMBERS_REPLICAS_MAX);
     begin(decision_out);
     const char *name = text_or_empty(identity->name);
-    if (name[0] != '\0' && !name_legal(name)) return refuse(decision_out, "the name is not legal");
+    if (name[0] != '\0' && !name_legal(name))
+        return refuse(decision_out, "the name is not valid; choose another with --name");
     if (!details_legal(members, identity, decision_out)) return false;
     if (!admit(members, identity, NULL, decision_out)) return false;
     decision_out->changed[0].state = MEMBER_MEMBER;
@@ -370,7 +375,10 @@ bool members_decide_join(const struct members *members, const struct members_ide
     if (same != NULL) return join_again(same, identity, decision_out);
     const struct member *holder = name[0] == '\0' ? NULL : members_by_name(members, name);
     if (holder != NULL) return join_taken(members, holder, identity, replace, alive, decision_out);
-    if (replace) return refuse(decision_out, "there is no member called \"%s\" to replace", name);
+    if (replace)
+        return refuse(decision_out,
+            "there is no member called \"%s\" to replace",
+            name);
     return admit(members, identity, NULL, decision_out);
 }
 
@@ -460,7 +468,8 @@ static bool find_name(const struct members *members, const char *name,
 {
     *member_out = members_by_name(members, name);
     if (*member_out != NULL) return true;
-    return refuse(decision, "there is no member called \"%.63s\"", name);
+    return refuse(decision,
+        "there is no member called \"%.63s\"", name);
 }
 
 bool members_decide_remove(const struct members *members, const char *name,

@@ -15,14 +15,17 @@ static void execute_transfer(
     const struct member *member = members_by_name(&node->membership.table, name);
     struct group *group = group_of(&node->host, range);
     if (member == NULL || group == NULL) {
-        reply_text(reply, false, "there is no such member or range");
+        reply_text(reply, false,
+            "there is no such member or range");
     } else if (member->number == node->config.number) {
         reconciling_keep(node, group);
         reply_text(reply, true, "it leads already");
     } else if (!raft_config_is_voter(&group->raft.config, member->number)) {
-        reply_text(reply, false, "that member has no vote in the range");
+        reply_text(reply, false,
+            "that member has no complete copy of the range; choose another (`duramen route KEY` "
+            "shows who has one)");
     } else if (!membership_looks_alive(node, member->number)) {
-        reply_text(reply, false, "that member does not answer");
+        reply_text(reply, false, "that member does not answer; start it, or choose another");
     } else if (!group_transfer(group, member->number)) {
         reply_text(reply, false, "the hand-over cannot start now; try again");
     } else {
@@ -42,7 +45,8 @@ static bool execute_on_member(
         members_decide_replace(&node->membership.table, name, alive, &decision);
     } else {
         snprintf(decision.detail, sizeof decision.detail,
-            "the leader of range 0 runs version %s, which does not support this change",
+            "the leader of range 0 runs version %s, which does not support this change; upgrade "
+            "that node first",
             node->config.release->version);
     }
     reports_spare_copies(node, &decision);
@@ -67,7 +71,7 @@ bool membership_execute(
         execute_transfer(node, range, name, reply);
     } else if (!node_serves(node, META_RANGE)) {
         /* all else is decided by range 0's leader: a peer that has sent it to another range is wrong */
-        reply_text(reply, false, "this node does not lead range 0");
+        reply_text(reply, false, "the leader of range 0 has just changed; try again");
     } else if (what == NODE_MOVES_CHANGE) {
         *ticket_out = moving_execute(node, name, reply);
     } else if (what == NODE_BACKUP_VERIFIED) {

@@ -129,6 +129,19 @@ static bool refused_in_tls(struct client_request *request)
     return refused;
 }
 
+/* What a node cannot say, as it does not know that a command line asks. */
+static const char *next_step(const char *code, const char *message)
+{
+    if (strcmp(code, "bucket_not_found") == 0) return "; `duramen bucket list` shows the buckets";
+    if (strcmp(code, "unavailable") == 0) return "; see `duramen status`, and try again";
+    if (strcmp(code, "unknown") == 0) return "; look whether it was before you repeat it";
+    if (strncmp(message, "there is no ", 12) == 0 && strstr(message, " member ") != NULL)
+        return "; `duramen member list` shows the members";
+    return strstr(message, "made with the mode directory") != NULL
+        ? "; name such a bucket with --bucket"
+        : "";
+}
+
 static enum err judge(struct transfer *transfer, CURLcode code, const char *curl_error)
 {
     struct client_request *request = transfer->request;
@@ -184,7 +197,7 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
         snprintf(request->detail, sizeof request->detail, "%s: %s (HTTP %ld); %s", request->node,
             message, status, client_advice(request->login, status == 403));
     } else {
-        snprintf(request->detail, sizeof request->detail, "%s: %s", request->node, message);
+        snprintf(request->detail, sizeof request->detail, "%s: %s%s", request->node, message, next_step(request->code, message));
     }
     return refused ? ERR_PERMISSION : ERR_IO;
 }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/output.h"
 
 bool secret_file_read(const char *path, struct secrets *out, char why[SECRET_WHY_SIZE])
 {
@@ -20,7 +21,7 @@ bool secret_file_read(const char *path, struct secrets *out, char why[SECRET_WHY
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     why[0] = '\0';
     if (fd < 0 || fstat(fd, &status) != 0 || file_read_all(fd, text, sizeof text, &size) != OK) {
-        snprintf(why, SECRET_WHY_SIZE, "cannot be read: %m");
+        snprintf(why, SECRET_WHY_SIZE, "cannot be read: %m; %s", output_advice(errno));
     } else if (!file_is_private(&status)) {
         snprintf(why, SECRET_WHY_SIZE, "can be read by other users; make it private: chmod 600 %s",
             path);
@@ -61,7 +62,7 @@ bool secret_file_write(
     if (fd >= 0 && !(done && replace)) unlink(draft);
     errno = error;
     if (done && file_sync_folder(AT_FDCWD, dirname(real)) == OK) return true;
-    snprintf(why, SECRET_WHY_SIZE, "cannot be written: %m");
+    snprintf(why, SECRET_WHY_SIZE, "cannot be written: %m; %s", output_advice(errno));
     return false;
 }
 

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/output.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
@@ -281,6 +282,8 @@ static enum err read_header(
     return read_bytes(reader, header, BACKUP_HEADER_SIZE);
 }
 
+#define NAME_ONE "name a file that `duramen backup` has written."
+
 static enum err reader_open(struct reader *reader, const char *file,
     const struct encryption_key *key, char *detail, size_t detail_size)
 {
@@ -291,14 +294,16 @@ static enum err reader_open(struct reader *reader, const char *file,
     reader->fd = standard_input ? dup(0) : open(file, O_RDONLY | O_CLOEXEC);
     struct stat stat;
     if (reader->fd < 0 || fstat(reader->fd, &stat) != 0)
-        return explain(reader, err_from_errno(errno), "cannot be opened (%s).", strerror(errno));
+        return explain(reader, err_from_errno(errno), "cannot be opened (%s); %s.", strerror(errno),
+            output_advice(errno));
     if (S_ISDIR(stat.st_mode))
-        return explain(reader, ERR_INVALID, "is a folder; a backup is a file.");
+        return explain(reader, ERR_INVALID, "is a folder, and a backup is a file; " NAME_ONE);
     reader->size = S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
 
     uint8_t header[BACKUP_HEADER_SIZE];
     enum err err = read_header(reader, key, header);
-    if (err == ERR_TRUNCATED) return explain(reader, ERR_CORRUPT, "is too short to be a backup.");
+    if (err == ERR_TRUNCATED)
+        return explain(reader, ERR_CORRUPT, "is too short to be a backup; " NAME_ONE);
     TRY(err);
     err = backup_header_decode(header, &reader->header, &reader->format);
     if (err == ERR_MISMATCH && reader->format < BACKUP_FORMAT)
@@ -309,7 +314,7 @@ static enum err reader_open(struct reader *reader, const char *file,
     if (err == ERR_MISMATCH)
         return explain(reader, err, "was made by a newer version of Duramen; use that version.");
     if (err != OK)
-        return explain(reader, err, "is not a Duramen backup, or its header is damaged.");
+        return explain(reader, err, "is not a Duramen backup, or its header is damaged; " NAME_ONE);
     reader->time_ms = reader->header.wall_ms; /* in format 2 ranges do not say theirs */
     err = backup_unpacker_init(&reader->codec, header);
     reader->last_keys = calloc((size_t)reader->header.ranges + 1, sizeof *reader->last_keys);
@@ -339,7 +344,8 @@ static enum err read_all(struct reader *reader, const struct sink *sink)
     uint8_t more;
     enum err err = read_bytes(reader, &more, 1);
     if (err == OK)
-        return explain(reader, ERR_CORRUPT, "has bytes after its end; it is not what was written.");
+        return explain(reader, ERR_CORRUPT,
+            "has bytes after its end; it is not what was written, so take another.");
     return err == ERR_TRUNCATED ? OK : err;
 }
 
@@ -693,8 +699,9 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
     if (err != OK) {
         cut_off_remove_folder(AT_FDCWD, temporary, 1);
         if (reader->detail[0] == 0)
-            explain(reader, err, "restoring into %s stopped: %s; it has no data.", target,
-                err_text(err));
+            explain(reader, err, "restoring into %s stopped, and it has no data: %s; %s.", target,
+                err_text(err),
+                err == ERR_FULL ? output_advice(ENOSPC) : "check its disk, and restore again");
         return err;
     }
     err = file_sync_folder(AT_FDCWD, parent);

@@ -204,7 +204,7 @@ def possible():
 def asks_in_vain(deployment, nodes):
     """They have asked for seconds, which is many times each of the others, and serve nobody."""
     for node in nodes:
-        eventually(lambda: node.log().count("to let this node join") >= 2 or not node.runs(), 60, "it goes on asking")
+        eventually(lambda: "still trying to join" in node.log() or not node.runs(), 60, "it goes on asking")
         check(node.runs() and "ready " not in node.log() and not deployment.is_ready(node), node.log())
 
 
