@@ -3,10 +3,10 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "base/base64.h"
 #include "base/escape.h"
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
-#include "server/http/parse.h"
 
 static bool is_text(struct bytes bytes, bool lines)
 {
@@ -46,7 +46,7 @@ void key_text_put_member(struct buffer *out, const char *name, struct bytes byte
         return;
     }
     buffer_printf(out, "\"%s_base64\":\"", name);
-    (void)!http_base64_append(out, bytes, false);
+    (void)!base64_append(out, bytes, false);
     buffer_printf(out, "\"");
 }
 
@@ -62,7 +62,7 @@ bool key_text_get_member(const json_t *object, const char *name, struct buffer *
     if (room == NULL) return false;
     size_t size = text.size;
     if (plain != NULL) memcpy(room, text.at, size);
-    if (plain == NULL && http_base64_decode(text, room, text.size, &size) != OK) return false;
+    if (plain == NULL && base64_decode(text, room, text.size, &size) != OK) return false;
     buffer_wrote(out, size);
     return true;
 }

@@ -1,7 +1,7 @@
 #include <stdio.h>
 
+#include "base/base64.h"
 #include "server/cli/keys.h"
-#include "server/http/parse.h"
 
 /* `duramen scan`: a page at a time, each behind the last key that was printed; so any node can go on, through either
  * door. Where DURAMEN.PAGE is not known or not allowed there is only SCAN, whose order is another one, and whose place
@@ -178,8 +178,7 @@ static enum client_outcome over_http(struct keys_job *job)
         if (passed[0] != '\0' || scan->count > 0) {
             buffer_printf(
                 &query, "&cursor=%s", passed[0] == '\0' && scan->last.size == 0 ? "." : passed);
-            if (passed[0] == '\0')
-                (void)!http_base64_append(&query, buffer_view(&scan->last), true);
+            if (passed[0] == '\0') (void)!base64_append(&query, buffer_view(&scan->last), true);
         }
         bool made = buffer_append(&query, "", 1) == OK && !query.failed;
         outcome = made ? keys_http(job, &request, "/kv?prefix=", buffer_view(&job->key),

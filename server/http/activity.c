@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "base/escape.h"
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
@@ -73,7 +74,7 @@ static void put_key(struct buffer *out, struct bytes name)
         return;
     }
     buffer_printf(out, ",\"key_base64\":\"");
-    (void)!http_base64_append(out, name, false); /* `out` remembers */
+    (void)!base64_append(out, name, false); /* `out` remembers */
     buffer_printf(out, "\"");
 }
 

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "base/base64.h"
 #include "base/text.h"
 #include "cluster/codec/versioned.h"
 #include "cluster/leaderless/leaderless.h"
@@ -437,7 +438,7 @@ static enum err append_entry(struct listing *listing, struct bytes key, const st
         TRY(json_quote(out, key));
     } else {
         TRY(buffer_append(out, "\"key_base64\":\"", 14));
-        TRY(http_base64_append(out, key, false));
+        TRY(base64_append(out, key, false));
         TRY(buffer_append(out, "\"", 1));
     }
     if (listing->names_only) return buffer_append(out, "}", 1);
@@ -445,7 +446,7 @@ static enum err append_entry(struct listing *listing, struct bytes key, const st
         TRY(buffer_printf(out, ",\"type\":\"%s\"", type_name(value->flags)));
     if (value->flags == TYPE_STRING || listing->merges) {
         TRY(buffer_append(out, ",\"value_base64\":\"", 17));
-        TRY(http_base64_append(out, value->bytes, false));
+        TRY(base64_append(out, value->bytes, false));
         TRY(buffer_append(out, "\"", 1));
     }
     TRY(buffer_printf(out, ",\"version\":%llu,\"ttl_ms\":", (unsigned long long)value->version));
@@ -474,7 +475,7 @@ static enum err end_page(struct listing *listing, bool more)
     if (!more || listing->count == 0) return buffer_append(out, "null}\n", 6);
     TRY(buffer_append(out, "\"", 1));
     if (listing->last_size == 0) TRY(buffer_append(out, cursor_of_empty_key, 1));
-    TRY(http_base64_append(out, bytes_of(listing->last, listing->last_size), true));
+    TRY(base64_append(out, bytes_of(listing->last, listing->last_size), true));
     return buffer_append(out, "\"}\n", 3);
 }
 
@@ -501,7 +502,7 @@ static bool read_cursor(
                 cursor_find(&server->op, request->bucket, id, position_out) &&
                 position_out->range == 0);
     }
-    enum err err = http_base64_decode(cursor, position_out->key, node_key_max(server->node), &size);
+    enum err err = base64_decode(cursor, position_out->key, node_key_max(server->node), &size);
     position_out->key_size = (uint16_t)size;
     return err == OK;
 }

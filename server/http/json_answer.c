@@ -1,9 +1,9 @@
 #include "server/http/json_answer.h"
 
+#include "base/base64.h"
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/codec/resp_answer.h"
-#include "server/http/parse.h"
 
 static enum err write_value(struct buffer *out, struct bytes *rest, int depth);
 
@@ -26,7 +26,7 @@ static enum err write_bytes(struct buffer *out, struct bytes bytes)
 {
     if (is_readable(bytes)) return json_quote(out, bytes);
     TRY(buffer_append(out, "{\"base64\":\"", 11));
-    TRY(http_base64_append(out, bytes, false));
+    TRY(base64_append(out, bytes, false));
     return buffer_append(out, "\"}", 2);
 }
 

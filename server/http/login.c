@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/base64.h"
 #include "server/http/internal.h"
 
 /* Who sends a request. Each one says so anew: with Authorization, else by the connection's certificate, else not at
@@ -45,7 +46,7 @@ static bool read_claim(struct bytes text, uint8_t room[BASIC_MAX], struct login_
         return true;
     }
     if (text.size <= 6 || !bytes_is_word(bytes_of(text.at, 6), "basic ") ||
-        http_base64_decode(bytes_skip(text, 6), room, BASIC_MAX, &size) != OK ||
+        base64_decode(bytes_skip(text, 6), room, BASIC_MAX, &size) != OK ||
         !split(bytes_of(room, size), claim_out))
         return false;
     claim_out->of_default = claim_out->password;

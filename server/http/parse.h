@@ -8,7 +8,7 @@
 #include "base/err.h"
 
 /* The pure half of the HTTP side: where a request begins and ends (RFC 9112, read strictly), and the
- * little languages inside it: targets, percent escapes, queries, hosts, base64.
+ * little languages inside it: targets, percent escapes, queries, hosts.
  * Base only, no I/O; everything here takes hostile bytes. */
 
 enum {
@@ -112,10 +112,5 @@ bool http_query_next(struct bytes *rest, struct bytes *name_out, struct bytes *v
 enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *port_out) MUST_CHECK;
 /* "http://host:port" of an Origin header; ERR_INVALID for "null" and everything else. */
 enum err http_origin_host(struct bytes origin, struct bytes *host_out) MUST_CHECK;
-
-/* Standard base64, with padding; the decoder takes the URL alphabet as well and padding may be absent. */
-enum err http_base64_append(struct buffer *out, struct bytes bytes, bool url) MUST_CHECK;
-enum err http_base64_decode(
-    struct bytes text, uint8_t *at, size_t capacity, size_t *size_out) MUST_CHECK;
 
 #endif

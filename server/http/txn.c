@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/codec/resp_answer.h"
@@ -186,7 +187,7 @@ static struct bytes argument_of(struct txn *txn, const json_t *item)
         size = (size_t)snprintf((char *)at, room, "%lld", (long long)json_integer_value(item));
     } else {
         const json_t *text = json_object_get(item, "base64");
-        if (http_base64_decode(
+        if (base64_decode(
                 bytes_of(json_string_value(text), json_string_length(text)), at, room, &size) != OK)
             txn->request->outcome = bad_txn("what is called base64 is not that");
     }

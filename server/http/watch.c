@@ -1,5 +1,6 @@
 /* GET /watch: a changefeed as server-sent events. They are made as the client takes them. */
 
+#include "base/base64.h"
 #include "base/text.h"
 #include "cluster/op/changefeed.h"
 #include "server/http/internal.h"
@@ -15,7 +16,7 @@ static void put_field(struct buffer *out, const char *name, struct bytes value)
         return;
     }
     buffer_printf(out, "\"%s_base64\":\"", name);
-    (void)!http_base64_append(out, value, false);
+    (void)!base64_append(out, value, false);
     (void)!buffer_append(out, "\"", 1);
 }
 

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
@@ -98,13 +99,13 @@ static void check_small(struct bytes input)
     }
     if (http_host_parse(input, &host, &port) == OK) ASSERT(host.size > 0 && host.size <= 255);
     (void)!http_origin_host(input, &host);
-    if (http_base64_decode(input, decoded, sizeof decoded, &size) == OK) {
+    if (base64_decode(input, decoded, sizeof decoded, &size) == OK) {
         /* one text per byte string, but for the alphabet and the padding */
         struct buffer out = {0};
-        ASSERT(http_base64_append(&out, bytes_of(decoded, size), true) == OK);
+        ASSERT(base64_append(&out, bytes_of(decoded, size), true) == OK);
         uint8_t again[512];
         size_t again_size;
-        ASSERT(http_base64_decode(buffer_view(&out), again, sizeof again, &again_size) == OK);
+        ASSERT(base64_decode(buffer_view(&out), again, sizeof again, &again_size) == OK);
         ASSERT(bytes_equal(bytes_of(decoded, size), bytes_of(again, again_size)));
         buffer_deinit(&out);
     }

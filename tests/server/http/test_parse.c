@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/codec/wire.h"
 #include "server/http/parse.h"
@@ -268,9 +269,9 @@ static void there_and_back(const char *text, size_t size, const char *encoded, b
     struct buffer out = {0};
     uint8_t at[64];
     size_t got;
-    cr_assert_eq(http_base64_append(&out, bytes_of(text, size), url), OK);
+    cr_assert_eq(base64_append(&out, bytes_of(text, size), url), OK);
     cr_assert(bytes_equal(buffer_view(&out), of(encoded)), "%s", encoded);
-    cr_assert_eq(http_base64_decode(of(encoded), at, sizeof at, &got), OK);
+    cr_assert_eq(base64_decode(of(encoded), at, sizeof at, &got), OK);
     cr_assert(got == size && memcmp(at, text, size) == 0, "%s", encoded);
     buffer_deinit(&out);
 }
@@ -289,9 +290,8 @@ Test(http_base64, both_alphabets_there_and_back)
     size_t got;
     static const char *const bad[] = {"Z", "Zg=", "Z===", "Zh==", "Zm9", "Z m8", "Zg==Zg==", "!"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        cr_assert_eq(
-            http_base64_decode(of(bad[i]), at, sizeof at, &got), ERR_INVALID, "%s", bad[i]);
-    cr_assert_eq(http_base64_decode(of("Zm9vYmFy"), at, sizeof at, &got), ERR_TOO_LARGE);
+        cr_assert_eq(base64_decode(of(bad[i]), at, sizeof at, &got), ERR_INVALID, "%s", bad[i]);
+    cr_assert_eq(base64_decode(of("Zm9vYmFy"), at, sizeof at, &got), ERR_TOO_LARGE);
 }
 
 Test(http_json, strings_are_escaped)
