@@ -3,7 +3,7 @@ layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/
 layer(server_jobs SOURCES jobs/child.c USES base)
 layer(server_ops SOURCES ops/report.c ops/timeline.c ops/report_timeline.c ops/metrics.c ops/metrics_quotas.c ops/quotas.c ops/status.c ops/verdict.c ops/diagnosis.c ops/info.c ops/auth.c ops/login.c ops/clients.c
           ops/buckets.c ops/audit.c ops/audit_sink.c ops/audit_commands.c ops/tls.c ops/secret.c ops/secret_file.c ops/denials.c ops/redact.c ops/settings.c ops/share.c
-          ops/slowlog.c ops/hitters.c ops/activity.c
+          ops/slowlog.c ops/hitters.c ops/activity.c ops/activity_report.c
   USES server_loop cluster_command cluster_net PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
   SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
@@ -12,7 +12,7 @@ layer(server_redis
           redis/command_acl.c redis/command_watch.c redis/command_page.c redis/command_tracking.c
   USES server_ops)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
-  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/activity.c http/reload.c http/backup.c http/restore.c
+  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c
   http/own.c http/audit.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/secret.c http/places.c ../web/assets.c
   USES server_http_parse server_ops storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
@@ -58,6 +58,7 @@ add_executable(duramen
   cli/result.c
   cli/route.c
   cli/scan.c
+  cli/screen.c
   cli/secret.c
   cli/serve.c
   cli/set.c
@@ -65,6 +66,11 @@ add_executable(duramen
   cli/status_details.c
   cli/status_older.c
   cli/status_text.c
-  cli/watch.c)
+  cli/watch.c
+  cli/top.c
+  cli/top_ask.c
+  cli/top_draw.c
+  cli/top_frame.c
+  cli/top_poll.c)
 target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

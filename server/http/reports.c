@@ -2,6 +2,7 @@
 
 #include "cluster/codec/versioned.h"
 #include "server/http/internal.h"
+#include "server/ops/activity.h"
 #include "server/ops/report_timeline.h"
 
 void request_show_asset(struct request *request)
@@ -53,6 +54,12 @@ void request_show_history(struct request *request)
         return;
     }
     enum err err = report_timeline(request->http->server, (int64_t)since_ms, &request->value);
+    request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
+}
+
+void request_show_activity(struct request *request)
+{
+    enum err err = report_activity(request->http->server, request_client(request), &request->value);
     request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
 }
 

@@ -52,4 +52,8 @@ static inline void activity_ran(
     if (spent_ns > time->longest_ns) time->longest_ns = spent_ns;
 }
 
+/* server/ops/activity_report.c: as one line of JSON, with null for what the client may not see. */
+enum err report_activity(
+    struct server *server, const struct op_client *client, struct buffer *out) MUST_CHECK;
+
 #endif

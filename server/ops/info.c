@@ -8,6 +8,7 @@
 #include "cluster/call/sight.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
+#include "server/ops/activity.h"
 #include "server/ops/denials.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
@@ -388,11 +389,23 @@ static enum err info_status(struct server *server, struct buffer *out)
     return buffer_printf(out, "\r\n");
 }
 
+/* /activity likewise, for `duramen top`. */
+static enum err info_activity(
+    struct server *server, const struct op_client *client, struct buffer *out)
+{
+    buffer_printf(out, "# Activity\r\nactivity:");
+    TRY(report_activity(server, client, out));
+    out->size--;
+    return buffer_printf(out, "\r\n");
+}
+
 enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
     const struct bytes *names, struct buffer *out)
 {
     struct sample sample;
     if (count == 1 && bytes_is_word(names[0], "status")) return info_status(server, out);
+    if (count == 1 && bytes_is_word(names[0], "activity"))
+        return info_activity(server, client, out);
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);

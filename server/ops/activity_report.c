@@ -1,3 +1,5 @@
+#include "server/ops/activity.h"
+
 #include <stdlib.h>
 
 #include "base/base64.h"
@@ -5,8 +7,7 @@
 #include "base/text.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/op/rights.h"
-#include "server/http/internal.h"
-#include "server/ops/activity.h"
+#include "server/ops/report_internal.h"
 #include "server/ops/slowlog.h"
 
 /* GET /activity, with null for what the client may not see. The lists are longer than a screen, because those of
@@ -164,7 +165,7 @@ static void put_slow(struct buffer *out, const struct slowlog_entry *entry, int6
         escape_word(&line, entry->argv[i]);
     }
     buffer_printf(out, "{\"at_ms\":%lld,\"age_seconds\":%lld,\"duration_us\":%llu",
-        (long long)entry->wall_s * 1000, (long long)age_s, (unsigned long long)entry->duration_us);
+        (long long)entry->wall_s * 1000, (long long)age_s, U(entry->duration_us));
     put_text(out, ",", "command", buffer_view(&line));
     put_text(out, ",", "address", bytes_of_text(entry->address));
     put_text(out, ",", "name", bytes_of_text(entry->name));
@@ -204,18 +205,19 @@ static bool may_run(const struct op_client *client, const char *name)
     if (two) argv[1] = bytes_of_text(name + argv[0].size + 1);
     struct attempt attempt = {
         .command = command_find(bytes_of_text(name)), .argc = two ? 2 : 1, .argv = argv};
+    /* in a transaction that another node has sent on, it is not known who asks */
+    if (client->door == NULL) return false;
     return client_may_all(client) ||
         rights_judge(client->host->node, client->user->acl, &attempt, &refusal);
 }
 
-static enum err report_activity(
-    struct server *server, const struct op_client *client, struct buffer *out)
+enum err report_activity(struct server *server, const struct op_client *client, struct buffer *out)
 {
     static const struct {
         const char *name, *needs; /* the command that shows the same */
         void (*list)(const struct report *report);
-    } lists[] = {{"slow", "slowlog|get", list_slow}, {"commands", "info", list_commands},
-        {"ranges", "info", list_ranges}, {"keys", "monitor", list_keys},
+    } lists[] = {{"slow", "slowlog|get", list_slow}, {"commands", NULL, list_commands},
+        {"ranges", NULL, list_ranges}, {"keys", "monitor", list_keys},
         {"clients", "client|list", list_clients}};
     TRY(activity_open(server));
     const struct activity *activity = server->activity;
@@ -234,10 +236,10 @@ static enum err report_activity(
     if (server->config.slowlog_us == UINT64_MAX || server->config.slowlog_max == 0) {
         buffer_printf(out, "null");
     } else {
-        buffer_printf(out, "%llu", (unsigned long long)server->config.slowlog_us);
+        buffer_printf(out, "%llu", U(server->config.slowlog_us));
     }
-    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
-        bool shown = may_run(client, lists[i].needs);
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        bool shown = lists[i].needs == NULL || may_run(client, lists[i].needs);
         buffer_printf(out, ",\"%s\":%s", lists[i].name, shown ? "[" : "null");
         if (!shown) continue;
         lists[i].list(&report);
@@ -245,10 +247,4 @@ static enum err report_activity(
     }
     buffer_printf(out, "}\n");
     return out->failed ? ERR_NOMEM : OK;
-}
-
-void request_show_activity(struct request *request)
-{
-    enum err err = report_activity(request->http->server, request_client(request), &request->value);
-    request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
 }
