@@ -8,7 +8,7 @@ COPY scripts/install-deps scripts/
 RUN scripts/install-deps build docs
 COPY . .
 RUN cmake --preset release -DDURAMEN_BENCH_ROCKSDB=OFF \
-    && cmake --build --preset release --target duramen manual changelog \
+    && cmake --build --preset release --target installed \
     && cpack --config build/release/CPackConfig.cmake -G DEB -B /packages
 
 FROM debian:12-slim
