@@ -85,7 +85,7 @@ THIRD_PARTY = {
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
     "event2/": r"tests/apps/.*",
-    "hiredis/": r"tests/(clients|apps)/.*|bench/peers/.*",
+    "hiredis/": r"tests/(clients|apps)/.*|bench/peers/.*|examples/.*",
 }
 SYSTEM = set(
     "wchar semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
@@ -133,7 +133,7 @@ BANNED.update(("raft_" + step, "cluster/replica/group.c steps the core, and brin
               for step in STEPS.split())
 STEPS_ALLOWED = r"cluster/(raft/.*|replica/group\.c)|sim/.*|tests/.*"
 BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswith("raft_")) + (
-    ("getenv", r"base/(logger|check)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|tests/.*"),
+    ("getenv", r"base/(logger|check)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|(tests|examples)/.*"),
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
     ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|server/cli/guard\.c|tests/.*"),
@@ -142,7 +142,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     ("system", r"tests/.*"),
     ("popen", r"bench/\w+\.c|tests/.*"),
     ("atoi", r"tests/.*"),
-    ("time", r"tests/apps/.*"),
+    ("time", r"(tests/apps|examples)/.*"),
     ("strcpy", r"tests/.*"),
     ("strcat", r"tests/.*"),
 )
