@@ -1,0 +1,221 @@
+#!/usr/bin/env python3
+"""docs/FROM-REDIS.md is true, and its ways to bring data over work: against Debian's redis-server, valkey-server if there is
+one, and the programs that PEERS names (separated by spaces)."""
+
+import contextlib
+import fnmatch
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import Client, Cluster, RespError, answered, check, eventually, main, private, temp_folder  # noqa: E402
+from lib import SOURCE, Node  # noqa: E402
+
+PEERS = [program for program in ("redis-server", "valkey-server") if shutil.which(program)] + os.environ.get("PEERS", "").split()
+SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
+PASSWORD = "correct-horse"
+DAY_MS = 86400 * 1000
+LIBRARY = "#!lua name=mine\nredis.register_function('seven', function() return 7 end)"
+
+with open(os.path.join(SOURCE, "docs", "FROM-REDIS.md"), encoding="utf-8") as page:
+    SECTIONS = dict(re.findall(r"^#+ ([^\n]*)\n(.*?)(?=^#|\Z)", page.read(), re.M | re.S))
+
+
+def rows(section):
+    """Of its table: the words in backticks of the first column, and the second column."""
+    return [(re.findall(r"`([^`]*)`", first), second) for first, second in re.findall(r"^\| (.*?) \| (.*) \|$", SECTIONS[section], re.M)]
+
+
+def first_column(section):
+    return [word.lower() for words, _ in rows(section) for word in words]
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return free.getsockname()[1]
+
+
+@contextlib.contextmanager
+def peer(program, *flags):
+    """A connection to it, which knows its `port` and its `version`, as "Valkey 9.1"."""
+    port = free_port()
+    command = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", temp_folder(), "--requirepass", PASSWORD, *flags]
+
+    def connect():
+        with contextlib.suppress(OSError):
+            return Client(port)
+
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        try:
+            client = eventually(connect, 60, program + " listens")
+            client.must("AUTH", PASSWORD)
+            name, number = re.findall(r"(redis|valkey)_version:(\d+\.\d+)", client.must("INFO", "server").decode())[-1]
+            client.port, client.version = port, "%s %s" % (name.title(), number)
+            yield client
+        finally:
+            process.kill()
+
+
+def peers():
+    if not PEERS:
+        print("skipped: redis-server is not installed")
+    for program in PEERS:
+        with peer(program) as client:
+            print("against", client.version)
+            yield client
+
+
+def commands_of(client):
+    return {name.decode().lower().replace("|", " ") for name in client.must("COMMAND", "LIST")}
+
+
+def matches(name, patterns):
+    return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def test_the_page_is_true():
+    with Node(args=SMALL) as node:
+        client = node.client()
+        ours = commands_of(client)
+        for section in SECTIONS:
+            if section.startswith("Missing from"):
+                check(not [name for name in ours if matches(name, first_column(section))], "it is not missing", section)
+        for names, advice in rows("Settings"):
+            for name in names if advice.startswith("The same, by `CONFIG SET`") else ():
+                value = {"acl-pubsub-default": "allchannels", "maxmemory": "1gb", "maxmemory-policy": "allkeys-lru"}.get(name, 77)
+                check(client.cmd("CONFIG", "SET", name, value) == "OK", name)
+    for theirs in peers():
+        section = "Missing from " + theirs.version
+        if section not in SECTIONS:
+            print("skipped: the page has no list for", theirs.version)
+            continue
+        listed = first_column("Missing from Redis 7.0") + first_column(section)
+        # of a command that is missing as a whole, the subcommands are not named
+        missing = {name for name in commands_of(theirs) - ours if " " not in name or name.split()[0] in ours}
+        check(all(matches(name, listed) for name in missing), "not on the page", [name for name in missing if not matches(name, listed)])
+        check(all(fnmatch.filter(missing, pattern) for pattern in listed), "on the page in vain", listed, missing)
+        if theirs.version == "Redis 7.0":
+            settings = [name.decode() for name in theirs.must("CONFIG", "GET", "*")[::2]]
+            unnamed = [name for name in settings if not matches(name, first_column("Settings"))]
+            check(not unnamed and all(fnmatch.filter(settings, pattern) for pattern in first_column("Settings")), unnamed)
+
+
+def fill(client):
+    """Every type, in a small and in a large encoding, without and with a time to live."""
+    for size in (3, 600):
+        for life in (0, DAY_MS):
+            def key(kind):
+                return b"%s:%d:%d \xff\0" % (kind.encode(), size, life)
+
+            words = [b"word \xfe\0%d" % i for i in range(size)]
+            made = [("SET", key("string"), b"".join(words)), ("INCRBY", key("number"), size), ("RPUSH", key("list"), *words),
+                    ("SADD", key("set"), *words), ("SADD", key("numbers"), *range(size)), ("PFADD", key("count"), *words),
+                    ("HSET", key("hash"), *(part for word in words for part in (word, word[::-1]))),
+                    ("ZADD", key("zset"), "-inf", "least", *(part for i, word in enumerate(words) for part in (i / 7, word))),
+                    ("SETBIT", key("bits"), size, 1), ("GEOADD", key("places"), 13.4, 52.5, "Berlin"),
+                    *(("XADD", key("stream"), "%d-1" % (i + 1), "field", word) for i, word in enumerate(words))]
+            more = [("XGROUP", "CREATE", key("stream"), "group", 0), ("XDEL", key("stream"), "3-1"),
+                    ("XREADGROUP", "GROUP", "group", "ann", "COUNT", 2, "STREAMS", key("stream"), ">")]
+            ends = [("PEXPIRE", name, life) for name in {command[1] for command in made} if life]
+            check(not [reply for reply in client.pipeline(made + more + ends) if isinstance(reply, RespError)])
+    client.must("HSET", "fields", "stays", 1, "goes", 2)
+    client.cmd("HPEXPIRE", "fields", DAY_MS, "FIELDS", 1, "goes")  # where fields can expire
+
+
+def content(client, key):
+    kind = answered(client, "TYPE", key)
+    if kind == "stream":
+        return client.must("XRANGE", key, "-", "+"), client.must("XPENDING", key, "group"), client.must("XINFO", "GROUPS", key)[0][:8]
+    if kind == "string":
+        return client.must("GET", key)
+    if kind == "list":
+        return client.must("LRANGE", key, 0, -1)
+    if kind == "set":
+        return sorted(client.must("SMEMBERS", key))
+    if kind == "zset":
+        words = client.must("ZRANGE", key, 0, -1, "WITHSCORES")
+        return words[::2], [float(score) for score in words[1::2]]
+    check(kind == "hash", key, kind)
+    words = client.must("HGETALL", key)
+    return dict(zip(words[::2], words[1::2]))
+
+
+def compare(theirs, ours, keys):
+    check(keys and sorted(answered(ours, "KEYS", "*")) == sorted(keys))
+    for key in keys:
+        check(content(theirs, key) == content(ours, key), key)
+        ends = [client.must("PEXPIRETIME", key) for client in (theirs, ours)]
+        check(abs(ends[0] - ends[1]) < 60000 and (ends[0] == -1) == (ends[1] == -1), key, ends)
+        fields = ("HPEXPIRETIME", key, "FIELDS", 2, "stays", "goes")
+        if not isinstance(times := theirs.cmd(*fields), RespError):
+            check(ours.cmd(*fields) == times, key, times)
+
+
+def copy(theirs, node, password=PASSWORD):
+    urls = ["redis://:%s@127.0.0.1:%d" % pair for pair in ((PASSWORD, theirs.port), (password, node.resp_port))]
+    return subprocess.run(["/usr/bin/python3", os.path.join(SOURCE, "examples", "python", "copy_from_redis.py"), *urls],
+                          capture_output=True, text=True, timeout=500, check=False)
+
+
+def test_all_types_come_over():
+    for theirs in peers():
+        with Node(args=SMALL + ["--requirepass", PASSWORD]) as node:
+            ours = node.client()
+            ours.must("AUTH", PASSWORD)
+            fill(theirs)
+            theirs.must("FUNCTION", "LOAD", LIBRARY)
+            keys = theirs.must("KEYS", "*")
+            theirs.must("MIGRATE", "127.0.0.1", node.resp_port, "", 1, 60000, "COPY", "AUTH", PASSWORD, "KEYS", *keys)
+            theirs.must("SELECT", 15)
+            theirs.must("SET", "last", "database")
+            theirs.must("SELECT", 0)
+            ours.must("SET", "fields", "is replaced")
+            done = copy(theirs, node)
+            check((done.returncode, done.stdout, done.stderr) == (
+                0, "database 0: %d keys copied\ndatabase 15: 1 keys copied\nlibrary mine: copied\n" % len(keys), ""), done)
+            for bucket in (0, 1):
+                ours.must("SELECT", bucket)
+                compare(theirs, ours, keys)
+            ours.must("SELECT", 15)
+            check(ours.cmd("GET", "last") == b"database" and ours.cmd("FCALL", "seven", 0) == 7)
+            refused = copy(theirs, node, "wrong")
+            check(refused.returncode == 1 and refused.stderr.startswith("the copy is not complete"), refused)
+
+
+def test_what_is_too_large_for_restore():
+    for theirs in peers():
+        with Cluster(3, args=SMALL) as cluster:
+            for _ in range(20):
+                words = [os.urandom(2000) for _ in range(450)]
+                for command in (("RPUSH", "list", *words), ("SADD", "set", *words),
+                                ("ZADD", "zset", *(part for word in words for part in (word[0] / 3, word))),
+                                ("HSET", "hash", "goes", 1, *(part for word in words for part in (word[:20], word)))):
+                    theirs.must(*command)
+            theirs.must("PEXPIRE", "list", DAY_MS)
+            theirs.cmd("HPEXPIRE", "hash", DAY_MS, "FIELDS", 1, "goes")
+            theirs.must("SET", "string", os.urandom(17 << 20))
+            theirs.must("RPUSH", "element", *range(300), os.urandom(9 << 20))
+            done = copy(theirs, cluster[1], "")
+            check(done.returncode == 1 and done.stdout == "database 0: 4 keys copied, 2 not\n", done)
+            check(sorted(re.findall(r"b'(\w+)' was not copied", done.stderr)) == ["element", "string"], done)
+            compare(theirs, cluster.client(2), [b"list", b"set", b"zset", b"hash"])
+
+
+def test_from_a_redis_cluster():
+    for program in PEERS:
+        bus = free_port()
+        with peer(program, "--cluster-enabled", "yes", "--cluster-port", str(bus)) as theirs, Cluster(3, args=SMALL) as cluster:
+            theirs.must("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+            eventually(lambda: b"cluster_state:ok" in theirs.must("CLUSTER", "INFO"))
+            fill(theirs)
+            done = copy(theirs, cluster[0], "")
+            check(done.returncode == 0, done)
+            compare(theirs, cluster.client(2), theirs.must("KEYS", "*"))
+
+
+private()  # before the first peer, or it would stay outside the namespace of a cluster
+main()
