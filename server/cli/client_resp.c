@@ -233,6 +233,7 @@ static enum client_outcome judge(struct client_resp *resp)
         const char *word, *code; /* the code that HTTP has for it */
         enum client_outcome outcome;
     } errors[] = {{"NOAUTH ", "unauthorized", CLIENT_REFUSED},
+        {"ERR Protocol error: unauthenticated", "unauthorized", CLIENT_REFUSED},
         {"WRONGPASS ", "unauthorized", CLIENT_REFUSED}, {"NOPERM ", "forbidden", CLIENT_REFUSED},
         {"UNKNOWN ", "unknown", CLIENT_UNKNOWN},
         {"CLUSTERDOWN ", "unavailable", CLIENT_UNAVAILABLE},
@@ -246,8 +247,9 @@ static enum client_outcome judge(struct client_resp *resp)
     int size = error.size < 300 ? (int)error.size : 300;
     enum client_outcome outcome = errors[i].outcome;
     if (strcmp(errors[i].code, "unauthorized") == 0) {
-        client_resp_fail(
-            resp, outcome, "wants its password; %s", client_advice(resp->login, false));
+        client_resp_fail(resp, outcome, "%s; %s",
+            client_resp_said(resp, "WRONGPASS ") ? "has refused the login" : "wants its password",
+            client_advice(resp->login, false));
     } else if (strcmp(errors[i].code, "forbidden") == 0) {
         client_resp_fail(
             resp, outcome, "answered %.*s; %s", size, error.at, client_advice(resp->login, true));
