@@ -312,13 +312,23 @@ static void check_words(struct command_line *line)
     if (line->word_count < command->words_least) subcommand_refuse(line, "%s", command->missing);
 }
 
+static bool is_dashed_word(const struct command_line *line, const char *text)
+{
+    const struct subcommand *command = line->command;
+    if (!command->dashed_words || line->word_count == 0 || text[1] == '-') return false;
+    for (int i = 0, count = own_rows(command); i < count; i++) {
+        if (command->options[i].letter == text[1] && text[2] == '\0') return false;
+    }
+    return true;
+}
+
 static void take_arguments(struct parser *parser)
 {
     struct command_line *line = &parser->line;
     bool ended = false; /* by -- */
     while (*parser->next != NULL) {
         char *text = *parser->next++;
-        if (ended || !is_flag(text)) {
+        if (ended || !is_flag(text) || is_dashed_word(line, text)) {
             line->words[line->word_count++] = text;
             line->quoted_count += ended;
         } else if (text[1] != '-') {

@@ -32,6 +32,8 @@ struct subcommand {
     const char *actions; /* what the first word may be, separated by '|'; NULL: anything */
     const char *missing; /* the complaint if words are missing, or the action is none */
     const char *doc; /* before the flags in the help; behind a \v, after them */
+    bool
+        dashed_words; /* behind the first word, one dash begins a flag only if that is a letter of its own: -inf */
     /* Takes every flag in place of its row, for values that have other sources, too. Defaults are its business. */
     void (*take)(const struct command_line *line, int index, char *text);
 };

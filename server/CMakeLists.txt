@@ -54,6 +54,12 @@ add_executable(duramen
   cli/operator.c
   cli/own.c
   cli/password.c
+  cli/prompt.c
+  cli/prompt_editor.c
+  cli/prompt_help.c
+  cli/prompt_session.c
+  cli/prompt_show.c
+  cli/prompt_syntax.c
   cli/reload.c
   cli/result.c
   cli/route.c
@@ -72,5 +78,5 @@ add_executable(duramen
   cli/top_draw.c
   cli/top_frame.c
   cli/top_poll.c)
-target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL)
+target_link_libraries(duramen PRIVATE server_lib server_config sim_lib bench_lib tls_client PkgConfig::CURL PkgConfig::EDIT)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

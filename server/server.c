@@ -874,6 +874,11 @@ static int run_once(struct server_config *config, struct process *process)
     return code;
 }
 
+void server_know_commands(void)
+{
+    operations_register();
+}
+
 int server_run(struct server_config *config, struct process *process)
 {
     int code;

@@ -28,6 +28,12 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	does not answer within 3 s is passed over. A write whose outcome is not known is not sent again; the command says so and
 	fails. A key or value that begins with \- and is no number stands behind \-\-.
 
+*cli* [COMMAND [ARGUMENT...]] [--raw | --no-raw | --hex | --json] [--history _FILE_|off]
+	Sends any command as redis-cli does: the one that is given, or one for each line of standard input; the exit status is 1 if
+	one has failed. On a terminal it shows a prompt with line editing, Tab completion, *help*, and a history without passwords in
+	_~/.duramen_history_, or where DURAMEN_HISTORY says. If the connection is lost, the next node of *--node* takes over; a write
+	whose outcome is not known is not sent again.
+
 *status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details] [--json]
 	Begins with one line: OK, DEGRADED (writes are taken, but something needs attention) or NO WRITES, why, and what to do.
 	Then a row for each node: up or dead since when, ranges led, copies whole and missing, disk, memory, version, and when

@@ -4,7 +4,7 @@ _duramen()
     local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} words
     COMPREPLY=()
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words='serve get set put del scan watch status member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
+        words='serve get set put del scan watch cli status top member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
         serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
@@ -14,7 +14,9 @@ _duramen()
         del) words=' --node --password-file --user --tls --ca --cert --key --bucket --hex-key --json --help' ;;
         scan) words=' --node --password-file --user --tls --ca --cert --key --bucket --values --limit --raw --hex --hex-key --json --help' ;;
         watch) words=' --node --password-file --user --tls --ca --cert --key --bucket --from --positions --limit --wait --raw --hex --hex-key --json --help' ;;
+        cli) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --no-raw --hex --history --json --help' ;;
         status) words=' --node --password-file --user --tls --ca --cert --key --json --watch --wait --details --help' ;;
+        top) words=' --node --password-file --user --tls --ca --cert --key --interval --count --once --json --help' ;;
         member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --all --at-once --json --help' ;;

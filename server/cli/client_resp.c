@@ -227,7 +227,7 @@ bool client_resp_said(const struct client_resp *resp, const char *start)
     return begins(resp->reply, "-") && begins(bytes_skip(resp->reply, 1), start);
 }
 
-static enum client_outcome judge(struct client_resp *resp)
+enum client_outcome client_resp_judge(struct client_resp *resp)
 {
     static const struct {
         const char *word, *code; /* the code that HTTP has for it */
@@ -272,7 +272,7 @@ enum client_outcome client_resp_await(struct client_resp *resp)
         if (hangs || cli_now_s() > until_s) (void)lose(resp, strerror(ETIMEDOUT));
         if (!resp->open) break;
     }
-    return err == OK ? judge(resp) : CLIENT_UNKNOWN;
+    return err == OK ? client_resp_judge(resp) : CLIENT_UNKNOWN;
 }
 
 enum client_outcome client_resp_call(
@@ -280,7 +280,7 @@ enum client_outcome client_resp_call(
 {
     if (client_resp_send(resp, words, count)) return client_resp_await(resp);
     /* a node may refuse a long command by its beginning, and close the connection */
-    bool refused = client_resp_receive(resp, 0) == OK && judge(resp) == CLIENT_REFUSED;
+    bool refused = client_resp_receive(resp, 0) == OK && client_resp_judge(resp) == CLIENT_REFUSED;
     client_resp_close(resp);
     return refused ? CLIENT_REFUSED : CLIENT_UNAVAILABLE;
 }

@@ -63,6 +63,8 @@ bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_
 /* Waits for the next `reply`. ERR_AGAIN: nothing has come for `timeout_ms` (-1: no limit), or a signal has; call again
  * to go on. Any other error has closed the connection. */
 enum err client_resp_receive(struct client_resp *resp, int timeout_ms) MUST_CHECK;
+/* If the last `reply` is an error, sets `detail` and `code`, and is not CLIENT_DONE. */
+enum client_outcome client_resp_judge(struct client_resp *resp);
 /* Waits for the next `reply` while the node shows that it lives, and judges it: an error is not CLIENT_DONE. */
 enum client_outcome client_resp_await(struct client_resp *resp);
 /* Sends, and awaits. */

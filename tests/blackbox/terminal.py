@@ -126,6 +126,10 @@ class Screen:
             row, column = places[letter]
             self.overflows += row >= self.rows
             self.row, self.column = max(0, min(row, self.rows - 1)), max(0, min(column, self.columns - 1))
+        elif letter in "@P":
+            cells = self.cells[row]
+            cells[column:column + count * (letter == "P")] = " " * count * (letter == "@")
+            del cells[self.columns:]
         elif letter in "JK" and numbers[0] in (0, 2):
             del self.cells[row][0 if numbers[0] else column:]
             for other in range(0 if numbers[0] else row + 1, self.rows) if letter == "J" else ():

@@ -81,6 +81,7 @@ THIRD_PARTY = {
     "lua5.1/": r"cluster/script/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",
     "ini.h": r"server/cli/config\.c",
+    "histedit.h": r"server/cli/prompt_editor\.c",
     "curl/curl.h": r"server/cli/client_http\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
