@@ -184,3 +184,5 @@ script_test(quotas.py NAME quotas_three ARGS test_the_bound_through_three_nodes 
 script_test(quotas.py NAME quotas_all ARGS test_all_ways_of_writing_through_three_nodes
   test_hot_keys_survive_a_writer_through_another_node test_the_bound_through_failovers_restarts_and_moves
   test_what_is_written_while_a_bucket_is_counted test_backups_have_quotas LABELS "cluster;long")
+script_test(walkthrough.py ARGS test_the_readme test_the_tutorial LABELS "cluster;once")
+script_test(walkthrough.py NAME walkthrough_clone SERIAL ARGS test_the_readme_from_a_fresh_clone LABELS "cluster;once;long")
