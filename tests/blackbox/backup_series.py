@@ -151,9 +151,7 @@ def test_the_command_after_and_the_last_success():
         back_up(node, "--out", file, "--after", program, DURAMEN_USERNAME="saver", DURAMEN_PASSWORD="secret")
         second = last_success(node)
         check(read(file + ".copy") == read(file) and second > first, first, second)
-        node.kill9()
-        node.start()
-        eventually(lambda: json.loads(node.http("GET", "/status")[2])["last_backup_ms"] == second, what="it is remembered")
+        check(last_success(node.restart()) == second, "it is forgotten")
 
 
 def test_encrypted_backups():
