@@ -30,10 +30,11 @@ ticket_t last_backup_execute(struct node *node, struct buffer *reply)
         if (!node_put_value(node, META_RANGE, MEMBER_BUCKET, key, &record)) err = ERR_NOMEM;
         ticket = txn_end(node, err == OK);
     }
-    if (err == OK)
+    if (err == OK) {
         (void)buffer_printf(reply, "+the backup is recorded");
-    else
+    } else {
         (void)buffer_printf(reply, "-the cluster takes no writes: %s", err_text(err));
+    }
     return ticket;
 }
 

@@ -191,17 +191,20 @@ static void check_flags(const struct command_line *line)
 {
     const struct backup_input *input = line->values;
     const char *out = input->operator.out, *place = out != NULL ? out : input->dir;
-    if (input->dir == NULL && (input->every_ms > 0 || input->keep > 0))
+    if (input->dir == NULL && (input->every_ms > 0 || input->keep > 0)) {
         subcommand_refuse(line, "--%s needs a folder for the backups; give --dir DIR%s",
             input->every_ms > 0 ? "every" : "keep", out != NULL ? " in place of --out" : "");
-    if (place == NULL || place[0] == '\0')
+    }
+    if (place == NULL || place[0] == '\0') {
         subcommand_refuse(
             line, "where shall the backup go? give --out FILE (- is standard output) or --dir DIR");
+    }
     if (out != NULL && input->dir != NULL)
         subcommand_refuse(line, "--out and --dir exclude each other; give one of them");
-    if (input->dir != NULL && input->operator.local)
+    if (input->dir != NULL && input->operator.local) {
         subcommand_refuse(line,
             "a --local backup may be old, and must not replace those in --dir; give --out FILE");
+    }
     if (input->after != NULL && input->after[0] == '\0')
         subcommand_refuse(line, "--after is empty; give a command, or leave the flag out");
 }

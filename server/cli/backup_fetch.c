@@ -151,13 +151,14 @@ static enum fetched fetch(struct operator_input *input, struct download *downloa
         download->wrong = ERR_CORRUPT;
         why = "it ends too early";
     }
-    if (download->wrong == ERR_CLOSED)
+    if (download->wrong == ERR_CLOSED) {
         cli_complain("%s could not finish the backup: %s", operator_node(input), why);
-    else if (download->wrong != OK)
+    } else if (download->wrong != OK) {
         cli_complain("the backup arrived damaged or incomplete (%s); run it again",
             why[0] != '\0' ? why : err_text(download->wrong));
-    else
+    } else {
         cli_fail(request.code, "%s", request.detail);
+    }
     return request.status == 200 ? FETCH_BROKE_OFF : FETCH_FAILED;
 }
 

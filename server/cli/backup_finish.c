@@ -78,16 +78,17 @@ static bool run_command(const struct backup_input *input, const char *path, char
         kill(-pid, SIGKILL);
     }
     backup_stop_ends(0);
-    if (waitpid(pid, &status, 0) != pid)
+    if (waitpid(pid, &status, 0) != pid) {
         snprintf(how, size, "could not be waited for (%m)");
-    else if (!in_time)
+    } else if (!in_time) {
         snprintf(how, size, "ran longer than --after-timeout and was stopped");
-    else if (WIFSIGNALED(status))
+    } else if (WIFSIGNALED(status)) {
         snprintf(how, size, "was killed by signal %d", WTERMSIG(status));
-    else if (WEXITSTATUS(status) != 0)
+    } else if (WEXITSTATUS(status) != 0) {
         snprintf(how, size, "failed with exit code %d", WEXITSTATUS(status));
-    else
+    } else {
         return true;
+    }
     return false;
 }
 

@@ -30,11 +30,12 @@ const struct encryption_key *backup_key_read(const char *path, struct encryption
         size > KEY_FILE_MAX ? ERR_TOO_LARGE : encryption_key_of(bytes_of(secret, size), room);
     explicit_bzero(secret, size);
     if (err == OK) return room;
-    if (err == ERR_TOO_LARGE || err == ERR_INVALID)
+    if (err == ERR_TOO_LARGE || err == ERR_INVALID) {
         cli_complain("%s is too %s for a key, which has %d bytes to %d KiB; " MAKE_ONE, path,
             err == ERR_INVALID ? "short" : "long", ENCRYPTION_SECRET_MIN, KEY_FILE_MAX >> 10);
-    else
+    } else {
         cli_complain("the key in %s cannot be used: %s", path, err_text(err));
+    }
     exit(CLI_FAILED);
 }
 

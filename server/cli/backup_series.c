@@ -121,14 +121,16 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
     }
     round->path = path;
     const struct backup_name *last = round->older.names;
-    if (name.time_ms - began_ms > NOTED_MS)
+    if (name.time_ms - began_ms > NOTED_MS) {
         cli_complain("the clock is behind the time in the name of %s, so the new backup is named "
                      "just after that; check the clock",
             last->text);
-    if (last != NULL && !backup_name_is_of(last, round->info.cluster_id))
+    }
+    if (last != NULL && !backup_name_is_of(last, round->info.cluster_id)) {
         cli_complain("the backup before, %s, is of another cluster, whose backups all stay; if you "
                      "expected the same cluster, check whether it was wiped",
             last->text);
+    }
     return true;
 }
 
@@ -154,9 +156,10 @@ static bool is_good(const struct round *round, const char *path)
     struct backup_info info;
     char detail[512] = "";
     enum err err = backup_read_back(path, round->input->key, &info, detail, sizeof detail);
-    if (err != OK && err != ERR_NOT_FOUND)
+    if (err != OK && err != ERR_NOT_FOUND) {
         cli_complain("an older file does not count as a backup, and stays until you remove it: %s",
             detail[0] != '\0' ? detail : err_text(err));
+    }
     return err == OK && strcmp(info.cluster_id, round->info.cluster_id) == 0;
 }
 
@@ -278,9 +281,10 @@ static _Noreturn void run_rounds(struct series *series)
             wait_ms = retry_ms;
             retry_ms *= 2;
         }
-        if (!made)
+        if (!made) {
             fprintf(stderr, "no backup was made and none removed; trying again in %llu s\n",
                 (unsigned long long)(wait_ms + 999) / 1000);
+        }
         sleep_until(now_ms + wait_ms);
     }
 }

@@ -8,10 +8,8 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import lib
 from cluster import Cluster, private
 from lib import Node, check, dump, eventually, main, run, temp_folder

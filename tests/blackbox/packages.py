@@ -11,9 +11,7 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import lib
 from cluster import private
 from lib import SOURCE, Client, Node, check, main, temp_folder
@@ -57,7 +55,11 @@ def make(*words):
 
 
 def build_manual():
-    call("cmake", "--build", BUILD, "--target", "changelog", *["manual"] * bool(shutil.which("scdoc")))
+    """If only the program was built."""
+    if not os.path.exists(BUILD + "/changelog.gz"):
+        call("cmake", "--build", BUILD, "--target", "changelog")
+    if not os.path.exists(BUILD + "/duramen.1.gz") and "duramen.1.gz" in read(BUILD + "/cmake_install.cmake"):
+        call("cmake", "--build", BUILD, "--target", "manual")
 
 
 def serves(program):
