@@ -255,5 +255,7 @@ struct engine_stats {
 void engine_stats(struct engine *engine, struct engine_stats *stats_out);
 /* Applied index of a range. */
 uint64_t engine_range_applied(const struct engine *engine, uint16_t range);
+/* Starts or ends the scrub of an engine that works in the background; it goes on where it was. ERR_NOMEM. */
+enum err engine_set_scrub(struct engine *engine, bool on) MUST_CHECK;
 
 #endif

@@ -377,3 +377,9 @@ void engine_close(struct engine *engine, bool checkpoint)
     }
     engine_free(engine);
 }
+
+enum err engine_set_scrub(struct engine *engine, bool on)
+{
+    scrub_deinit(&engine->scrub);
+    return on ? scrub_start(&engine->scrub) : OK;
+}

@@ -94,6 +94,7 @@ static bool work(void *ctx)
 
 enum err scrub_start(struct scrub *scrub)
 {
+    scrub->thread.stop = false; /* it may have run before */
     return thread_start(&scrub->thread,
         (struct thread_config){.name = "scrub", .step = work, .ctx = scrub, .nice = 19});
 }

@@ -17,7 +17,7 @@ void catalog_deinit(struct catalog *catalog);
 /* As editor_complete. */
 void catalog_complete(
     const struct catalog *catalog, struct bytes before, struct bytes word, struct buffer *out);
-/* Appends the help for the words behind `help`: none, a command, a subcommand, or @group. False: it is none of these. */
+/* Appends the help for the words behind `help`: none, a command, a subcommand, or @group. False: it is unknown. */
 bool catalog_help(
     const struct catalog *catalog, const struct bytes *words, size_t count, struct buffer *out);
 

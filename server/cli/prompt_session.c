@@ -137,6 +137,9 @@ static enum session_result print_reply(struct prompt_session *session, bool repo
             reply.at[0] == '-' ? session->resp.code : "");
         snprintf(
             session->error, sizeof session->error, "%.*s", (int)error.size, (const char *)error.at);
+        if (!session->interactive && client_resp_said(&session->resp, "NOAUTH ")) {
+            snprintf(session->error, sizeof session->error, "NOAUTH %s", session->resp.detail);
+        }
         if (reply.at[0] == '-') return print_failure(session);
     }
     enum session_result result = print_as(

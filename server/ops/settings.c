@@ -33,6 +33,15 @@ static void tell_scripts(struct server *server)
     server->op.script_memory = server->config.script_memory;
 }
 
+static void tell_scrub(struct server *server)
+{
+    if (node_set_scrub(server->node, server->config.scrub) == OK) return;
+    server->config.scrub = false;
+    log_error(
+        "the scrub stays off: the system gives no further thread; raise its limit (ulimit -u)",
+        "scrub=no");
+}
+
 static void tell_slowlog(struct server *server)
 {
     slowlog_trim(server, server->config.slowlog_max);
@@ -63,6 +72,7 @@ static const struct live {
     {"replace-after", tell_replace_after},
     {"script-memory", tell_scripts},
     {"script-timeout", tell_scripts},
+    {"scrub", tell_scrub},
     {"sentinel-names", NULL},
     {"slowlog-len", tell_slowlog},
     {"slowlog-us", NULL},

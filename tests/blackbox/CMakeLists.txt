@@ -19,6 +19,10 @@ script_test(ownership.py LABELS "cluster;once;long")
 script_test(dashboard_buckets.py LABELS "cluster;once;long")
 script_test(config_set.py ARGS test_each_setting_changes_or_names_its_flag test_changes_take_effect LABELS once)
 script_test(config_set.py NAME config_set_cluster ARGS test_deadline_and_replacement_in_a_cluster LABELS "cluster;long")
+script_test(prompt.py ARGS test_one_command_and_a_pipe test_a_lost_connection_repeats_no_write test_a_person_at_a_terminal
+  test_help_has_the_arguments_of_every_command LABELS once)
+script_test(prompt.py NAME prompt_faults ARGS test_nodes_die_hang_and_want_a_password
+  test_a_subscription_goes_on_at_the_next_node LABELS long)
 script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
   test_a_damaged_note_is_said LABELS once)
 script_test(restart.py NAME restart_all LABELS "cluster;long")

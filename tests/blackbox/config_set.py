@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import subprocess
 
 from lib import SOURCE, Node, RespError, check, eventually, main, run, temp_folder
 
@@ -15,11 +16,15 @@ CHANGES = {
     "log-format": ("json", "json"), "log-level": ("debug", "debug"), "notify-keyspace-events": ("g", "g"),
     "output-limit": ("64KiB", "65536"), "redis-cluster": ("no", "no"), "replace-after": ("off", "off"),
     "script-memory": ("1MiB", "1048576"), "script-timeout": ("100ms", "100ms"), "sentinel-names": ("ours", "ours"),
-    "slowlog-len": ("2", "2"), "slowlog-us": ("0", "0")}
+    "scrub": ("off", "no"), "slowlog-len": ("2", "2"), "slowlog-us": ("0", "0")}
 
 
 def get(client, name):
     return client.must("CONFIG", "GET", name)[1].decode()
+
+
+def thread_names(node):
+    return subprocess.run(["ps", "-Lo", "comm=", "-p", str(node.pid)], capture_output=True, text=True, check=True).stdout.split()
 
 
 def documented():
@@ -79,6 +84,10 @@ def test_changes_take_effect():
         check(isinstance(client.cmd("GET", "long"), RespError) and isinstance(client.cmd("EVAL", greedy, 0), RespError))
         check([master[1] for master in client.must("SENTINEL", "MASTERS")] == [b"ours"])
 
+        for scrubs in False, True:
+            change("scrub", "yes" if scrubs else "no")
+            eventually(lambda: ("scrub" in thread_names(node)) == scrubs)
+
         for hosts, let_in in ("db.example", True), ("", False):
             change("allowed-hosts", hosts)
             check((node.http("GET", "/status", headers={"Host": "db.example"})[0] == 200) == let_in, hosts)
@@ -105,11 +114,16 @@ def test_deadline_and_replacement_in_a_cluster():
     def members():
         return {member["name"]: member for member in json.loads(nodes[0].http("GET", "/status")[2])["members"]}
 
-    eventually(lambda: [member["copies"]["whole"] for member in members().values()].count(0) < 2)
-    nodes.pop().close()
+    def holders():
+        return {name for name, member in members().items() if member["copies"]["whole"] > 0}
+
+    eventually(lambda: len(holders()) >= 3 and run("status", "--node", nodes[0].http_address).code == 0)
+    dead = int(max(holders())[1:])
+    nodes.pop(dead).close()
+    eventually(lambda: members()["n%d" % dead]["state"] == "dead")
     for node in nodes:
         node.client().must("CONFIG", "SET", "replace-after", "1s", "deadline-ms", 100)
-    eventually(lambda: members()["n3"]["state"] == "down")
+    eventually(lambda: members()["n%d" % dead]["copies"] == {"whole": 0, "missing": 0})
     for node in nodes[1:]:
         node.signal(signal.SIGSTOP)
     check(isinstance(nodes[0].client(timeout=30).cmd("SET", "k", "v"), RespError))  # not after the 60 s of the start
