@@ -1,20 +1,18 @@
 // The buckets: of what mode each is, and how it is used by the clients of all nodes.
 
 import { make } from './dom.js';
-import { count, short } from './format.js';
-
-const some = (value, one, many) => `${count(value)} ${value === 1 ? one : many}`;
+import { count, short, some } from './format.js';
 
 // Hints come and go with every write; while a node is away they stay.
 function replicasOf(bucket, away) {
   if (bucket.hints === undefined) return [count(bucket.replicas)];
-  const state = bucket.hints === 0 ? 'all alike' : some(bucket.hints, 'hint waits', 'hints wait');
+  const state = bucket.hints === 0 ? 'in sync' : some(bucket.hints, 'write to sync', 'writes to sync');
   return [count(bucket.replicas) + ', ', make('span', { class: bucket.hints > 0 && away ? 'state suspect' : null }, state)];
 }
 
 // A narrow page has the mode below the name, and reads and writes in one.
 export function bucketRows(cluster) {
-  const away = cluster.members.some((member) => member.state !== 'alive');
+  const away = cluster.members.some((member) => !member.up);
   return (cluster.status.buckets || []).map((bucket) => make('tr', {},
     make('th', { scope: 'row' }, bucket.name, make('span', { class: 'soft narrow' }, bucket.mode)),
     make('td', { class: 'broad' }, bucket.mode),

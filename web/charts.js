@@ -1,51 +1,50 @@
-// Small charts of the last minutes.
+// Small charts over time. Where nothing was heard there is a gap, never a line.
 
 import { draw, element, setText } from './dom.js';
 
-const KEPT = 300; // a second each
-const FEWEST = 60; // the axis grows with the values, from here on
 const WIDTH = 300;
 const HEIGHT = 40;
 
+// The samples in unbroken runs. One ends where a value is not known, or where samples are more than axis.gap apart.
+export function runsOf(samples, axis, valueOf) {
+  const runs = [];
+  let before = null;
+  for (const sample of samples) {
+    const known = (valueOf(sample) ?? null) !== null;
+    if (known && (before === null || sample.at_ms - before.at_ms > axis.gap)) runs.push([]);
+    if (known) runs.at(-1).push(sample);
+    before = known ? sample : null;
+  }
+  return runs;
+}
+
 export class Chart {
-  constructor(name, text) {
+  // valueOf(sample) is a number, or null if it is not known; text(number) says it.
+  constructor(name, text, valueOf) {
     this.value = element('v-' + name);
-    this.svg = element('c-' + name);
+    this.peak = element('p-' + name);
     this.text = text;
-    this.values = [];
-    this.line = draw('path');
+    this.valueOf = valueOf;
+    this.line = draw('path', { class: 'line' });
     this.area = draw('path', { class: 'area' });
-    this.svg.setAttribute('viewBox', `0 0 ${WIDTH} ${HEIGHT}`);
-    this.svg.setAttribute('preserveAspectRatio', 'none');
-    this.svg.append(this.area, this.line);
+    const svg = element('c-' + name);
+    svg.setAttribute('viewBox', `0 0 ${WIDTH} ${HEIGHT}`);
+    svg.setAttribute('preserveAspectRatio', 'none');
+    svg.append(this.area, this.line);
   }
 
-  // null: not known, which leaves a gap.
-  push(value) {
-    this.values.push(value);
-    if (this.values.length > KEPT) this.values.shift();
+  // `present`: the sample of this moment, or null. axis.share(at_ms) is 0 at the left end and 1 at the right.
+  show(samples, present, axis) {
+    const value = present === null ? null : this.valueOf(present);
+    const runs = runsOf(samples, axis, this.valueOf);
+    const top = Math.max(0, ...runs.flat().map(this.valueOf));
+    const x = (sample) => (axis.share(sample.at_ms) * WIDTH).toFixed(1);
+    const y = (sample) => (HEIGHT - 1 - (top > 0 ? this.valueOf(sample) / top : 0) * (HEIGHT - 4)).toFixed(1);
+    // h0 makes a dot of a sample that stands alone
+    const lines = runs.map((run) => 'M' + run.map((sample) => `${x(sample)} ${y(sample)}`).join('L') + 'h0');
     setText(this.value, value === null ? '–' : this.text(value));
-    const top = Math.max(1e-9, ...this.values) * 1.1;
-    const places = Math.max(FEWEST, this.values.length);
-    let line = '';
-    let area = '';
-    let start = null;
-    let x = 0;
-    const close = () => {
-      if (start !== null) area += `L${x.toFixed(1)} ${HEIGHT}L${start.toFixed(1)} ${HEIGHT}Z`;
-      start = null;
-    };
-    this.values.forEach((each, index) => {
-      if (each === null) return close();
-      const next = (index + places - this.values.length) * WIDTH / (places - 1);
-      const at = `${start === null ? 'M' : 'L'}${next.toFixed(1)} ${(HEIGHT - 1 - each / top * (HEIGHT - 2)).toFixed(1)}`;
-      if (start === null) start = next;
-      x = next;
-      line += at;
-      area += at;
-    });
-    close();
-    this.line.setAttribute('d', line);
-    this.area.setAttribute('d', area);
+    setText(this.peak, top > 0 ? 'max ' + this.text(top) : '');
+    this.line.setAttribute('d', lines.join(''));
+    this.area.setAttribute('d', lines.map((line, index) => `${line}V${HEIGHT}H${x(runs[index][0])}Z`).join(''));
   }
 }

@@ -7,7 +7,9 @@ export class Cluster {
   constructor() {
     this.status = null;
     this.ranges = new Map(); // by id: { now, at, rate }
-    this.heard = 0;
+    this.members = [];
+    this.heard = 0; // on the page's own clock
+    this.heardAt = 0; // the time of day
   }
 
   // An event of /status/stream. `whole`: a report that stands alone.
@@ -34,18 +36,15 @@ export class Cluster {
       Math.max(0, this.status.wal.last - this.lastRecord) * 1000 / (now - this.heard);
     this.lastRecord = this.status.wal.last;
     this.heard = now;
-    this.members = this.status.members.map((member, index) => ({ ...member, index, leads: 0, copies: 0 }));
-    this.byName = new Map(this.members.map((member) => [member.name, member]));
-    for (const range of this.status.ranges) {
-      if (this.byName.has(range.leader)) this.byName.get(range.leader).leads++;
-      for (const replica of range.replicas) {
-        if (this.byName.has(replica.name)) this.byName.get(replica.name).copies++;
-      }
-    }
+    this.heardAt = Date.now();
     // who has left and holds nothing is history
-    this.members = this.members.filter((member) => member.state !== 'left' || member.copies > 0);
-    this.members.forEach((member, index) => { member.index = index; });
-    this.moves = this.status.moves || [];
+    const holders = new Set(this.status.ranges.flatMap((range) => range.replicas.map((replica) => replica.name)));
+    this.members = this.status.members.filter((member) => member.state !== 'left' || holders.has(member.name)).map((member, index) => {
+      const up = member.state === 'alive' && member.reachable;
+      return { ...member, index, up, load: up ? member.load : undefined };
+    });
+    this.byName = new Map(this.members.map((member) => [member.name, member]));
+    this.moves = this.status.moves;
   }
 
   slots(id) {
@@ -62,40 +61,29 @@ export class Cluster {
     return loads.length === 0 ? null : loads.reduce((sum, member) => sum + member.load.commands_per_second, 0);
   }
 
-  slowestAnswer() {
-    const times = this.members.map((member) => (member.load ? member.load.p99_us : 0));
-    return Math.max(0, ...times) || null;
+  isDown(name) {
+    return !this.byName.get(name)?.up;
   }
 
-  isDown(name) {
-    const member = this.byName.get(name);
-    return !member || member.state === 'dead' || member.state === 'left';
+  // null: there is none, or none that answers.
+  leader(range) {
+    return range.leader === null || this.isDown(range.leader) ? null : range.leader;
   }
 
   // How far a copy is behind what is committed; null: its node is gone, or the leader has not said yet.
   lag(range, replica) {
-    if (this.isDown(replica.name) || range.leader === null) return null;
+    if (this.isDown(replica.name) || this.leader(range) === null) return null;
     return replica.name === range.leader ? 0 : Math.max(0, range.committed - replica.match);
   }
 
   // What somebody should look at, in words. Empty: nothing.
   troubles(range) {
     const found = range.replicas.filter((replica) => replica.faulty).map((replica) => `the copy on ${replica.name} is damaged`);
-    return range.leader === null ? ['no leader', ...found] : found;
+    return this.leader(range) === null ? ['no leader', ...found] : found;
   }
 
   // Whose copies are out of reach: the range works without them.
   missing(range) {
     return range.replicas.map((replica) => replica.name).filter((name) => this.isDown(name));
-  }
-
-  // Of all ranges, in a few words.
-  summary() {
-    const { ranges } = this.status;
-    const some = (count, one, many) => `${count} range${count === 1 ? ' ' + one : 's ' + many}`;
-    const troubled = ranges.filter((range) => this.troubles(range).length > 0).length;
-    if (troubled > 0) return some(troubled, 'needs a look', 'need a look');
-    const missing = ranges.filter((range) => this.missing(range).length > 0).length;
-    return missing > 0 ? some(missing, 'lacks a copy', 'lack a copy') : 'every range is whole';
   }
 }

@@ -1,34 +1,26 @@
-// The page: follows /status/stream, and shows what the address says is open (#range-7, #node-n1). No dependencies, and no inline
+// The page: shows what its node tells, and what the address says is open (#range-7, #node-n1). No dependencies, and no inline
 // script or style, so that the page's content security policy can be default-src 'self'.
 
 import { bucketRows } from './buckets.js';
-import { Chart } from './charts.js';
 import { Cluster } from './cluster.js';
+import { Contact } from './contact.js';
 import { element, make, setText, show } from './dom.js';
-import { micros, short } from './format.js';
+import { nodeClock, showHour } from './hour.js';
 import './jobs.js';
+import { showKeyBuckets } from './keys.js';
+import { nodeRows } from './nodes.js';
 import { showOwnership } from './ownership.js';
-import { memberRows, moveRows, nodeDetail, ownFacts, rangeDetail, rangeRows } from './panels.js';
+import { moveRows, movesTotal, nodeDetail, ownFacts, rangeDetail, rangeRows } from './panels.js';
 import { Ring } from './ring.js';
-
-const SILENCE_MS = 5000; // news comes every second
-const AGAIN_MS = 3000;
+import { showOtherSlowLogs } from './slow.js';
+import { showNoContact, showVerdict, withCode } from './verdict.js';
 
 const cluster = new Cluster();
 const ring = new Ring(element('ring'));
-const charts = {
-  commands: new Chart('commands', short), answer: new Chart('answer', micros),
-  records: new Chart('records', short), sync: new Chart('sync', micros),
-};
-let source = null;
+let lost = null; // { refusal } while the node is not heard
 let opener = null; // what had the focus before the details
 
 // ---- showing ----
-
-function badge(text, kind) {
-  setText(element('health'), text);
-  element('health').className = 'badge ' + kind;
-}
 
 // What the address names: 'range-7', 'node-n1', or anything that somebody has typed.
 function named() {
@@ -54,67 +46,54 @@ function showDetail() {
   show(element('detail-body'), make('div', {}, detail.body).childNodes);
 }
 
-function showAll() {
-  const { status, members } = cluster;
-  document.title = status.node + ' – Duramen';
-  setText(element('node'), status.node);
-  badge(status.health.ready ? 'ready' : status.health.reason, status.health.ready ? 'good' : 'bad');
-  const alive = members.filter((member) => member.state === 'alive').length;
-  setText(element('summary'), `${alive} of ${members.length} node${members.length === 1 ? '' : 's'} alive, ${cluster.summary()}`);
-  ring.update(cluster);
-  show(element('member-rows'), memberRows(cluster));
-  if (!element('table-view').hidden) show(element('ranges'), rangeRows(cluster));
-  const buckets = bucketRows(cluster);
-  element('buckets').hidden = buckets.length === 0;
-  show(element('bucket-rows'), buckets);
-  element('moves').hidden = cluster.moves.length === 0;
+function showMoves() {
+  element('moves').hidden = cluster.status.moves_total.copies === 0 && cluster.moves.length === 0;
+  show(element('move-total'), make('p', {}, withCode(movesTotal(cluster.status))).childNodes);
   show(element('move-rows'), moveRows(cluster.moves));
-  for (const [id, children] of Object.entries(ownFacts(status))) show(element(id), children);
+}
+
+function showBuckets() {
+  const buckets = bucketRows(cluster);
+  const hasAll = cluster.status.ranges.every((range) => range.replicas.some((replica) => replica.local && replica.role === 'voter'));
+  element('buckets').hidden = buckets.length === 0;
+  setText(element('bucket-keys'), hasAll ? 'Keys' : 'Keys on this node');
+  show(element('bucket-rows'), buckets);
+}
+
+function showAll() {
+  document.body.className = '';
+  showVerdict(cluster, nodeClock());
+  show(element('member-rows'), nodeRows(cluster));
+  showMoves();
+  showHour(cluster);
+  ring.update(cluster);
+  if (!element('table-view').hidden) show(element('ranges'), rangeRows(cluster));
   showDetail();
+  showOtherSlowLogs(cluster);
+  showKeyBuckets(cluster);
+  showBuckets();
   showOwnership(cluster);
+  for (const [id, children] of Object.entries(ownFacts(cluster))) show(element(id), children);
 }
 
-function pushCharts() {
-  charts.commands.push(cluster.commandsASecond());
-  charts.answer.push(cluster.slowestAnswer());
-  charts.records.push(cluster.recordsASecond);
-  charts.sync.push(cluster.status.log_sync_p99_us || null);
+// What claims to be the present (class "live") goes. What says when it was stays.
+function showLost() {
+  document.body.className = 'lost';
+  showNoContact(cluster, lost.refusal);
+  element('member-rows').replaceChildren();
+  showHour(null);
 }
 
-// ---- following ----
-
-function take(event) {
-  cluster.take(JSON.parse(event.data), event.type === 'status', performance.now());
-  pushCharts();
+function onNews(report, whole) {
+  lost = null;
+  cluster.take(report, whole, performance.now());
   showAll();
 }
 
-function follow() {
-  const own = source = new EventSource('/status/stream');
-  own.addEventListener('status', take);
-  own.addEventListener('change', take);
-  own.addEventListener('error', () => {
-    if (own !== source) return;
-    badge('not reachable, trying again', 'bad');
-    if (own.readyState !== EventSource.CLOSED) return; // the browser tries again
-    setTimeout(() => { if (own === source) follow(); }, AGAIN_MS);
-  });
+function onLost(refusal) {
+  lost = { refusal };
+  showLost();
 }
-
-// A browser has few connections to a host, and a page that nobody sees needs none of them.
-function onVisibility() {
-  if (document.hidden && source !== null) {
-    source.close();
-    source = null;
-  } else if (!document.hidden && source === null) {
-    follow();
-  }
-}
-
-setInterval(() => {
-  if (source !== null && source.readyState === EventSource.OPEN && cluster.heard > 0 && performance.now() - cluster.heard > SILENCE_MS)
-    badge('silent, the numbers are old', 'bad');
-}, 1000);
 
 // ---- using ----
 
@@ -123,7 +102,7 @@ function switchTo(table) {
   element('as-table').setAttribute('aria-pressed', table);
   element('ring-view').hidden = table;
   element('table-view').hidden = !table;
-  if (cluster.status) showAll();
+  if (cluster.status && lost === null) showAll();
 }
 
 function closeDetail() {
@@ -148,5 +127,5 @@ window.addEventListener('hashchange', () => {
   element('h-detail').focus();
 });
 new ResizeObserver(() => { if (cluster.status) ring.update(cluster); }).observe(element('ring'));
-document.addEventListener('visibilitychange', onVisibility);
-follow();
+setInterval(() => { if (lost !== null) showLost(); }, 1000);
+new Contact(onNews, onLost).begin();

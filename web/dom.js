@@ -7,7 +7,7 @@ function fill(made, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (value !== null && value !== undefined && value !== false) made.setAttribute(name, value);
   }
-  made.append(...children.flat().filter((child) => child !== null && child !== undefined));
+  made.append(...children.flat(Infinity).filter((child) => child !== null && child !== undefined));
   return made;
 }
 
@@ -17,6 +17,18 @@ export function make(name, attributes = {}, ...children) {
 
 export function draw(name, attributes = {}, ...children) {
   return fill(document.createElementNS('http://www.w3.org/2000/svg', name), attributes, children);
+}
+
+export const listed = (nodes) => nodes.flatMap((node, index) => (index === 0 ? [node] : [', ', node]));
+
+// The children of a <dl>, without those pairs that have no value.
+export function facts(pairs) {
+  return pairs.filter(([, value]) => value !== null && value !== undefined)
+    .flatMap(([name, value]) => [make('dt', {}, name), make('dd', {}, value)]);
+}
+
+export function bar(value, most, text) {
+  return [text, make('progress', { max: 1, value: most > 0 ? Math.min(1, value / most).toFixed(3) : 0, 'aria-hidden': 'true' })];
 }
 
 // What is the same already is left alone: a screen reader says only what is new, and focus and selection stay.

@@ -11,6 +11,8 @@ export function count(value) {
   return Math.round(value).toLocaleString('en');
 }
 
+export const some = (value, one, many = one + 's') => `${count(value)} ${value === 1 ? one : many}`;
+
 export function short(value) {
   if (value < 10000) return count(value);
   return value < 1e6 ? (value / 1e3).toFixed(value < 1e5 ? 1 : 0) + ' k' : (value / 1e6).toFixed(2) + ' M';
@@ -23,17 +25,21 @@ export function micros(value) {
   return (value / 1e6).toFixed(1) + ' s';
 }
 
-export function age(seconds) {
-  if (seconds < 60) return Math.round(seconds) + ' s';
-  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.round(seconds % 60)} s`;
+export function age(exact) {
+  const seconds = Math.round(exact);
+  if (seconds < 60) return seconds + ' s';
+  if (seconds < 3600) return Math.floor(seconds / 60) + ' min' + (seconds < 600 && seconds % 60 > 0 ? ` ${seconds % 60} s` : '');
   if (seconds < 86400) return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds % 3600 / 60)} min`;
   return `${Math.floor(seconds / 86400)} d ${Math.floor(seconds % 86400 / 3600)} h`;
 }
 
+// The time of day where the browser is.
+export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
+
 // Milliseconds since 1970, or since a simulation began.
 export function moment(ms) {
   if (ms < 1e11) return (ms / 1000).toFixed(3) + ' s';
-  return new Date(ms).toLocaleTimeString('en-GB') + '.' + String(ms % 1000).padStart(3, '0');
+  return clock(ms) + '.' + String(ms % 1000).padStart(3, '0');
 }
 
 // A member's address of HTTP, with TLS if this page came so or it has no other; null if it has none.

@@ -1,18 +1,14 @@
 // The jobs that were submitted: how many of each wait, and how the others have ended. The node asks all ranges for them, so it is
 // asked only while somebody looks, and seldom if the list is long.
 
+import { command, whileInSight } from './ask.js';
 import { element, make, setText, show } from './dom.js';
 import { count } from './format.js';
-import { ask } from './rights.js';
 
 const LOOK_MS = 2000;
 const SHARE = 20; // of the time, at most one part in so many is spent on asking
 const FAILED_SHOWN = 5;
 const STATES = ['waiting', 'finished', 'failed', 'cancelled'];
-
-let inSight = false;
-let asking = false;
-let timer = null;
 
 function rowsOf(jobs) {
   const numbers = new Map(); // by name: one for each state
@@ -24,37 +20,22 @@ function rowsOf(jobs) {
     make('td', { class: 'number' }, make('span', { class: STATES[index] === 'failed' && number > 0 ? 'trouble' : null }, count(number))))));
 }
 
-function showJobs(jobs) {
+function showJobs(jobs, sentence) {
   const failed = jobs.filter(([, , state]) => state === 'failed').slice(-FAILED_SHOWN);
   element('job-table').hidden = jobs.length === 0;
   show(element('job-rows'), rowsOf(jobs));
-  setText(element('job-state'), jobs.length === 0 ? 'None was submitted in the last hour.' : '');
+  setText(element('job-state'), sentence);
   element('job-failed').hidden = failed.length === 0;
   show(element('job-failed-ids'), failed.map(([id]) => make('li', {}, make('code', {}, `JOB RESULT ${id}`))));
 }
 
-async function look() {
-  if (asking || !inSight || document.hidden) return;
-  asking = true;
+whileInSight(element('jobs'), async () => {
   const began = performance.now();
   try {
-    const { answers: [jobs] } = await ask('/txn', { method: 'POST', body: JSON.stringify({ then: [['JOB', 'LIST']] }) });
-    if (!Array.isArray(jobs)) throw new Error(jobs.error);
-    showJobs(jobs);
+    const jobs = await command(null, 'JOB', 'LIST');
+    showJobs(jobs, jobs.length === 0 ? 'None was submitted in the last hour.' : '');
   } catch (error) {
-    setText(element('job-state'), error.message);
+    showJobs([], `They cannot be listed: ${error.message}.`);
   }
-  asking = false;
-  lookIn(Math.max(LOOK_MS, SHARE * (performance.now() - began)));
-}
-
-function lookIn(ms) {
-  clearTimeout(timer);
-  timer = setTimeout(look, ms);
-}
-
-document.addEventListener('visibilitychange', () => lookIn(0));
-new IntersectionObserver(([entry]) => {
-  inSight = entry.isIntersecting;
-  lookIn(0);
-}).observe(element('jobs'));
+  return Math.max(LOOK_MS, SHARE * (performance.now() - began));
+});

@@ -1,11 +1,12 @@
 // The section about the right to a key of a directory bucket: follows its tree, goes back through what has happened, and asks for
 // the right. The address says which key is open: #own-BUCKET/KEY.
 
-import { element, make, setText, show } from './dom.js';
-import { addressOf, count, moment, siteOf } from './format.js';
+import { whileInSight } from './ask.js';
+import { element, facts, make, setText, show } from './dom.js';
+import { count, moment } from './format.js';
 import { pictureAfter, pictureNow, stepsOf } from './history.js';
-import { facts } from './panels.js';
-import { acquire, directories, release, view } from './rights.js';
+import { otherPages } from './nodes.js';
+import { acquire, keysInUse, release, view } from './rights.js';
 import { parse, Scenario } from './scenario.js';
 import { Tree } from './tree.js';
 
@@ -13,6 +14,7 @@ const LOOK_MS = 333;
 const SLOWEST_MS = 5000;
 const PLAY_MS = 700;
 const LISTED = 100;
+const OFFER_MS = 3000;
 
 const tree = new Tree(element('tree'));
 let cluster = null;
@@ -55,7 +57,7 @@ function stateNow() {
     case 'moving': return 'The right is on its way.';
     default: {
       const missing = report.missing.length > 0 ? ` Missing: ${report.missing.join(', ')}.` : '';
-      return `Unavailable: the right is in one of the groups that have no majority that can be reached: ${silent.join(', ')}.` + missing;
+      return `Unavailable: the right may be in a group of replicas that has lost its majority: ${silent.join(', ')}.` + missing;
     }
   }
 }
@@ -63,10 +65,10 @@ function stateNow() {
 function factsNow() {
   const missing = report.vertices.filter((vertex) => !vertex.answered);
   return facts([
-    ['Epoch', report.epoch > 0 ? String(report.epoch) : 'none: no client has it'],
+    ['Epoch', report.epoch > 0 ? String(report.epoch) : 'none: no client holds the key'],
     ['Time left', report.epoch > 0 ? (report.ttl_ms / 1000).toFixed(1) + ' s' : null],
     ['Queue', report.queue.join(', ') || 'empty'],
-    ['Missing groups', missing.map((vertex) => vertex.group).join(', ') || null],
+    ['Groups not answering', missing.map((vertex) => vertex.group).join(', ') || null],
     ['Repairs', count(report.repairs) + (report.repairing ? ', one is under way' : '')],
     ['Protocol', [...new Set([report.protocol, report.policy])].filter(Boolean).join(', ') + (report.tree ? ' on ' + report.tree : '')]]);
 }
@@ -90,7 +92,7 @@ function showMine() {
   element('own-request').hidden = chosen === null;
   element('own-ask').disabled = request !== null;
   element('own-release').disabled = request === null && (chosen === null || !rights.has(nameOf(chosen)));
-  setText(element('own-release'), request === null ? 'Release' : 'Wait no more');
+  setText(element('own-release'), request === null ? 'Release' : 'Stop waiting');
   setText(element('own-mine'), mine());
 }
 
@@ -142,11 +144,15 @@ async function look() {
     if (asked === chosen) {
       if (at === null) take(fresh);
       complain(null);
+      element('own-view').classList.remove('old');
       showAll();
     }
   } catch (error) {
     pause = Math.min(pause * 2, SLOWEST_MS);
-    if (asked === chosen) complain(error.message);
+    if (asked === chosen) {
+      complain(error.message);
+      element('own-view').classList.toggle('old', at === null);
+    }
   }
   asking = false;
   lookIn(asked === chosen ? pause : 0);
@@ -167,6 +173,7 @@ function choose(next) {
   refusal = '';
   pause = LOOK_MS;
   element('own-view').hidden = true;
+  element('own-view').classList.remove('old');
   complain(null);
   lookIn(0);
 }
@@ -176,18 +183,39 @@ function onAddress() {
   if (found === null) return;
   try {
     const [bucket, key] = found.slice(1).map(decodeURIComponent);
-    element('own-bucket').value = bucket;
+    offerBuckets(bucket);
     element('own-key').value = key;
     choose({ bucket, key });
   } catch { /* somebody has typed it */ }
 }
 
-async function listBuckets() {
+// ---- what there is to choose from ----
+
+// The directory buckets, and the one that is wanted even if it is none: the node will say so.
+function offerBuckets(wanted) {
+  const known = (cluster?.status.buckets ?? []).filter((bucket) => bucket.mode === 'directory').map((bucket) => bucket.name);
+  const names = [...new Set([...known, wanted])].filter(Boolean);
+  show(element('own-bucket'), names.map((name) => make('option', { value: name }, name)));
+  if (wanted && element('own-bucket').value !== wanted) element('own-bucket').value = wanted;
+  element('own-choice').hidden = names.length === 0;
+  element('own-none').hidden = names.length > 0;
+}
+
+async function offerKeys() {
+  const bucket = element('own-bucket').value;
+  const typed = element('own-key').value;
+  const prefix = bucket === chosen?.bucket && typed === chosen.key ? '' : typed;
+  let offer;
   try {
-    const names = await directories();
-    show(element('own-buckets'), names.map((name) => make('option', { value: name })));
-    if (element('own-bucket').value === '' && names.length > 0) [element('own-bucket').value] = names;
-  } catch { /* a name can be typed as well */ }
+    const { keys, more } = bucket === '' ? { keys: [] } : await keysInUse(bucket, prefix);
+    offer = [keys.length > 0 ? 'In use: ' : bucket === '' ? '' : `No key ${prefix === '' ? 'of this bucket' : 'that begins so'} is in use.`,
+      keys.map(({ key, label }) => [make('a', { href: nameOf({ bucket, key }) }, label || '(the empty key)'), ' ']),
+      more ? 'and more: type how the key begins.' : null];
+  } catch (error) {
+    offer = `The keys cannot be listed: ${error.message}.`;
+  }
+  if (bucket === element('own-bucket').value && typed === element('own-key').value) show(element('own-keys'), make('p', {}, offer).childNodes);
+  return OFFER_MS;
 }
 
 // ---- going through what has happened ----
@@ -227,7 +255,7 @@ async function openTrace() {
     goTo(0);
   } catch {
     report = null;
-    complain(`${file.name} is no trace that duramen sim --scenario directory --trace has written.`);
+    complain(`${file.name} is not a trace: make one with duramen sim --scenario directory --trace FILE.`);
   }
   element('own-trace').value = '';
 }
@@ -300,9 +328,9 @@ async function onScript(event) {
 // There is news of the cluster.
 export function showOwnership(news) {
   cluster = news;
-  const others = cluster.members.filter((member) => addressOf(member) && member.name !== cluster.status.node);
-  show(element('own-pages'), make('span', {}, others.map((member, index) => [index === 0 ? ': ' : ', ',
-    make('a', { href: siteOf(member) + (chosen === null ? '' : nameOf(chosen)) }, member.name)]).flat()).childNodes);
+  offerBuckets(element('own-bucket').value);
+  const pages = otherPages(cluster, chosen === null ? '' : nameOf(chosen));
+  show(element('own-pages'), make('span', {}, pages.length > 0 ? ': ' : null, pages).childNodes);
   if (element('own-view').hidden) showAll();
 }
 
@@ -312,6 +340,8 @@ element('own-choice').addEventListener('submit', (event) => {
   if (location.hash === name) onAddress();
   else location.hash = name;
 });
+element('own-choice').addEventListener('input', offerKeys);
+whileInSight(element('own-choice'), offerKeys);
 element('own-trace').addEventListener('change', openTrace);
 element('own-request').addEventListener('submit', onRequest);
 element('own-release').addEventListener('click', onRelease);
@@ -325,7 +355,6 @@ window.addEventListener('hashchange', onAddress);
 document.addEventListener('visibilitychange', () => lookIn(0));
 new IntersectionObserver(([entry]) => {
   inSight = entry.isIntersecting;
-  if (inSight) listBuckets();
   lookIn(0);
 }).observe(element('ownership'));
 new ResizeObserver(showAll).observe(element('tree'));

@@ -1,25 +1,21 @@
 // What the node is asked about buckets of mode directory, and the right to their keys.
 
+import { ask } from './ask.js';
+import { escaped, inUrl, keyOf } from './binary.js';
+
+const OFFERED = 30;
+
 const own = (bucket, key, query) => `/buckets/${encodeURIComponent(bucket)}/own/${encodeURIComponent(key)}?` + new URLSearchParams(query);
 
-// The answer's JSON, null if it has none. An error says what the node has said.
-export async function ask(path, options = {}) {
-  const answer = await fetch(path, options);
-  const text = await answer.text();
-  if (answer.ok) return text === '' ? null : JSON.parse(text);
-  let message = `the node answers ${answer.status}`;
-  try {
-    ({ message } = JSON.parse(text).error);
-  } catch { /* it was not the node that answered */ }
-  throw new Error(message);
-}
-
-export async function directories() {
-  return (await ask('/buckets')).buckets.filter((bucket) => bucket.mode === 'directory').map((bucket) => bucket.name);
+// Keys that begin so, and have a value or an owner: { keys, more }. Those that cannot be typed are left out.
+export async function keysInUse(bucket, prefix) {
+  const { entries, cursor } = await ask(`/buckets/${encodeURIComponent(bucket)}/own?limit=${OFFERED}&prefix=${inUrl(new TextEncoder().encode(prefix))}`);
+  const typed = entries.filter((entry) => entry.key !== undefined && !/[\r\n]/.test(entry.key));
+  return { keys: typed.map((entry) => ({ key: entry.key, label: escaped(keyOf(entry)) })), more: cursor !== null };
 }
 
 export function view(bucket, key) {
-  return ask(`/directory/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`, { signal: AbortSignal.timeout(10000) });
+  return ask(`/directory/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`);
 }
 
 // -> { epoch, ttl_ms }, when the right is there. Whoever aborts the signal waits no more.

@@ -5,7 +5,7 @@
 // the leader's copy and the others' instead, and colour and the table say whose.
 
 import { draw } from './dom.js';
-import { count, short } from './format.js';
+import { count, some } from './format.js';
 
 const TAU = 2 * Math.PI;
 const HUES = 8;
@@ -73,7 +73,7 @@ export class Ring {
 
   laneOf(cluster, range, name, rank) {
     if (this.at.byMember) return cluster.byName.has(name) ? cluster.byName.get(name).index : null;
-    return name === range.leader ? 0 : rank;
+    return name === cluster.leader(range) ? 0 : rank;
   }
 
   // Inner and outer radius of a part of a lane; 0 to 1 is all of it.
@@ -94,7 +94,7 @@ export class Ring {
       parts.push(draw('path', { class: 'lane', d: sector(gap / 2, TAU - gap / 2, low, high) }));
       if (!named) continue;
       const member = cluster.members[lane];
-      parts.push(draw('text', { class: 'mark ' + member.state, y: -(low + high) / 2, dy: '.35em' }, names.get(member.name)));
+      parts.push(draw('text', { class: member.up ? 'mark' : 'mark gone', y: -(low + high) / 2, dy: '.35em' }, names.get(member.name)));
     }
     for (const quarter of inner > 105 ? [1, 2, 3] : []) { // else the middle needs the room
       const angle = gap / 2 + (TAU - gap) * quarter / 4;
@@ -127,7 +127,7 @@ export class Ring {
     const thin = this.at.pitch < 12 ? 0.15 : 0.25;
     let rank = 1;
     for (const replica of range.replicas) {
-      const leads = replica.name === range.leader;
+      const leads = replica.name === cluster.leader(range);
       const lane = this.laneOf(cluster, range, replica.name, leads ? 0 : rank++);
       if (lane === null) continue;
       const kind = leads ? 'leads' : replica.role === 'learner' ? 'moving' : 'follows';
@@ -148,10 +148,10 @@ export class Ring {
 
   describe(cluster, range) {
     const [first, last] = cluster.slots(range.id);
-    const others = range.replicas.map((replica) => replica.name).filter((name) => name !== range.leader);
+    const others = range.replicas.map((replica) => replica.name).filter((name) => name !== cluster.leader(range));
     const trouble = [...cluster.troubles(range), ...cluster.missing(range).map((name) => name + ' is down')];
     return `Range ${range.id}, hash slots ${count(first)} to ${count(last)}, ` +
-      (range.leader === null ? 'no leader' : 'led by ' + range.leader) +
+      (cluster.leader(range) === null ? 'no leader' : 'led by ' + cluster.leader(range)) +
       (others.length > 0 ? ', copies on ' + others.join(', ') : '') + (trouble.length > 0 ? '. ' + trouble.join('; ') : '');
   }
 
@@ -164,13 +164,13 @@ export class Ring {
       this.sectors.append(link.node);
     }
     link.range = range;
-    const drawn = [range.leader, cluster.missing(range), ...range.replicas.map((replica) =>
+    const drawn = [cluster.leader(range), cluster.missing(range), ...range.replicas.map((replica) =>
       [replica.name, replica.role, replica.faulty])].join();
     if (drawn !== link.drawn) {
       link.drawn = drawn;
       this.redrawn = true;
       link.node.setAttribute('aria-label', this.describe(cluster, range));
-      link.node.setAttribute('data-leader', range.leader || '');
+      link.node.setAttribute('data-leader', cluster.leader(range) || '');
       link.node.replaceChildren(...this.shapes(cluster, range), link.bar);
     }
     const share = cluster.troubles(range).length === 0 ? Math.sqrt(cluster.rate(range.id) / this.busiest) : 0;
@@ -215,7 +215,7 @@ export class Ring {
     if (this.svg.clientWidth === 0) return;
     this.cluster = cluster;
     this.at = this.measure(cluster);
-    const layout = JSON.stringify([this.at, cluster.members.map((member) => [member.name, member.state])]);
+    const layout = JSON.stringify([this.at, cluster.members.map((member) => [member.name, member.up])]);
     if (layout !== this.layout) {
       this.layout = layout;
       this.drawBack(cluster);
@@ -264,12 +264,10 @@ export class Ring {
     if (id && this.links.has(id)) {
       const { range } = this.links.get(id);
       const [first, last] = cluster.slots(id);
-      texts = ['Range ' + id, `${count(first)} – ${count(last)}`, range.leader === null ? 'no leader' : 'led by ' + range.leader];
+      texts = ['Range ' + id, `${count(first)} – ${count(last)}`, cluster.leader(range) === null ? 'no leader' : 'led by ' + cluster.leader(range)];
     } else {
-      const commands = cluster.commandsASecond();
-      const nodes = `${cluster.members.length} node${cluster.members.length === 1 ? '' : 's'}`;
-      texts = commands === null ? [count(this.at.ranges), 'ranges', nodes] :
-        [short(commands), 'commands a second', `${count(this.at.ranges)} ranges, ${nodes}`];
+      const leaderless = cluster.status.ranges.filter((range) => cluster.leader(range) === null).length;
+      texts = [count(this.at.ranges), this.at.ranges === 1 ? 'range' : 'ranges', leaderless > 0 ? count(leaderless) + ' with no leader' : 'on ' + some(cluster.members.length, 'node')];
     }
     [this.title, this.subtitle, this.third].forEach((node, index) => { node.textContent = texts[index]; });
   }

@@ -13,8 +13,8 @@ struct page_request {
     struct op_host *host;
     const struct op_client *client; /* only keys that it may GET are wanted; NULL: all */
     uint16_t bucket;
-    /* Of a directory bucket, whose keys move: not these, but the objects that somebody has the right to (they stay in their
-     * own ranges), as far as the client may OWN.INFO them. Their values mean nothing. */
+    /* Of a directory bucket, whose keys move: not these, but the objects that somebody has the right to (each has a
+     * record in its own range), as far as the client may OWN.INFO them. Their values mean nothing. */
     bool objects;
     struct bytes prefix; /* of the keys */
     struct bytes after; /* the last key of the page before; at NULL: from the beginning */

@@ -179,7 +179,7 @@ def test_the_dashboard_as_a_user():
             check(refusal.get("errorText") == "net::ERR_CERT_AUTHORITY_INVALID", refusal)
         with browser.Browser(flags=["--ignore-certificate-errors-spki-list=" + pin_of(PKI.crt("server"))]) as page:
             page.open("https://viewer:secret@" + address)
-            page.wait("document.getElementById('health').textContent === 'ready'", 60, "the stream takes the page's login")
+            page.wait("document.getElementById('verdict-state').textContent === 'OK'", 60, "the stream takes the page's login")
             check(page.run("isSecureContext && location.protocol === 'https:'"))
             check(all(url.startswith(("https:", "data:")) for url in page.requests()), page.requests())
             page.wait("document.querySelector('#own-pages a')?.href === 'https://%s'" % other, 60, "a link to the other's port with TLS")

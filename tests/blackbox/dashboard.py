@@ -5,13 +5,14 @@
 
 import os
 import random
+import re
 import sys
 import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from browser import Browser, find_browser  # noqa: E402
-from cluster import Cluster, check, main  # noqa: E402
+from cluster import Cluster, check, eventually, main  # noqa: E402
 from lib import Node  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
 
@@ -45,6 +46,35 @@ def page_of(node):
     return "http://127.0.0.1:%d/" % node.http_port
 
 
+def text_of(name):
+    """What is seen of an element, as a script."""
+    return "document.getElementById('%s').innerText" % name
+
+
+def says(state):
+    return "%s === '%s' && document.title.startsWith('%s')" % (text_of("verdict-state"), state, state)
+
+
+def views(browser):
+    """Shows the page wide and narrow, light and dark."""
+    for theme, width in (("light", 390), ("dark", 390), ("dark", 1280), ("light", 1280)):
+        browser.prefer(color_scheme=theme)
+        browser.size(width, 844)
+        browser.wait("(({ viewBox, clientWidth }) => clientWidth === 0 || viewBox.baseVal.width === clientWidth)(document.getElementById('ring'))", 20,
+                     "the ring fits its place")
+        yield theme, width
+
+
+def check_readable(browser, *where):
+    width = browser.run("document.documentElement.clientWidth")
+    check(browser.run("document.documentElement.scrollWidth") <= width, "the page is too wide", where)
+    wide = browser.run("[...document.querySelectorAll('section, .scroll:not(#table-view), pre')].filter((one) => one.scrollWidth > one.clientWidth)"
+                       ".map((one) => one.closest('[id]').id)")
+    check(not wide, "scrolls sideways:", wide, where)
+    ratio, text, kind, _ = browser.run(CONTRAST)
+    check(ratio >= 4.5, "hard to read:", round(ratio, 2), text, kind, where)
+
+
 def leader_on_page(browser, part):
     return browser.run("document.querySelector('#ring a[href=\"#range-%d\"]').dataset.leader" % part)
 
@@ -55,7 +85,7 @@ def test_the_ring_follows_a_cluster():
     with Cluster(3, ranges=16) as cluster, Browser() as browser:
         browser.open(page_of(cluster[0]))
         browser.wait(ARCS + " === 16", what="an arc for every range")
-        browser.wait("document.getElementById('health').textContent === 'ready'")
+        browser.wait(says("OK"))
         status = cluster.status(0)
         for part in status["ranges"]:
             check(browser.run("document.querySelectorAll('#ring a[href=\"#range-%d\"] [data-node]').length" % part["id"]) == 3)
@@ -71,18 +101,26 @@ def test_the_ring_follows_a_cluster():
 
         # a node dies
         cluster[2].kill9()
-        browser.wait("document.querySelector('#member-rows tr:nth-child(3) .state').textContent !== 'alive'", 30, "n3 is missed")
+        browser.wait("document.querySelector('#member-rows tr:nth-child(3) .state').textContent !== 'up'", 30, "n3 is missed")
+        check(not re.search("free|MiB", browser.run("document.querySelector('#member-rows [data-node=n3]').innerText")), "its figures go with it")
         browser.wait("!document.querySelector('#ring a[data-leader=n3]')", 30, "others lead")
 
-        # so does the one that the page is of; and comes back
+        # so does the one that the page is of, or it hangs; and comes back
         cluster[2].start()
-        cluster[0].kill9()
-        browser.wait("document.getElementById('health').textContent.startsWith('not reachable')", 30)
+        for stop, resume in ((cluster[0].kill9, cluster[0].start), (cluster[0].freeze, cluster[0].thaw)):
+            browser.wait(says("OK"), 60)
+            stop()
+            browser.wait(says("NO CONTACT"), 10)
+            seen = browser.run("document.body.innerText")
+            check("n1, which serves this page, does not answer; last heard at" in seen and not re.search("nodes up|up for|Leads|keys", seen), seen)
+            check(browser.run("[...document.querySelectorAll('#hour strong')].every((one) => one.innerText === '–')"), seen)
+            check(browser.run("[...document.querySelectorAll('#verdict a')].map((one) => one.href)") == [page_of(node) for node in cluster[1:]])
+            for view in views(browser):
+                check_readable(browser, "no contact", *view)
+            resume()
+            browser.wait(says("OK") + " && document.querySelectorAll('#member-rows tr').length === 3", 60, "the page is back by itself")
         noise = browser.complaints()
-        check(all("ERR_CONNECTION_REFUSED" in line or "ERR_INCOMPLETE_CHUNKED" in line or "ERR_CONNECTION_RESET" in line
-                  for line in noise), noise)
-        cluster[0].start()
-        browser.wait("document.getElementById('health').textContent === 'ready'", 60, "the page is back by itself")
+        check(all("net::ERR_" in line for line in noise), noise)
         hosts = {address.split("/")[2] for address in browser.requests() if not address.startswith(("data:", "about:"))}
         check(hosts == {"127.0.0.1:%d" % cluster[0].http_port}, "asked for something elsewhere:", hosts)
 
@@ -95,7 +133,7 @@ def test_by_keyboard_alone():
     with StandIn(made_up(3, 64)) as node, Browser() as browser:
         browser.open(node.address)
         browser.wait(ARCS + " === 64")
-        for _ in range(12):
+        for _ in range(20):
             browser.press("Tab")
             if focused(browser) == "#range-1":
                 break
@@ -149,16 +187,23 @@ def test_moves_and_troubles_are_shown():
         browser.open(node.address)
         browser.wait(ARCS + " === 64")
         check(browser.run("document.getElementById('moves').hidden"))
-        node.tell(moves=[{"range": 10, "from": holders[1], "to": goal, "bytes_done": 300 << 20, "bytes_left": 100 << 20, "rate": 50 << 20}])
+        node.tell(moves=[{"range": 10, "from": holders[1], "to": goal, "bytes_done": 300 << 20, "bytes_left": 100 << 20, "rate": 50 << 20}],
+                  moves_total={"copies": 9, "bytes_left": 3300 << 20, "rate": 50 << 20, "eta_seconds": 66})
         browser.wait("document.querySelectorAll('#ring .way').length === 1", 5, "the move is drawn")
         text = browser.run("document.getElementById('moves').innerText")
-        check("Range 10 from %s to %s" % (holders[1], goal) in text and "300 MiB of 400 MiB" in text and "2 s left" in text, text)
-        node.tell(moves=[], ranges=[dict(parts[3], leader=None)])
+        check("Range 10 from %s to %s" % (holders[1], goal) in text and "300 MiB of about 400 MiB" in text, text)
+        check("9 copies to go, about 3.2 GiB; about 1 min 6 s left" in text, "of all, not of the one that has begun:", text)
+        node.tell(moves=[], moves_total=made_up()["moves_total"], ranges=[dict(parts[3], leader=None)])
         browser.wait("document.querySelectorAll('#ring .alarm').length === 1", 5, "a range without a leader is marked")
-        check("1 range needs a look" in browser.run("document.getElementById('summary').textContent"))
+        check("1 with no leader" in browser.run("document.getElementById('ring').textContent"))
         check(browser.run("document.getElementById('moves').hidden && !document.querySelector('#ring .way')"))
-        node.tell(ranges=[parts[3]], members=[dict(one, state="dead" if one["name"] == "n4" else "alive") for one in status["members"]])
-        browser.wait("document.getElementById('summary').textContent.startsWith('3 of 4 nodes alive, ')", 5)
+        dead = dict(status["members"][3], state="dead", reachable=False, state_seconds=75, repair_in_seconds=525, copies={"whole": 0, "missing": 48})
+        node.tell(ranges=[dict(part, leader=next(one["name"] for one in part["replicas"] if one["name"] != "n4")) for part in parts],
+                  members=status["members"][:3] + [dead], last_backup_ms=(time.time() - 7230) * 1000)
+        browser.wait("document.getElementById('summary').textContent.startsWith('3 of 4 nodes up')", 5)
+        check(browser.run(text_of("summary")).endswith("1,000,000 keys\nlast backup 2 h 0 min ago"), browser.run(text_of("summary")))
+        row = " ".join(browser.run("document.querySelector('#member-rows [data-node=n4]').innerText").split())
+        check(row.startswith("n4 dead for 1 min 15 s repair begins in 8 min 45 s – – ") and "48 missing – – 0.7.0" in row, row)
         check(browser.run("!document.querySelector('#ring .alarm') && document.querySelectorAll('#ring .down').length > 0"))
         check(browser.complaints() == [], browser.complaints())
 
@@ -168,17 +213,10 @@ def test_any_size_of_cluster_in_both_themes():
         with StandIn(made_up(nodes, ranges, names, loads=nodes > 1)) as node, Browser() as browser:
             browser.open(node.address + "#node-" + names % 1)
             browser.wait(ARCS + " === %d" % ranges, 60)
-            for theme, width in (("light", 1280), ("light", 390), ("dark", 390), ("dark", 1280)):
-                browser.prefer(color_scheme=theme)
-                browser.size(width, 844)
-                where = (nodes, ranges, theme, width)
-                browser.wait("document.getElementById('ring').viewBox.baseVal.width === document.getElementById('ring').clientWidth", 20,
-                             "the ring fits its place")
-                check(browser.run("document.documentElement.scrollWidth <= innerWidth"), "the page is too wide", where)
-                ratio, text, kind, seen = browser.run(CONTRAST)
-                check(ratio >= 4.5, "hard to read:", round(ratio, 2), text, kind, where)
-                check(seen > 50, "there is little text", seen, where)
-            browser.run("document.documentElement.style.setProperty('--soft', '#666')")
+            for view in views(browser):
+                check_readable(browser, nodes, ranges, *view)
+                check(browser.run(CONTRAST)[3] > 50, "there is little text", nodes, view)
+            browser.run("document.documentElement.style.setProperty('--soft', '#999')")
             check(browser.run(CONTRAST)[0] < 4.5, "the measure sees nothing")
             check(browser.complaints() == [], browser.complaints())
 
@@ -204,31 +242,71 @@ def test_a_node_that_falls_silent_or_refuses():
     with StandIn(made_up()) as node, Browser() as browser:
         browser.open(node.address)
         browser.wait(ARCS + " === 64")
-        browser.wait("document.getElementById('health').textContent.startsWith('silent')", 20, "the page says that it is old")
-        node.tell(uptime_seconds=7)
-        browser.wait("document.getElementById('health').textContent === 'ready'", 5)
+        node.silent = True
+        browser.wait(says("NO CONTACT"), 10, "the page says that it is old")
+        node.silent = False
+        browser.wait(says("OK"), 10)
         node.refuse = 503
         node.hang_up()
-        browser.wait("document.getElementById('health').textContent.startsWith('not reachable')", 20)
+        browser.wait(says("NO CONTACT") + " && %s.includes('(not now)')" % text_of("verdict-why"), 20, "it says why")
+        node.answers["/status"] = (200, node.status)
+        browser.wait(says("OK"), 10, "it does without a stream")
         node.refuse = None
-        browser.wait("document.getElementById('health').textContent === 'ready'", 30, "it tries again after a refusal")
+        del node.answers["/status"]
+        eventually(lambda: node.listeners, what="it tries again after a refusal")
 
-        # in a tab that nobody looks at
+        # a tab that nobody looks at has no stream, but a true title
         turn = "Object.defineProperty(document, 'hidden', { value: %s, configurable: true }); document.dispatchEvent(new Event('visibilitychange'))"
         before = node.joined
         browser.run(turn % "true")
-        node.tell(uptime_seconds=77)
-        node.tell(uptime_seconds=78)
-        check("78 s" not in browser.run("document.getElementById('facts').textContent") and node.joined == before)
+        node.tell(verdict=dict(node.status["verdict"], state="DEGRADED"))
+        browser.wait("document.title.startsWith('DEGRADED')", 20)
+        node.refuse = 503
+        browser.wait("document.title.startsWith('NO CONTACT')", 20)
+        check(node.joined == before)
+        node.refuse = None
         browser.run(turn % "false")
-        browser.wait("document.getElementById('facts').textContent.includes('1 min 18 s')", 10, "it is back, and up to date")
-        check(node.joined == before + 1)
+        browser.wait(says("DEGRADED"), 10, "it is back")
+        eventually(lambda: node.joined > before, what="a stream again")
+
+
+def test_the_hour_before_the_page_was_opened():
+    now = int(time.time() * 1000)
+    figures = {"n1": {"disk_free": 5 << 30, "memory_bytes": 1 << 30}}
+    with StandIn(made_up()) as node, Browser() as browser:
+        # nothing was heard from 30 to 20 minutes ago
+        node.history["samples"] = [
+            {"at_ms": now - ago * 1000, "state": "NO WRITES" if 600 <= ago < 900 else "OK", "commands_per_second": 77000 if ago == 3000 else 9000,
+             "p99_us": 900, "move_bytes_per_second": 0, "members": figures} for ago in range(3550, -1, -5) if not 1200 < ago < 1800]
+        node.history["events"] = [{"at_ms": now - 900000, "level": "error", "text": "<b>n2</b> is dead"}]
+        browser.open(node.address)
+        browser.wait(text_of("p-commands") + " === 'max 77.0 k'", what="the peak of 50 minutes ago")
+        runs = browser.run("document.querySelector('#c-commands .line').getAttribute('d')").split("M")[1:]
+        check(len(runs) == 2 and 195 < float(runs[1].split()[0]) < 201, "a gap, where it belongs:", [run[:20] for run in runs])
+        check(browser.run(text_of("h-hour")) == "The last hour" and "NO WRITES for 5 min" in browser.run(text_of("v-verdicts")))
+        node.history["events"].append({"at_ms": int(time.time() * 1000), "level": "info", "text": "n2 is up"})
+        events = "[...document.querySelectorAll('#event-rows li > span')].map((one) => one.innerText).join()"
+        browser.wait(events + " === 'n2 is up,Error: <b>n2</b> is dead'", 20, "each once, the newest first")
+        check(browser.complaints() == [], browser.complaints())
+
+
+def test_events_and_slow_commands_of_real_nodes():
+    with Cluster(3, ranges=4) as cluster, Browser(1280, 1600) as browser:
+        client = cluster.client()
+        client.must("CONFIG", "SET", "slowlog-log-slower-than", 0)
+        client.must("ECHO", "<i>slow</i>")
+        client.must("CONFIG", "SET", "slowlog-log-slower-than", 10000000)
+        cluster[2].kill9()
+        eventually(lambda: cluster.members()["n3"] == "dead", what="n3 is dead")
+        browser.open(page_of(cluster[0]))
+        browser.wait(text_of("slow") + ".includes('ECHO <i>slow</i>')", what="a slow command")
+        browser.wait("/n3 .*dead/.test(%s)" % text_of("events"), what="what has happened before the page was opened")
 
 
 def test_the_password_of_the_page_is_enough():
     with Node(args=["--requirepass", "secret"]) as node, Browser() as browser:
         browser.open("http://any:secret@127.0.0.1:%d/" % node.http_port)
-        browser.wait("document.getElementById('health').textContent === 'ready'", 20, "the stream takes the page's login")
+        browser.wait(says("OK"), 20, "the stream takes the page's login")
 
 
 # ---- for the documentation ----

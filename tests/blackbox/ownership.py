@@ -104,8 +104,7 @@ def test_the_right_goes_from_node_to_node():
         fill(browser, key="k" * 500)
         browser.click("#own-choice button")
         browser.wait(TROUBLE + ".includes('400')", 10, "a key that is too long")
-        fill(browser, bucket="nothing", key="a")
-        browser.click("#own-choice button")
+        browser.run("location.hash = '#own-nothing/a'")
         browser.wait(TROUBLE + ".includes('no such bucket')", 10)
 
 
@@ -113,7 +112,7 @@ def test_a_scenario_runs():
     with Cluster(3, ranges=16) as cluster, Browser() as browser:
         make_bucket(cluster)
         browser.open(page_of(cluster[0]))
-        browser.wait("document.getElementById('own-bucket').value === 'jobs' || !document.getElementById('ownership').scrollIntoView()")
+        browser.wait("document.getElementById('own-bucket').value === 'jobs'")
         browser.run("document.getElementById('own-scenario').open = true")
         fill(browser, bucket="jobs", lines="new a\nnew a\nget a at n2\nget a\nrelease a # the second one's turn\nwait 9000\nrelease a\nkill n3\nget a")
         browser.click("#own-run")
@@ -170,7 +169,7 @@ def test_nobody_is_asked_while_nobody_looks():
         def asked(seconds=2.0):
             node.asked.clear()
             time.sleep(seconds)
-            return len(node.asked)
+            return node.asked.count("/directory/jobs/a")
         check(3 <= asked() <= 10, "three times a second, but for what was late:", len(node.asked))
         browser.run("scrollTo(0, 0)")
         time.sleep(0.5)
@@ -180,6 +179,7 @@ def test_nobody_is_asked_while_nobody_looks():
         check(asked() >= 3)
         node.answers["/directory/jobs/a"] = (503, {"error": {"code": "unavailable", "message": "no majority can be reached"}})
         browser.wait(TROUBLE + " === 'no majority can be reached'", 10)
+        check(not browser.run("document.getElementById('own-state').checkVisibility()"), "who had the right is not shown as who has it")
         time.sleep(2)
         check(asked() <= 2, "it asks less often when that fails:", len(node.asked))
 

@@ -7,6 +7,7 @@ import os
 import queue
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from lib import SOURCE  # noqa: E402
@@ -21,10 +22,11 @@ def made_up(nodes=3, ranges=64, names="n%d", copies=3, loads=True):
     for i in range(nodes):
         name = names % (i + 1)
         members.append({"name": name, "peer": "10.0.0.%d:7381" % (i + 1), "resp": "10.0.0.%d:7379" % (i + 1),
-                        "http": "10.0.0.%d:7380" % (i + 1), "zone": "abc"[i % 3], "state": "alive"})
+                        "http": "10.0.0.%d:7380" % (i + 1), "zone": "abc"[i % 3], "state": "alive", "version": "0.7.0",
+                        "reachable": True, "leaving": False, "state_seconds": 100000, "repair_in_seconds": None})
         if loads:
             members[-1]["load"] = {"commands_per_second": 4000 + 300 * i, "p50_us": 210, "p99_us": 900 + 40 * i,
-                                   "disk_free": 60 * SIZE, "disk_total": 100 * SIZE, "store_bytes": 12 * SIZE}
+                                   "disk_free": 60 * SIZE, "disk_total": 100 * SIZE, "store_bytes": 12 * SIZE, "memory_bytes": SIZE}
     parts = []
     for i in range(ranges):
         own = [members[(i * 7 + i // nodes + step * (1 + i % 2)) % nodes]["name"] for step in range(min(copies, nodes))]
@@ -32,7 +34,14 @@ def made_up(nodes=3, ranges=64, names="n%d", copies=3, loads=True):
         parts.append({"id": i + 1, "leader": own[0], "term": 3, "applied": 5000 + i, "committed": 5000 + i, "catching_up": 1.0,
                       "replicas": [{"name": name, "role": "voter", "match": 5000 + i, "local": name == members[0]["name"],
                                     "faulty": False} for name in own]})
-    return {"node": members[0]["name"], "cluster_id": "8d8dbaf7eec2ecc5e0233bc974676b13", "version": "0.2.0", "members": members,
+    for member in members:
+        member["leads"] = sum(part["leader"] == member["name"] for part in parts)
+        member["copies"] = {"whole": sum(one["name"] == member["name"] for part in parts for one in part["replicas"]), "missing": 0}
+    return {"node": members[0]["name"], "cluster_id": "8d8dbaf7eec2ecc5e0233bc974676b13", "version": "0.7.0", "members": members,
+            "verdict": {"state": "OK", "why": "all nodes are up", "advice": None, "notes": [], "copies_missing": 0},
+            "cluster_keys": 1000000, "last_backup_ms": None,
+            "moves": [], "moves_total": {"copies": 0, "bytes_left": 0, "rate": 0, "eta_seconds": None},
+            "move_settings": {"paused": False, "limit": 100 << 20, "default": True},
             "ranges": parts, "meta": dict(parts[0], id=0), "io": "uring", "log_io": "dsync", "uptime_seconds": 100000,
             "connections": {"resp": 50, "http": 1}, "wal": {"last": 900, "durable": 900, "checkpoint": 100, "bytes": SIZE, "full": False},
             "memory": {"rss": SIZE, "memtable": SIZE // 8, "sealed": 0, "limit": SIZE // 2, "clients": 0},
@@ -48,12 +57,17 @@ def made_up(nodes=3, ranges=64, names="n%d", copies=3, loads=True):
 
 class StandIn:
     """`status` is told to who connects; tell(**fields) tells a change to everybody. `refuse`: a status code instead.
+    Like a node it says something every second, unless it is `silent`. `history` has the samples and events of /history.
     `answers` has what other paths answer: (status, JSON); `asked` every such request."""
 
     def __init__(self, status):
         self.status = status
         self.refuse = None
-        self.answers = {"/buckets": (200, {"buckets": []}), "/txn": (200, {"succeeded": True, "answers": [[]]})}
+        self.silent = False
+        self.history = {"samples": [], "events": []}
+        self.answers = {"/txn": (200, {"succeeded": True, "answers": [[]]}), "/buckets/0/kv": (200, {"entries": [], "cursor": None}),
+                        "/buckets/jobs/own": (200, {"entries": [], "cursor": None}),
+                        "/activity": (200, {"node": status["node"], "slow_threshold_us": 10000, "slow": [], "commands": []})}
         self.asked = []
         self.listeners = []
         self.joined = 0
@@ -74,9 +88,10 @@ class StandIn:
 
             def answer(self):
                 status = 200
-                if self.path in outer.answers:
-                    outer.asked.append(self.path)
-                    status, answer = outer.answers[self.path]
+                path, _, query = self.path.partition("?")
+                if path in ("/status", "/history", *outer.answers):
+                    outer.asked.append(path)
+                    status, answer = outer.answers.get(path) or outer.report(path, query)
                     kind, body = "application/json", json.dumps(answer).encode()
                 else:
                     name = "index.html" if self.path == "/" else self.path[1:]
@@ -103,6 +118,13 @@ class StandIn:
         self.server.shutdown()
         self.server.server_close()
 
+    def report(self, path, query):
+        if path == "/status":
+            return (200, self.status) if self.refuse is None else (self.refuse, {"error": {"code": "refused", "message": "not now"}})
+        since = int(query.partition("=")[2] or 0)
+        later = {name: [one for one in all_of_it if one["at_ms"] > since] for name, all_of_it in self.history.items()}
+        return 200, dict(later, now_ms=int(time.time() * 1000), step_seconds=5)
+
     def stream(self, request):
         if self.refuse is not None:
             request.send_error(self.refuse)
@@ -115,9 +137,14 @@ class StandIn:
         self.listeners.append(news)
         self.joined += 1
         while True:
-            item = news.get()
+            try:
+                item = news.get(timeout=1)
+            except queue.Empty:
+                item = ("change", {})
             if item is None:
                 return
+            if self.silent:
+                continue
             try:
                 request.wfile.write(("event: %s\ndata: %s\n\n" % (item[0], json.dumps(item[1]))).encode())
             except OSError:

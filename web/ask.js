@@ -1,0 +1,60 @@
+// Questions to the node that serves the page.
+
+const PATIENCE_MS = 10000;
+
+// `status` is that of HTTP, 0 if there was no answer. The message is a sentence for the page.
+export class Refusal extends Error {
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+// The answer's JSON, null if it has none. Throws a Refusal.
+export async function ask(path, options = {}) {
+  let answer, text;
+  try {
+    // with the origin: the page's own address may hold a password, and fetch() takes none
+    answer = await fetch(location.origin + path, { signal: AbortSignal.timeout(PATIENCE_MS), ...options });
+    text = await answer.text();
+  } catch {
+    throw new Refusal(0, 'the node does not answer');
+  }
+  if (answer.ok) return text === '' ? null : JSON.parse(text);
+  let message = `the node answers with HTTP status ${answer.status}`;
+  try {
+    ({ message } = JSON.parse(text).error);
+  } catch { /* it was not the node that answered */ }
+  throw new Refusal(answer.status, answer.status === 401 ? 'the node asks for a password: load the page again to log in' : message);
+}
+
+// The reply to one command. An argument is a text, a number, or { base64 }.
+export async function command(bucket, ...words) {
+  const path = bucket === null ? '/txn' : `/buckets/${encodeURIComponent(bucket)}/txn`;
+  const { answers: [reply] } = await ask(path, { method: 'POST', body: JSON.stringify({ then: [words] }) });
+  if (reply?.error !== undefined) throw new Refusal(200, reply.error);
+  return reply;
+}
+
+// Calls look() again and again, one call at a time, and only while somebody can see the section. look() returns how many
+// milliseconds the next call shall wait.
+export function whileInSight(section, look) {
+  let inSight = false;
+  let asking = false;
+  let timer = null;
+  const lookIn = (ms) => {
+    clearTimeout(timer);
+    timer = setTimeout(async () => {
+      if (asking || !inSight || document.hidden) return;
+      asking = true;
+      const pause = await look();
+      asking = false;
+      lookIn(pause);
+    }, ms);
+  };
+  document.addEventListener('visibilitychange', () => lookIn(0));
+  new IntersectionObserver((entries) => {
+    inSight = entries.at(-1).isIntersecting;
+    lookIn(0);
+  }).observe(section);
+}

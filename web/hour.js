@@ -1,0 +1,106 @@
+// The last hour as the node remembers it (/history): charts, the verdicts that there have been, and events.
+
+import { ask } from './ask.js';
+import { Chart, runsOf } from './charts.js';
+import { draw, element, make, setText, show } from './dom.js';
+import { age, bytes, clock, micros, short } from './format.js';
+import { kindOf, withCode } from './verdict.js';
+
+const HOUR_MS = 3600000;
+const SHORTEST_MS = 120000; // the axis grows with what is known, from here to an hour
+const LEVELS = { warning: 'Warning', error: 'Error' };
+
+const known = (values) => values.filter((value) => typeof value === 'number');
+const most = (values) => (known(values).length > 0 ? Math.max(...known(values)) : null);
+const least = (values) => (known(values).length > 0 ? Math.min(...known(values)) : null);
+const each = (sample, field) => Object.values(sample.members).map((member) => member[field]);
+
+const charts = [
+  new Chart('commands', short, (sample) => sample.commands_per_second),
+  new Chart('answer', micros, (sample) => sample.p99_us || null),
+  new Chart('disk', bytes, (sample) => least(each(sample, 'disk_free'))),
+  new Chart('memory', bytes, (sample) => most(each(sample, 'memory_bytes')) || null),
+  new Chart('moved', (rate) => bytes(rate) + '/s', (sample) => sample.move_bytes_per_second)];
+
+let samples = [];
+let events = [];
+let stepMs = 5000;
+let ahead = 0; // of the node's clock, against the browser's
+let since = null; // up to when all is known; null: nothing can be built on
+let askedAt = -Infinity;
+let trouble = null;
+
+export const nodeClock = () => Date.now() + ahead;
+
+// What the page has seen stays, also if the node has forgotten it in a restart.
+function merged(old, fresh, from, now) {
+  const until = from === null ? (fresh[0]?.at_ms ?? now) - 1 : from;
+  return [...old.filter((one) => one.at_ms <= until), ...fresh].filter((one) => one.at_ms > now - HOUR_MS);
+}
+
+async function look() {
+  const from = since;
+  askedAt = Infinity;
+  try {
+    const told = await ask(from === null ? '/history' : '/history?since_ms=' + from);
+    ahead = told.now_ms - Date.now();
+    stepMs = told.step_seconds * 1000;
+    samples = merged(samples, told.samples, from, told.now_ms);
+    events = merged(events, told.events, from, told.now_ms);
+    since = from > told.now_ms ? null : told.samples.at(-1)?.at_ms ?? from;
+    trouble = null;
+  } catch (error) {
+    trouble = error.message;
+  }
+  askedAt = performance.now();
+}
+
+// The present, in the shape of a sample.
+function present(cluster, now) {
+  const heard = cluster.members.filter((member) => member.load);
+  return { at_ms: now, state: cluster.status.verdict.state, commands_per_second: cluster.commandsASecond(),
+    p99_us: most(heard.map((member) => member.load.p99_us)), move_bytes_per_second: cluster.status.moves_total.rate,
+    members: Object.fromEntries(heard.map((member) => [member.name, member.load])) };
+}
+
+// The worse the verdict, the higher its bar: colour only repeats that.
+function showVerdicts(all, axis) {
+  const heights = { ok: 3, degraded: 7, 'no-writes': 12, unknown: 0 };
+  const lasted = new Map();
+  const bars = runsOf(all, axis, (sample) => sample.state).flatMap((run) => run.slice(1).map((sample, index) => {
+    lasted.set(sample.state, (lasted.get(sample.state) ?? 0) + sample.at_ms - run[index].at_ms);
+    return { kind: kindOf(sample.state), from: axis.share(run[index].at_ms), to: axis.share(sample.at_ms) };
+  }));
+  show(element('c-verdicts'), Object.entries(heights).map(([kind, height]) => draw('path', { class: kind,
+    d: bars.filter((one) => one.kind === kind).map(({ from, to }) => `M${(from * 1000).toFixed(1)} 12v-${height}H${(to * 1000).toFixed(1)}V12Z`).join('') })));
+  setText(element('v-verdicts'), [...lasted].map(([state, ms]) => `${state} for ${age(ms / 1000)}`).join(', '));
+}
+
+// A verdict says by itself how bad it is.
+function eventRow({ at_ms: at, level, text }) {
+  const [verdict] = /^(DEGRADED|NO WRITES): /.exec(text) ?? [''];
+  const word = verdict || (level in LEVELS ? LEVELS[level] + ': ' : null);
+  return make('li', { class: level }, make('time', {}, clock(at)), make('span', {}, word && make('strong', {}, word), withCode(text.slice(verdict.length))));
+}
+
+function showEvents() {
+  setText(element('event-state'), trouble !== null ? `Newer events cannot be read: ${trouble}.` : events.length === 0 ? 'None in the last hour.' : '');
+  element('event-list').hidden = events.length === 0;
+  show(element('event-rows'), events.toReversed().map(eventRow));
+}
+
+// Once a second. `cluster` is null while nothing is heard: time goes on then, and leaves a gap.
+export function showHour(cluster) {
+  const now = nodeClock();
+  if (cluster === null) since = null;
+  else if (!document.hidden && performance.now() - askedAt >= stepMs / 2) look();
+  const last = cluster === null ? null : present(cluster, now);
+  const all = last === null ? samples : [...samples.filter((sample) => sample.at_ms < now), last];
+  const span = Math.min(HOUR_MS, Math.max(SHORTEST_MS, Math.ceil((now - (all[0]?.at_ms ?? now)) / 60000) * 60000));
+  const axis = { gap: stepMs * 2, share: (at) => Math.max(0, 1 - (now - at) / span) };
+  for (const chart of charts) chart.show(all, last, axis);
+  showVerdicts(all, axis);
+  setText(element('h-hour'), span === HOUR_MS ? 'The last hour' : `The last ${span / 60000} minutes`);
+  setText(element('hour-from'), clock(now - span));
+  showEvents();
+}

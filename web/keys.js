@@ -1,0 +1,115 @@
+// The key browser: the keys of a bucket page by page, and the value of one. It only reads, by the routes that any client has and as
+// the user of the page, so the node decides what may be seen. It reads when it is told to, and says when that was.
+
+import { ask } from './ask.js';
+import { escaped, inUrl, keyOf, sizeOfBase64, unescaped } from './binary.js';
+import { element, make, setText, show } from './dom.js';
+import { bytes, clock, some } from './format.js';
+import { cut, pathOf, readValue, timeToLive } from './value.js';
+
+const PAGE_KEYS = 20;
+const KEY_LETTERS = 120; // in the list
+const NUMBERED_BUCKETS = 16;
+
+let bucketNames = '';
+let query = null; // { bucket, prefix } of the list
+let cursors = []; // of the pages up to the one that is shown; the first is null
+let next = null;
+let listings = 0; // how many were asked for: only the answer to the last one counts
+let readings = 0;
+
+const refusalOf = (error) => (error.status === 403 ? 'Your user lacks a right: ' : 'Reading failed: ') + error.message + '.';
+
+function closeValue() {
+  readings++;
+  element('key-value').hidden = true;
+  element('key-body').replaceChildren();
+}
+
+async function openValue(bucket, key) {
+  const own = ++readings;
+  element('key-value').hidden = false;
+  setText(element('h-key'), escaped(key) || '(the empty key)');
+  element('key-body').replaceChildren(make('p', { class: 'soft' }, 'Reading…'));
+  const body = await readValue(bucket, key).catch((error) => [make('p', { class: 'trouble' }, refusalOf(error))]);
+  if (own !== readings) return;
+  element('key-body').replaceChildren(...body.filter(Boolean));
+  element('h-key').focus();
+}
+
+function rowOf(bucket, entry) {
+  const key = keyOf(entry);
+  const button = make('button', { type: 'button', class: 'key' }, key.length === 0 ? make('em', {}, '(the empty key)') : make('code', {}, cut(escaped(key), KEY_LETTERS)));
+  button.addEventListener('click', () => openValue(bucket, key));
+  return make('tr', {}, make('th', { scope: 'row', class: 'words' }, button), make('td', {}, entry.type ?? 'string'),
+    make('td', { class: 'number broad' }, entry.type ? '' : bytes(sizeOfBase64(entry.value_base64))), make('td', {}, timeToLive(entry)));
+}
+
+function showPage(rows, sentence, failed) {
+  element('key-table').hidden = rows.length === 0;
+  element('key-rows').replaceChildren(...rows);
+  setText(element('key-state'), sentence);
+  element('key-state').className = failed ? 'trouble' : 'soft';
+  element('key-pages').hidden = cursors.length === 1 && next === null;
+  element('key-back').disabled = cursors.length === 1;
+  element('key-next').disabled = next === null;
+}
+
+function sentenceOf(found) {
+  const when = `, read at ${clock(Date.now())}.`;
+  if (found > 0) return `Page ${cursors.length}: ${some(found, 'key')}` + when;
+  if (next !== null) return `Page ${cursors.length} has no key that your user may read, but later ones may` + when;
+  return (cursors.length > 1 ? 'No more keys' : query.prefix.length > 0 ? 'No key begins with this prefix' : 'No keys') + when;
+}
+
+async function list() {
+  const own = ++listings;
+  const { bucket, prefix } = query;
+  const cursor = cursors.at(-1) === null ? '' : '&cursor=' + encodeURIComponent(cursors.at(-1));
+  next = null;
+  try {
+    const page = await ask(`${pathOf(bucket)}?limit=${PAGE_KEYS}&prefix=${inUrl(prefix)}${cursor}`);
+    if (own !== listings) return;
+    next = page.cursor;
+    showPage(page.entries.map((entry) => rowOf(bucket, entry)), sentenceOf(page.entries.length), false);
+  } catch (error) {
+    if (own === listings) showPage([], refusalOf(error), true);
+  }
+}
+
+function search() {
+  query = { bucket: element('key-bucket').value || '0', prefix: unescaped(element('key-prefix').value) };
+  cursors = [null];
+  closeValue();
+  list();
+}
+
+// There is news of the cluster. Directory buckets are left to Ownership: to read one of their keys moves the right to it.
+export function showKeyBuckets(cluster) {
+  const used = cluster.status.buckets.filter((bucket) => bucket.mode !== 'directory').map((bucket) => bucket.name);
+  const names = [...new Set(['0', ...used, ...Array.from({ length: NUMBERED_BUCKETS }, (_, number) => String(number))])];
+  if (names.join() === bucketNames) return;
+  bucketNames = names.join();
+  const chosen = element('key-bucket').value;
+  show(element('key-bucket'), names.map((name) => make('option', { value: name }, name)));
+  element('key-bucket').value = names.includes(chosen) ? chosen : '0';
+}
+
+element('key-choice').addEventListener('submit', (event) => {
+  event.preventDefault();
+  search();
+});
+element('key-bucket').addEventListener('change', search);
+element('key-back').addEventListener('click', () => {
+  if (cursors.length > 1) cursors.pop();
+  list();
+});
+element('key-next').addEventListener('click', () => {
+  if (next === null) return;
+  cursors.push(next);
+  list();
+});
+// the first page comes when somebody first looks
+new IntersectionObserver((entries) => {
+  if (query === null && entries.at(-1).isIntersecting) search();
+}).observe(element('keys'));

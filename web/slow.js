@@ -1,0 +1,46 @@
+// The slowest commands of this node (/activity). The node samples its commands only while it is asked, so it is asked only while
+// somebody looks.
+
+import { ask, whileInSight } from './ask.js';
+import { element, make, setText, show } from './dom.js';
+import { clock, micros } from './format.js';
+import { otherPages } from './nodes.js';
+
+const LOOK_MS = 2000;
+const COMMANDS_NAMED = 3;
+
+function longest(commands) {
+  const first = commands.slice(0, COMMANDS_NAMED).map((one) => `${one.name.toUpperCase()} (${micros(one.max_us)})`);
+  return first.length > 0 ? ` The longest of the last seconds: ${first.join(', ')}.` : '';
+}
+
+function sentenceOf({ node, slow, commands, slow_threshold_us: threshold }) {
+  if (slow === null) return 'Your user may not read them: that needs the right to SLOWLOG GET.';
+  if (threshold === null && slow.length === 0) return `The slow log is turned off on ${node}.`;
+  if (slow.length === 0) return `No command ran for ${micros(threshold)} or more on ${node} in the last 10 minutes.` + longest(commands);
+  return `On ${node} in the last 10 minutes, the slowest first.`;
+}
+
+function showSlow(sentence, slow) {
+  setText(element('slow-state'), sentence);
+  element('slow-table').hidden = slow.length === 0;
+  show(element('slow-rows'), slow.map((one) => make('tr', {},
+    make('td', {}, clock(one.at_ms)), make('td', { class: 'number' }, micros(one.duration_us)),
+    make('td', { class: 'words' }, make('code', {}, one.command), make('span', { class: 'soft' }, [one.name, one.address].filter(Boolean).join(', '))))));
+}
+
+// There is news of the cluster.
+export function showOtherSlowLogs(cluster) {
+  const pages = otherPages(cluster, '#slow');
+  show(element('slow-pages'), make('p', {}, pages.length > 0 ? ['The other nodes show their own: ', pages, '.'] : null).childNodes);
+}
+
+whileInSight(element('slow'), async () => {
+  try {
+    const activity = await ask('/activity');
+    showSlow(sentenceOf(activity), activity.slow ?? []);
+  } catch (error) {
+    showSlow(`They cannot be read: ${error.message}.`, []);
+  }
+  return LOOK_MS;
+});
