@@ -26,6 +26,9 @@ script_test(prompt.py NAME prompt_faults ARGS test_nodes_die_hang_and_want_a_pas
 script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
   test_a_damaged_note_is_said LABELS once)
 script_test(restart.py NAME restart_all LABELS "cluster;long")
+script_test(dashboard_keys.py LABELS "cluster;once;long")
+script_test(dashboard_truth.py ARGS test_the_reports_agree LABELS "cluster;once")
+script_test(dashboard_truth.py NAME dashboard_truth_page ARGS test_the_page_agrees_with_them LABELS "cluster;once;long")
 script_test(process.py LABELS quick)
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
