@@ -8,16 +8,31 @@
 #include <string.h>
 #include <unistd.h>
 
+/* Returns the code of getaddrinfo(). */
+static int look_up(const char *address, const char *colon, struct addrinfo **list_out)
+{
+    char host[256];
+    int bracket = address[0] == '[' && colon[-1] == ']';
+    snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    return getaddrinfo(host, colon + 1, &hints, list_out);
+}
+
+bool dial_is_unknown(const char *address)
+{
+    struct addrinfo *list;
+    int failed = look_up(address, strrchr(address, ':'), &list);
+    if (failed == 0) freeaddrinfo(list);
+    return failed == EAI_NONAME;
+}
+
 int dial(const char *address, unsigned timeout_s, const char **reason_out)
 {
     const char *colon = strrchr(address, ':');
     *reason_out = "it is not HOST:PORT";
     if (colon == NULL || colon == address || colon[1] == '\0') return -1;
-    char host[256];
-    int bracket = address[0] == '[' && colon[-1] == ']';
-    snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list;
-    int failed = getaddrinfo(host, colon + 1, &hints, &list);
+    struct addrinfo *list;
+    int failed = look_up(address, colon, &list);
     *reason_out = gai_strerror(failed);
     if (failed != 0) return -1;
     int fd = -1, on = 1;

@@ -1,8 +1,12 @@
 #ifndef BASE_DIAL_H
 #define BASE_DIAL_H
 
+#include <stdbool.h>
+
 /* Connects over TCP to "host:port" or "[::1]:port", blocking. Connecting, and each later send and receive, fail after
  * `timeout_s` (0: never). Returns the socket, or -1 and the reason. */
 int dial(const char *address, unsigned timeout_s, const char **reason_out);
+/* The resolver says that the host of "host:port" does not exist; not merely that it cannot tell now. */
+bool dial_is_unknown(const char *address);
 
 #endif

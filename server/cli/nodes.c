@@ -151,6 +151,16 @@ static enum client_outcome cross(
     bool http = wanted == DOOR_HTTP;
     struct identity here, there;
     enum client_outcome outcome = identify(input, resp, http ? DOOR_RESP : DOOR_HTTP, &here);
+    const char *protocol = http ? "HTTP" : "RESP";
+    if (outcome == CLIENT_REFUSED && strcmp(resp->code, "forbidden") == 0) {
+        client_resp_fail(resp, CLIENT_UNAVAILABLE,
+            "tells its %s address, which this command needs, only to users who may run INFO; give "
+            "that address with --node",
+            protocol);
+        snprintf(resp->code, sizeof resp->code, "forbidden");
+        resp->advised = true;
+        return CLIENT_UNAVAILABLE;
+    }
     if (outcome != CLIENT_DONE) return outcome;
     const char *named = operator_node(input), *other = http ? here.http : here.resp;
     bool mapped = strcmp(port_of(named), port_of(http ? here.resp : here.http)) != 0;
@@ -164,7 +174,6 @@ static enum client_outcome cross(
             strcmp(here.cluster, there.cluster) == 0 && strcmp(here.name, there.name) == 0)
             return CLIENT_DONE;
     }
-    const char *protocol = http ? "HTTP" : "RESP";
     const char *flag = remote_encrypts(&login->access) ? (http ? "--tls-http" : "--tls-listen")
                                                        : (http ? "--http" : "--listen");
     snprintf(resp->node, sizeof resp->node, "%s", named);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/dial.h"
 #include "base/text.h"
 #include "server/cli/result.h"
 
@@ -25,6 +26,7 @@ bool operator_add_node(struct operator_input *input, struct bytes address)
 
 static const char *take_nodes(struct operator_input *input, const char *text, const char *port)
 {
+    const char *all = text;
     input->node_count = 0;
     do {
         char node[OPTION_ADDRESS_SIZE];
@@ -35,6 +37,9 @@ static const char *take_nodes(struct operator_input *input, const char *text, co
         (void)operator_add_node(input, bytes_of_text(node));
         text += size + (text[size] == ',');
     } while (*text != '\0');
+    /* a single word that is no host is more likely a slip than a node that is away */
+    if (strpbrk(all, ":,") == NULL && dial_is_unknown(input->nodes[0]))
+        return "it is neither a port nor the name of a known host; write HOST:PORT";
     return NULL;
 }
 

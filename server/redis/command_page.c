@@ -40,7 +40,7 @@ static bool has_bucket(struct call *call)
     return false;
 }
 
-/* A page without entries that is not the last has got to a key that its client must not learn; that becomes a cursor. */
+/* A page without entries that is not the last has got to a key that its client must not learn: so, a cursor. */
 static void answer_page(struct lister *lister, struct call *call)
 {
     struct answer *answer = lister->answer = &call->answer;
