@@ -42,8 +42,11 @@ static uint32_t voters_wanted(const struct group *group)
 static uint64_t count_keys(const struct group *group)
 {
     uint64_t keys = 0;
-    for (uint32_t bucket = 0; bucket < node_bucket_count(node_of(group->host)); bucket++)
+    for (uint32_t bucket = 0; bucket < node_bucket_count(node_of(group->host)); bucket++) {
         keys += engine_count_range(group->host->engine, group->id, (uint16_t)bucket);
+        keys += engine_count_range(
+            group->host->engine, group->id, (uint16_t)(NODE_PART_BUCKETS + bucket));
+    }
     return keys;
 }
 

@@ -14,6 +14,9 @@ enum {
     KEY_MS = 10000, /* how long the mean size of a key is taken for true */
     THIN_MS = 3000, /* a voter that is restarted is not lost */
     SHELVE_MS = 60000, /* a stopped snapshot keeps its place, and the log that continues it */
+    HELD_PERCENT = 60, /* of the time held back: the limit is the rate */
+    SENDING_MS =
+        2000, /* a move that has sent nothing for so long, and is not held back, stands still */
     SAMPLES = 256, /* entries whose sizes are looked at for an estimate */
 };
 
@@ -22,9 +25,9 @@ struct move {
     uint16_t to;
     uint64_t goal; /* the last entry when it began */
     uint64_t asked; /* the first question was about this entry; 0: that was answered */
-    uint64_t begun_ns, measured_ns;
-    uint64_t done, left, rate; /* bytes; `left` is an estimate */
-    uint64_t done_before; /* at measured_ns */
+    uint64_t begun_ns, measured_ns, sent_ns;
+    uint64_t done, left; /* bytes; `left` is an estimate, as of measured_ns */
+    uint64_t done_before, next; /* at measured_ns; and the entry that was to be sent next */
     uint64_t entries, chunk; /* how many entries were sent; the last chunk that was */
     uint64_t stopped_ns; /* by the operator, since; 0: not */
     bool held; /* something is to be sent when it may */
@@ -224,6 +227,7 @@ static void note_sent(struct group *group, struct move *move, size_t bytes)
 {
     struct moves *moves = moves_of(group);
     move->done += bytes;
+    move->sent_ns = group->host->now_ns;
     moves->bytes += bytes;
     if (is_paced(group, move->to)) pace_sent(&moves->pace, bytes);
 }
@@ -253,10 +257,12 @@ void moves_sent_chunk(struct group *group, uint16_t to, uint64_t number, size_t 
 
 /* ---- how far they are ---- */
 
-/* What a key takes here, with its value: for moves that have sent nothing yet. */
+/* What a key takes here, with its value: for moves that have sent nothing yet. The store's pages are partly empty, so
+ * what snapshots have shown is better. */
 static uint64_t bytes_of_a_key(struct replica_host *host)
 {
     struct moves *moves = &host->catchup.moves;
+    if (moves->sent_key_bytes != 0) return moves->sent_key_bytes;
     if (moves->key_ns != 0 && host->now_ns - moves->key_ns < (uint64_t)KEY_MS * 1000000)
         return moves->key_bytes;
     struct engine_stats stats;
@@ -281,6 +287,13 @@ static uint64_t size_of_entries(const struct group *group, uint64_t first, uint6
     return seen == 0 ? 0 : bytes / seen * (last - first + 1);
 }
 
+/* As last estimated, but for what was sent since. */
+static uint64_t left_now(const struct move *move)
+{
+    uint64_t since = move->done - move->done_before;
+    return move->left > since ? move->left - since : 0;
+}
+
 static uint64_t estimate_left(
     struct group *group, const struct raft_progress *progress, const struct move *move)
 {
@@ -289,35 +302,67 @@ static uint64_t estimate_left(
     if (outgoing_progress(host, group->id, move->to, &read_keys, &read_bytes)) {
         uint64_t unsent = read_bytes > move->done ? read_bytes - move->done : 0;
         uint64_t each = read_keys > 0 ? read_bytes / read_keys : bytes_of_a_key(host);
+        uint64_t *shown = &moves_of(group)->sent_key_bytes;
+        if (read_keys > 0) *shown = *shown == 0 ? each : (*shown * 3 + each) / 4;
         return unsent + (keys > read_keys ? keys - read_keys : 0) * each;
     }
-    uint64_t stored = keys * bytes_of_a_key(host), since = move->done - move->done_before;
-    /* of a snapshot that is not read any more: as before, but for what was sent since */
-    if (progress->state == RAFT_SNAPSHOT && move->chunk > 0)
-        return move->left > since ? move->left - since : 0;
-    if (progress->state == RAFT_SNAPSHOT) return stored;
+    uint64_t stored = keys * bytes_of_a_key(host);
+    /* of a snapshot that is not read any more */
+    if (progress->state == RAFT_SNAPSHOT && move->chunk > 0) return left_now(move);
+    if (progress->state == RAFT_SNAPSHOT || progress->next < group->raft.first) return stored;
     if (progress->next > move->goal) return 0;
     uint64_t size = size_of_entries(group, progress->next, move->goal);
+    /* the newest entries, which are in memory, say little of a replica that lacks all */
+    if (progress->match == 0 && move->entries == 0 && size < stored &&
+        entries_get(&group->entries, progress->next) == NULL)
+        return stored;
     if (size > 0) return size;
     return move->entries == 0 ? stored
                               : (move->goal + 1 - progress->next) * (move->done / move->entries);
 }
 
+/* At once if it has come further: what it has sent may have been more than was thought to be left. */
 static void measure(struct group *group, const struct raft_progress *progress, struct move *move)
 {
     uint64_t now_ns = group->host->now_ns;
-    uint64_t passed_ms = (now_ns - move->measured_ns) / 1000000;
-    bool first = move->measured_ns == 0;
-    if (!first && passed_ms < MEASURE_MS) return;
+    bool due =
+        move->measured_ns == 0 || now_ns - move->measured_ns >= (uint64_t)MEASURE_MS * 1000000;
+    if (!due && move->done == move->done_before && progress->next == move->next) return;
+    move->next = progress->next;
     move->measured_ns = now_ns;
     move->left = estimate_left(group, progress, move);
-    if (!first) {
-        uint64_t rate = (move->done - move->done_before) * 1000 / passed_ms;
-        /* a slow one sends nothing in many a second */
-        move->rate = move->rate == 0 ? rate : (move->rate + rate) / 2;
-        if (move->rate < MOVE_RATE_MIN / 2) move->rate = 0;
-        move->done_before = move->done;
+    move->done_before = move->done;
+}
+
+/* What the moves from this node are doing at the moment. */
+struct traffic {
+    uint32_t moves;
+    bool held, unpaced; /* the limit holds one back; one is sending that it does not hold for */
+};
+
+static bool is_sending(const struct replica_host *host, const struct move *move)
+{
+    return move->stopped_ns == 0 && move->done > 0 &&
+        (move->held || host->now_ns - move->sent_ns < (uint64_t)SENDING_MS * 1000000);
+}
+
+/* The rate is that of the node: its moves take turns, in pieces that may each be many seconds' worth of the limit. */
+static void measure_rate(struct replica_host *host, const struct traffic *traffic)
+{
+    struct moves *moves = &host->catchup.moves;
+    uint32_t held_percent = traffic->held && !traffic->unpaced ? 100 : 0;
+    uint64_t passed_ms = (host->now_ns - moves->rated_ns) / 1000000;
+    moves->held_percent = (moves->held_percent * 3 + held_percent) / 4;
+    if (traffic->moves > 0 && passed_ms < MEASURE_MS) return;
+    if (traffic->moves == 0) {
+        moves->rate = moves->sent_key_bytes = 0;
+    } else {
+        uint64_t rate = (moves->bytes - moves->rated_bytes) * 1000 / passed_ms;
+        moves->rate = moves->rate == 0 ? rate : (moves->rate + rate) / 2;
+        if (moves->rate < MOVE_RATE_MIN / 2) moves->rate = 0;
     }
+    moves->rated_ns = host->now_ns;
+    moves->rated_bytes = moves->bytes;
 }
 
 /* False: it is over, or nobody's any more. */
@@ -327,7 +372,7 @@ static bool is_move(const struct group *group, const struct raft_progress *progr
     return progress->state == RAFT_SNAPSHOT || !is_voter(group, progress->node);
 }
 
-static void look_at(struct group *group, struct range_moves *range)
+static void look_at(struct group *group, struct range_moves *range, struct traffic *traffic)
 {
     struct moves *moves = moves_of(group);
     bool leads = group->raft.role == RAFT_LEADER;
@@ -350,6 +395,9 @@ static void look_at(struct group *group, struct range_moves *range)
             /* what comes while it is stopped is then a part of what is missing */
             if (note_stopped(group, move)) move->goal = group->raft.last;
             measure(group, progress, move);
+            traffic->moves++;
+            traffic->held |= move->held && move->stopped_ns == 0;
+            traffic->unpaced |= is_sending(group->host, move) && !is_paced(group, move->to);
         }
     }
 }
@@ -359,9 +407,11 @@ static void look(struct replica_host *host)
     struct moves *moves = &host->catchup.moves;
     if (host->now_ns - moves->looked_ns < (uint64_t)LOOK_MS * 1000000) return;
     moves->looked_ns = host->now_ns;
+    struct traffic traffic = {0};
     for (uint32_t i = META_RANGE + 1; i < host->group_slots; i++) {
-        if (host->groups[i] != NULL) look_at(host->groups[i], &moves->ranges[i]);
+        if (host->groups[i] != NULL) look_at(host->groups[i], &moves->ranges[i], &traffic);
     }
+    measure_rate(host, &traffic);
 }
 
 /* What was held back and may go on is sent at the end of this turn. */
@@ -416,10 +466,27 @@ static struct node_move describe(
         .paused = move->stopped_ns != 0,
         .repair = is_urgent(host->groups[range], move->to),
         .bytes_done = move->done,
-        .bytes_left = move->left,
-        .rate = move->stopped_ns != 0 ? 0 : move->rate,
+        .bytes_left = left_now(move),
+        .rate =
+            is_sending(host, move) && left_now(move) >= MOVE_RATE_MIN, /* a mark for share_rate() */
         .seconds = (uint32_t)((host->now_ns - move->begun_ns) / 1000000000),
     };
+}
+
+/* Among those that are marked; between two moves, the next one has it. */
+static void share_rate(const struct moves *moves, struct node_move *list, uint32_t count)
+{
+    bool limited = moves->held_percent >= HELD_PERCENT && moves->pace.rate != 0;
+    uint64_t rate = limited ? moves->pace.rate : moves->rate;
+    uint32_t marked = 0;
+    for (uint32_t i = 0; i < count; i++)
+        marked += list[i].rate != 0;
+    for (uint32_t i = 0; i < count && marked == 0; i++) {
+        if (!list[i].paused && list[i].bytes_left > 0) list[i].rate = marked = 1;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (list[i].rate != 0) list[i].rate = rate / marked;
+    }
 }
 
 uint32_t moves_list(const struct replica_host *host, struct node_move *out, uint32_t max)
@@ -430,11 +497,13 @@ uint32_t moves_list(const struct replica_host *host, struct node_move *out, uint
         for (uint32_t i = META_RANGE + 1; i < host->group_slots; i++) {
             if (host->groups[i] == NULL) continue;
             LIST_EACH (&moves->ranges[i].all, struct move, link, move) {
-                if (move->ended || move->asked != 0 || (move->done > 0) != (pass == 0)) continue;
+                bool known = move->asked == 0 && move->measured_ns != 0;
+                if (move->ended || !known || (move->done > 0) != (pass == 0)) continue;
                 if (count < max) out[count] = describe(host, (uint16_t)i, move);
                 count++;
             }
         }
     }
+    share_rate(moves, out, count < max ? count : max);
     return count;
 }

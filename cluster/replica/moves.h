@@ -31,6 +31,10 @@ struct moves {
     bool held; /* something waits that may go on later */
     uint64_t looked_ns;
     uint64_t key_bytes, key_ns; /* of a key with its value, about; and when that was found out */
+    uint64_t sent_key_bytes; /* the same as snapshots have shown it; 0: none has */
+    uint64_t rate, rated_ns,
+        rated_bytes; /* of all moves together, as measured; when; `bytes` then */
+    uint32_t held_percent; /* of the last moments, in which the limit held all of them back */
     uint64_t finished, bytes; /* since the node was opened */
 };
 

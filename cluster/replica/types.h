@@ -44,7 +44,7 @@ struct node_move {
     bool paused;
     bool repair; /* the range has fewer live copies than it should */
     uint64_t bytes_done, bytes_left; /* left: estimated from what the range takes in the store */
-    uint64_t rate; /* bytes in the last seconds, each */
+    uint64_t rate; /* bytes a second: its share of what its sender sends; 0: it waits */
     uint32_t seconds; /* since it began */
 };
 

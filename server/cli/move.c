@@ -33,7 +33,8 @@ static void print_move(const json_t *move)
         json_is_true(json_object_get(move, "repair")) ? "lacks a copy" : "moves");
 }
 
-static void print_list(const json_t *moves, const json_t *settings)
+/* `all`: what is still to be moved, with what has not begun; NULL of an older node. */
+static void print_list(const json_t *moves, const json_t *settings, const json_t *all)
 {
     size_t index;
     const json_t *move;
@@ -59,10 +60,12 @@ static void print_list(const json_t *moves, const json_t *settings)
         left += number_in(move, "bytes_left");
         sent += number_in(move, "rate");
     }
+    double seconds = all != NULL ? number_in(all, "eta_seconds") : sent > 0 ? left / sent : 0;
+    if (all != NULL) left = number_in(all, "bytes_left");
     char size[32], speed[32];
     printf("\n%zu in all, %s left, %s a second", json_array_size(moves),
         cli_bytes(left, size, sizeof size), cli_bytes(sent, speed, sizeof speed));
-    if (sent > 0) printf(": about %.0f s", left / sent);
+    if (sent > 0) printf(": about %.0f s", seconds);
     putchar('\n');
 }
 
@@ -80,7 +83,7 @@ static int list_moves(struct operator_input *input)
         known = result_print(json_pack("{sOsO}", "moves", moves, "move_settings", settings)) ==
             CLI_DONE;
     } else {
-        print_list(moves, settings);
+        print_list(moves, settings, json_object_get(status, "moves_total"));
     }
     json_decref(status);
     return known ? CLI_DONE : CLI_FAILED;
