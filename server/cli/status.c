@@ -108,13 +108,13 @@ static bool is_ok(const struct look *look)
 
 static bool on_screen(void)
 {
-    const char *terminal = getenv("TERM");
+    const char *terminal = secure_getenv("TERM");
     return isatty(STDOUT_FILENO) && (terminal == NULL || strcmp(terminal, "dumb") != 0);
 }
 
 static bool in_colour(void)
 {
-    const char *none = getenv("NO_COLOR");
+    const char *none = secure_getenv("NO_COLOR");
     return on_screen() && (none == NULL || none[0] == '\0');
 }
 

@@ -44,24 +44,30 @@ static bool stays(const struct diagnosis_member *member)
     return !member->leaving;
 }
 
-bool diagnosis_misses(const struct diagnosis_member *member)
+static bool is_joining(const struct diagnosis_member *member)
 {
-    return !is_up(member) && (stays(member) || member->missing > 0);
+    return member->joining;
+}
+
+/* One that has left, with nothing that others still need, is not. */
+static bool is_missed(const struct diagnosis_member *member)
+{
+    return !is_up(member) && !member->joining && (stays(member) || member->missing > 0);
 }
 
 static bool is_dead(const struct diagnosis_member *member)
 {
-    return diagnosis_misses(member) && member->presence == PRESENCE_DEAD;
+    return is_missed(member) && member->presence == PRESENCE_DEAD;
 }
 
 static bool is_silent(const struct diagnosis_member *member)
 {
-    return diagnosis_misses(member) && !is_dead(member);
+    return is_missed(member) && !is_dead(member);
 }
 
 static bool is_to_be_started(const struct diagnosis_member *member)
 {
-    return diagnosis_misses(member) && stays(member);
+    return is_missed(member) && stays(member);
 }
 
 static bool gets_repaired(const struct diagnosis_member *member)
@@ -183,28 +189,30 @@ static enum blockage blockage_of(const struct diagnosis *diagnosis,
     return leader->full || leader->stalled ? BLOCKAGE_DISK : BLOCKAGE_NONE;
 }
 
-/* A range that had all its copies a moment ago, and whose voters all answer, is taken to have them still. One that has
- * lacked one has to prove it, with voters that are final: only then it survives what it should. */
-static bool has_its_copies(const struct diagnosis *diagnosis, const struct diagnosis_range *range,
+/* Voters that were whole a moment ago, and still answer, are taken to be so: a new leader does not know at once. When
+ * one comes to a range that was short of it, that has to be proven, with voters that are final: only then the range
+ * survives what it should. */
+static bool are_trusted(const struct diagnosis *diagnosis, const struct diagnosis_range *range,
     const struct tally *tally, struct diagnosis_memory *memory)
 {
-    if (tally->up < range->wanted)
-        memory->whole_ms = 0;
-    else if (tally->whole >= range->wanted && (memory->whole_ms != 0 || !range->changing))
-        memory->whole_ms = diagnosis->now_ms;
+    if (tally->up > memory->up && memory->up < range->wanted) memory->whole_ms = 0;
+    memory->up = tally->up;
+    bool whole = tally->whole >= range->wanted || tally->whole == tally->up;
+    if (whole && (memory->whole_ms != 0 || !range->changing)) memory->whole_ms = diagnosis->now_ms;
     return memory->whole_ms != 0 && diagnosis->now_ms - memory->whole_ms < COPY_PATIENCE_MS;
 }
 
 /* A copy that is on its way is missing only where the range has too few voters: else it merely replaces another. */
 static void count_copies(struct diagnosis *diagnosis, const struct diagnosis_range *range,
-    const struct tally *tally, bool complete)
+    const struct tally *tally, bool trusted)
 {
     for (uint32_t i = 0; i < range->copy_count; i++) {
         const struct diagnosis_copy *copy = &range->copies[i];
         struct diagnosis_member *member = member_at(diagnosis, copy->member);
         if (member == NULL) continue;
-        bool whole = is_up(member) && copy->voter && (copy->whole || complete);
-        if (!whole && !complete && is_up(member)) member->awaited = true;
+        bool whole = is_up(member) && copy->voter && (copy->whole || trusted);
+        bool needed = copy->voter ? !trusted : tally->up < range->wanted;
+        if (!whole && needed && is_up(member)) member->awaited = true;
         if (range->meta) continue;
         member->whole += whole;
         member->missing += !whole && (copy->voter || tally->voters < range->wanted);
@@ -223,8 +231,10 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
     else if (memory->blocked_ms == 0)
         memory->blocked_ms = diagnosis->now_ms;
     bool refuses = memory->blocked_ms != 0 && diagnosis->now_ms - memory->blocked_ms >= patience_ms;
-    bool complete = has_its_copies(diagnosis, range, &tally, memory);
-    count_copies(diagnosis, range, &tally, complete);
+    bool trusted = are_trusted(diagnosis, range, &tally, memory);
+    bool complete = trusted && tally.up >= range->wanted;
+    uint32_t whole = trusted ? tally.up : tally.whole;
+    count_copies(diagnosis, range, &tally, trusted);
     if (range->meta) {
         diagnosis->meta_short = !complete;
         diagnosis->meta_refuses = refuses;
@@ -234,8 +244,7 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
     if (leader != NULL && is_up(leader) && blockage != BLOCKAGE_MAJORITY) leader->leads++;
     diagnosis->ranges++;
     diagnosis->refusing[blockage] += refuses;
-    if (!complete)
-        diagnosis->copies_missing += tally.whole < range->wanted ? range->wanted - tally.whole : 1;
+    if (!complete) diagnosis->copies_missing += whole < range->wanted ? range->wanted - whole : 1;
 }
 
 /* ---- words ---- */
@@ -250,6 +259,8 @@ static void append(char *text, size_t size, const char *format, ...)
     vsnprintf(text + used, size - used, format, arguments);
     va_end(arguments);
 }
+
+#define WAIT_ADVICE "stop no node until `duramen status --wait` says OK"
 
 /* Adds a clause to `why` or `advice`. */
 #define SAY(text, ...)                                                                             \
@@ -358,7 +369,9 @@ static void say_damage(const struct diagnosis *diagnosis, struct verdict *verdic
 static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
     struct names awaited = names_of(diagnosis, is_awaited);
-    bool explained = verdict->why[0] != '\0';
+    struct names joining = names_of(diagnosis, is_joining);
+    if (joining.count > 0)
+        SAY(verdict->why, "%s %s joining", joining.text, by_count(joining.count, "is", "are"));
     if (awaited.count > 0)
         SAY(verdict->why, "%s %s catching up", awaited.text, by_count(awaited.count, "is", "are"));
     if (diagnosis->copies_missing > 0) {
@@ -370,8 +383,8 @@ static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdi
     }
     if (diagnosis->repairs_paused && diagnosis->moves > 0)
         SAY(verdict->advice, "copying is paused: run `duramen move resume`");
-    else if (!explained || verdict->advice[0] == '\0')
-        SAY(verdict->advice, "stop no node until `duramen status --wait` says OK");
+    else if (verdict->advice[0] == '\0')
+        SAY(verdict->advice, WAIT_ADVICE);
 }
 
 /* What refuses comes first, the causes after it. */
@@ -488,12 +501,19 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
         SAY(verdict->why, "%s is stopping", self);
         SAY(verdict->advice, "use another node, or start %s again", self);
     }
-    say_absent(diagnosis, verdict);
+    bool refuses = verdict->ranges_refusing > 0;
+    bool lacks = !refuses && (diagnosis->copies_missing > 0 || diagnosis->meta_short);
+    /* who is missing is not known yet, unless somebody is dead */
+    bool early = lacks && diagnosis->starting && count_of(diagnosis, is_dead) == 0;
+    if (early) {
+        SAY(verdict->why, "%s has just started, and is not in step with the others yet", self);
+        SAY(verdict->advice, WAIT_ADVICE);
+    } else {
+        say_absent(diagnosis, verdict);
+    }
     say_disks(diagnosis, verdict);
     say_damage(diagnosis, verdict);
-    bool refuses = verdict->ranges_refusing > 0;
-    if (!refuses && (diagnosis->copies_missing > 0 || diagnosis->meta_short))
-        say_missing(diagnosis, verdict);
+    if (lacks && !early) say_missing(diagnosis, verdict);
     if (verdict->why[0] == '\0') {
         say_well(diagnosis, verdict);
     } else {

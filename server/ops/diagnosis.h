@@ -39,6 +39,7 @@ enum presence {
 struct diagnosis_member {
     const char *name;
     enum presence presence;
+    bool joining; /* it has become a member a moment ago, and has not been reached yet */
     bool leaving;
     bool repair_comes; /* it is dead, and others get its copies by themselves */
     /* Of one that is up: */
@@ -71,7 +72,9 @@ struct diagnosis_range {
 /* All zero at first. */
 struct diagnosis_memory {
     uint64_t blocked_ms; /* since when it takes no writes; 0: it does */
-    uint64_t whole_ms; /* when it last had all copies; 0: it has certainly lacked one since */
+    uint64_t
+        whole_ms; /* when the voters that are up were last known to be whole; 0: others are up */
+    uint32_t up; /* how many there were last time */
 };
 
 /* Why a range takes no writes. */
@@ -89,6 +92,7 @@ struct diagnosis {
     uint32_t member_count;
     uint32_t self; /* index of the node that has the facts */
     uint32_t replicas; /* the setting */
+    bool starting; /* it has just started, and has yet to hear of everything */
     bool stopping;
     bool users_unknown; /* it refuses all commands, as it cannot tell who may give them */
     uint32_t moves; /* copies on their way to a member */
@@ -101,8 +105,6 @@ struct diagnosis {
 
 /* How many copies a data range shall have, with the members that stay. */
 uint32_t diagnosis_copies(const struct diagnosis *diagnosis);
-/* It is true of a member that the data depends on it, and it does not answer. Ask after all ranges were added. */
-bool diagnosis_misses(const struct diagnosis_member *member);
 
 void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *range,
     struct diagnosis_memory *memory);

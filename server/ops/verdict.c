@@ -13,12 +13,15 @@ enum {
     USERS_PATIENCE_MS = 1000,
     COUNT_MS = 1000,
     META_COPIES = 3,
+    MEETING_MS =
+        3000, /* for so long nodes that have just started or joined need not know each other */
 };
 
 /* What is remembered of a member. */
 struct acquaintance {
     uint16_t number;
     bool reachable;
+    uint64_t met_ms; /* since when it is known to be a member */
     uint64_t changed_ms; /* when that last changed; 0: it was never reached */
     uint64_t dead_ms; /* since when it counts as dead; 0: it does not */
     int64_t repair_in_s;
@@ -31,6 +34,9 @@ struct verdict_watch {
     struct diagnosis_member *members;
     struct acquaintance *known;
     struct diagnosis diagnosis;
+    uint32_t unfilled; /* of diagnosis.moves, those that still lack data */
+    uint64_t first_ms; /* of the first look */
+    bool settled; /* since then, all copies have been there at some time */
     uint64_t meta_term, meta_ms; /* range 0's leader begins anew to count how long one is dead */
     uint64_t unsure_ms; /* since when the users are not known; 0: they are */
     uint64_t applied, applied_before; /* entries of all ranges: now, and at the last tick */
@@ -111,7 +117,11 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
     const struct survey_member *surveyed = &watch->surveyed[index];
     const struct node_load *load = &surveyed->load;
     struct acquaintance *known = &watch->known[index];
+    if (known->met_ms == 0) known->met_ms = now_ms;
+    bool newcomer = known->met_ms > watch->first_ms && known->changed_ms == 0 &&
+        now_ms - known->met_ms < MEETING_MS;
     watch->members[index] = (struct diagnosis_member){.name = surveyed->name,
+        .joining = newcomer && !surveyed->answers,
         .presence = presence_of(surveyed),
         .leaving = surveyed->leaving,
         .full = load->disk_total != 0 && load->disk_free == 0,
@@ -191,22 +201,23 @@ static void describe_range(const struct verdict_watch *watch, const struct surve
     }
 }
 
-/* Copies of a data range that members shall have, and do not vote with yet. */
-static uint32_t copies_to_come(const struct survey_range *surveyed)
+/* Counts the copies of a data range that living members shall have, and do not vote with yet. */
+static void count_moves(struct verdict_watch *watch, const struct survey_range *surveyed)
 {
-    uint32_t count = 0;
     for (uint32_t i = 0; i < surveyed->placed_count; i++) {
         const struct node_replica *replica = replica_on(&surveyed->status, surveyed->placed[i]);
-        count += replica == NULL || !replica->voter;
+        uint16_t index = index_of(watch, surveyed->placed[i]);
+        if (index == DIAGNOSIS_NOBODY || !watch->known[index].reachable) continue;
+        watch->diagnosis.moves += replica == NULL || !replica->voter;
+        watch->unfilled += replica == NULL || !(replica->voter || replica->whole);
     }
-    return count;
 }
 
 static void judge_ranges(struct verdict_watch *watch, const struct node *node)
 {
     struct diagnosis *diagnosis = &watch->diagnosis;
     uint32_t copies = diagnosis_copies(diagnosis);
-    watch->applied = 0;
+    watch->applied = watch->unfilled = 0;
     for (uint32_t id = 0; id <= node_ranges(node); id++) {
         struct survey_range surveyed;
         struct diagnosis_range range;
@@ -219,7 +230,7 @@ static void judge_ranges(struct verdict_watch *watch, const struct node *node)
             if (surveyed.status.term != watch->meta_term) watch->meta_ms = diagnosis->now_ms;
             watch->meta_term = surveyed.status.term;
         } else if (surveyed.status.replica_count > 0) {
-            diagnosis->moves += copies_to_come(&surveyed);
+            count_moves(watch, &surveyed);
         }
         describe_range(watch, &surveyed, wanted, &range);
         diagnosis_add(diagnosis, &range, &watch->ranges[id]);
@@ -237,6 +248,7 @@ static struct verdict_watch *look(struct server *server)
     struct verdict_watch *watch = server->verdict;
     if (watch == NULL || !survey(watch, node)) return NULL;
     uint64_t now_ms = report_now_ns(server) / 1000000 + 1;
+    if (watch->first_ms == 0) watch->first_ms = now_ms;
     uint16_t self = index_of(watch, node_number(node));
     ASSERT(self != DIAGNOSIS_NOBODY);
     for (uint32_t i = 0; i < watch->count; i++)
@@ -252,11 +264,13 @@ static struct verdict_watch *look(struct server *server)
         .member_count = watch->count,
         .self = self,
         .replicas = node_replicas(node),
+        .starting = now_ms - watch->first_ms < MEETING_MS && !watch->settled,
         .stopping = server->hand_over_by_ns != 0,
         .users_unknown = watch->unsure_ms != 0 && now_ms - watch->unsure_ms >= USERS_PATIENCE_MS,
         .moves_paused = moving.settings.paused,
         .repairs_paused = moving.settings.paused && moving.settings.paused_all};
     judge_ranges(watch, node);
+    watch->settled |= watch->diagnosis.copies_missing == 0 && !watch->diagnosis.meta_short;
     foresee_repairs(watch, server);
     return watch;
 }
@@ -302,17 +316,59 @@ struct verdict_member verdict_member(const struct server *server, uint16_t numbe
         .repair_in_s = known->repair_in_s};
 }
 
+/* ---- moves ---- */
+
+/* Of a copy that no leader has begun with: by this node's own, else by the store of a member that has some. */
+static uint64_t bytes_of_a_copy(const struct server *server, const struct verdict_watch *watch)
+{
+    struct engine_stats engine;
+    uint32_t own = watch->members[watch->diagnosis.self].whole;
+    engine_stats(node_engine(server->node), &engine);
+    if (own > 0) return (engine.kv.used_bytes + engine.memtable_bytes + engine.sealed_bytes) / own;
+    for (uint32_t i = 0; i < watch->count; i++) {
+        if (watch->members[i].whole > 0)
+            return watch->surveyed[i].load.store_bytes / watch->members[i].whole;
+    }
+    return 0;
+}
+
+/* The limit holds for each sender, so the one with most to do decides. A sender's moves follow each other. */
+static double seconds_of_slowest(const struct node_move *moves, uint32_t count)
+{
+    double slowest = 0;
+    for (uint32_t i = 0; i < count;) {
+        uint64_t left = 0, rate = 0;
+        for (uint16_t from = moves[i].from; i < count && moves[i].from == from; i++) {
+            left += moves[i].paused ? 0 : moves[i].bytes_left;
+            rate += moves[i].rate;
+        }
+        if (rate > 0 && (double)left / (double)rate > slowest)
+            slowest = (double)left / (double)rate;
+    }
+    return slowest;
+}
+
 struct verdict_moves verdict_moves(const struct server *server)
 {
+    const struct verdict_watch *watch = server->verdict;
     struct node_move moves[MOVES_SHOWN];
-    struct verdict_moves all = {.eta_s = -1};
     uint32_t count = node_moves(server->node, moves, MOVES_SHOWN);
-    for (uint32_t i = 0; i < count && i < MOVES_SHOWN; i++) {
+    struct verdict_moves all = {.copies = count, .eta_s = -1};
+    if (count > MOVES_SHOWN) count = MOVES_SHOWN;
+    uint64_t listed_bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        listed_bytes += moves[i].bytes_done + moves[i].bytes_left;
         all.bytes_left += moves[i].bytes_left;
         all.rate += moves[i].rate;
     }
-    all.copies = server->verdict == NULL ? count : server->verdict->diagnosis.moves;
-    if (all.rate > 0) all.eta_s = (int64_t)((all.bytes_left + all.rate - 1) / all.rate);
+    if (watch != NULL && watch->diagnosis.moves > all.copies) all.copies = watch->diagnosis.moves;
+    if (watch != NULL && watch->unfilled > count)
+        all.bytes_left += (watch->unfilled - count) *
+            (count > 0 ? listed_bytes / count : bytes_of_a_copy(server, watch));
+    if (all.rate == 0) return all;
+    double seconds = (double)all.bytes_left / (double)all.rate;
+    double slowest = seconds_of_slowest(moves, count);
+    all.eta_s = (int64_t)(slowest > seconds ? slowest : seconds) + 1;
     return all;
 }
 
