@@ -101,22 +101,25 @@ static void put_text(struct keys_job *job, const struct event *event)
     buffer_printf(out, "\n");
 }
 
-/* False: it makes no sense. */
-static bool take_event(struct watch *watch, const struct event *event)
+/* A feed that ends, as when its bucket is dropped, says so by a reset without a position; the attempt to open it anew
+ * brings the reason. False: the event makes no sense. */
+static bool take_event(struct watch *watch, struct event *event)
 {
     struct keys_job *job = &watch->job;
     const struct keys_input *input = job->input;
     bool change = is(event, "put") || is(event, "delete") || is(event, "clear");
+    bool last = event->position.size == 0;
+    if (last) event->position = bytes_of_text(watch->position);
     if (watch->events++ == 0 && isatty(STDERR_FILENO) && isatty(STDOUT_FILENO))
         cli_complain("watching through %s; Ctrl-C ends it", job->resp.node);
-    if (is(event, "reset")) {
+    if (is(event, "reset") && !last) {
         cli_complain("changes were missed (%.*s); read the keys anew with `duramen scan`",
             (int)event->reason.size, (const char *)event->reason.at);
     }
     if (is(event, "stalled") && !watch->stalled)
         cli_complain("a part of the cluster cannot be reached; its changes will follow");
     if (!change) watch->stalled = is(event, "stalled");
-    watch->leaves = is(event, "stalled") && input->nodes.node_count > 1;
+    watch->leaves = last || (is(event, "stalled") && input->nodes.node_count > 1);
     if (change || is(event, "reset") || (is(event, "position") && input->positions)) {
         if (output_json()) put_json(job, event, change);
         if (!output_json()) put_text(job, event);
@@ -125,7 +128,7 @@ static bool take_event(struct watch *watch, const struct event *event)
     watch->changes += change;
     job->over = !written || (change && watch->changes == input->limit);
     watch->heard_s = cli_now_s();
-    return !written || (event->position.size > 0 && keep_position(watch, event->position));
+    return !written || last || keep_position(watch, event->position);
 }
 
 /* Whether to leave the node that is asked now. */
@@ -138,8 +141,7 @@ static bool gives_up(void *ctx)
 static enum client_outcome left(struct watch *watch)
 {
     if (watch->job.over) return CLIENT_DONE;
-    return client_resp_fail(&watch->job.resp, CLIENT_UNAVAILABLE,
-        watch->leaves ? "cannot reach all of the cluster" : "has stopped sending changes");
+    return client_resp_fail(&watch->job.resp, CLIENT_UNAVAILABLE, "has stopped sending changes");
 }
 
 /* ---- RESP ---- */
@@ -232,7 +234,7 @@ static bool take_line(struct watch *watch, struct bytes line)
         watch->data = json_loadb((const char *)line.at + 6, line.size - 6, JSON_ALLOW_NUL, NULL);
         sound = watch->data != NULL;
     } else if (line.size == 0) {
-        sound = watch->id.size == 0 || take_fields(watch);
+        sound = (watch->id.size == 0 && watch->data == NULL) || take_fields(watch);
         forget_fields(watch);
     }
     return sound;
