@@ -127,11 +127,15 @@ static int watch(struct top *top, json_t *status)
         cli_complain("there is no memory or no file descriptor left; try again with more");
         return CLI_FAILED;
     }
-    bool written = run_rounds(top) || errno == EPIPE; /* the reader has had enough */
+    bool written = run_rounds(top);
+    int why = errno;
+    clearerr(stdout); /* it is told here, while the reason is known */
+    written = written || why == EPIPE; /* the reader has had enough */
     if (top->on_screen) screen_close(&top->screen);
     const json_t *silence = top->on_screen ? NULL : json_object_get(top->frame, "no_answer");
     if (!written) {
-        cli_complain("the output cannot be written; check where it goes");
+        cli_complain("standard output cannot be written: %s; check where it is redirected to",
+            strerror(why));
     } else if (silence != NULL) {
         cli_fail("unreachable", "no node answers any more: %s", text_of(silence, "why"));
     }

@@ -14,7 +14,7 @@
  * Every line goes through end_line(), which lets only printable ASCII out. So a byte is a column, and nothing that a
  * client has named can steer the terminal. */
 
-enum { PLAIN_ROWS = 10, ROOMY_ROWS = 32, NAME_WIDTH_MAX = 20 };
+enum { PLAIN_ROWS = 10, ROOMY_ROWS = 32, NAME_WIDTH_MAX = 20, CELL_LEAST = 8 };
 
 #define BOLD "1"
 #define HEADING "7"
@@ -126,7 +126,7 @@ static void end_sentence(struct drawing *drawing, const char *style, unsigned mo
 static void put_cell(struct drawing *drawing, struct bytes text, int width)
 {
     const char *at = text.size > 0 ? (const char *)text.at : "";
-    if (width < 8) width = 8;
+    if (width < CELL_LEAST) width = CELL_LEAST;
     int tail = (width - 3) / 2, head = width - 3 - tail;
     if (text.size <= (size_t)width) {
         buffer_printf(&drawing->line, "%-*.*s  ", width, (int)text.size, at);
@@ -138,6 +138,16 @@ static void put_cell(struct drawing *drawing, struct bytes text, int width)
 static void put_text(struct drawing *drawing, const char *text, int width)
 {
     put_cell(drawing, bytes_of_text(text), width);
+}
+
+/* The same for a text whose start matters most. */
+static void put_start(struct drawing *drawing, const char *text, int width)
+{
+    if (width < CELL_LEAST || strlen(text) <= (size_t)width) {
+        put_text(drawing, text, width);
+    } else {
+        buffer_printf(&drawing->line, "%.*s...  ", width - 3, text);
+    }
 }
 
 static void put_escaped(struct drawing *drawing, struct bytes bytes, int width)
@@ -177,6 +187,13 @@ static const json_t *list_in(const struct drawing *drawing, const char *name)
     return json_object_get(drawing->frame, name);
 }
 
+/* What stands for an empty list. Nodes begin to count when they are first asked. */
+static const char *why_none(const struct drawing *drawing)
+{
+    if (real_of(drawing->frame, "seconds") == 0) return "(nothing counted yet)";
+    return json_array_size(list_in(drawing, "ranges")) > 0 ? "(none stands out)" : "(none)";
+}
+
 /* ---- tables: each function puts the row at `index`, or the heading ---- */
 
 #define HEAD SIZE_MAX
@@ -207,9 +224,10 @@ static const char *put_node(struct drawing *drawing, size_t index)
 
 static const char *put_move(struct drawing *drawing, size_t index)
 {
-    static const char format[] = "%9s %9s %9s %9s  %s";
+    static const char format[] = "%8s %8s %8s %7s  %s";
     const json_t *move = json_array_get(list_in(drawing, "moves"), index);
     bool head = index == HEAD, paused = json_is_true(json_object_get(move, "paused"));
+    const char *standing = paused ? "paused" : number_of(move, "bytes_done") == 0 ? "waits" : NULL;
     buffer_printf(&drawing->line, "%-5s %-5s  ", head ? "MOVES" : "range",
         head ? "" : rate_text(move, "range").text);
     put_text(drawing, head ? "FROM" : text_of(move, "from"), drawing->name_width);
@@ -218,7 +236,8 @@ static const char *put_move(struct drawing *drawing, size_t index)
         buffer_printf(&drawing->line, format, "DONE", "LEFT", "RATE/S", "ENDS IN", "WHY");
     } else {
         buffer_printf(&drawing->line, format, bytes_text(move, "bytes_done").text,
-            bytes_text(move, "bytes_left").text, paused ? "paused" : bytes_text(move, "rate").text,
+            bytes_text(move, "bytes_left").text,
+            standing != NULL ? standing : bytes_text(move, "rate").text,
             seconds_text(move, "eta_seconds").text,
             json_is_true(json_object_get(move, "repair")) ? "repair" : "balance");
     }
@@ -230,7 +249,7 @@ static const char *put_slow(struct drawing *drawing, size_t index)
     enum { ADDRESS_WIDTH = 21 };
     const json_t *slow = json_array_get(list_in(drawing, "slow"), index);
     bool head = index == HEAD, named = bytes_in(slow, "name").size > 0;
-    put_text(drawing, head ? "SLOW LOG" : text_of(slow, "command"),
+    put_start(drawing, head ? "SLOW LOG" : text_of(slow, "command"),
         width_left(drawing, 21 + drawing->name_width + ADDRESS_WIDTH, 80));
     buffer_printf(&drawing->line, "%7s %7s  ",
         head ? "TOOK" : micros_text(slow, "duration_us").text,
@@ -285,9 +304,8 @@ static const char *put_key(struct drawing *drawing, size_t index)
             head ? "USES/S" : rate_text(key, "per_second").text,
             head ? "WRITES/S" : rate_text(key, "writes_per_second").text);
     } else {
-        const char *none = json_is_null(keys) ? "(not shown: needs the right to MONITOR)"
-            : range != NULL                   ? "(no key stands out)"
-                                              : "(none)";
+        const char *none =
+            json_is_null(keys) ? "(not shown: needs the right to MONITOR)" : why_none(drawing);
         buffer_printf(
             &drawing->line, "%-*s", width + 2 + BUCKET_WIDTH + FIGURES, index == 0 ? none : "");
     }
@@ -328,19 +346,18 @@ struct table_kind {
     const char *list, *beside; /* of the frame; the second may be NULL */
     /* Returns the row's style, or NULL. */
     const char *(*put)(struct drawing *drawing, size_t index);
-    const char *none; /* its only row if the list is empty; NULL: then there is no table */
-    const char *withheld; /* if it is null */
+    bool always; /* it is there also if the list is empty */
+    const char *withheld; /* its only row if the list is null */
     unsigned share; /* of rows, where not all fit */
 };
 
 static const struct table_kind tables[] = {
-    {"nodes", NULL, put_node, NULL, NULL, 5},
-    {"moves", NULL, put_move, NULL, NULL, 1},
-    {"slow", NULL, put_slow, NULL, "(not shown: needs the right to SLOWLOG GET)", 1},
-    {"commands", NULL, put_command, "(none)", NULL, 1},
-    {"keys", "ranges", put_key, "", "", 2},
-    {"clients", NULL, put_client, "(none stands out)",
-        "(not shown: needs the right to CLIENT LIST)", 1},
+    {"nodes", NULL, put_node, false, NULL, 5},
+    {"moves", NULL, put_move, false, NULL, 1},
+    {"slow", NULL, put_slow, false, "(not shown: needs the right to SLOWLOG GET)", 1},
+    {"commands", NULL, put_command, true, NULL, 1},
+    {"keys", "ranges", put_key, true, "", 2},
+    {"clients", NULL, put_client, true, "(not shown: needs the right to CLIENT LIST)", 1},
 };
 enum { TABLES = sizeof tables / sizeof *tables };
 
@@ -348,7 +365,8 @@ enum { TABLES = sizeof tables / sizeof *tables };
 static const char *remark_of(const struct drawing *drawing, const struct table_kind *table)
 {
     const json_t *list = list_in(drawing, table->list);
-    return json_is_null(list) ? table->withheld : json_array_size(list) == 0 ? table->none : NULL;
+    if (json_is_null(list)) return table->withheld;
+    return json_array_size(list) == 0 && table->always ? why_none(drawing) : NULL;
 }
 
 static size_t rows_of(const struct drawing *drawing, const struct table_kind *table)
@@ -483,7 +501,7 @@ void top_draw(const json_t *frame, struct top_look look, struct buffer *out)
 {
     size_t index;
     const json_t *node, *silence = json_object_get(frame, "no_answer");
-    struct drawing drawing = {.frame = frame, .look = look, .out = out, .name_width = 8};
+    struct drawing drawing = {.frame = frame, .look = look, .out = out, .name_width = CELL_LEAST};
     int most = look.columns < 100 ? 13 : NAME_WIDTH_MAX;
     json_array_foreach(json_object_get(frame, "nodes"), index, node)
     {

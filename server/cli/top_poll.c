@@ -19,6 +19,7 @@ struct probe {
     struct list_link link;
     struct top_poll *poll;
     char name[80];
+    char doors[4 * OPTION_ADDRESS_SIZE]; /* its addresses, as they were when it was aimed at */
     struct thread thread;
     struct question question;
     bool running;
@@ -73,6 +74,20 @@ static struct probe *add_probe(struct top_poll *poll, const char *name)
     return probe;
 }
 
+/* An address is kept, also while nothing answers there, until the member has moved or was found at another. */
+static void aim(
+    struct probe *probe, const struct top_line *teller, const json_t *status, const json_t *member)
+{
+    char doors[sizeof probe->doors];
+    snprintf(doors, sizeof doors, "%s %s %s %s", text_of(member, "http"), text_of(member, "resp"),
+        text_of(member, "tls_http"), text_of(member, "tls_resp"));
+    if (strcmp(doors, probe->doors) == 0 && strcmp(probe->name, text_of(status, "node")) != 0)
+        return;
+    memcpy(probe->doors, doors, sizeof doors);
+    if (!top_line_to_member(&probe->question.line, teller, status, member))
+        probe->missing = "has no address that can be used from here";
+}
+
 static void take_status(struct top_poll *poll, json_t *status, const struct top_line *teller)
 {
     size_t index;
@@ -91,10 +106,7 @@ static void take_status(struct top_poll *poll, json_t *status, const struct top_
         if (probe == NULL) probe = add_probe(poll, name);
         if (probe == NULL) continue;
         probe->living = true;
-        /* an address that works is kept */
-        if (probe->running || probe->activity != NULL) continue;
-        if (!top_line_to_member(&probe->question.line, teller, status, member))
-            probe->missing = "has no address that can be used from here";
+        if (!probe->running && probe->activity == NULL) aim(probe, teller, status, member);
     }
     poll->source = find_probe(poll, text_of(status, "node"));
 }
@@ -157,8 +169,10 @@ void top_poll_begin_round(struct top_poll *poll)
 
 void top_poll_ask_others(struct top_poll *poll)
 {
-    LIST_EACH (&poll->probes, struct probe, link, probe)
+    LIST_EACH (&poll->probes, struct probe, link, probe) {
+        if (probe->running) probe->late = true;
         start(probe, false, true);
+    }
 }
 
 /* Whoever has the address now may be another node. */

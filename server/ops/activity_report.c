@@ -205,8 +205,7 @@ static bool may_run(const struct op_client *client, const char *name)
     if (two) argv[1] = bytes_of_text(name + argv[0].size + 1);
     struct attempt attempt = {
         .command = command_find(bytes_of_text(name)), .argc = two ? 2 : 1, .argv = argv};
-    /* in a transaction that another node has sent on, it is not known who asks */
-    if (client->door == NULL) return false;
+    if (client->door == NULL) return false; /* another node's, whose user need not be known here */
     return client_may_all(client) ||
         rights_judge(client->host->node, client->user->acl, &attempt, &refusal);
 }
