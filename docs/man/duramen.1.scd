@@ -41,6 +41,11 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	or for TIME, also while no node answers yet. *--watch* shows it again every second, or every TIME, and asks other members
 	when its node dies. *--details* shows all figures of the node in place of the rows. NO_COLOR turns colour off.
 
+*top* [--node _HOST:PORT_[,...]] [--interval TIME] [--count N | --once] [--json]
+	Shows the whole cluster live: the first line of *status*, rates and p99 of each node, moves, the slowest commands, and the
+	busiest keys, ranges and clients of the last five seconds. q quits. Without a terminal, with TERM=dumb, *--count* or *--once*
+	it prints plain frames, the first after one interval (1s); with *--json* one line for each. NO_COLOR turns colour off.
+
 *member* list, *member* remove NAME, *member* replace NAME
 	Lists the members of the cluster; removes one for good, after its data was copied to others; or allows a new node with an
 	empty folder to take the name and place of a dead one. Refused if some range would lose its majority. A removal that

@@ -196,3 +196,6 @@ script_test(quotas.py NAME quotas_all ARGS test_all_ways_of_writing_through_thre
   test_what_is_written_while_a_bucket_is_counted test_backups_have_quotas LABELS "cluster;long")
 script_test(walkthrough.py ARGS test_the_readme test_the_tutorial LABELS "cluster;once")
 script_test(walkthrough.py NAME walkthrough_clone SERIAL ARGS test_the_readme_from_a_fresh_clone LABELS "cluster;once;long")
+script_test(top.py ARGS test_what_a_node_counts_and_who_may_see_it test_the_screen_and_what_is_left_of_the_terminal
+  test_three_nodes_add_up_and_one_hangs LABELS "cluster;once")
+script_test(top.py NAME top_all LABELS "cluster;once;long")
