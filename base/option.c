@@ -166,9 +166,13 @@ static bool check_bounds(const struct option_spec *spec, struct option_value *va
 {
     if (value->number >= spec->least && value->number <= spec->most) return true;
     bool low = value->number < spec->least;
-    return advise(value, "the %s is %llu%s", low ? "least" : "most",
-        (unsigned long long)(low ? spec->least : spec->most),
-        spec->kind == OPTION_MILLIS ? "ms" : "");
+    uint64_t bound = low ? spec->least : spec->most;
+    bool mib = spec->kind == OPTION_SIZE && bound >= 1 << 20 && bound % (1 << 20) == 0;
+    return advise(value, "write at %s %llu%s", low ? "least" : "most",
+        (unsigned long long)(mib ? bound >> 20 : bound),
+        mib                               ? "MiB"
+            : spec->kind == OPTION_MILLIS ? "ms"
+                                          : "");
 }
 
 static bool parse_time(const struct option_spec *spec, const char *text, struct option_value *value)

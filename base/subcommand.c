@@ -267,7 +267,7 @@ static const char *flag_for_word(const struct command_line *line, const char *wo
 void subcommand_refuse_word(const struct command_line *line, const char *word)
 {
     const struct subcommand *command = line->command;
-    const char *flag = command->words_most == 0 ? flag_for_word(line, word) : NULL;
+    const char *flag = command->usage == NULL ? flag_for_word(line, word) : NULL;
     if (flag != NULL) {
         subcommand_refuse(line, "unexpected argument '%.*s'; did you mean --%s %.*s?", SHOWN_MAX,
             word, flag, SHOWN_MAX, word);

@@ -119,7 +119,9 @@ int peer_open(struct server *server)
     if (address_is_off(text)) {
         if (!is_set(config->join)) return 0;
         return SERVER_FAIL(EXIT_USAGE,
-            "--join %s needs --peer, the address other nodes reach this one by", config->join);
+            "--join %s needs the peer port, which is off; give --peer HOST:PORT, the address other "
+            "nodes reach this one by",
+            config->join);
     }
     code = address_check("peer", text, &loopback, &wildcard);
     if (code != 0) return code;

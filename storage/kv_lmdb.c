@@ -737,19 +737,11 @@ static size_t map_size_for(const struct kv *kv, uint64_t wanted)
     return (size_t)((size / GIB + 1) * GIB);
 }
 
-/* The lock file is written through its map, where a full disk is a fault just as damage is. */
-static int cause_of_fault(const struct kv_config *config)
-{
-    struct statvfs disk;
-    bool full = statvfs(config->folder, &disk) == 0 && disk.f_blocks > 0 && disk.f_bavail == 0;
-    return full && config->create ? ENOSPC : MDB_CORRUPTED;
-}
-
-static int env_map(MDB_env *env, const struct kv_config *config, unsigned flags)
+static int env_map(MDB_env *env, const char *folder, unsigned flags)
 {
     struct fault_guard guard;
-    if (FAULT_CAUGHT(&guard)) return cause_of_fault(config);
-    int code = mdb_env_open(env, config->folder, flags, 0600);
+    if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
+    int code = mdb_env_open(env, folder, flags, 0600);
     fault_guard_end(&guard);
     return code;
 }
@@ -766,11 +758,12 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
         if (code == MDB_SUCCESS) code = mdb_env_set_mapsize(kv->env, map_size);
         if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(kv->env, config->ranges + OTHER_MAIN);
         if (code == MDB_SUCCESS) code = mdb_env_set_maxreaders(kv->env, READERS_MAX);
-        if (code == MDB_SUCCESS) code = env_map(kv->env, config, flags);
+        if (code == MDB_SUCCESS) code = env_map(kv->env, config->folder, flags);
         if (code == MDB_SUCCESS) return OK;
         mdb_env_close(kv->env);
         kv->env = NULL;
-        if (code == ENOSPC) return lmdb_err(code); /* which says it all */
+        /* the lock file is written through its map, where a full disk is a fault just as damage is */
+        if (code == MDB_CORRUPTED && config->create && lmdb_disk_free(kv) == 0) return ERR_FULL;
         /* the address space may be limited (ulimit -v, containers) */
         if (code != ENOMEM || config->map_size > 0 || map_size <= (64 << 20)) {
             log_error("cannot open the bottom store", "folder=%s reason=\"%s\"", config->folder,

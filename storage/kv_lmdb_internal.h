@@ -236,6 +236,8 @@ enum err lmdb_meta_put(struct kv_write *write, const char *name, struct bytes va
 enum err lmdb_commit(struct kv_write *write);
 void lmdb_abort(struct kv_write *write);
 bool lmdb_is_condemned(const struct kv *kv);
+/* Bytes that the folder's file system has left; 0 if it does not say. */
+uint64_t lmdb_disk_free(const struct kv *kv);
 /* Of pages that are on LMDB's lists of free ones. */
 uint64_t lmdb_free_bytes(struct kv *kv);
 /* kv_ops of the same names, in kv_lmdb_space.c */

@@ -181,7 +181,7 @@ static enum err change_blocks(const struct kv *kv, int how, uint64_t page, uint6
     return errno == EOPNOTSUPP || errno == ENOSYS ? ERR_UNSUPPORTED : err_from_errno(errno);
 }
 
-static uint64_t disk_free(const struct kv *kv)
+uint64_t lmdb_disk_free(const struct kv *kv)
 {
     struct statvfs disk;
     return fstatvfs(kv->folder_fd, &disk) == 0 ? (uint64_t)disk.f_bavail * disk.f_frsize : 0;
@@ -213,7 +213,7 @@ enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t 
     }
     /* more may be reserved than anybody needs now. At the very end, since it is taken again only then: what is written
      * meanwhile relies on it */
-    if (err == OK && count == 0 && disk_free(kv) >= PLENTY) cut_ahead(kv, pages_end(kv));
+    if (err == OK && count == 0 && lmdb_disk_free(kv) >= PLENTY) cut_ahead(kv, pages_end(kv));
     uint64_t after = blocks_of(kv);
     pthread_mutex_unlock(&kv->writer);
     free(pages.marks);
@@ -291,7 +291,7 @@ static uint64_t give_up(struct kv *kv, struct spare *spare, uint64_t size)
 static void take_ahead(struct kv *kv, uint64_t until)
 {
     enum { LEFT = 8 << 20 }; /* for the small files of the folder */
-    uint64_t there = disk_free(kv);
+    uint64_t there = lmdb_disk_free(kv);
     uint64_t left = kv->loose > LEFT ? kv->loose : LEFT;
     if (kv->reserved >= until || there <= left) return;
     uint64_t count = (until - kv->reserved + PAGE - 1) / PAGE;
@@ -332,7 +332,7 @@ static uint64_t solid_bytes(uint64_t free_bytes, uint64_t end, uint64_t blocks)
 static void keep_loose(struct kv *kv)
 {
     struct spare spare = {0};
-    uint64_t there = disk_free(kv);
+    uint64_t there = lmdb_disk_free(kv);
     if (!kv->loosened && there < kv->loose) (void)give_up(kv, &spare, kv->loose - there);
     kv->loosened = true;
     free(spare.pages.marks);
@@ -366,7 +366,7 @@ uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted)
 
 bool lmdb_lacks_blocks(struct kv *kv)
 {
-    if (disk_free(kv) < LEND_LEAST) return true;
+    if (lmdb_disk_free(kv) < LEND_LEAST) return true;
     uint64_t end = pages_end(kv);
     if (kv->reserved < end) kv->reserved = end;
     enum err err = change_blocks(kv, 0, kv->reserved / PAGE, LEND_LEAST / PAGE);
@@ -383,7 +383,7 @@ bool lmdb_lend(struct kv *kv)
         return false;
     }
     uint64_t size = kv->lent < LEND_LEAST ? LEND_LEAST : kv->lent, end = pages_end(kv);
-    uint64_t there = disk_free(kv), most = there < LEND_MOST ? LEND_MOST - there : 0;
+    uint64_t there = lmdb_disk_free(kv), most = there < LEND_MOST ? LEND_MOST - there : 0;
     if (size > most) size = most;
     uint64_t given = size == 0 ? 0 : give_up(kv, &spare, size);
     free(spare.pages.marks);

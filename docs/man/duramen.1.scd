@@ -17,6 +17,9 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 
 # COMMANDS
 
+Every command takes *--json*, and then prints its result, or _{"error":{"code":...,"message":...}}_, as JSON on standard output;
+docs/JSON.md has the shapes. A command's flags may also stand before its name. *duramen help* _COMMAND_ lists them.
+
 *serve*
 	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
 	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
@@ -34,14 +37,14 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	_~/.duramen_history_, or where DURAMEN_HISTORY says. If the connection is lost, the next node of *--node* takes over; a write
 	whose outcome is not known is not sent again.
 
-*status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details] [--json]
+*status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details]
 	Begins with one line: OK, DEGRADED (writes are taken, but something needs attention) or NO WRITES, why, and what to do.
 	Then a row for each node: up or dead since when, ranges led, copies whole and missing, disk, memory, version, and when
 	repair begins. Any living node will do. The exit status is 0 for OK, else 1. *--wait* waits until it is OK, for a minute
 	or for TIME, also while no node answers yet. *--watch* shows it again every second, or every TIME, and asks other members
 	when its node dies. *--details* shows all figures of the node in place of the rows. NO_COLOR turns colour off.
 
-*top* [--node _HOST:PORT_[,...]] [--interval TIME] [--count N | --once] [--json]
+*top* [--node _HOST:PORT_[,...]] [--interval TIME] [--count N | --once]
 	Shows the whole cluster live: the first line of *status*, rates and p99 of each node, moves, the slowest commands, and the
 	busiest keys, ranges and clients of the last five seconds. q quits. Without a terminal, with TERM=dumb, *--count* or *--once*
 	it prints plain frames, the first after one interval (1s); with *--json* one line for each. NO_COLOR turns colour off.
@@ -55,12 +58,12 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	Moves the leadership of all ranges, or of one, to a member. It stays there for ten minutes, or until
 	the node that it was taken from starts anew.
 
-*move* list [--json], *move* pause [--all], *move* resume, *move* limit RATE [--at-once N]
+*move* list, *move* pause [--all], *move* resume, *move* limit RATE [--at-once N]
 	Shows the ranges that are being copied from node to node; stops that until *resume*; or limits what each node sends in a
 	second (50MiB; off; default). Ranges with fewer live copies than they should have are copied in a pause, too, unless *--all*
 	is given.
 
-*route* KEY [--node _HOST:HTTPPORT_] [--json]
+*route* KEY [--node _HOST:HTTPPORT_]
 	Shows a key's identifier, range, replicas and leader, and the nodes that a request for it passes, with either *--routing*.
 
 *bucket* create NAME --mode leader|directory|quorum|gossip [--replicas N] [--protocol arrow|ivy|arvy] [--policy _POLICY_] [--tree _TREE_]
@@ -69,7 +72,7 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 *bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
 	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
 
-*bucket* list [--json], *bucket* info NAME [--json], *bucket* drop NAME
+*bucket* list, *bucket* info NAME, *bucket* drop NAME
 	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
 
 *own* KEY [--bucket NAME] [--ttl _TIME_] [--wait _TIME_] [--node _HOST:HTTPPORT_[,...]] -- _COMMAND_ [_ARG_...]
@@ -79,7 +82,7 @@ before both. Clients of Redis and HTTP can use it; see the README for what is su
 	If a node does not answer, the next one is asked, and then the members that they have named. The exit status is the command's (128 + N if
 	signal N ended it; 126 or 127 if it cannot be run), or 1 if the right did not come or was lost.
 
-*directory* KEY [--bucket NAME] [--json] [--node _HOST:HTTPPORT_]
+*directory* KEY [--bucket NAME] [--node _HOST:HTTPPORT_]
 	Shows who has the right to a key, who waits for it, the tree by which requests for it travel, and what has happened lately.
 
 *backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:HTTPPORT_] [--local]

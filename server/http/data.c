@@ -378,13 +378,13 @@ void request_run_admin(struct request *request)
     if (request_query(request, parameters, 2) != OK || !parameters[0].found ||
         parameters[0].size == 0 || parameters[0].size >= sizeof request->code ||
         memchr(parameters[0].at, 0, parameters[0].size) != NULL) {
-        request_fail(request, 400, "bad_query", "say whom: ?name=NAME of a member");
+        request_fail(request, 400, "bad_query", "the member is missing; add ?name=NAME");
         return;
     }
     if (parameters[1].found &&
         (!transfer || !bytes_decimal(parameter_value(&parameters[1]), node_ranges(node), &range))) {
         (void)snprintf(request->message, sizeof request->message,
-            transfer ? "?range= is the id of a range, from 0 to %u"
+            transfer ? "there is no such range; give one from 0 to %u"
                      : "?range= is for leader/transfer only",
             node_ranges(node));
         request_fail(request, 400, "bad_query", request->message);

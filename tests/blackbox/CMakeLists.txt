@@ -1,4 +1,6 @@
 script_test(cli.py LABELS quick)
+script_test(json_output.py LABELS "cluster;once")
+script_test(mistakes.py LABELS "cluster;once")
 script_test(get_set.py LABELS quick)
 script_test(tls_cli.py ARGS test_cert_makes_what_is_missing_and_keeps_the_rest test_a_node_is_verified
   test_each_refusal_says_what_to_do LABELS once)

@@ -120,12 +120,12 @@ def test_extra_words():
 def test_wrong_values():
     for flag, value, says in (
             ("--listen", "nowhere", "HOST:PORT"), ("--listen", "1.2.3.4:99999", "HOST:PORT"),
-            ("--http", ":80", "HOST:PORT"), ("--memory", "lots", "64MiB"), ("--memory", "1", "the least is"),
-            ("--ranges", "63", "power of two"), ("--ranges", "0", "the least is"), ("--weight", "0", "0.1 to 100"),
+            ("--http", ":80", "HOST:PORT"), ("--memory", "lots", "64MiB"), ("--memory", "1", "write at least"),
+            ("--ranges", "63", "power of two"), ("--ranges", "0", "write at least"), ("--weight", "0", "0.1 to 100"),
             ("--weight", "0.09", "0.1 to 100"), ("--weight", "100.01", "0.1 to 100"), ("--weight", "1.234", "two decimals"),
             ("--weight", "-1", "0.1 to 100"), ("--weight", "1e2", "0.1 to 100"), ("--weight", "1.", "0.1 to 100"),
             ("--replace-after", "soon", "seconds"), ("--replace-after", "500ms", "whole seconds"),
-            ("--replace-after", "0", "the least is 1"), ("--replicas", "-1", "whole number"),
+            ("--replace-after", "0", "write at least 1"), ("--replicas", "-1", "whole number"),
             ("--log-io", "magic", "auto|dsync"), ("--io", "kqueue", "auto|uring|posix"), ("--name", "a b", "letters"),
             ("--log-level", "loud", "debug|info"), ("--idle-timeout", "soon", "seconds"), ("--join", "off", "HOST:PORT")):
         refused(2, "serve", "--data", "unused", "%s=%s" % (flag, value), says=says)
@@ -182,7 +182,7 @@ def test_the_simulator_shows_a_placement():
     check(figures["moved"] == figures["moved_ideal"] == 32, figures)
     refused(2, "sim", "--scenario", "placement", "--nodes", "1025", says="1 to 1024")
     refused(2, "sim", "--nodes", "8", says="3 to 7")
-    refused(2, "sim", "--nodes", "3", "--json", path, says="--scenario placement")
+    refused(2, "sim", "--nodes", "3", "--plot", path, says="--scenario chord")
 
 
 def test_every_scenario_of_the_simulator_is_in_the_help_and_the_manual():

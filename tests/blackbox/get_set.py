@@ -64,7 +64,7 @@ def test_wrong_usage():
     fails(2, "set KEY VALUE", "set", "k")
     fails(2, "unexpected argument", "get", "k", "v")
     fails(2, "4096 bytes", "get", "k" * 4097)
-    fails(2, "the least is 1ms", "set", "k", "v", "--ttl", "0")
+    fails(2, "write at least 1ms", "set", "k", "v", "--ttl", "0")
     fails(2, "DURAMEN_NODE", "get", "k", env={"DURAMEN_NODE": "nonsense"})
 
 
