@@ -219,8 +219,8 @@ def first_start(deployment):
         for name in deployment.http_names(node):
             check(get(node.address, "/metrics", name, deployment.password)[0] == 200, "HTTP by the name", name)
         check(get(node.address, "/metrics")[0] == 401 and get(node.address, "/health/live", "other.example")[0] == 421)
-    listed = deployment.command(deployment.nodes[2], "member", "list")
-    check(listed.code == 0 and listed.out.count("alive") == 3, listed)
+    status = deployment.command(deployment.nodes[2], "status", "--wait")
+    check(status.code == 0 and status.out.startswith("OK"), status)
 
 
 def restarts(deployment):
