@@ -1,7 +1,13 @@
 script_test(cli.py LABELS quick)
 script_test(json_output.py LABELS "cluster;once")
 script_test(mistakes.py LABELS "cluster;once")
-script_test(get_set.py LABELS quick)
+script_test(client.py ARGS test_keys_and_values_through_both_doors test_wrong_usage test_the_password
+  test_nodes_are_tried_in_turn LABELS quick)
+script_test(client.py NAME client_commands ARGS test_values_from_pipes_and_files test_a_typo_in_a_bucket_is_noticed
+  test_scan_gives_each_key_once_and_in_order test_watch_goes_on_where_it_was test_any_address_of_a_node_will_do LABELS once)
+script_test(client.py NAME client_long ARGS test_restore_and_the_environment test_one_door_alone_with_tls_and_the_largest_value
+  test_scan_gets_past_keys_out_of_sight test_three_nodes_of_which_one_dies_or_hangs test_nodes_that_do_not_forward
+  LABELS "cluster;once;long")
 script_test(tls_cli.py ARGS test_cert_makes_what_is_missing_and_keeps_the_rest test_a_node_is_verified
   test_each_refusal_says_what_to_do LABELS once)
 script_test(tls_cli.py NAME tls_cli_cluster ARGS test_the_secret_of_nodes_with_tls_alone test_every_command_on_three_nodes

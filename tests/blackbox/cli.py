@@ -479,7 +479,7 @@ def test_no_node_is_a_sentence():
         out = os.path.join(temp_folder(), "b")
         refused(1, "backup", "--node", node, "--out", out, says=node)
         check(not os.path.exists(out) and not os.path.exists(out + ".partial"), "nothing is left")
-    refused(2, "status", "--node", "nonsense", says="HOST:HTTPPORT")
+    refused(2, "status", "--node", "host:port", says="HOST:PORT")
 
 
 def test_status():
