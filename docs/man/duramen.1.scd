@@ -25,11 +25,25 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
 	With TLS the line ends with _tls-resp=... tls-http=..._.
 
-*get* KEY, *set* KEY VALUE [--ttl _TIME_]
-	Prints the value of a key and a line end; stores a value and prints _OK_. *--node* _HOST:PORT_[,...], or DURAMEN_NODE, names
-	RESP or HTTP addresses of nodes (default 127.0.0.1:7379; a port alone is one of this machine). They are tried in turn: one that
-	does not answer within 3 s is passed over. A write whose outcome is not known is not sent again; the command says so and
-	fails. A key or value that begins with \- and is no number stands behind \-\-.
+*get* KEY [--raw | --hex] [--hex-key] [-b _BUCKET_]
+	Prints the value of a key and a line end; with *--raw* exactly its bytes. *--hex* prints hex digits, and *--hex-key* reads KEY
+	as such. *-b* names a bucket, which must exist. A key that begins with \- and is no number stands behind \-\-.
+
+*set* KEY [VALUE | --file _FILE_] [--ttl _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_], *put*
+	Stores a value of up to 16 MiB and prints _OK_. Without VALUE, or if that is \-, it stores standard input; behind \-\- or
+	with *--raw* a dash is a dash. With *--hex* the value is in hex digits. A bucket that does not exist is made. A write whose
+	outcome is not known is not sent again; the command says so and fails.
+
+*del* KEY... [--hex-key] [-b _BUCKET_]
+	Deletes keys and prints how many existed. The exit status is 5 if none did.
+
+*scan* [PREFIX] [--values] [--limit _N_] [--raw | --hex] [--hex-key] [-b _BUCKET_]
+	Lists the keys that begin with PREFIX, one a line, in the order of their bytes. What is not one line of text is put in quotes,
+	with escapes.
+
+*watch* PREFIX [--from _POSITION_] [--positions] [--limit _N_] [--wait _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_]
+	Prints _put KEY VALUE_, _delete KEY_ or _clear_ for each change, and _reset_ if changes were missed. If its node dies it goes
+	on through another, and gives up after *--wait* (20s) without any. *--positions* and *--json* print positions for *--from*.
 
 *cli* [COMMAND [ARGUMENT...]] [--raw | --no-raw | --hex | --json] [--history _FILE_|off]
 	Sends any command as redis-cli does: the one that is given, or one for each line of standard input; the exit status is 1 if
@@ -63,7 +77,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	second (50MiB; off; default). Ranges with fewer live copies than they should have are copied in a pause, too, unless *--all*
 	is given.
 
-*route* KEY [--node _HOST:HTTPPORT_]
+*route* KEY [--node _HOST:PORT_]
 	Shows a key's identifier, range, replicas and leader, and the nodes that a request for it passes, with either *--routing*.
 
 *bucket* create NAME --mode leader|directory|quorum|gossip [--replicas N] [--protocol arrow|ivy|arvy] [--policy _POLICY_] [--tree _TREE_]
@@ -75,17 +89,17 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *bucket* list, *bucket* info NAME, *bucket* drop NAME
 	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
 
-*own* KEY [--bucket NAME] [--ttl _TIME_] [--wait _TIME_] [--node _HOST:HTTPPORT_[,...]] -- _COMMAND_ [_ARG_...]
+*own* KEY [--bucket NAME] [--ttl _TIME_] [--wait _TIME_] [--node _HOST:PORT_[,...]] -- _COMMAND_ [_ARG_...]
 	Waits for the exclusive right to a key (60s), and runs a command while it has it, with the right's epoch in DURAMEN_FENCE, and
 	DURAMEN_KEY and DURAMEN_BUCKET. The right is renewed all the time; it ends by itself *--ttl* (10s) after the last renewal. If it is
 	lost, or about to end, the command gets SIGTERM, then SIGKILL after 5 s or when the right ends. Signals are passed on. What the command has started is ended with it, unless it ends by itself.
 	If a node does not answer, the next one is asked, and then the members that they have named. The exit status is the command's (128 + N if
 	signal N ended it; 126 or 127 if it cannot be run), or 1 if the right did not come or was lost.
 
-*directory* KEY [--bucket NAME] [--node _HOST:HTTPPORT_]
+*directory* KEY [--bucket NAME] [--node _HOST:PORT_]
 	Shows who has the right to a key, who waits for it, the tree by which requests for it travel, and what has happened lately.
 
-*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:HTTPPORT_] [--local]
+*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:PORT_] [--local]
 	Copies all data of a running cluster, as of one moment, into one compressed and checksummed file. Any node can be asked.
 	The file appears, or is replaced, when all of it is on disk and was checked; until then it is called FILE.partial. \- is
 	standard output. To a device or a named pipe the backup is written as it comes. With \--local it is only what this node
@@ -101,10 +115,10 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *backup* --make-key _FILE_
 	Writes a new key for \--key-file.
 
-*compact* [--node _HOST:HTTPPORT_]
+*compact* [--node _HOST:PORT_]
 	Gives disk space that removed data has left in that node's store back to the file system. An idle node does it by itself.
 
-*restore* --in _FILE_ --node _HOST:HTTPPORT_
+*restore* --in _FILE_ --node _HOST:PORT_
 	Fills the running, empty cluster of that node from a backup, and compares what is there then. If it is interrupted, the same
 	command goes on.
 
@@ -142,7 +156,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	check: reports wrong settings. show: prints every setting and where it came from; the output is a valid
 	configuration file. list: prints all settings that exist.
 
-*config reload* [--node _HOST:HTTPPORT_]
+*config reload* [--node _HOST:PORT_]
 	Makes one node read its certificate, key, CA file and cluster secret again. No connection ends. If a file is wrong, the node
 	keeps what it has, and the exit code is 1.
 
@@ -154,8 +168,12 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 # REACHING A NODE
 
-Every command that talks to a node takes these. Its *--node* may be a list, separated by commas (but for *restore*): the first
-that can be reached is asked.
+Every command that talks to a node takes these.
+
+*--node* _HOST:PORT_[,...], DURAMEN_NODE
+	RESP or HTTP addresses of nodes (default: this machine's, on the default ports). A port alone is one of this machine, a host
+	alone has the default port, and redis://, rediss://, http:// or https:// may stand before it. They are tried in turn; one
+	that says nothing for 2 s is passed over.
 
 *--user* NAME, DURAMEN_USERNAME
 	logs in as this user
@@ -366,7 +384,7 @@ value may stand in quotes.
 	Durability lost: a write or sync of the log failed.
 
 *5*
-	The key is absent.
+	The key is absent; of *del*, all of them.
 
 *duramen own* ends with the status of its command.
 
