@@ -427,7 +427,8 @@ def refused_to_start(node, what):
 
 def members_but_load(cluster):
     """What /status says of the members, but for how they are doing: that is never the same."""
-    return [{key: value for key, value in member.items() if key != "load"} for member in cluster.status(0)["members"]]
+    passing = ("load", "leads", "copies", "reachable", "state_seconds")
+    return [{key: value for key, value in member.items() if key not in passing} for member in cluster.status(0)["members"]]
 
 
 def test_refusals():

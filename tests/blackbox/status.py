@@ -191,11 +191,12 @@ def test_full_disks():
         client = roomy.client()
         for node, folder, state in zip(cluster, folders, ("DEGRADED", "NO WRITES")):
             subprocess.run(["dd", "if=/dev/zero", "of=" + os.path.join(folder, "ballast"), "bs=1M"], stderr=subprocess.DEVNULL, check=False)
-            comes(roomy, "DEGRADED", "full")  # or nearly
+            comes(roomy, "DEGRADED", "of %s is nearly full" % node.name)
             for i in range(100000):  # what it has reserved
                 if node.status()["disk"]["full"]:
                     break
                 client.cmd("SET", "%s %d" % (node.name, i), os.urandom(200000))
+            client.pipeline([("SET", "more %d" % i, os.urandom(200000)) for i in range(100)])  # and what a checkpoint may free
             text = comes(roomy, state, "disk of n1 is full" if state == "DEGRADED" else "disks of n1 and n2 are full")
             check(" full " in row(text, node.name), text)
             if state == "DEGRADED":
