@@ -7,7 +7,7 @@ script_test(client.py NAME client_commands ARGS test_values_from_pipes_and_files
   test_scan_gives_each_key_once_and_in_order test_watch_goes_on_where_it_was test_any_address_of_a_node_will_do LABELS once)
 script_test(client.py NAME client_long ARGS test_restore_and_the_environment test_one_door_alone_with_tls_and_the_largest_value
   test_scan_gets_past_keys_out_of_sight test_three_nodes_of_which_one_dies_or_hangs test_nodes_that_do_not_forward
-  LABELS "cluster;once;long")
+  test_buckets_of_each_mode LABELS "cluster;once;long")
 script_test(tls_cli.py ARGS test_cert_makes_what_is_missing_and_keeps_the_rest test_a_node_is_verified
   test_each_refusal_says_what_to_do LABELS once)
 script_test(tls_cli.py NAME tls_cli_cluster ARGS test_the_secret_of_nodes_with_tls_alone test_every_command_on_three_nodes
