@@ -50,6 +50,13 @@ static void write_error(int exit_code, void *ctx)
     fputs("}}\n", out);
 }
 
+void output_exit_now(int exit_code)
+{
+    write_error(exit_code, NULL);
+    fflush(output_results());
+    _exit(exit_code);
+}
+
 void output_set_json(bool json)
 {
     output.json = json;

@@ -24,6 +24,9 @@ bool output_divert(void);
 /* Where results go: `stdout`, until that is diverted. */
 FILE *output_results(void);
 
+/* As _exit(), but the error object is written, and results are flushed. */
+_Noreturn void output_exit_now(int exit_code);
+
 /* Opens the file of a report, or output_results() for "-"; NULL and errno if it cannot. */
 FILE *output_open(const char *path);
 /* Closes what output_open() gave. False: not all of it was written. */

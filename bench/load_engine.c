@@ -451,8 +451,8 @@ static bool prepare(struct target *target, const struct bench_options *options, 
         .checkpoint = options->checkpoint && options->workload != WORKLOAD_APPLY};
     snprintf(result->name, sizeof result->name, "%s", target->name);
     if (mkdir(target->folder, 0700) != 0) {
-        output_complain(
-            "bench", NULL, "cannot make the folder %s: %s", target->folder, strerror(errno));
+        output_complain("bench", NULL, "cannot make the folder %s: %s; choose another with --dir",
+            target->folder, strerror(errno));
         return false;
     }
     enum err err = driver->open(&setup, &target->engine);

@@ -666,8 +666,8 @@ static bool load_share(const struct bench_options *loading, uint64_t first, uint
         *seconds_out = loaded.shown->seconds;
         const struct recorder *recorder = loaded.shown->recorder;
         if (recorder_error_count(recorder) > 0) {
-            output_complain("bench", NULL, "loading failed: %s (%s)", recorder->errors[0].name,
-                recorder->errors[0].example);
+            output_complain("bench", NULL, "loading failed: %s (%s); see the server's log",
+                recorder->errors[0].name, recorder->errors[0].example);
             fine = false;
         }
     }

@@ -111,21 +111,22 @@ _Noreturn static void stop_poisoned(void)
 {
     log_error("the log failed: the node stops, for what it would answer from now on could be lost",
         "exit=%d", EXIT_DURABILITY);
-    _exit(SERVER_FAIL(EXIT_DURABILITY,
+    output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
         "a write or sync of the log failed; what was acknowledged before is safe; check the "
         "disk, then start again"));
 }
 
 _Noreturn static void stop_refused(const struct server *server)
 {
-    _exit(SERVER_FAIL(EXIT_USAGE, "the cluster refuses this node: %s", node_refusal(server->node)));
+    output_exit_now(
+        SERVER_FAIL(EXIT_USAGE, "the cluster refuses this node: %s", node_refusal(server->node)));
 }
 
 /* What is new cannot be brought into the store, and the log would fill up. */
 _Noreturn static void stop_damaged(struct server *server)
 {
-    _exit(SERVER_FAIL(EXIT_DAMAGED, "%s/db/data.mdb: damaged pages were met by a write; %s",
-        server->config.data,
+    output_exit_now(SERVER_FAIL(EXIT_DAMAGED,
+        "%s/db/data.mdb: damaged pages were met by a write; %s", server->config.data,
         node_alone(server->node) ? "run duramen verify, and restore a backup into a new folder"
                                  : "start the node again, and the other members give it its data"));
 }
@@ -388,7 +389,8 @@ static int share_descriptors(struct server *server)
         return SERVER_FAIL(EXIT_FAILED, "the limit of open files cannot be read: %m");
     if (files.rlim_cur < LEAST)
         return SERVER_FAIL(EXIT_FAILED,
-            "the limit of open files is %llu; a node needs %d at least (ulimit -n)",
+            "the limit of open files is %llu; a node needs %d at least (ulimit -n, or LimitNOFILE "
+            "in systemd)",
             (unsigned long long)files.rlim_cur, LEAST);
     uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN);
     server->handshakes_max = tls_ports_visitors(&server->config, left);
@@ -690,8 +692,9 @@ static int open_node(struct server *server, struct folder *folder)
         server->op.run_executable = errand_start;
     err = folder->new ? folder_set_new(folder, false) : OK;
     if (err != OK)
-        return SERVER_FAIL(
-            exit_code_of(err), "%s cannot be written to: %s", folder->path, err_text(err));
+        return SERVER_FAIL(exit_code_of(err),
+            "%s cannot be written to: %s; check its disk and permissions", folder->path,
+            err_text(err));
     log_info("recovered",
         "data=%s checkpointed=%llu replayed=%llu replayed_bytes=%llu last=%llu torn_tail=%d "
         "took_ms=%llu log_io=%s io=%s",
@@ -817,7 +820,8 @@ static int run_in_folder(
     enum err err = disk_folder_open(folder->path, &server->io.home);
     if (err == OK) err = disk_open(folder->wal, server->config.log_io, &disk, &mode);
     if (err != OK)
-        return SERVER_FAIL(EXIT_FAILED, "%s: the log's folder cannot be used with --log-io %s: %s",
+        return SERVER_FAIL(EXIT_FAILED,
+            "%s: the log's folder cannot be used with --log-io %s: %s; try --log-io posix",
             folder->wal, log_io_name(server->config.log_io), err_text(err));
     if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;

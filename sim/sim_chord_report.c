@@ -58,14 +58,15 @@ static bool read_options(
     if (options->nodes > CHURN_DEFAULT_NODES)
         options->churn_ms = (uint64_t)CHURN_DEFAULT_MS * CHURN_DEFAULT_NODES / options->nodes;
     if (arguments->ticks > 100u * 86400 * 7) {
-        output_complain("sim", NULL, "--ticks takes at most a week, 60480000");
+        output_complain(
+            "sim", NULL, "--ticks is too large; write at most 60480000, which is a week");
         return false;
     }
     if (arguments->ticks != 0) options->churn_ms = arguments->ticks * TICK_MS;
     if (arguments->churn != NULL && !read_half_life(arguments->churn, &options->half_life_s)) {
         output_complain("sim", NULL,
-            "--churn takes the time in which half of the nodes are replaced, from 10 "
-            "seconds on, like 600 or 10min, or off");
+            "--churn takes the time in which half of the nodes are replaced; write 10 seconds or "
+            "more, like 600 or 10min, or off");
         return false;
     }
     uint64_t most = options->churn_ms * LOOKUPS_PER_S_MAX / 1000 + 1;

@@ -127,7 +127,8 @@ static const struct option_spec flags[] = {
         "With chord: time in which half of the nodes are replaced, like 600 or 10min (default), or "
         "off"},
     {"json", "FILE", OPTION_TEXT, FIELD(json), "",
-        "Write the outcome, or the figures of these four, as JSON; with - or without a FILE to "
+        "Write the outcome as JSON, or the figures of placement, scale, chord and directory; with "
+        "- or without a FILE to "
         "standard output"},
     {"plot", "FILE.svg", OPTION_TEXT, FIELD(plot), "",
         "With chord: draws how many lookups took how many hops; with directory: how long the way "
@@ -349,5 +350,5 @@ const struct subcommand sim_command = {"sim", "run the deterministic simulator",
         "Run the deterministic simulator: shipped nodes over simulated disks, stores, clocks and "
         "network, with faults drawn from the seed; clients' histories are checked for "
         "linearizability, replicas for equality.\v"
-        "Exit status: 0 all held, 1 a safety violation, 3 no progress within its bound.\n"
+        "Exit status: 0 no fault was found, 1 a safety violation, 3 no progress within its bound.\n"
         "Replay what was found with the printed seed, nodes, ticks and scenario."};

@@ -200,7 +200,7 @@ value may stand in quotes.
 ; settings: begin
 
 *--data* DIR, DURAMEN_DATA
-	folder of this node's data; made if absent
+	folder of this node's data; created if it does not exist
 
 *--listen* HOST:PORT, DURAMEN_LISTEN, default 127.0.0.1:7379
 	address for Redis clients; port 0 picks a free one, off serves none
@@ -209,13 +209,13 @@ value may stand in quotes.
 	address of the HTTP interface, metrics and dashboard, or off
 
 *--tls-listen* HOST:PORT, DURAMEN_TLS_LISTEN
-	address for Redis clients with TLS; that of listen serves both kinds
+	address for Redis clients with TLS; if it is the same as listen, that port takes both
 
 *--tls-http* HOST:PORT, DURAMEN_TLS_HTTP
-	address of HTTPS; that of http serves both kinds
+	address of HTTPS; if it is the same as http, that port takes both
 
 *--tls-cert* FILE, DURAMEN_TLS_CERT
-	the node's certificate, and behind it those that lead to its CA, as PEM
+	the node's certificate, followed by its intermediate certificates, as PEM
 
 *--tls-key* FILE, DURAMEN_TLS_KEY
 	its private key, as PEM without a passphrase; others must not be able to read it
@@ -230,7 +230,7 @@ value may stand in quotes.
 	refuses to start if other machines could reach an address without TLS
 
 *--peer* HOST:PORT, DURAMEN_PEER, default 127.0.0.1:7381
-	address other nodes reach this one by; port 0 picks a free one, off stays alone
+	address other nodes reach this one by; port 0 picks a free one, off keeps the node alone
 
 *--join* HOST:PORT[,...], DURAMEN_JOIN
 	peer address of any running node of the cluster that a new folder becomes a member of
@@ -242,19 +242,19 @@ value may stand in quotes.
 	file with the secret all nodes share; needed unless peer is on loopback and there is no password
 
 *--name* NAME, DURAMEN_NAME
-	name of this node, fixed at the first start; made up if not given
+	name of this node, fixed at the first start; generated if not given
 
 *--zone* ZONE, DURAMEN_ZONE
-	failure domain of this node
+	failure domain of this node, such as its rack; copies are spread over zones
 
 *--weight* W, DURAMEN_WEIGHT, default 1
-	this node's share of copies and leads, against a node of weight 1
+	this node's share of copies and leaderships, relative to a node of weight 1
 
 *--replicas* N, DURAMEN_REPLICAS, default 3
 	copies of every range once there are enough nodes
 
 *--replace-after* TIME, DURAMEN_REPLACE_AFTER, default 10min
-	a node dead for so long loses its copies to others that have room, or off
+	the copies of a node that has been dead this long are rebuilt on the others; or off
 
 *--forget-after* TIME, DURAMEN_FORGET_AFTER, default 10min
 	how long deletions in quorum and gossip buckets are remembered at least
@@ -266,13 +266,13 @@ value may stand in quotes.
 	leaders answer reads without asking a majority; needs clocks that run evenly
 
 *--routing* HOW, DURAMEN_ROUTING, default map
-	how this node finds a key's leader: map (it hears all leaders) or chord (it asks its way)
+	how this node finds a key's leader: map (it knows all leaders) or chord (it asks from node to node)
 
 *--ranges* N, DURAMEN_RANGES, default 64
 	parts of the key space, a power of two; fixed at the first start
 
 *--memory* SIZE, DURAMEN_MEMORY, default 512MiB
-	budget of the memtables, between two checkpoints
+	memory for writes that no checkpoint has stored yet (the memtables)
 
 *--log-bytes* SIZE, DURAMEN_LOG_BYTES, default 4GiB
 	disk space the log may take; writes are refused when it is full
@@ -293,7 +293,7 @@ value may stand in quotes.
 	clients at once; more are refused with an error
 
 *--output-limit* SIZE, DURAMEN_OUTPUT_LIMIT, default 64MiB
-	longest reply; a longer one is an error in its place
+	longest reply; a longer one is replaced by an error
 
 *--client-memory* SIZE, DURAMEN_CLIENT_MEMORY, default 256MiB
 	memory of all connections together; beyond it reading pauses
@@ -338,7 +338,7 @@ value may stand in quotes.
 	cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged from there on is lost
 
 *--rescue* yes|no, on the command line only, default no
-	for who is locked out: on this node, which then listens on loopback only, the user default may do everything
+	if you are locked out: the user default may do everything on this node, which then listens on loopback only
 
 *--allowed-hosts* NAME[,...], DURAMEN_ALLOWED_HOSTS
 	names the HTTP Host header may have beside those of this machine
@@ -356,10 +356,10 @@ value may stand in quotes.
 	user of the machine that the node becomes, without capabilities, when it has bound its ports and read its keys
 
 *--seccomp* HOW, DURAMEN_SECCOMP, default auto
-	system calls that a node has no use for: auto (they fail), kill (they end it) or no; with jobs-dir there is no filter
+	what happens on system calls that a node does not need: auto (they fail), kill (the node ends) or no; with jobs-dir there is no filter
 
 *--core-dumps* yes|no, DURAMEN_CORE_DUMPS, default no
-	a crash may leave a core dump, which has passwords, keys of TLS and values in it
+	a crash may leave a core dump, which has passwords, TLS keys and values in it
 
 *--config* FILE, DURAMEN_CONFIG, not in a file
 	file with settings, one `name = value` a line

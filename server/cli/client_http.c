@@ -197,7 +197,8 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
         snprintf(request->detail, sizeof request->detail, "%s: %s (HTTP %ld); %s", request->node,
             message, status, client_advice(request->login, status == 403));
     } else {
-        snprintf(request->detail, sizeof request->detail, "%s: %s%s", request->node, message, next_step(request->code, message));
+        snprintf(request->detail, sizeof request->detail, "%s: %s%s", request->node, message,
+            next_step(request->code, message));
     }
     return refused ? ERR_PERMISSION : ERR_IO;
 }

@@ -213,5 +213,5 @@ const struct subcommand cli_directory = {"directory",
     "show who holds the exclusive right to a key, and who waits", run_directory, OPERATOR(options),
     "KEY", 1, 1, .missing = "the key is missing; write directory KEY",
     .doc = "Shows who has the exclusive right to a key of a directory bucket, who waits for "
-           "it, and the tree by which requests for it travel: each vertex stands below the one "
-           "that its link leads to, and the queue ends at the first."};
+           "it, and the tree by which requests for it travel: each node is shown below the one "
+           "that it passes requests to."};

@@ -146,8 +146,9 @@ const struct subcommand cli_move = {"move",
     "list\npause [--all]\nresume\nlimit RATE [--at-once N]", 1, 2,
     .actions = "list|pause|resume|limit",
     .missing = "write move list, move pause, move resume or move limit RATE",
-    .doc = "Shows what ranges are being copied from node to node, stops that, or limits it.\v"
-           "RATE is what each node may send in a second, like 50MiB; off: no limit; default: "
-           "100MiB, less while clients would suffer. A pause lasts until `resume`, also over "
-           "restarts. It does not hold for ranges that have fewer live copies than they should, "
-           "unless --all is given. What was sent before a pause of up to a minute is kept."};
+    .doc =
+        "Shows what ranges are being copied from node to node, stops that, or limits it.\v"
+        "RATE is what each node may send in a second, like 50MiB; off: no limit; default: "
+        "100MiB, less while clients would be slowed down. A pause lasts until `resume`, also over "
+        "restarts. It does not apply to ranges that have fewer live copies than they should, "
+        "unless --all is given. What was sent before a pause of up to a minute is kept."};

@@ -232,10 +232,10 @@ static const struct option_spec options[] = {
         .variable = "DURAMEN_NODE", .take = operator_take_nodes},
     LOGIN_OPTIONS, BUCKET_OPTION,
     {"ttl", "TIME", OPTION_MILLIS, INPUT(ttl_ms), "10s",
-        "the right ends after so long if it cannot be renewed", .least = TTL_LEAST_MS,
+        "the right expires after this long if it cannot be renewed", .least = TTL_LEAST_MS,
         .most = DAY_MS},
-    {"wait", "TIME", OPTION_MILLIS, INPUT(wait_ms), "60s",
-        "gives up if the right has not come by then", .most = DAY_MS},
+    {"wait", "TIME", OPTION_MILLIS, INPUT(wait_ms), "60s", "how long to wait for the right",
+        .most = DAY_MS},
     {0}};
 
 const struct subcommand cli_own = {"own", "run a command while it has the exclusive right to a key",

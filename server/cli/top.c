@@ -160,7 +160,7 @@ static int run_top(const struct command_line *line)
     }
     int code = watch(&top, status);
     json_decref(top.frame);
-    if (!top_poll_close(&top.poll)) _exit(code);
+    if (!top_poll_close(&top.poll)) output_exit_now(code);
     return code;
 }
 

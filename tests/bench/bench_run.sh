@@ -74,7 +74,7 @@ grep -q 'needs a leader' "$folder/error"
 code=0
 "$DURAMEN" bench --node 127.0.0.1:1 --no-progress --seconds 1 2>"$folder/error" || code=$?
 [ "$code" = 1 ]
-grep -q 'cannot connect to 127.0.0.1:1' "$folder/error"
+grep -q '127.0.0.1:1 cannot be reached' "$folder/error"
 code=0
 "$DURAMEN" bench --clients none 2>/dev/null || code=$?
 [ "$code" = 2 ]
