@@ -342,7 +342,9 @@ enum err checkpoint_step(struct checkpoint *checkpoint)
         return OK; /* there is more room now: the next call repeats the step */
     atomic_store(&checkpoint->failing, true);
     atomic_fetch_add(&checkpoint->failures, 1);
-    log_warn("checkpoint step failed; it will be repeated", "error=%s failures=%llu", err_name(err),
+    log_warn("checkpoint step failed; it will be repeated; if this goes on, check the disk and its "
+             "free space",
+        "error=%s failures=%llu", err_name(err),
         (unsigned long long)atomic_load(&checkpoint->failures));
     return err;
 }

@@ -36,7 +36,9 @@ static bool give_back(void *ctx)
     if (err == OK)
         log_info("disk space was given back", "bytes=%llu", (unsigned long long)all);
     else
-        log_warn("disk space cannot be given back", "error=%s", err_name(err));
+        log_warn(
+            "disk space cannot be given back; check the disk, then run `duramen compact` again",
+            "error=%s", err_name(err));
     compaction_end(compaction, err);
     return true;
 }

@@ -55,8 +55,9 @@ void damage_note(struct damage *damage, uint16_t range, struct bytes key)
     }
     pthread_mutex_unlock(&damage->lock);
     if (added)
-        log_error(
-            "a stored value fails its checksum", "range=%u bucket=%u", range, load_u16_be(key.at));
+        log_error("a stored value fails its checksum; check the disk; a cluster repairs the value, "
+                  "on a single node write the key again or restore a backup",
+            "range=%u bucket=%u", range, load_u16_be(key.at));
 }
 
 void damage_forget(struct damage *damage, uint16_t range, struct bytes key)

@@ -163,7 +163,7 @@ void engine_publish(struct engine *engine)
     engine->checkpointed = engine->sealed.last;
     memtable_each_cleared(engine->sealed.memtable, forget_cleared, engine);
     if (tally_add(&engine->stored, memtable_keys(engine->sealed.memtable)) != OK)
-        log_warn("out of memory: numbers of keys are wrong until the next start", "%s", "");
+        log_warn("out of memory: key counts are wrong until the node is restarted", "%s", "");
     ASSERT(engine->spare == NULL);
     engine->spare = engine->sealed.memtable;
     memtable_reset(engine->spare, engine->seal_bytes + engine->seal_bytes / 4);
@@ -247,7 +247,10 @@ static void maintain(struct engine *engine)
     if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
     if (engine->sealed.memtable == NULL && active_is_due(engine)) {
         enum err err = engine_seal(engine);
-        if (err != OK) log_warn("cannot seal the memtable now", "error=%s", err_name(err));
+        if (err != OK)
+            log_warn("a checkpoint cannot begin now and will be tried again; if this goes on, "
+                     "check free memory and disk space",
+                "error=%s", err_name(err));
     }
     /* the pause between steps leaves the disk to the log, unless writers are ahead */
     bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0;

@@ -37,7 +37,7 @@ static enum err meta_create(struct engine *engine)
 static enum err store_is_newer(struct engine_report *report)
 {
     return err_explain(ERR_MISMATCH, report->detail, sizeof report->detail,
-        "the bottom store (db/) was written by a newer version of Duramen; start that version");
+        "the store (db/) was written by a newer version of Duramen; start that version");
 }
 
 static enum err load_ranges(struct engine *engine, struct engine_report *report)
@@ -45,7 +45,7 @@ static enum err load_ranges(struct engine *engine, struct engine_report *report)
     enum err err = range_table_load(engine->table, engine->config.kv, engine->read);
     if (err == ERR_CORRUPT)
         snprintf(report->detail, sizeof report->detail,
-            "the state of a range in the bottom store is damaged; restore a backup into a new "
+            "the state of a range in the store (db/) is damaged; restore a backup into a new "
             "folder");
     if (err == ERR_MISMATCH) return store_is_newer(report);
     for (uint32_t range = 0; range <= engine->config.ranges && err == OK; range++) {
@@ -61,8 +61,8 @@ static enum err load_ranges(struct engine *engine, struct engine_report *report)
 static enum err store_is_lost(struct engine_report *report)
 {
     return err_explain(ERR_GAP, report->detail, sizeof report->detail,
-        "the bottom store (db/) is empty or missing, but this node had one; mount it or put it "
-        "back, or restore a backup into a new folder");
+        "the store (db/) is empty or missing, but this node had one; mount it or put it back, or "
+        "restore a backup into a new folder");
 }
 
 /* Folders of older versions lack the last range, and say so. */
@@ -101,7 +101,7 @@ static enum err open_store(struct engine *engine, struct engine_report *report)
     if (err == ERR_NOT_FOUND && !config->create) return store_is_lost(report);
     if (err == ERR_MISMATCH) return store_is_newer(report);
     if (err != OK)
-        snprintf(report->detail, sizeof report->detail, "cannot open the bottom store in %s: %s",
+        snprintf(report->detail, sizeof report->detail, "cannot open the store in %s: %s",
             config->kv_folder, err_text(err));
     return err;
 }
@@ -131,8 +131,7 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
         return err;
     } else if (store.size != 16 || memcmp(store.at, engine->config.store_id, 16) != 0) {
         return err_explain(ERR_CORRUPT, report->detail, sizeof report->detail,
-            "the bottom store in this folder belongs to another node; restore the folder's own "
-            "db/");
+            "the store (db/) in this folder belongs to another node; restore the folder's own db/");
     }
     uint64_t ranges;
     err = meta_number(engine, META_RANGES, 4, &ranges);
@@ -143,12 +142,12 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
     if (err == OK) err = load_numbers(engine, fresh_out);
     if (err != OK)
         return err_explain(err, report->detail, sizeof report->detail,
-            "what the bottom store says of itself cannot be read; restore a backup into a new "
-            "folder");
+            "the metadata of the store (db/) cannot be read; restore a backup into a new folder");
     if (ranges != engine->config.ranges + 1)
         return err_explain(ERR_MISMATCH, report->detail, sizeof report->detail,
-            "the store has %llu ranges but its identity says %u", (unsigned long long)ranges - 1,
-            engine->config.ranges);
+            "the store has %llu ranges but the identity file says %u; put the folder's own files "
+            "back, or restore a backup",
+            (unsigned long long)ranges - 1, engine->config.ranges);
     return load_ranges(engine, report);
 }
 

@@ -57,7 +57,8 @@ void engine_load_counts(struct engine *engine, uint16_t range)
     if (err == OK) err = engine->config.kv->counts(engine->read, range, load_count, &loading);
     if (err == OK && loading.failed) err = ERR_NOMEM;
     if (err != OK)
-        log_warn("cannot read a range's number of keys", "range=%u error=%s", range, err_name(err));
+        log_warn("cannot read a range's number of keys; stop the node and run `duramen verify`",
+            "range=%u error=%s", range, err_name(err));
 }
 
 /* ---- reads ---- */
@@ -452,6 +453,7 @@ bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
     enum err err = engine->config.kv->expired(engine->read, from, until, expired_in_store, &walk);
     /* the store itself says once that pages are unreadable */
     if (err != OK && err != ERR_UNREADABLE)
-        log_warn("cannot read the expiry index", "error=%s", err_name(err));
+        log_warn("cannot read the expiry index; stop the node and run `duramen verify`", "error=%s",
+            err_name(err));
     return err == OK && engine->expiry.ms <= until;
 }

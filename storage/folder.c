@@ -68,8 +68,8 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
             "%s was written by a newer version of Duramen; start that version.", path);
     else if (err != OK)
         snprintf(detail, detail_size,
-            "%s/identity is damaged (its checksum does not fit); put the file back from a copy, or "
-            "restore a backup into a new folder.",
+            "%s/identity is damaged (its checksum does not match); put the file back from a copy, "
+            "or restore a backup into a new folder.",
             path);
     return err;
 }

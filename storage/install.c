@@ -214,8 +214,8 @@ static void end(struct install *install, enum err result)
     install->phase = PHASE_ENDED;
     install->result = result;
     if (result != OK)
-        log_error("a snapshot cannot be installed", "range=%u error=%s", install->range,
-            err_name(result));
+        log_error("a snapshot cannot be installed; check the disk and its free space",
+            "range=%u error=%s", install->range, err_name(result));
 }
 
 /* lock held, let go of meanwhile */

@@ -121,7 +121,7 @@ static void check_sum(struct walk *walk, uint64_t sum)
     if (check->ops->sum == NULL) return;
     enum err err = check->ops->sum(check->read, walk->range, &expected);
     if (err != OK)
-        found(check, true, "range %u: its sum cannot be read: %s", walk->range, err_text(err));
+        found(check, true, "range %u: its checksum cannot be read: %s", walk->range, err_text(err));
     else if (expected != sum)
         found(check, true,
             "range %u: its entries do not add up to what was written: keys are missing, old or "
@@ -184,9 +184,8 @@ static void walk_range(struct walk *walk, uint16_t range)
     if (walk->stopped) return;
     if (err != ERR_NOT_FOUND) {
         found(check, true,
-            "range %u: the keys after %s are in disorder or cannot be read; the rest of the range "
-            "was not "
-            "checked",
+            "range %u: the keys after %s are out of order or cannot be read; the rest of the range "
+            "was not checked",
             range, last_size == 0 ? "its start" : show_key(bytes_of(last, last_size), shown));
         return;
     }
@@ -208,7 +207,7 @@ static bool check_expiry(void *ctx, uint16_t range, struct bytes key, int64_t ex
     if (err == OK && value.expires_ms == expires_ms)
         walk->indexed++;
     else if (err != ERR_CORRUPT) /* a damaged value is reported by its range */
-        found(check, false, "the index by expiry names range %u, %s, which does not expire then",
+        found(check, false, "the expiry index names range %u, %s, which does not expire then",
             range, show_key(key, shown));
     /* An index in a circle would never end. */
     return walk->indexed <= walk->expiring && check->findings < KV_CHECK_FINDINGS_MAX;
@@ -219,10 +218,10 @@ static void walk_expiry(struct walk *walk)
     struct kv_check *check = walk->check;
     if (check->ops->expired(check->read, (struct kv_expiry){0}, INT64_MAX, check_expiry, walk) !=
         OK)
-        found(check, false, "the index by expiry cannot be read to its end");
+        found(check, false, "the expiry index cannot be read to its end");
     if (walk->indexed != walk->expiring)
         found(check, false,
-            "%" PRIu64 " values expire, but the index by expiry has %" PRIu64 " of them",
+            "%" PRIu64 " values expire, but the expiry index has %" PRIu64 " of them",
             walk->expiring, walk->indexed);
 }
 
@@ -238,7 +237,7 @@ enum err kv_check(struct kv_check *check)
     if (check->findings > KV_CHECK_FINDINGS_MAX) {
         uint64_t more = check->findings - KV_CHECK_FINDINGS_MAX;
         char sentence[64];
-        snprintf(sentence, sizeof sentence, "%" PRIu64 " more damages", more);
+        snprintf(sentence, sizeof sentence, "more damage, not listed: %" PRIu64, more);
         check->found(check->ctx, false, sentence);
     }
     return check->findings > 0 ? ERR_CORRUPT : OK;

@@ -169,7 +169,7 @@ bool lmdb_map_grow(struct kv *kv)
     atomic_store(&kv->active, 0);
     pthread_cond_broadcast(&kv->changed);
     pthread_mutex_unlock(&kv->lock);
-    if (grows) log_info("the map of the bottom store has grown", "bytes=%zu", size);
+    if (grows) log_info("the store's memory map was enlarged", "bytes=%zu", size);
     return grows;
 }
 
@@ -191,7 +191,7 @@ void lmdb_note_unreadable(struct kv *kv, uint32_t database)
     if (atomic_exchange(&kv->unreadable[database], true)) return;
     char name[16];
     lmdb_database_name(kv, database, name);
-    log_error("pages of the bottom store are damaged or cannot be read; run duramen verify",
+    log_error("pages of the store are damaged or cannot be read; run duramen verify",
         "file=%s/" FAULT_FILE " database=%s", kv->folder, name);
 }
 
@@ -766,7 +766,7 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
         if (code == MDB_CORRUPTED && config->create && lmdb_disk_free(kv) == 0) return ERR_FULL;
         /* the address space may be limited (ulimit -v, containers) */
         if (code != ENOMEM || config->map_size > 0 || map_size <= (64 << 20)) {
-            log_error("cannot open the bottom store", "folder=%s reason=\"%s\"", config->folder,
+            log_error("cannot open the store", "folder=%s reason=\"%s\"", config->folder,
                 mdb_strerror(code));
             return lmdb_err(code);
         }
@@ -883,8 +883,8 @@ static enum err mark_check(struct kv *kv)
     ssize_t size = read(mark, sentence, sizeof sentence - 1);
     close(mark);
     sentence[size > 0 ? strcspn(sentence, "\n") : 0] = '\0';
-    log_error(
-        "the bottom store was found damaged; if duramen verify finds nothing now, remove the mark",
+    log_error("the store was found damaged before; restore a backup or, if duramen verify finds "
+              "nothing now, delete the file that marks it",
         "mark=%s/" MARK_FILE " said=\"%s\"", kv->folder, sentence);
     return ERR_CORRUPT;
 }

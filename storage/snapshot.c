@@ -124,7 +124,9 @@ static enum err fill_entries(
         err = ops->cursor_next(cursor, &key, &value);
     }
     if (err == ERR_CORRUPT) {
-        log_error("a snapshot stopped at a damaged value", "range=%u", snapshot->range);
+        log_error("a range cannot be copied to another node because a value is damaged here; check "
+                  "the disk",
+            "range=%u", snapshot->range);
         damage_note(snapshot->sources->config.damage, snapshot->range, key);
     }
     ops->cursor_close(cursor);

@@ -23,10 +23,10 @@ static void on_value(void *ctx, uint16_t range, struct bytes key)
 static void on_found(void *ctx, bool missing, const char *sentence)
 {
     struct start *start = ctx;
-    log_error("the bottom store is damaged", "%s", sentence);
+    log_error("the store is damaged", "%s", sentence);
     if (missing && !start->missing)
         snprintf(start->detail, start->detail_size,
-            "the bottom store is damaged: %.200s; restore a backup into a new folder", sentence);
+            "the store is damaged: %.200s; restore a backup into a new folder", sentence);
     start->missing = start->missing || missing;
 }
 
@@ -60,7 +60,7 @@ enum err start_check(const struct kv_ops *ops, struct kv_read *read, uint32_t ra
     };
     enum err err = kv_check(&check);
     if (!check.complete)
-        log_info("the bottom store was checked in part at the start", "values=%llu",
+        log_info("only a part of the store was checked, to keep the start short", "values=%llu",
             (unsigned long long)check.values);
     return err == ERR_CORRUPT && !start.missing ? OK : err;
 }

@@ -40,11 +40,11 @@ static const char *pair_init(struct pair *pair, const struct certificate *from)
     pair->key = bio == NULL ? NULL : PEM_read_bio_PrivateKey(bio, NULL, NULL, no_passphrase);
     BIO_free(bio);
     pair->certificate = read_certificate(&from->text);
-    if (pair->certificate == NULL) return "is no certificate in PEM";
+    if (pair->certificate == NULL) return "is not a certificate in PEM";
     if (pair->key == NULL) return "has no key beside it, in PEM and without a passphrase";
     return X509_check_private_key(pair->certificate, pair->key) == 1
         ? NULL
-        : "is not of the key beside it";
+        : "does not match the key beside it";
 }
 
 /* Returns the size of the address; 0: it is none. */
@@ -217,7 +217,7 @@ static const char *check_issuer(X509 *certificate, const struct certificate *ca)
 
 static const char *check_use(X509 *certificate, const struct certificate_order *order)
 {
-    if (order->use == CERTIFICATE_CA) return X509_check_ca(certificate) != 0 ? NULL : "is no CA";
+    if (order->use == CERTIFICATE_CA) return X509_check_ca(certificate) != 0 ? NULL : "is not a CA";
     bool server = order->use == CERTIFICATE_SERVER;
     int purpose = server ? X509_PURPOSE_SSL_SERVER : X509_PURPOSE_SSL_CLIENT;
     if (X509_check_purpose(certificate, purpose, 0) != 1)

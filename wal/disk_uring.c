@@ -148,7 +148,9 @@ static struct ring_op *free_slot(struct disk_uring *uring)
 static void fail_all(struct disk_uring *uring, int number)
 {
     uring->dead = true;
-    log_error("io_uring takes no more requests", "errno=%d", number);
+    log_error("io_uring takes no more requests; restart the node, with --log-io posix if this "
+              "happens again",
+        "errno=%d", number);
     for (int i = 0; i < SLOTS; i++) {
         struct ring_op *ring_op = &uring->ops[i];
         if (ring_op->op == NULL) continue;

@@ -246,9 +246,8 @@ static enum err load_witness(struct recovery *r)
         return err;
     } else if (damaged) {
         /* It is an end of the log that is missing, not a part: everything else still has to fit together. */
-        static const char sentence[] =
-            "the file witness, which knows where the log ends, is damaged or another node's; the "
-            "next start makes a new one";
+        static const char sentence[] = "the file witness, which records where the log ends, is "
+                                       "damaged or another node's; the next start makes a new one";
         if (r->read_only) damage(r, sentence);
         log_warn(sentence, "%s", "");
     }
@@ -257,9 +256,8 @@ static enum err load_witness(struct recovery *r)
         r->config->segment_floor > noted->sequence ? r->config->segment_floor : noted->sequence;
     if (noted->stored <= r->config->applied) return OK;
     (void)snprintf(detail, room,
-        "the bottom store (db/) has the log's records up to LSN %llu, but it had them up to %llu "
-        "before: it is an "
-        "older copy; put the newest back, or restore a backup into a new folder",
+        "the store (db/) has the log's records up to LSN %llu, but it had them up to %llu before: "
+        "it is an older copy; put the newest back, or restore a backup into a new folder",
         (unsigned long long)r->config->applied, (unsigned long long)noted->stored);
     return ERR_GAP;
 }
@@ -453,7 +451,7 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
     if (cut != NULL) {
         slot_name(cut->slot->number, name);
         (void)snprintf(detail, room,
-            "%s is cut off: nobody can say what the log had from LSN %llu on; accept the loss with "
+            "%s is cut off: writes from LSN %llu on may be missing; accept the loss with "
             "--accept-loss %llu, or restore a backup",
             name, (unsigned long long)needed, (unsigned long long)needed);
         return ERR_CORRUPT;
@@ -461,19 +459,18 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
     bool closed = r->noted.closed && r->noted.durable + 1 == needed;
     if (unknown && r->unreadable[0] != 0 && !closed) {
         (void)snprintf(detail, room,
-            "%s, cannot be read: nobody can say what the log had from LSN %llu on; mend the disk "
-            "and start again, or "
-            "accept the loss with --accept-loss %llu",
+            "%s, cannot be read: writes from LSN %llu on may be missing; repair the disk and start "
+            "again, or accept the loss with --accept-loss %llu",
             r->unreadable, (unsigned long long)needed, (unsigned long long)needed);
         return ERR_CORRUPT;
     }
     if (known < needed) return OK;
-    char says[SLOT_NAME] = "the bottom store";
+    char says[SLOT_NAME] = "the store";
     if (segment != NULL) {
         slot_name(segment->slot->number, name);
     }
     if (r->witness == WITNESS) {
-        (void)snprintf(says, sizeof says, "the witness");
+        (void)snprintf(says, sizeof says, "the file witness");
     } else if (r->witness != BOTTOM_STORE) {
         slot_name(r->witness, says);
     }
@@ -534,7 +531,7 @@ static enum err scan_segment(struct recovery *r, size_t index, bool *stop_out)
                     char sentence[160];
                     (void)snprintf(sentence, sizeof sentence,
                         "slot-%04u, offset %llu: LSN %llu to %llu are damaged; they are in the "
-                        "bottom store already",
+                        "store (db/) already",
                         slot->number, (unsigned long long)bad, (unsigned long long)lsn,
                         (unsigned long long)expect.first - 1);
                     damage(r, sentence);
@@ -580,8 +577,8 @@ static enum err scan(struct recovery *r)
         bool new = config->applied == 0 && r->floor == 0 && !config->begun;
         if (r->sequence == 0 && (new || config->fresh)) return OK;
         (void)snprintf(r->report->detail, sizeof r->report->detail,
-            "the log after LSN %llu is missing: no slot holds it; restore a backup, or accept the "
-            "loss with --accept-loss %llu",
+            "the log after LSN %llu is missing: no file in wal/ holds it; restore a backup, or "
+            "accept the loss with --accept-loss %llu",
             (unsigned long long)config->applied, (unsigned long long)config->applied + 1);
         return ERR_GAP;
     }
@@ -591,9 +588,9 @@ static enum err scan(struct recovery *r)
     }
     if (r->sequence < r->floor) {
         (void)snprintf(r->report->detail, sizeof r->report->detail,
-            "the newest segment is %llu, but there was segment %llu: slots are missing or older "
-            "copies; put them "
-            "back, or accept the loss of all after LSN %llu with --accept-loss %llu",
+            "the newest segment is %llu, but there was segment %llu: files in wal/ are missing or "
+            "older copies; put them back, or accept the loss of all after LSN %llu with "
+            "--accept-loss %llu",
             (unsigned long long)r->sequence, (unsigned long long)r->floor,
             (unsigned long long)r->expected - 1, (unsigned long long)r->expected);
         return ERR_GAP;
@@ -626,7 +623,7 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
         (void)snprintf(r->report->detail, sizeof r->report->detail,
             "%llu records up to LSN %llu replayed%s", (unsigned long long)r->report->records,
             (unsigned long long)out->end,
-            r->report->torn_tail ? "; an unfinished write behind them was dropped" : "");
+            r->report->torn_tail ? "; an unfinished write after them was dropped" : "");
         return OK;
     }
     bool damaged = err == ERR_CORRUPT || err == ERR_GAP;
@@ -649,7 +646,8 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
         r->sequence = r->floor;
     }
     /* At a level that is never switched off, and before anything is changed. */
-    log_error("a loss is accepted: the log is cut, and these records are given up",
+    log_error("a loss is accepted (--accept-loss): the log is cut, and the writes in these records "
+              "are lost",
         "first_lsn=%llu last_lsn=%llu because=\"%s\"", (unsigned long long)out->end + 1,
         (unsigned long long)highest, r->report->detail);
     (void)snprintf(r->report->detail, sizeof r->report->detail,

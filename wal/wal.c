@@ -240,8 +240,9 @@ static void chunk_written(struct disk_op *op, enum err result)
     histogram_record(&wal->sync_ns, took > waited ? took - waited : 0);
     if (result == OK) return;
     if (!wal->poisoned) {
-        log_error("a write of the log failed; durability is lost", "error=%s first_lsn=%llu",
-            err_name(result), (unsigned long long)chunk->first);
+        log_error("a write of the log failed; durability is lost; check the disk (dmesg) before "
+                  "you start the node again",
+            "error=%s first_lsn=%llu", err_name(result), (unsigned long long)chunk->first);
     }
     wal->poisoned = true;
 }
@@ -361,7 +362,9 @@ enum err wal_admit(struct wal *wal, size_t size)
     if (fits == refused) {
         atomic_store_explicit(&wal->full, !fits, memory_order_relaxed);
         if (!fits) {
-            log_warn("the log is full; writes are refused", "slots=%u bytes=%llu", slot_count(wal),
+            log_warn("the log is full; writes are refused until there is room: free disk space or "
+                     "delete keys",
+                "slots=%u bytes=%llu", slot_count(wal),
                 (unsigned long long)counter_get(&wal->bytes));
         }
     }

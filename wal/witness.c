@@ -140,7 +140,8 @@ static void write_note(struct witness *witness, const struct note *note)
         }
     }
     if (err != OK && !atomic_load(&witness->failing))
-        log_warn("the end of the log cannot be noted beside it; trying again every second",
+        log_warn("the file witness, which records where the log ends, cannot be written; check the "
+                 "disk; trying again every second",
             "error=%s", err_name(err));
     atomic_store(&witness->failing, err != OK);
 }

@@ -36,7 +36,7 @@ static enum err begin_block(struct backup_check *check)
 {
     check->block_at = check->bytes - BACKUP_BLOCK_HEAD_SIZE;
     if (backup_block_head(&check->codec, check->head, &check->block) != OK)
-        return damaged(check, "has no valid head");
+        return damaged(check, "has no valid header");
     check->left = check->block.stored_size;
     check->checksum = check->block.expected;
     buffer_reset(&check->kept, 0);
@@ -49,7 +49,7 @@ static enum err look_at_ranges(struct backup_check *check, struct bytes rest)
     enum err err;
     while ((err = backup_range_next(&rest, check->format, &range)) == OK)
         check->expected += range.entries;
-    return err == ERR_NOT_FOUND ? OK : damaged(check, "has content that makes no sense");
+    return err == ERR_NOT_FOUND ? OK : damaged(check, "has malformed content");
 }
 
 static enum err look_at_footer(struct backup_check *check, struct bytes raw)
@@ -57,7 +57,7 @@ static enum err look_at_footer(struct backup_check *check, struct bytes raw)
     struct backup_footer footer;
     if (backup_footer_decode(raw, &footer) != OK || footer.blocks != check->blocks ||
         footer.bytes != check->block_at || (check->format > 2 && footer.entries != check->entries))
-        return damaged(check, "counts what did not come");
+        return damaged(check, "has totals that do not match the blocks before it");
     check->entries = footer.entries;
     check->complete = true;
     return OK;
@@ -127,7 +127,7 @@ static enum err take_content(struct backup_check *check, struct bytes *bytes)
 enum err backup_check_take(struct backup_check *check, struct bytes bytes)
 {
     while (bytes.size > 0) {
-        if (check->complete) return damaged(check, "is followed by something else");
+        if (check->complete) return damaged(check, "is followed by extra bytes");
         TRY(check->left > 0 ? take_content(check, &bytes) : take_head(check, &bytes));
     }
     return OK;

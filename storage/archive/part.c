@@ -150,8 +150,9 @@ static enum err gather(struct backup_part *part, uint32_t *entries_out)
             continue;
         }
         if (err == ERR_CORRUPT)
-            log_error("a backup met a damaged value and was given up", "range=%u",
-                part->ranges[part->at]);
+            log_error("a backup was aborted at a damaged value; check the disk, and back up again "
+                      "when the value is repaired or deleted",
+                "range=%u", part->ranges[part->at]);
         TRY(err);
         TRY(backup_entry_append(&part->raw, entry));
         ++*entries_out;

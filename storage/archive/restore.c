@@ -224,7 +224,7 @@ static enum err check_block(
         return check_footer(reader, offset);
     case BACKUP_FAILURE:
         return explain(reader, ERR_CLOSED,
-            "is not complete, because its making was given up (%.*s); take another.",
+            "is not complete, because the backup was aborted (%.*s); take another.",
             (int)(reader->raw.size < 300 ? reader->raw.size : 300), (const char *)reader->raw.at);
     }
     return ERR_CORRUPT;
@@ -243,7 +243,7 @@ static enum err read_block(struct reader *reader, const struct sink *sink, bool 
             reader->offset);
     TRY(err);
     if (backup_block_head(&reader->codec, head, &block) != OK)
-        return damaged(reader, offset, "has no valid head");
+        return damaged(reader, offset, "has no valid header");
     err = read_stored(reader, block.stored_size);
     if (err == ERR_TRUNCATED) return damaged(reader, offset, "is cut off");
     TRY(err);
@@ -252,7 +252,7 @@ static enum err read_block(struct reader *reader, const struct sink *sink, bool 
     if (err != OK) return explain(reader, err, "%s.", err_text(err));
     err = check_block(reader, &block, offset, end_out);
     if (err == ERR_CLOSED) return ERR_CORRUPT; /* it is explained */
-    if (err == ERR_CORRUPT) return damaged(reader, offset, "has content that makes no sense");
+    if (err == ERR_CORRUPT) return damaged(reader, offset, "has malformed content");
     if (err != OK) return explain(reader, err, "%s.", err_text(err));
     if (!*end_out) reader->footer.blocks++;
     if (sink->batch != NULL && block.kind == BACKUP_ENTRIES) {

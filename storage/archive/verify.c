@@ -66,7 +66,7 @@ static uint64_t meta_number(struct walk *walk, const char *name, size_t size)
 {
     uint64_t number;
     if (meta_get_number(walk->ops, walk->read, name, size, &number) != OK)
-        say(walk, "F db/data.mdb: what it says of itself (%s) is damaged", name);
+        say(walk, "F db/data.mdb: its metadata (%s) is damaged", name);
     return number;
 }
 
@@ -80,7 +80,7 @@ static void walk_meta(struct walk *walk)
         /* the start that has added the last one may have ended before it could say so */
         bool adding = walk->grown && ranges == walk->ranges;
         if (ranges != walk->ranges + 1 && !adding)
-            say(walk, "F db/data.mdb: it has %" PRIu64 " ranges, the identity says %u",
+            say(walk, "F db/data.mdb: it has %" PRIu64 " ranges, but the identity file says %u",
                 ranges - 1 - walk->grown, walk->ranges - walk->grown);
     }
     uint64_t applied = meta_number(walk, META_APPLIED, 8);
@@ -99,8 +99,7 @@ static void check_range_meta(struct walk *walk, uint32_t range, uint64_t version
     if (err == ERR_MISMATCH) {
         say(walk, "N");
     } else if (err != OK) {
-        say(walk, "F db/data.mdb: range %u: what it says of itself cannot be read: %s", range,
-            err_text(err));
+        say(walk, "F db/data.mdb: range %u: its metadata cannot be read: %s", range, err_text(err));
     }
     if (err != OK) return;
     uint64_t most = meta.whole_from > meta.index ? meta.whole_from : meta.index;
@@ -282,9 +281,9 @@ static enum err inspect_store(struct inspection *inspection, const struct folder
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
         continue;
     if (inspection->done) return OK;
-    const char *how = !heard  ? "does not end"
-        : WIFSIGNALED(status) ? "ends the reader by a fault"
-                              : "cannot be finished";
+    const char *how = !heard  ? "them does not end"
+        : WIFSIGNALED(status) ? "them crashes"
+                              : "them cannot be finished";
     report(inspection,
         "db/data.mdb: its pages are damaged: reading %s, in range %" PRIu64 " after %" PRIu64
         " values%s%s",
