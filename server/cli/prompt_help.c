@@ -41,7 +41,7 @@ static void copy_printable(char *target, size_t capacity, struct bytes text)
 {
     size_t size = text.size < capacity ? text.size : capacity - 1;
     for (size_t i = 0; i < size; i++)
-        target[i] = text.at[i] >= ' ' && text.at[i] <= '~' ? (char)text.at[i] : '?';
+        target[i] = (char)(text.at[i] >= ' ' && text.at[i] <= '~' ? text.at[i] : '?');
     target[size] = '\0';
 }
 
@@ -139,11 +139,12 @@ static bool name_of(const struct bytes *words, size_t count, char name[NAME_SIZE
 
 static void put_name(struct buffer *out, const char *name, bool lower)
 {
-    for (; *name != '\0'; name++)
+    for (; *name != '\0'; name++) {
         buffer_printf(out, "%c",
             *name == '|' ? ' '
                 : lower  ? *name
                          : toupper((unsigned char)*name));
+    }
 }
 
 static bool has_lower_case(struct bytes text)

@@ -461,9 +461,10 @@ enum session_result prompt_session_run(
 {
     struct errand errand = {words, count, .command = prompt_command(words, count)};
     if (count == 3 && errand.command != NULL && strcmp(errand.command->name, "client|reply") == 0 &&
-        !bytes_is_word(words[2], "on"))
+        !bytes_is_word(words[2], "on")) {
         return prompt_session_fail(
             session, "", "duramen cli waits for every reply, so it cannot switch them off");
+    }
     if (session->spoilt && is_among(&errand, "exec")) return discard_spoilt(session);
     errand.after = standing_after(session, &errand);
     enum session_result result = run(session, &errand);
