@@ -184,7 +184,7 @@ static enum history_outcome outcome_of(
         node_bucket_settings(cluster->machines[caller->machine].node, MADE_BUCKET) == NULL)
         return HISTORY_FAILED;
     /* a new cluster has yet to raise its level */
-    if (cluster->nemesis.scenario.lua && contains(text, "wait until all members"))
+    if (cluster->nemesis.scenario.lua && contains(text, "until all members"))
         return HISTORY_FAILED;
     /* the word is the same for what is wrong with a command and what is wrong here */
     if (!contains(text, "damaged") && !contains(text, "cannot be read") &&

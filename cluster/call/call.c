@@ -26,7 +26,7 @@ bool call_reaches(struct call *call, struct bytes key)
 {
     if (call->place != 0 || call->staged != NULL) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "only in a bucket of mode leader a command reads keys that it does not name");
+            "a command can read keys that it does not name only in a bucket of mode leader");
         return false;
     }
     if (node_bucket_range(call->node, call->bucket) != 0) return true;
@@ -142,7 +142,7 @@ static uint8_t *put_owned(struct call *call, struct bytes key, const struct valu
         call->abort = true;
         answer_error(&call->answer, err == ERR_FULL ? ANSWER_TOO_MANY_KEYS : ANSWER_TOO_LARGE,
             err == ERR_FULL
-                ? "no more than %d keys of a directory bucket share a hash tag"
+                ? "no more than %d keys of a directory bucket can share a hash tag"
                 : "string exceeds maximum allowed size (%d bytes in a directory bucket, "
                   "64 KiB with a hash tag)",
             err == ERR_FULL ? (int)OWN_KEYS_MAX : (int)OWN_VALUE_MAX);
@@ -190,13 +190,13 @@ bool call_allows_collections(struct call *call)
 {
     if (call->staged != NULL) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "a set in a bucket of mode gossip is neither copied, renamed nor given an expiry");
+            "a set in a bucket of mode gossip cannot be copied, renamed or given an expiry");
     } else if (!node_knows_level(call->node)) {
         call->abort = call->retry = true;
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
         answer_error(&call->answer, ANSWER_WRONG,
-            "hashes, lists, sets and sorted sets wait until all members run %s or newer",
+            "hashes, lists, sets and sorted sets cannot be used until all members run %s or newer",
             release_with(LEVEL_COLLECTIONS));
     } else {
         return true;

@@ -42,8 +42,8 @@ static bool has_collections(struct call *call)
 {
     if (call->staged == NULL) return true;
     answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-        "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; sets "
-        "one of these, or of mode gossip with SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
+        "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; so do "
+        "sets, except that mode gossip has SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
     return false;
 }
 
@@ -192,7 +192,7 @@ static void refuse(struct call *call, enum err err)
             (int)COLLECTION_STRING_MAX, (int)STREAM_ENTRY_MAX);
     } else if (err == ERR_UNSUPPORTED) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "a collection in a directory bucket has up to %d elements and %d bytes",
+            "a collection in a directory bucket can have up to %d elements and %d bytes",
             (int)COLLECTION_PLAIN_COUNT, (int)COLLECTION_PLAIN_BYTES);
     } else if (err == ERR_AGAIN) {
         call_refuse_no_room(call, ERR_TOO_LARGE);

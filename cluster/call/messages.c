@@ -130,7 +130,8 @@ struct messages *call_messages(struct call *call)
     if (!node_knows_level(call->node)) {
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_PROGRAMS) {
-        answer_error(&call->answer, ANSWER_WRONG, "channels wait until all members run %s or newer",
+        answer_error(&call->answer, ANSWER_WRONG,
+            "channels cannot be used until all members run %s or newer",
             release_with(LEVEL_PROGRAMS));
     } else if (op_messages(call->host) == NULL) {
         reply_no_memory(call);

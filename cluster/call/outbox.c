@@ -191,7 +191,7 @@ void call_publish(
             &call->answer, (int64_t)pubsub_publish(messages->pubsub, kind, channel, payload));
     } else if (host->outbox.size + record_size(&record) > STAGED_MAX) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "a transaction or script publishes no more than %d bytes", (int)STAGED_MAX);
+            "a transaction or script can publish no more than %d bytes", (int)STAGED_MAX);
     } else if (!stage(host, host->outbox.size, &record)) {
         reply_no_memory(call);
     } else {

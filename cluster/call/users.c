@@ -174,7 +174,8 @@ static enum err parse(struct op_host *host, struct user *user, struct bytes byte
         return ERR_NOMEM;
     }
     if (err != OK) {
-        log_error("the record of a user cannot be read; it may nothing until it is set again",
+        log_error("the record of a user cannot be read; the user has no permissions until you set "
+                  "it again (ACL SETUSER)",
             "user=%s", user->name);
     }
     buffer_deinit(&user->record);

@@ -17,12 +17,12 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
         answer_error(&call->answer, ANSWER_WRONG, "This Redis command is not allowed from script");
     } else if (call->place != 0 && !call->in_exec) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "only in a bucket of mode leader a command waits for keys");
+            "a command can block on keys only in a bucket of mode leader");
     } else if (call->wait == NULL) {
         return false;
     } else if (terms->count > WAIT_KEYS_MAX) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "a command waits for up to %d keys", (int)WAIT_KEYS_MAX);
+        answer_error(&call->answer, ANSWER_WRONG, "a command can block on up to %d keys",
+            (int)WAIT_KEYS_MAX);
     } else if (call->wait->pins.failed) {
         reply_no_memory(call);
     } else {

@@ -361,7 +361,7 @@ static enum resp_result parse_bulk_end(struct bytes input, size_t *position, con
     const uint8_t *at = input.at + *position;
     size_t there = input.size - *position;
     if ((there > 0 && at[0] != '\r') || (there > 1 && at[1] != '\n')) {
-        *error_out = "ERR Protocol error: expected CRLF behind a bulk string of that length";
+        *error_out = "ERR Protocol error: expected CRLF after a bulk string of that length";
         return RESP_ERROR;
     }
     if (there < 2) return RESP_MORE;

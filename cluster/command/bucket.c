@@ -278,8 +278,8 @@ static void set_quota(struct call *call)
     for (uint32_t i = 3; i < call->argc && refusal == NULL; i += 2) {
         refusal = quota_is_property(call->argv[i]) && i + 1 < call->argc
             ? quota_wish_take(&wish, call->argv[i], call->argv[i + 1])
-            : "all that can be set of a bucket is TOGETHER, or any of MAXKEYS n, MAXBYTES n and "
-              "EVICTION policy";
+            : "BUCKET SET takes either TOGETHER, or any of MAXKEYS n, MAXBYTES n and EVICTION "
+              "policy";
     }
     if (refusal == NULL)
         quota_change_for(call, call->argv[2], &wish);
@@ -335,8 +335,9 @@ static void run_help(struct call *call)
     static const char *const lines[] = {
         "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
         "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
-        "    Make a bucket of a kind.", "DROP <name>", "    Drop a bucket with all it has.",
-        "INFO <name>", "    What kind of bucket it is, and how it is used.", "LIST",
+        "    Create a bucket with the given mode.", "DROP <name>",
+        "    Drop a bucket and all its keys.", "INFO <name>",
+        "    What kind of bucket it is, and how it is used.", "LIST",
         "    All named buckets, and numbered ones that are together or have a quota.",
         "SET <name>|<number> TOGETHER",
         "    Keep all keys of a bucket, which is empty now, in one range.",
@@ -435,7 +436,7 @@ static void run_select(struct call *call)
         }
         if (err != OK && !node_alone(call->node)) {
             answer_error(&call->answer, ANSWER_WRONG,
-                "a bucket is made by several nodes: SELECT it before the transaction");
+                "a bucket cannot be created inside a transaction: SELECT it before MULTI");
             return;
         }
         if (err != OK && !make_bucket(call, name, &bucket)) return;
@@ -447,9 +448,9 @@ const struct command commands_bucket[] = {
     {"bucket", -2, 0, 0, 0, 0, NULL, "server", "1.0.0", "Depends on subcommand",
         "A container for commands about buckets", "@slow"},
     {"bucket|create", -5, COMMAND_NO_MULTI | COMMAND_OF_BUCKET, 0, 0, 0, run_create, "server",
-        "1.0.0", "O(1)", "Make a bucket of a kind", "@admin @slow @dangerous"},
+        "1.0.0", "O(1)", "Create a bucket with the given mode", "@admin @slow @dangerous"},
     {"bucket|drop", 3, COMMAND_NO_MULTI | COMMAND_BLIND | COMMAND_ALL_KEYS | COMMAND_OF_BUCKET, 0,
-        0, 0, run_drop, "server", "1.0.0", "O(N) with its keys", "Drop a bucket with all it has",
+        0, 0, run_drop, "server", "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
         "@keyspace @write @admin @slow @dangerous"},
     {"bucket|help", 2, 0, 0, 0, 0, run_help, "server", "1.0.0", "O(1)",
         "Return helpful text about the different subcommands", "@slow"},

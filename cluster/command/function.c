@@ -366,7 +366,7 @@ static void run_help(struct call *call)
         "STATS",
         "    Return how many libraries and functions there are.",
         "KILL",
-        "    Has nothing to kill: a function that takes too long is ended, and changes nothing.",
+        "    Never needed: a function that takes too long is ended, and changes nothing.",
         "FLUSH [ASYNC|SYNC]",
         "    Delete all the libraries.",
         "DUMP",

@@ -98,7 +98,7 @@ static void run_copy(struct call *call)
     }
     if (source != target && call->place != 0) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "nothing is copied between a directory bucket and others");
+            "keys cannot be copied between a directory bucket and others");
         return;
     }
     if (source == target && bytes_equal(call->argv[1], call->argv[2])) {

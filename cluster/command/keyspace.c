@@ -77,7 +77,7 @@ static void reply_walk_error(struct call *call, enum err err)
 {
     if (err == ERR_CORRUPT) {
         answer_error(&call->answer, ANSWER_DAMAGED,
-            "a stored value met by the walk is damaged: it fails its checksum");
+            "a stored value met by the scan is damaged: it fails its checksum");
     } else {
         answer_error(&call->answer, ANSWER_DAMAGED, "the keys cannot be read: %s", err_text(err));
     }

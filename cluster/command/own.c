@@ -92,13 +92,12 @@ static bool object_argument(struct call *call, struct own_object *object_out)
 {
     if (!own_concerns(call->node, call->bucket)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "there is a right to the keys of a bucket only if it was made with MODE "
-            "directory");
+            "keys can be owned only in a bucket that was made with MODE directory");
     } else if (call->argv[1].size > KEY_SIZE_SHORT) {
         answer_error(&call->answer, ANSWER_WRONG, KEY_NOT_OWNED_TEXT);
     } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
         answer_error(&call->answer, ANSWER_WRONG,
-            "in a directory bucket a hash tag stands at the beginning of the key");
+            "in a directory bucket a hash tag must be at the beginning of the key");
     } else {
         return true;
     }
@@ -140,7 +139,7 @@ static uint64_t epoch_argument(
     } else if (!bytes_integer(*argument, &epoch) || epoch < 1) {
         epoch = 0;
         answer_error(
-            &call->answer, ANSWER_WRONG, "the epoch is a positive number, as OWN gives it");
+            &call->answer, ANSWER_WRONG, "the epoch must be the positive number that OWN returned");
     }
     return (uint64_t)epoch;
 }
@@ -285,7 +284,7 @@ static void run_fence(struct call *call)
     const char *text;
     if (call->place == 0) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "only what is in a bucket of MODE directory has a fence");
+            "a fence is only for keys in a bucket of MODE directory");
         return;
     }
     enum answer_error error = own_use_of_command(call, &use, &text);
@@ -313,12 +312,12 @@ const struct command commands_own[] = {
     {"own.check", 3, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_check, "generic", "1.0.0",
         "O(1)", "Whether an epoch has the right to a key now", "@keyspace @read @fast"},
     {"own.info", 2, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_info, "generic", "1.0.0",
-        "O(N) with the nodes that use it", "How the right to a key stands",
+        "O(N) with the nodes that use it", "Get the owner and the state of the right to a key",
         "@keyspace @read @slow"},
     {"own.release", -2, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_release, "generic",
-        "1.0.0", "O(1)", "Give the right to a key up", "@keyspace @write @fast"},
+        "1.0.0", "O(1)", "Release the right to a key", "@keyspace @write @fast"},
     {"own.renew", -3, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_renew, "generic", "1.0.0",
-        "O(1)", "Have the right to a key for longer", "@keyspace @write @fast"},
+        "O(1)", "Renew the right to a key", "@keyspace @write @fast"},
     {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS | COMMAND_FENCES, 0, 0, FENCE_WRAPPED, run_fence,
         "generic", "1.0.0", "That of the command",
         "Run a command only if the epoch has the right to its keys", "@keyspace @write @fast"},

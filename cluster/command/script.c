@@ -90,7 +90,7 @@ static void run_help(struct call *call)
         "FLUSH [ASYNC|SYNC]",
         "    Remove all scripts, on all nodes.",
         "KILL",
-        "    Has nothing to kill: a script that takes too long is ended, and changes nothing.",
+        "    Never needed: a script that takes too long is ended, and changes nothing.",
         "LOAD <script>",
         "    Load a script into the scripts cache without executing it.",
         "SHOW <sha1>",

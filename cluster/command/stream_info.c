@@ -261,6 +261,6 @@ const struct command commands_stream_info[] = {
     {"xinfo|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "stream", "5.0.0", "O(1)",
         "Show helpful text about the different subcommands", "@stream @slow"},
     {"xinfo|stream", -3, READ, 2, 2, 1, run_stream, "stream", "5.0.0", "O(log N)",
-        "Get what there is to know of a stream", STREAM_READ},
+        "Get information about a stream", STREAM_READ},
     {.name = NULL},
 };

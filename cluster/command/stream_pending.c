@@ -317,7 +317,7 @@ static void run_xautoclaim(struct call *call)
 const struct command commands_stream_pending[] = {
     {"xack", -4, WRITE | COMMAND_MANY | COMMAND_REMOVES | COMMAND_BLIND, 1, 1, 1, run_xack,
         "stream", "5.0.0", "O(log N) for each id",
-        "Acknowledge entries, which are then pending no more", STREAM_WRITE_FAST},
+        "Acknowledge entries, so that they are no longer pending", STREAM_WRITE_FAST},
     {"xautoclaim", -6, WRITE, 1, 1, 1, run_xautoclaim, "stream", "6.2.0", "O(log N) for each entry",
         "Give a consumer entries that have been pending for long", STREAM_WRITE_FAST},
     {"xclaim", -6, WRITE | COMMAND_MANY, 1, 1, 1, run_xclaim, "stream", "5.0.0",

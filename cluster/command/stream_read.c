@@ -334,7 +334,8 @@ static void run_xreadgroup(struct call *call)
 const struct command commands_stream_read[] = {
     {"xread", -4, COMMAND_READ | READS_STREAMS, 1, -1, 1, run_xread, "stream", "5.0.0",
         "O(log N + entries returned) for each stream",
-        "Get the entries of streams behind an id each, or wait for some", STREAM_READ " @blocking"},
+        "Get the entries of streams after the given ids, or wait for some",
+        STREAM_READ " @blocking"},
     {"xreadgroup", -7, COMMAND_WRITE | READS_STREAMS, 4, -1, 1, run_xreadgroup, "stream", "5.0.0",
         "O(log N) for each entry",
         "Get new or pending entries of streams for a consumer of a group, or wait for some",

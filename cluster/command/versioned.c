@@ -29,8 +29,8 @@ static bool request_of(struct call *call, struct versioned_request *request)
             "conditions on a key's version need a leader: use a bucket of another mode");
     } else if (call->place != 0 && !(is_any(request->if_match) && is_any(request->if_none_match))) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "a directory bucket has no versions and no Duramen-Client: who has the right to a key "
-            "is alone with it");
+            "a directory bucket has no versions and no Duramen-Client: use the right to a key "
+            "(POST .../own/) instead");
     } else {
         return true;
     }

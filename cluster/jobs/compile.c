@@ -150,7 +150,7 @@ static void expect(struct compiler *compiler, const char *word, const char *what
 static bool enter(struct compiler *compiler)
 {
     if (compiler->depth == JOB_DEPTH_MAX) {
-        complain(compiler, "there are too many brackets and blocks in each other");
+        complain(compiler, "there are too many nested brackets and blocks");
         return false;
     }
     compiler->depth++;
@@ -516,7 +516,7 @@ enum err job_compile(
         .fault = fault_out};
     advance(&compiler);
     statements(&compiler);
-    if (compiler.token.kind != TOKEN_END) complain(&compiler, "no { belongs to this");
+    if (compiler.token.kind != TOKEN_END) complain(&compiler, "this has no matching {");
     emit(&compiler, JOB_RETURN, 0);
     if (compiler.err != OK) {
         job_program_free(program);

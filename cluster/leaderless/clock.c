@@ -158,7 +158,9 @@ static void note_correction(struct leaderless *leaderless, int64_t middle_ns)
     if (llabs(change) <= CLOCK_BOUND_MS / 2) return;
     leaderless->stats.clock_correction_ms = correction;
     if (correction != 0)
-        log_warn("this node's clock is off those of the others", "ms=%lld", (long long)-correction);
+        log_warn("this node's clock differs from those of the other nodes; check its time "
+                 "synchronization (NTP)",
+            "ms=%lld", (long long)-correction);
     (void)clock_keep(leaderless);
 }
 
@@ -257,7 +259,7 @@ void clock_on_told(struct leaderless *leaderless, uint16_t from, const struct te
         clock_turn(leaderless);
     bool before = telling->stamp.start < (uint32_t)node_starts(leaderless->node);
     if (before && telling->index > leaderless->opened_index)
-        doubt_all(leaderless, "others have heard of more than is in the log");
+        doubt_all(leaderless, "other nodes have seen writes that are not in this node's log");
     if (is_new || telling->way != 0) clock_tell(leaderless, from, false);
 }
 

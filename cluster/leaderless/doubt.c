@@ -36,14 +36,17 @@ static bool set(struct leaderless *leaderless, uint16_t range, bool doubt)
 void doubt_end(struct leaderless *leaderless, uint16_t range)
 {
     if (set(leaderless, range, false))
-        log_info("a replica has all again that it may have lost", "range=%u", range);
+        log_info(
+            "this node has recovered the keys of quorum and gossip buckets that it may have lost",
+            "range=%u", range);
 }
 
 void doubt_all(struct leaderless *leaderless, const char *why)
 {
     if (leaderless->doubts_all) return;
-    log_warn(
-        "records without a leader may be lost here; others are asked for them", "why=\"%s\"", why);
+    log_warn("this node may have lost keys of quorum and gossip buckets; it is fetching them from "
+             "the other nodes",
+        "why=\"%s\"", why);
     leaderless->doubts_all = true; /* until each range has its own note: doubt_turn() */
 }
 
@@ -60,7 +63,8 @@ static void mend(struct leaderless *leaderless, const struct damage_place *place
     bool damaged =
         node_get_in(node, NODE_PENDING, leaderless->local, range, key, &value) == ERR_CORRUPT;
     if (alone || !damaged || !local_begin(leaderless, RECORD_SIZE)) return;
-    log_warn("a damaged record is fetched from the other replicas", "range=%u", range);
+    log_warn("a damaged record is being fetched from the other replicas; check the disk",
+        "range=%u", range);
     bool room = node_delete_in(node, leaderless->local, range, key) &&
         local_set_note(leaderless, range, DOUBT, 1) &&
         local_set_note(leaderless, range, FLOOR, 0) && local_set_note(leaderless, range, SUMMED, 0);

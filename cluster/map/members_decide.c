@@ -105,9 +105,8 @@ static bool keeps_majorities(const struct members *members, const struct member 
     uint32_t replicas = members->replicas < count ? members->replicas : count;
     if (dead <= (replicas - 1) / 2) return true;
     return refuse(decision,
-        "%s looks dead; without %s as well, data would be without a majority: start %s again, or "
-        "remove that "
-        "one first",
+        "%s looks dead; without %s as well, data would lose its majority: start %s again, or "
+        "remove that one first",
         members_by_number(members, first_dead)->name, victim->name,
         members_by_number(members, first_dead)->name);
 }
@@ -375,10 +374,7 @@ bool members_decide_join(const struct members *members, const struct members_ide
     if (same != NULL) return join_again(same, identity, decision_out);
     const struct member *holder = name[0] == '\0' ? NULL : members_by_name(members, name);
     if (holder != NULL) return join_taken(members, holder, identity, replace, alive, decision_out);
-    if (replace)
-        return refuse(decision_out,
-            "there is no member called \"%s\" to replace",
-            name);
+    if (replace) return refuse(decision_out, "there is no member called \"%s\" to replace", name);
     return admit(members, identity, NULL, decision_out);
 }
 
@@ -468,8 +464,7 @@ static bool find_name(const struct members *members, const char *name,
 {
     *member_out = members_by_name(members, name);
     if (*member_out != NULL) return true;
-    return refuse(decision,
-        "there is no member called \"%.63s\"", name);
+    return refuse(decision, "there is no member called \"%.63s\"", name);
 }
 
 bool members_decide_remove(const struct members *members, const char *name,
@@ -526,7 +521,7 @@ bool members_decide_down(const struct members *members, uint16_t number, struct 
     begin(decision_out);
     const struct member *member = members_by_number(members, number);
     if (member == NULL || (member->state != MEMBER_MEMBER && member->state != MEMBER_JOINING))
-        return refuse(decision_out, "number %u is no running member", (unsigned)number);
+        return refuse(decision_out, "number %u is not a running member", (unsigned)number);
     if (looks_alive(alive, number)) return refuse(decision_out, "%s looks alive", member->name);
     uint32_t total = 0, living = 0;
     for (uint32_t i = 0; i < members->count; i++) {
@@ -537,7 +532,8 @@ bool members_decide_down(const struct members *members, uint16_t number, struct 
         living += looks_alive(alive, other->number);
     }
     if ((total - living) * 3 > total) {
-        return refuse(decision_out, "%u of %u nodes look dead, more than a third: it may be us",
+        return refuse(decision_out,
+            "%u of %u nodes look dead, more than a third: this node may be the one that is cut off",
             (unsigned)(total - living), (unsigned)total);
     }
     return set_state(member, MEMBER_DOWN, decision_out);

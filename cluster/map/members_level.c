@@ -68,8 +68,8 @@ bool members_understand(
     }
     if (program->lowest <= members->level) return true;
     snprintf(detail, MEMBERS_DETAIL_MAX,
-        "this node runs %s, which does not speak with the cluster's version %s any more: install a "
-        "version in between on all nodes first",
+        "this node runs %s, which no longer works with the cluster's version %s: install a version "
+        "in between on all nodes first",
         runs, members->level > RELEASE_FIRST ? members->needs : release_with(RELEASE_FIRST));
     return false;
 }

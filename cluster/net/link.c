@@ -72,8 +72,8 @@ static enum err drop_unauthentic(struct link *link, const struct envelope *envel
     COUNT(link->transport, dropped_unauthentic, 1);
     if (envelope->kind == ENVELOPE_HELLO)
         link_warn(link, &link->transport->unknown_ms,
-            "a node calls with a secret that this one does not accept, or only one of the two has "
-            "a secret: compare what `duramen secret show` says of their files",
+            "a node connects with a secret that this one does not accept, or only one of the two "
+            "has a secret: compare what `duramen secret show` says of their files",
             "");
     /* the ends do not agree on the key, and only a new connection can mend that */
     return envelope->kind == ENVELOPE_FRAMES && link->session != NULL ? ERR_PERMISSION : OK;

@@ -356,8 +356,8 @@ static bool is_to_be_answered(
     enum session_verdict verdict = session_judge(link->session, &transport->seal, hello);
     if (verdict == SESSION_TOO_OLD)
         link_warn(link, &transport->older_ms,
-            "a node calls that has no ephemeral keys, and the cluster's level needs them: install "
-            "Duramen 0.6.0 or later there",
+            "a node connects that is too old for this cluster's encryption (no ephemeral keys): "
+            "install Duramen 0.6.0 or later there",
             "");
     return verdict == SESSION_ANSWER;
 }

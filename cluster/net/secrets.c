@@ -100,8 +100,8 @@ static const char *take_line(struct bytes line, struct secrets *out)
         if (secret->size > 0) return "may have one line with `use`, and one with `new` or `old`";
         if (stage != SECRETS_ONE) out->stage = stage;
         if (take_value(secret, text_trim(rest), hex)) return NULL;
-        return "must hold secrets of at least 16 bytes and at most 4096; behind -hex, two digits "
-               "for each";
+        return "must hold secrets of at least 16 bytes and at most 4096; after -hex, two digits a "
+               "byte";
     }
     return "has a line that is not `use SECRET`, `new SECRET` or `old SECRET`";
 }

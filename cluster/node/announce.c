@@ -298,7 +298,8 @@ static void note_program(struct node *node, uint16_t number, const struct releas
     const char *own = node->config.release->version;
     bool news = !peer->program_heard || strcmp(peer->program.version, program->version) != 0;
     if (news && strcmp(program->version, own) != 0)
-        log_info("a member runs another version; what is new waits until all can do it",
+        log_info(
+            "a member runs another version; new features stay off until all members are upgraded",
             "member=%u version=%s own=%s", number,
             program->version[0] != '\0' ? program->version : "older", own);
     peer->program = *program;
@@ -391,7 +392,8 @@ static bool runs_elsewhere(struct node *node, uint16_t number, struct members_de
     if (!runs) return false;
     *decision = (struct members_decision){0};
     snprintf(decision->detail, sizeof decision->detail,
-        "member %u runs; a damaged copy of its folder must not take its place", (unsigned)number);
+        "member %u is running; a damaged copy of its folder must not take its place",
+        (unsigned)number);
     return true;
 }
 
@@ -404,8 +406,9 @@ static bool address_taken(struct node *node, const struct join_question *questio
         if (member->state == MEMBER_REMOVED || strcmp(member->peer, question->peer) != 0) continue;
         if (memcmp(member->store_id, question->store_id, sizeof question->store_id) == 0) continue;
         if (!membership_looks_alive(node, member->number)) continue;
-        log_warn("a node asks to join with the address of a member that runs", "peer=%s member=%s",
-            question->peer, member->name);
+        log_warn("a node asks to join with the address of a running member; give it another --peer "
+                 "address",
+            "peer=%s member=%s", question->peer, member->name);
         return true;
     }
     return false;

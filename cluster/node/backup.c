@@ -127,7 +127,7 @@ __attribute__((format(printf, 3, 4))) static void give_up(
     va_start(arguments, format);
     vsnprintf(backup->reason, sizeof backup->reason, format, arguments);
     va_end(arguments);
-    log_warn("a backup was given up", "why=\"%s\"", backup->reason);
+    log_warn("a backup was given up; run it again", "why=\"%s\"", backup->reason);
     struct buffer last = {0};
     /* who reads gets an error in any case; this says why */
     if (backup->phase == PHASE_SEND &&
@@ -283,7 +283,7 @@ static void hold_again(struct node_backup *backup, const char *why)
         ask(backup, source, BACKUP_LET_GO);
     }
     if (backup->holds >= HOLDS_MAX) {
-        give_up(backup, ERR_CLOSED, "there was no moment at which all ranges stood still: %s", why);
+        give_up(backup, ERR_CLOSED, "no consistent snapshot of all ranges could be taken: %s", why);
         return;
     }
     backup->pause_until_ns = backup->node->host.now_ns + pause_ms(backup, backup->holds) * 1000000;
@@ -319,7 +319,7 @@ static void on_held(struct node_backup *backup, struct source *source, struct by
     if (backup->settled == backup->node->host.group_slots)
         begin_fix(backup);
     else
-        hold_again(backup, "a range changes its leader");
+        hold_again(backup, "a range is changing its leader");
 }
 
 /* It has given all it has. */
@@ -493,7 +493,7 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
     if (err == ERR_BUSY)
         snprintf(why, sizeof why, "another backup is being made; try again when it is done");
     else if (err == ERR_CLOSED)
-        snprintf(why, sizeof why, "node %s did not keep what it led", name);
+        snprintf(why, sizeof why, "node %s no longer has its part of the snapshot", name);
     else if (err == ERR_FULL)
         snprintf(why, sizeof why, "more is written to node %s than its memory can hold", name);
     else
@@ -545,8 +545,7 @@ static void watch_sources(struct node_backup *backup)
         const struct source *source = &backup->sources.at[i];
         if (source->state != SOURCE_FIXED || source->node == backup->node->config.number) continue;
         if (since_ms(backup->node, source->heard_ns) > BACKUP_SILENCE_MS)
-            give_up(backup, ERR_CLOSED,
-                "node %s was lost; what it led can only be had at another moment",
+            give_up(backup, ERR_CLOSED, "node %s was lost, and its part of the snapshot with it",
                 name_of(backup, source->node));
     }
 }

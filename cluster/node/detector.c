@@ -65,10 +65,10 @@ static void taken_for_another(struct node *node, uint16_t number)
         blank = blank && (node->host.groups[i] == NULL || node->host.groups[i]->hash == 0);
     if (!blank) return;
     if (node->membership.mistaken_ns == 0)
-        log_error("members of another cluster look for one of theirs at this address, and this "
-                  "node has no data: it serves nobody meanwhile; if that member's disk was lost, "
-                  "run `duramen member replace NAME` there and start here with an empty folder and "
-                  "--join; else use another --peer address",
+        log_error("another cluster expects one of its members at this address, and this node has "
+                  "no data, so it serves no clients; if that member's disk was lost, run `duramen "
+                  "member replace NAME` there and start here with an empty folder and --join; else "
+                  "use another --peer address",
             "member=%u peer=%s", number, text_or_empty(node->config.peer));
     node->membership.mistaken_ns = node->host.now_ns;
 }
@@ -76,9 +76,8 @@ static void taken_for_another(struct node *node, uint16_t number)
 void membership_outdated(struct node *node, uint16_t number)
 {
     if (node->membership.mistaken_ns == 0)
-        log_error(
-            "a member speaks to this node that its own table does not know: this folder is an "
-            "older copy; it serves nobody until the others have said what to do",
+        log_error("this folder is an older copy: it does not know a member that contacts it; the "
+                  "node serves no clients until the others accept or refuse it",
             "member=%u", number);
     node->membership.mistaken_ns = node->host.now_ns;
 }
@@ -108,7 +107,8 @@ void membership_event(struct node *node, uint16_t number, enum net_event event)
         /* the stranger is the one at that address; we go on, and so do the others */
         if (peer == NULL || peer->strange) break;
         peer->strange = true;
-        log_warn("a node of another cluster is where a member should be; it is left alone",
+        log_warn("a node of another cluster answers at a member's address and is ignored; check "
+                 "which node runs there",
             "member=%u", number);
         break;
     case NET_REFUSED_CLONE:

@@ -135,7 +135,7 @@ static void meta_duties(struct node *node)
         struct members_decision decision = {0};
         decide_state(node, &node->membership.table.at[i], alive, &decision);
         if (!decision.accepted || membership_propose(node, &decision) == 0) continue;
-        log_warn("a member's state is changed", "what=\"%s\"", decision.detail);
+        log_warn("the cluster is changing a member's state", "what=\"%s\"", decision.detail);
         return;
     }
     /* who starts alone has to know the buckets that can be used without a leader */

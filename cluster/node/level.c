@@ -42,7 +42,7 @@ enum err level_open(struct node *node, char *detail, size_t detail_size)
     }
     if (prepare(node, table->goal > node->config.level ? table->goal : node->config.level))
         return OK;
-    snprintf(detail, detail_size, "the folder's identity cannot be written");
+    snprintf(detail, detail_size, "the folder's identity file cannot be written");
     return ERR_IO;
 }
 
@@ -77,7 +77,7 @@ void level_tick(struct node *node)
     if (soon && !membership->alone) return;
     membership->level_ns = node->host.now_ns;
     if (table->level != membership->told_level && table->level > RELEASE_FIRST)
-        log_info("the cluster's level", "level=%u", table->level);
+        log_info("cluster protocol version in use", "level=%u", table->level);
     membership->told_level = table->level;
     (void)prepare(node, table->goal);
     bool lower = table->count > 0 && table->level < node->config.release->highest;

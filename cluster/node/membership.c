@@ -28,7 +28,9 @@ static void take_record(
     if (err == ERR_NOT_FOUND) moving_apply(node, key, value);
     if (err == ERR_NOT_FOUND) last_backup_apply(node, key, value);
     if (err != OK && err != ERR_NOT_FOUND)
-        log_warn("a record of the member table cannot be read", "error=%s", err_name(err));
+        log_warn("a record of the member table cannot be read; check that all nodes run the same "
+                 "version, and check the disk",
+            "error=%s", err_name(err));
 }
 
 static bool load_one(void *ctx, struct bytes key, const struct value *value)
@@ -99,7 +101,9 @@ void membership_set_address(struct node *node, uint16_t number, const char *addr
         peer->up = false;
         routing_peer_down(node, number);
     }
-    if (err != OK) log_warn("a member's address cannot be used", "member=%u", number);
+    if (err != OK)
+        log_warn(
+            "a member's address cannot be used; check its --peer setting", "member=%u", number);
 }
 
 /* An address belongs to a start of the folder: what a member has said itself may be newer than its record. */
@@ -138,7 +142,9 @@ void membership_table_changed(struct node *node)
         if (gone) {
             swim_remove_member(&node->membership.swim, member->number);
         } else if (swim_set_member(&node->membership.swim, member->number, store) != OK) {
-            log_warn("too many members for the failure detector", "member=%u", member->number);
+            log_warn(
+                "too many members for the failure detector; remove members that are not needed",
+                "member=%u", member->number);
         }
     }
     const struct group *meta = node->host.groups[META_RANGE];

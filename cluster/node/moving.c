@@ -19,12 +19,13 @@ void moving_apply(struct node *node, struct bytes key, const struct bytes *value
     if (err == OK)
         moves_set(&node->host, &settings);
     else
-        log_warn("the settings of moves cannot be read", "error=%s", err_name(err));
+        log_warn("the settings of moves cannot be read; set them again with `duramen move limit`",
+            "error=%s", err_name(err));
 }
 
 ticket_t moving_execute(struct node *node, const char *change, struct buffer *reply)
 {
-    char detail[200] = "range 0 takes no changes at the moment; try again";
+    char detail[200] = "the cluster's settings cannot be changed at the moment; try again";
     struct move_settings settings;
     struct value value;
     struct bytes key = bytes_of_text(MOVE_SETTINGS_KEY);

@@ -181,8 +181,8 @@ static void compare_hash(
     for (int i = 0; i < HASHES_KEPT; i++) {
         if (group->hashes[i].index != index) continue;
         if (group->hashes[i].hash != hash)
-            log_error("this replica differs from its leader", "range=%u index=%llu", group->id,
-                (unsigned long long)index);
+            log_error("this replica differs from its leader; check this node's disk and memory",
+                "range=%u index=%llu", group->id, (unsigned long long)index);
         uint64_t words[] = {index, group->hashes[i].hash};
         wire_send_words(&node->host, from, NET_CONTROL, WIRE_HASH, group->id, words, 2);
         return;

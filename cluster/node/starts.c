@@ -195,8 +195,8 @@ static void compare(struct node *node, uint16_t range, uint64_t term, uint64_t i
     if (group->vote_suspended && group->whole_from > has) has = group->whole_from;
     bool all = raft->term > term || (raft->term == term && has >= index) || group->applied >= index;
     if (all) return;
-    log_warn(
-        "this replica has lost entries that it had acknowledged; it votes when it has them again",
+    log_warn("this replica has lost entries that it had acknowledged; it votes again when it has "
+             "caught up; check the disk",
         "range=%u has=%llu acknowledged=%llu", range, (unsigned long long)raft->last,
         (unsigned long long)index);
     group_suspend_vote(group, index);

@@ -132,7 +132,7 @@ static void on_bucket(struct node_request *request, enum node_outcome outcome, s
                 : "the bucket may or may not have been made; select it again");
     } else if (outcome == NODE_UNAVAILABLE) {
         fail_bucket(bucket, ANSWER_UNAVAILABLE,
-            "no majority can be reached that could change a bucket; nothing was changed");
+            "buckets cannot be changed: no majority can be reached; nothing was changed");
     } else if (!take_told(bucket, &reader)) {
         (void)forward_get_failure(&reader, &failure);
         bucket->done(bucket, &failure, 0);

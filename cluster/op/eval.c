@@ -56,14 +56,14 @@ static bool is_in_directory(struct run *run, const struct call *one)
     const char *text;
     if (run->call->place == 0 || one->bucket != run->call->bucket) {
         return stop(run, ANSWER_NOT_IN_MODE,
-            "a script uses keys of a directory bucket only if it was given one of them");
+            "a script can use keys of a directory bucket only if it was given one of them");
     }
     enum answer_error error = own_use_of_command(run->call, &script, &text);
     if (error == ANSWER_SOUND) error = own_use_of_command(one, &use, &text);
     if (error != ANSWER_SOUND) return stop(run, error, text);
     return bytes_equal(use.object.tag, script.object.tag) ||
         stop(run, ANSWER_SEVERAL_RANGES,
-            "keys that are used together in a directory bucket share a hash tag");
+            "keys that are used together in a directory bucket must share a hash tag");
 }
 
 /* The script has no range yet, and this is that of its first key. */
@@ -92,7 +92,7 @@ static bool is_in_reach(struct run *run, struct call *one)
         if (range == 0) {
             return stop(run, ANSWER_SEVERAL_RANGES,
                 "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
-                "nodes: a script has one");
+                "nodes, and a script runs in one range");
         }
     } else if (!command_range(node, one->bucket, one->command, one->argc, one->argv, &range)) {
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
@@ -286,7 +286,7 @@ static void on_log(void *ctx, int level, struct bytes text)
     if (((const struct run *)ctx)->probes) return;
     for (size_t i = 0; i < size; i++)
         line[i] = (char)(text.at[i] < ' ' || text.at[i] == '"' ? ' ' : text.at[i]);
-    logger_line(levels[level], "a script says", "text=\"%.*s\"", (int)size, line);
+    logger_line(levels[level], "a script called redis.log", "text=\"%.*s\"", (int)size, line);
 }
 
 /* ---- compiling ---- */

@@ -252,7 +252,7 @@ static enum eval_state check_level(
     if (strcmp(command->name, "function|flush") == 0) return EVAL_READY;
     failure_out->error = ANSWER_WRONG;
     snprintf(failure_out->text, sizeof failure_out->text,
-        "scripts and functions wait until all members run %s or newer",
+        "scripts and functions cannot be used until all members run %s or newer",
         release_with(LEVEL_PROGRAMS));
     return EVAL_REFUSED;
 }

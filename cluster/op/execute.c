@@ -136,7 +136,7 @@ static const struct command *resolve(struct context *context, struct call *call)
         answer_error(&call->answer, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     } else if (!is_for_others(call)) {
         answer_error(
-            &call->answer, ANSWER_WRONG, "'%s' is not for other nodes to run", command->name);
+            &call->answer, ANSWER_WRONG, "'%s' cannot be forwarded to another node", command->name);
     } else if (!command_keys_fit(command, call->argc, call->argv, KEY_SIZE_MAX)) {
         answer_error(&call->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
     } else if (!is_in_place(context, call)) {

@@ -21,7 +21,7 @@ static bool fail_with(struct node_execution *execution, enum err err)
 {
     char text[160];
     snprintf(text, sizeof text,
-        err == ERR_CORRUPT ? "a stored value met by the walk is damaged: it fails its checksum"
+        err == ERR_CORRUPT ? "a stored value met by the scan is damaged: it fails its checksum"
                            : "the keys cannot be read: %s",
         err_text(err));
     return execution_fail(execution, ANSWER_DAMAGED, text);
@@ -376,7 +376,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
         if (all && buckets_made(node) < made) return false;
         if (!all && id == 0) {
             return execution_fail(execution, ANSWER_NOT_IN_MODE,
-                "a bucket without leaders is not emptied at once: drop it");
+                "a bucket without leaders cannot be emptied at once: drop it");
         }
         uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
         if (id != 0 && leaderless_is_used(node) &&

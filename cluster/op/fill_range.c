@@ -265,7 +265,7 @@ static const char *refusal(const struct filling *filling)
         return filling->own || !has_keys(filling) ? NULL : FILL_HOLDS_KEYS;
     if (!filling->own) return "another restore has begun here, or this one was over long ago";
     if (filling->step != FILL_END && filling->ended)
-        return "this restore is over; nothing more is taken from it";
+        return "this restore is over, and takes no more data";
     return NULL;
 }
 
@@ -381,7 +381,7 @@ bool fill_execute(
         return done;
     if (read_record(&filling) != OK)
         return execution_fail(
-            execution, ANSWER_DAMAGED, "what the range knows of the restore cannot be read");
+            execution, ANSWER_DAMAGED, "the stored state of the restore cannot be read");
     if (filling.step == FILL_LOOK)
         answer_look(&filling);
     else if (!(filling.step == FILL_CHECK ? check : write)(&filling, reader))

@@ -45,7 +45,7 @@ enum answer_error forward_outcome_error(
 enum answer_error forward_start_error(enum err err, const char **text_out)
 {
     if (err == ERR_TOO_LARGE) {
-        *text_out = "the command is larger than nodes hand to each other; nothing was changed";
+        *text_out = "the command is too large to be forwarded to another node; nothing was changed";
         return ANSWER_TOO_LARGE;
     }
     *text_out = "out of memory";

@@ -259,13 +259,13 @@ void job_run_submit(struct call *call)
     uint16_t range;
     if (call->place != 0) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "jobs are submitted for buckets whose keys stay in one range");
+            "jobs cannot be submitted in a directory bucket; use JOB RUN");
         return;
     }
     if (!job_work_of(call, &work)) return;
     if (work.input.key_count == 0) {
         answer_error(&call->answer, ANSWER_WRONG,
-            "a job is submitted to where its keys are: one without keys is for JOB RUN");
+            "a submitted job needs at least one key; run one without keys with JOB RUN");
         return;
     }
     if (!command_range(call->node, call->bucket, call->command, call->argc, call->argv, &range)) {

@@ -63,8 +63,8 @@ bool job_input_of(struct call *call, struct job_input *input_out)
         (!argument_is(call->argv[KEYS_WORD], "keys") ||
             !command_keys(call->command, call->argc, call->argv, &first, &last, &step)))
         return refuse(call,
-            "behind the job's name come KEYS, the number of keys, so many keys, and ARGS with the "
-            "arguments, if there are any");
+            "after the job's name write KEYS, the number of keys, the keys, and optionally ARGS "
+            "and the arguments");
     input.keys = call->argv + first;
     input.key_count = last - first + 1;
     if (last + 1 < call->argc) { /* ARGS */
@@ -342,7 +342,7 @@ bool job_perform(struct call *call, const struct job_work *work, struct buffer *
     if (err != OK) return job_refuse_fault(&call->answer, err, &fault);
     if (job_writes(program) && !command_has(call->command, COMMAND_WRITE)) {
         job_program_free(program);
-        return refuse(call, "this program writes: it is for JOB RUN");
+        return refuse(call, "this program writes, so it needs JOB RUN");
     }
     count(call, work);
     struct run run = {.call = call, .input = &work->input};

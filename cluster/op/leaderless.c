@@ -281,7 +281,7 @@ static enum answer_error refusal_of(const struct call *call, const char **text_o
     } else if (command_has(command, COMMAND_IN_MULTI)) {
         *text_out = "transactions need a leader: use a bucket of mode leader or directory";
     } else {
-        *text_out = "too many keys for a bucket without leaders: it takes 4096";
+        *text_out = "too many keys for a bucket without leaders: the limit is 4096";
         bool many = command_keys(command, call->argc, call->argv, &first, &last, &step) &&
             (last - first) / step >= KEYS_MAX;
         return many ? ANSWER_WRONG : ANSWER_SOUND;

@@ -179,8 +179,8 @@ static void run_once(struct call *call)
         repeat(call, reply);
         break;
     case ONCE_OLD:
-        answer_error(
-            &call->answer, ANSWER_NUMBER_OLD, "this number was used before; its reply is not kept");
+        answer_error(&call->answer, ANSWER_NUMBER_OLD,
+            "this sequence number was used before; its reply is no longer kept");
         break;
     case ONCE_EXPIRED:
         answer_error(&call->answer, ANSWER_CLIENT_EXPIRED,

@@ -89,7 +89,7 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
     if (command_has(command, COMMAND_WRAPS)) {
         int64_t epoch;
         if (!command_has(command, COMMAND_FENCES)) {
-            *text_out = "DURAMEN.ONCE is for buckets whose keys stay in one range";
+            *text_out = "DURAMEN.ONCE cannot be used in a directory bucket";
             return ANSWER_NOT_IN_MODE;
         }
         if (!bytes_integer(argv[1], &epoch) || epoch < 1) {
@@ -101,11 +101,12 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
     uint32_t skipped;
     const struct command *inner = command_inner(command, argc, argv, &skipped);
     if (inner != NULL && command_has(inner, COMMAND_IN_MULTI) && command_has(inner, COMMAND_KEYS)) {
-        *text_out = "WATCH is not needed where only who has the right can change a key";
+        *text_out =
+            "WATCH is not needed in a directory bucket, where only a key's owner can change it";
         return ANSWER_NOT_IN_MODE;
     }
     if (!command_keys(command, argc, argv, &first, &last, &step)) {
-        *text_out = "this command has no keys to which there could be a right";
+        *text_out = "this command has no keys that could be owned";
         return ANSWER_NOT_IN_MODE;
     }
     uint32_t number = command_skipped(command, argc, argv);
@@ -117,13 +118,13 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
             return ANSWER_BAD_KEY;
         }
         if (!own_object_of(bucket, argv[i], &object)) {
-            *text_out = "in a directory bucket a hash tag stands at the beginning of the key";
+            *text_out = "in a directory bucket a hash tag must be at the beginning of the key";
             return ANSWER_BAD_KEY;
         }
         bool same = use->object.tag.at == NULL ||
             (use->object.bucket == bucket && bytes_equal(use->object.tag, object.tag));
         if (!same) {
-            *text_out = "keys that are used together in a directory bucket share a hash tag";
+            *text_out = "keys that are used together in a directory bucket must share a hash tag";
             return ANSWER_SEVERAL_RANGES;
         }
         use->object = object;

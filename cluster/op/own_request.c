@@ -94,7 +94,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
         own->done(own->ctx, &failure, 0, 0);
     } else {
         tell_failure(own, ANSWER_UNAVAILABLE,
-            "no majority can be reached of the range that this node uses for the key");
+            "no majority can be reached in the range that this node uses for the key");
     }
 }
 

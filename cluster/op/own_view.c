@@ -216,7 +216,7 @@ static void on_home(
     ASSERT(question->active && request->questions == NULL);
     question->active = false;
     if (outcome != NODE_REPLIED) {
-        fail(request, ANSWER_UNAVAILABLE, "no majority can be reached of the key's own range");
+        fail(request, ANSWER_UNAVAILABLE, "no majority can be reached in the key's own range");
         return;
     }
     if (forward_get_u8(&reader) != FORWARD_DONE) {

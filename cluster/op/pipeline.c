@@ -192,7 +192,9 @@ static bool add_parts(struct pipeline *pipeline, const struct call *call)
 
 static void give_up(struct op_client *client)
 {
-    log_error("no memory for commands in flight", "client=%s", client->address);
+    log_error("no memory for a client's pipelined commands, so it was disconnected; check the "
+              "machine's free memory",
+        "client=%s", client->address);
     /* from now on there may be half a command here: nothing more is sent or answered, whenever the door ends it */
     client->closing = true;
     client->door->give_up(client);

@@ -84,7 +84,7 @@ static void on_changed(struct node_request *request, enum node_outcome outcome, 
     struct forward_reader reader = {.rest = reply};
     struct answer_failure failure = outcome == NODE_UNAVAILABLE
         ? answer_failure_of(ANSWER_UNAVAILABLE,
-              "no majority can be reached that could change a bucket; nothing was changed")
+              "buckets cannot be changed: no majority can be reached; nothing was changed")
         : answer_failure_of(ANSWER_UNKNOWN, "the quota may or may not have been changed");
     change->asking = false;
     if (outcome != NODE_REPLIED || forward_get_u8(&reader) != FORWARD_DONE) {

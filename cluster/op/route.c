@@ -409,7 +409,7 @@ static bool run_blocking(struct call *call)
     if (node_level(node) < LEVEL_PROGRAMS) {
         size_t before = answer_size(&call->answer);
         answer_error(&call->answer, ANSWER_WRONG,
-            "commands wait for keys when all members run %s or newer",
+            "blocking commands cannot be used until all members run %s or newer",
             release_with(LEVEL_PROGRAMS));
         return refused(call, before);
     }

@@ -72,7 +72,7 @@ static const struct answer_failure *verdict(struct scatter *scatter)
     return &scatter->failure;
 }
 
-static const char nonsense[] = "a range's answer makes no sense";
+static const char nonsense[] = "a range's answer is malformed";
 
 static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struct bytes reply)
 {

@@ -58,7 +58,7 @@ static void on_failure(struct together *together, const struct answer_failure *f
     together->failure = *failure;
     if (together->step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE) {
         together->failure = answer_failure_of(
-            ANSWER_UNKNOWN, "the bucket may or may not be together now; say it again");
+            ANSWER_UNKNOWN, "the bucket may or may not be together now; repeat the command");
     }
     /* else range 0 opens it a little later */
     if (together->step == TOGETHER_VOUCH && run(together, TOGETHER_GIVE_UP) == OK) return;

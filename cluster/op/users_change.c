@@ -74,7 +74,7 @@ static void on_spread(struct users_spreading *spreading, uint16_t lagging)
     struct answer_failure failure = {.error = ANSWER_UNKNOWN};
     const char *name = lagging == 0 ? NULL : node_member_name(change->waiter.host->node, lagging);
     snprintf(failure.text, sizeof failure.text,
-        "the change is stored, but %s does not go by it yet; repeat it to see when all do",
+        "the change is stored, but %s has not applied it yet; repeat it to see when all nodes have",
         name == NULL ? "a member" : name);
     finish(change, lagging == 0 ? NULL : &failure);
 }

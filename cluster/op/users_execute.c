@@ -153,7 +153,8 @@ static bool fail(struct node_execution *execution, const struct work *work, enum
     _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
     if (err == ERR_INVALID) {
         return execution_fail(execution, ANSWER_WRONG,
-            work->error[0] != '\0' ? work->error : "these are no users; nothing was changed");
+            work->error[0] != '\0' ? work->error
+                                   : "the change of users is malformed; nothing was changed");
     }
     if (err == ERR_FULL) {
         return execution_fail(execution, ANSWER_WRONG,

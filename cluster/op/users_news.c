@@ -131,7 +131,8 @@ static void confirm(struct op_host *host, struct users_news *news, uint64_t now_
     if (news->resigned || trust == NODE_USERS_UNKNOWN || now_ns - news->doubt_ns < enough_ns)
         return;
     news->resigned = true;
-    log_info("no majority can be asked for the users: this node goes by those that it last knew",
+    log_info(
+        "no majority can be reached to confirm the users; this node uses the ones it last knew",
         "version=%llu", (unsigned long long)host->users->version);
 }
 

@@ -305,7 +305,7 @@ bool own_execute(struct own *own, struct forward_reader *reader, struct node_exe
         asked.ttl_ms = forward_get_u32(reader);
     enum err err = OK;
     if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_SHORT)
-        forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is no directory");
+        forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is not of mode directory");
     else if (asked.what >= OWN_SHOW)
         err = own_show(own, asked.what, &asked.object, execution);
     else if (asked.what == OWN_CHECK)

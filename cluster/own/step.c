@@ -531,7 +531,8 @@ static bool is_expected(
     bool expected, const struct step *step, const struct directory_message *message)
 {
     if (!expected)
-        log_error("a message about the right to a key cannot be, and was left out",
+        log_error(
+            "an invalid message about a key's ownership was ignored; please report this as a bug",
             "range=%u from=%u type=%u", step->range, message->from, message->type);
     return expected;
 }
@@ -680,8 +681,8 @@ void step_due(struct step *step)
     struct own_vertex *vertex = step_vertex(step);
     if (vertex == NULL) return;
     lapse(step);
-    bool looks = is_calm(vertex) && vertex->look_ms != 0 &&
-        vertex->look_ms <= node_now_ms(step->node);
+    bool looks =
+        is_calm(vertex) && vertex->look_ms != 0 && vertex->look_ms <= node_now_ms(step->node);
     if (looks && vertex->core.held)
         vertex->look_ms = unused_ms(step);
     else if (looks)

@@ -251,7 +251,8 @@ static bool feed_turn(struct replica_host *host, struct feed *feed)
             runs_send(host, feed);
             feed_close_reader(feed);
             if (err != ERR_NOT_FOUND) {
-                log_warn("the log cannot be read back", "error=%s", err_name(err));
+                log_warn("the log cannot be read back to catch up a replica; check the disk",
+                    "error=%s", err_name(err));
                 return false;
             }
             return true; /* opened again from where it is still needed */

@@ -533,7 +533,9 @@ void group_set_health(struct group *group, enum health health)
 void group_refetch(struct group *group)
 {
     if (!health_trusts_data(group->health)) return;
-    log_warn("this replica's data is not to be trusted; it is fetched anew", "range=%u", group->id);
+    log_warn("this replica's data cannot be trusted and is being copied again from another node; "
+             "check the disk",
+        "range=%u", group->id);
     group->host->stats.repairs++;
     bool log_goes_on = health_keeps_log(group->health);
     group_set_health(group, log_goes_on ? HEALTH_AWAITING_SNAPSHOT : HEALTH_EMPTIED);

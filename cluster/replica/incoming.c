@@ -401,7 +401,7 @@ static void on_dropped(void *ctx, enum err result)
     /* its leader may have gone since, or only the connection to it */
     bool taken_in = group->raft.leader != 0 || group->raft.heard_ms > begun_ms;
     if (result != OK || taken_in) return;
-    log_info("this node holds the range no more", "range=%u", group->id);
+    log_info("this node no longer holds the range", "range=%u", group->id);
     start_anew(group, whole_from);
 }
 

@@ -69,13 +69,17 @@ void repair_on_hash(struct replica_host *host, uint16_t from, const struct messa
     if (same >= majority) {
         for (uint32_t i = 0; i < odd_count; i++) {
             host->stats.divergences++;
-            log_error("a replica differs from the others", "range=%u member=%u", group->id, odd[i]);
+            log_error("a replica differs from the others and will be copied again; check that "
+                      "member's disk and memory",
+                "range=%u member=%u", group->id, odd[i]);
             (void)wire_add(host, odd[i], NET_CONTROL, WIRE_REFETCH, group->id, 0);
         }
         memset(group->peer_hash, 0, sizeof group->peer_hash);
     } else if (hash != own && as_this >= majority) {
         host->stats.divergences++;
-        log_error("this leader differs from the others", "range=%u", group->id);
+        log_error("this leader differs from the others, and its data will be copied again; check "
+                  "this node's disk and memory",
+            "range=%u", group->id);
         group->damage = DAMAGE_RANGE;
     }
 }

@@ -70,7 +70,8 @@ void wire_unknown(struct replica_host *host, uint16_t from, const char *what, ui
     }
     if (wire->unknown_count == sizeof wire->unknown / sizeof *wire->unknown) return;
     wire->unknown[wire->unknown_count++] = id;
-    log_warn("a node of another version says something that this one does not know",
+    log_warn("a node of another version sent a message that this one does not know; upgrade all "
+             "nodes to the same version",
         "member=%u what=%s kind=%u version=%s", from, what, kind, host->config.version);
 }
 

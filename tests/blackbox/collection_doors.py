@@ -203,7 +203,7 @@ def check_directory(cluster):
         same(json.loads(node.http("GET", "/buckets/moving/kv/list")[2]), list("012345"))
     check(json.loads(cluster[0].http("GET", "/directory/moving/list")[2])["history"]["moves"], "it has not travelled")
     same(job(clients[1], "return count(KEY[1]), sadd(KEY[2], 'x'), zrank(KEY[3], 5)", "{t}h", "{t}s", "{t}z"), [6, 1, 6])
-    refused(clients[2].cmd("RPUSH", "list", *range(1024)), "a collection in a directory bucket has up to 1024 elements")
+    refused(clients[2].cmd("RPUSH", "list", *range(1024)), "a collection in a directory bucket can have up to 1024 elements")
     refused(clients[2].cmd("HEXPIRE", "{t}h", 10, "FIELDS", 1, 0), "NOTINMODE")
     refused(clients[2].cmd("LMPOP", 0, "list", "LEFT"), "ERR numkeys should be greater than 0")
     same(clients[0].must("LLEN", "list"), 6)

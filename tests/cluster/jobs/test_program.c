@@ -286,7 +286,7 @@ Test(job_language, what_is_wrong_with_a_text_is_said_with_its_line)
         {"x = 1\nreturn y", "wrong 2: nothing has this name here: y"},
         {"x = x + 1", "wrong 1: nothing has this name here: x"},
         {"if 1 { return 2", "wrong 1: a } is missing at the end"},
-        {"}", "wrong 1: no { belongs to this: }"},
+        {"}", "wrong 1: this has no matching {: }"},
         {"x = 1 y = 2", "wrong 1: a ; or a new line is missing before y"},
         {"if 1 < 2 < 3 {}", "wrong 1: two comparisons are joined with and: <"},
         {"if x = 1 {}", "wrong 1: nothing has this name here: x"},
@@ -439,9 +439,8 @@ Test(job_limits, texts_are_bounded_in_length_and_depth)
         unsigned count;
         const char *back, *outcome;
     } cases[] = {
-        {"return ", "(", 100, "",
-            "wrong 1: there are too many brackets and blocks in each other: ("},
-        {"", "if 1 {", 100, "", "wrong 1: there are too many brackets and blocks in each other: 1"},
+        {"return ", "(", 100, "", "wrong 1: there are too many nested brackets and blocks: ("},
+        {"", "if 1 {", 100, "", "wrong 1: there are too many nested brackets and blocks: 1"},
         {"return ", "(1 < 0 .. 1 + 1 * ", 31, "1", "wrong 1: a ) is missing at the end"},
         {"return ", "-", 8001, "1", "-1"},
         {"return ", "not ", 4000, "1", "1"},

@@ -599,7 +599,8 @@ Test(session, programs_for_collections_wait_for_the_level)
     int fd = dial();
     say(fd, "JOB DEFINE a \"return type(KEY[1])\"\r\nJOB DEFINE a \"type = 1\"\r\n");
     expect(fd,
-        "-ERR hashes, lists, sets and sorted sets wait until all members run 0.5.0 or newer\r\n"
+        "-ERR hashes, lists, sets and sorted sets cannot be used until all members run 0.5.0 or "
+        "newer\r\n"
         "+OK\r\n");
     close(fd);
 }
