@@ -36,11 +36,10 @@ static enum client_outcome read_collection(struct get *get)
     if (!keys_take(&rest, ANSWER_STATUS, &piece)) return keys_strange(job);
     if (bytes_is_word(piece.text, "none")) return CLIENT_DONE;
     size_t i = 0;
-    while (!bytes_is_word(piece.text, reads[i][0])) {
-        if (++i == sizeof reads / sizeof *reads)
-            return client_resp_fail(
-                &job->resp, CLIENT_REFUSED, "has changed the key meanwhile; ask again");
-    }
+    while (i < sizeof reads / sizeof *reads && !bytes_is_word(piece.text, reads[i][0]))
+        i++;
+    if (i == sizeof reads / sizeof *reads)
+        return client_resp_fail(&job->resp, CLIENT_REFUSED, "has changed the key; ask again");
     outcome = ask(job, reads[i] + 1);
     if (outcome != CLIENT_DONE) return outcome;
     rest = job->resp.reply;

@@ -93,7 +93,8 @@ static enum client_outcome scan_unordered(struct scan *scan)
     struct bytes prefix = buffer_view(&scan->job.key), cursor = bytes_of_text("0");
     buffer_reset(&scan->key, 0);
     for (size_t i = 0; i < prefix.size; i++) {
-        if (memchr("*?[]\\", prefix.at[i], 5) != NULL) buffer_printf(&scan->key, "\\");
+        bool special = prefix.at[i] != '\0' && strchr("*?[]\\", prefix.at[i]) != NULL;
+        if (special) buffer_printf(&scan->key, "\\");
         key_text_put(&scan->key, bytes_of(prefix.at + i, 1), FORM_BYTES);
     }
     if (buffer_printf(&scan->key, "*") != OK || scan->key.failed) return keys_strange(&scan->job);
