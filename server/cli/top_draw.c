@@ -41,9 +41,10 @@ static struct figure rate_text(const json_t *object, const char *name)
 {
     struct figure figure = {"-"};
     double rate = real_of(object, name);
-    if (json_is_number(json_object_get(object, name)))
+    if (json_is_number(json_object_get(object, name))) {
         snprintf(figure.text, sizeof figure.text,
             rate < 9.95 && rate != (double)(int)rate ? "%.1f" : "%.0f", rate);
+    }
     return figure;
 }
 
@@ -51,11 +52,12 @@ static struct figure micros_text(const json_t *object, const char *name)
 {
     struct figure figure = {"-"};
     double us = real_of(object, name), value = us < 999.5 ? us : us < 999500 ? us / 1e3 : us / 1e6;
-    if (us > 0)
+    if (us > 0) {
         snprintf(figure.text, sizeof figure.text, "%.*f %s", value < 9.95 ? 1 : 0, value,
             us < 999.5        ? "us"
                 : us < 999500 ? "ms"
                               : "s");
+    }
     return figure;
 }
 
@@ -63,9 +65,10 @@ static struct figure seconds_text(const json_t *object, const char *name)
 {
     struct figure figure = {"-"};
     double seconds = real_of(object, name);
-    if (json_is_number(json_object_get(object, name)))
+    if (json_is_number(json_object_get(object, name))) {
         snprintf(figure.text, sizeof figure.text, seconds < 120 ? "%.0f s" : "%.0f min",
             seconds < 120 ? seconds : seconds / 60);
+    }
     return figure;
 }
 
@@ -346,18 +349,18 @@ struct table_kind {
     const char *list, *beside; /* of the frame; the second may be NULL */
     /* Returns the row's style, or NULL. */
     const char *(*put)(struct drawing *drawing, size_t index);
-    bool always; /* it is there also if the list is empty */
     const char *withheld; /* its only row if the list is null */
+    bool always; /* it is there also if the list is empty */
     unsigned share; /* of rows, where not all fit */
 };
 
 static const struct table_kind tables[] = {
-    {"nodes", NULL, put_node, false, NULL, 5},
-    {"moves", NULL, put_move, false, NULL, 1},
-    {"slow", NULL, put_slow, false, "(not shown: needs the right to SLOWLOG GET)", 1},
-    {"commands", NULL, put_command, true, NULL, 1},
-    {"keys", "ranges", put_key, true, "", 2},
-    {"clients", NULL, put_client, true, "(not shown: needs the right to CLIENT LIST)", 1},
+    {"nodes", NULL, put_node, NULL, false, 5},
+    {"moves", NULL, put_move, NULL, false, 1},
+    {"slow", NULL, put_slow, "(not shown: needs the right to SLOWLOG GET)", false, 1},
+    {"commands", NULL, put_command, NULL, true, 1},
+    {"keys", "ranges", put_key, "", true, 2},
+    {"clients", NULL, put_client, "(not shown: needs the right to CLIENT LIST)", true, 1},
 };
 enum { TABLES = sizeof tables / sizeof *tables };
 

@@ -49,9 +49,10 @@ static void add_row(json_t *sum, const json_t *row)
         return;
     }
     set_real(sum, "max_us", fmax(real_of(sum, "max_us"), real_of(row, "max_us")));
-    if (had + more > 0)
+    if (had + more > 0) {
         set_real(sum, "mean_us",
             (had * real_of(sum, "mean_us") + more * real_of(row, "mean_us")) / (had + more));
+    }
 }
 
 /* Returns what the row is about as a text, to be freed; NULL: it stands for itself. */

@@ -128,8 +128,7 @@ bool top_poll_close(struct top_poll *poll)
     LIST_EACH (&poll->probes, struct probe, link, probe) {
         if (probe->running) return false;
     }
-    while (poll->probes.count > 0) {
-        struct probe *probe = seed_of(poll);
+    LIST_EACH (&poll->probes, struct probe, link, probe) {
         list_remove(&probe->link);
         json_decref(probe->activity);
         client_resp_close(&probe->question.line.resp);

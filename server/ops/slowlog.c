@@ -10,8 +10,9 @@ enum { SLOWLOG_ARGUMENTS = 32, SLOWLOG_ARGUMENT_SIZE = 128, SLOWLOG_ROOM = 192 }
 
 void slowlog_trim(struct server *server, uint32_t most)
 {
-    while (server->slowlog.count > most) {
-        struct list_link *oldest = server->slowlog.last;
+    for (struct list_link *newer = server->slowlog.last; server->slowlog.count > most;) {
+        struct list_link *oldest = newer;
+        newer = oldest->previous;
         list_remove(oldest);
         free(CONTAINER_OF(oldest, struct slowlog_entry, link));
     }

@@ -91,7 +91,8 @@ def test_what_a_node_counts_and_who_may_see_it():
         check(keys == expected or (time.monotonic() - began > 3 and keys.items() <= expected.items()), "keys", keys)
         ranges = {range_of(key, 16) for _, key in keys}
         check({row["range"] for row in answer["ranges"]} == ranges, "ranges", answer["ranges"], ranges)
-        eventually(lambda: node.http("GET", "/kv/web") and ("http", "127.0.0.1") in counts(activity(node), "clients", "protocol", "address"))
+        eventually(lambda: node.http("GET", "/kv/web") and
+                   ("http", "127.0.0.1") in counts(activity(node), "clients", "protocol", "address"))
 
         rules = {"little": [], "some": ["+slowlog|get", "+monitor", "+client|list", "~a*"],
                  "all": ["+slowlog|get", "+monitor", "+client|list", "~*"]}
