@@ -516,7 +516,8 @@ enum err job_compile(
         .fault = fault_out};
     advance(&compiler);
     statements(&compiler);
-    if (compiler.token.kind != TOKEN_END) complain(&compiler, "this has no matching {");
+    if (compiler.token.kind != TOKEN_END)
+        complain(&compiler, "this closing brace has no opening one");
     emit(&compiler, JOB_RETURN, 0);
     if (compiler.err != OK) {
         job_program_free(program);

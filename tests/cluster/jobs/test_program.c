@@ -286,7 +286,7 @@ Test(job_language, what_is_wrong_with_a_text_is_said_with_its_line)
         {"x = 1\nreturn y", "wrong 2: nothing has this name here: y"},
         {"x = x + 1", "wrong 1: nothing has this name here: x"},
         {"if 1 { return 2", "wrong 1: a } is missing at the end"},
-        {"}", "wrong 1: this has no matching {: }"},
+        {"}", "wrong 1: this closing brace has no opening one: }"},
         {"x = 1 y = 2", "wrong 1: a ; or a new line is missing before y"},
         {"if 1 < 2 < 3 {}", "wrong 1: two comparisons are joined with and: <"},
         {"if x = 1 {}", "wrong 1: nothing has this name here: x"},
