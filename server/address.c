@@ -176,7 +176,7 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     struct addrinfo own = {.ai_family = bound->ss_family, .ai_addr = (struct sockaddr *)bound};
     if (plain && !is_loopback(&own)) {
         log_warn("other machines can reach this address without TLS: passwords and data can be "
-                 "read on their way; see --tls-listen, --tls-http and --require-tls",
+                 "read in transit; see --tls-listen, --tls-http and --require-tls",
             "%s=%s", flag, shown);
     }
     return 0;

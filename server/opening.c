@@ -73,7 +73,10 @@ bool opening_begins(const struct folder *folder, int signal_fd, struct opening *
     bool crashed = stat(opening->path, &status) == 0 && status.st_size >= CRASHES;
     int fd = open(opening->path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
     /* without the mark, only the operator can tell */
-    if (fd < 0) log_warn("a crash of this start could not be marked", "path=%s", opening->path);
+    if (fd < 0)
+        log_warn("the file that counts crashed starts cannot be written; check the folder's "
+                 "permissions and free space",
+            "path=%s", opening->path);
     atomic_store(&mark_fd, fd);
     pthread_once(&once, install);
     opening->signal_fd = signal_fd;

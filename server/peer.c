@@ -43,7 +43,7 @@ static void warn_of_unseen(const char *path, struct bytes secret)
     struct bytes text;
     const char *wrong = text_open(secret, &text);
     if (wrong == NULL && bytes_equal(text_trim(secret), secret)) return;
-    log_warn("the secret has bytes that nobody sees, such as a blank at its end or a byte-order "
+    log_warn("the secret has invisible characters, such as a space at its end or a byte-order "
              "mark; all nodes need the very same file",
         "cluster-secret-file=%s", path);
 }
@@ -87,7 +87,7 @@ static int stay_alone(const struct server_config *config)
             "share: set --cluster-secret-file",
             config->join);
     log_warn("the peer port is off, because there is a password but no secret for the nodes; set "
-             "cluster-secret-file if others shall join",
+             "cluster-secret-file to let other nodes join",
         "peer=%s", config->peer);
     return 0;
 }

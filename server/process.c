@@ -105,7 +105,7 @@ static int drop_capabilities(bool all)
         if (all) sets[i].effective = sets[i].permitted = 0;
     }
     if (read && syscall(SYS_capset, &header, sets) == 0) return 0;
-    return SERVER_FAIL(EXIT_FAILED, "capabilities cannot be given up: %m");
+    return SERVER_FAIL(EXIT_FAILED, "capabilities cannot be dropped: %m");
 }
 
 /* But for what a new file system has. */
@@ -131,8 +131,8 @@ static int give_folder(const struct process *process, const struct server_config
     int code = 0;
     if (fstat(fd, &status) == 0 && status.st_uid == 0 && (status.st_mode & S_ISVTX) == 0 &&
         is_empty(folder) && fchown(fd, process->uid, process->gid) != 0) {
-        code = SERVER_FAIL(
-            EXIT_FAILED, "%s cannot be given to --user %s: %m", config->data, config->user);
+        code = SERVER_FAIL(EXIT_FAILED, "%s cannot be handed over (chown) to --user %s: %m",
+            config->data, config->user);
     }
     closedir(folder);
     return code;
@@ -142,7 +142,7 @@ int process_begin(struct process *process_out, const struct server_config *confi
 {
     *process_out = (struct process){0};
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
-        return SERVER_FAIL(EXIT_FAILED, "new privileges cannot be given up: %m");
+        return SERVER_FAIL(EXIT_FAILED, "no_new_privs cannot be set: %m");
     int code = config->core_dumps ? 0 : refuse_core_dumps();
     if (code != 0 || config->user == NULL) return code;
     code = find_user(process_out, config->user);
@@ -165,7 +165,7 @@ static int leave_root(struct process *process, const struct server_config *confi
     (void)prctl(PR_GET_PDEATHSIG, &death_signal, 0, 0, 0);
     if (setresgid(process->gid, process->gid, process->gid) != 0 ||
         setresuid(process->uid, process->uid, process->uid) != 0)
-        return SERVER_FAIL(EXIT_FAILED, "--user %s cannot be taken: %m", config->user);
+        return SERVER_FAIL(EXIT_FAILED, "the process cannot switch to --user %s: %m", config->user);
     if (setuid(0) == 0) {
         return SERVER_FAIL(EXIT_FAILED,
             "--user %s: root's capabilities would stay; start the node without securebits",
@@ -176,8 +176,8 @@ static int leave_root(struct process *process, const struct server_config *confi
     process->leaves_root = false;
     if (access(config->data, R_OK | W_OK | X_OK) == 0 || errno != EACCES) return 0;
     return SERVER_FAIL(EXIT_USAGE,
-        "--user %s may not use %s; give it the folder (chown -R %u %s), and let it pass through "
-        "those above",
+        "--user %s may not use %s; give it the folder (chown -R %u %s), and access (chmod +x) to "
+        "the folders above it",
         config->user, config->data, process->uid, config->data);
 }
 
@@ -203,5 +203,6 @@ int process_settle(struct process *process, const struct server_config *config)
 
 void process_log(const struct process *process)
 {
-    log_info("the process", "uid=%u gid=%u seccomp=\"%s\"", getuid(), getgid(), process->filter);
+    log_info(
+        "process privileges", "uid=%u gid=%u seccomp=\"%s\"", getuid(), getgid(), process->filter);
 }

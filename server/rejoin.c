@@ -98,7 +98,7 @@ static bool ask(struct server *server, const struct join_request *request, bool 
         if (err != ERR_PERMISSION) continue;
         if (strcmp(said, join->result.detail) != 0)
             log_warn(
-                "the cluster does not give a new number yet", "why=\"%s\"", join->result.detail);
+                "the cluster does not let this node rejoin yet", "why=\"%s\"", join->result.detail);
         memcpy(said, join->result.detail, sizeof said);
         if (!patient) break;
         (void)poll(NULL, 0, 500);
@@ -151,7 +151,7 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
         if (peers[i].number != folder->identity.node_number) seeds[count++] = peers[i].address;
     }
     if (count == 0 || server->io.net.ctx == NULL || server->config.accept_loss != 0) return false;
-    log_error("this node's data is damaged; its peers have it: asking them to be rebuilt",
+    log_error("this node's data is damaged; asking the other members to rebuild it; check the disk",
         "data=%s why=\"%s\"", folder->path, why);
     struct join_request request = {.seeds = seeds,
         .name = folder->identity.name,

@@ -29,7 +29,7 @@ bool server_reload(struct server *server, struct buffer *said)
         buffer_deinit(&sentence);
         good &= done;
     }
-    if (said->size == 0) buffer_printf(said, "this node has no file that is read again");
+    if (said->size == 0) buffer_printf(said, "this node has no files to reload");
     server->counters.reloads++;
     server->counters.reloads_failed += !good;
     return good;

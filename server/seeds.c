@@ -88,8 +88,8 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     if (asked.strangers == all || (alone && asked.strangers != 0)) return false;
     if (alone || asked.strangers != 0) {
         log_warn(
-            "nobody at --join answers as one of this folder's cluster, in which the node stays; "
-            "to join another one it needs an empty folder and that cluster's secret",
+            "no node at --join answers as a member of this folder's cluster, so --join is ignored; "
+            "to join another cluster, the node needs an empty folder and that cluster's secret",
             "join=%s data=%s", server->config.join, folder->path);
     }
     return true;

@@ -109,7 +109,8 @@ static void on_turn_begin(void *ctx)
 /* Nothing that the log could not make durable may be answered: the process ends here. */
 _Noreturn static void stop_poisoned(void)
 {
-    log_error("the log failed: the node stops, for what it would answer from now on could be lost",
+    log_error("the log failed: the node stops, because further writes could be lost; check the "
+              "disk (dmesg) before you start it again",
         "exit=%d", EXIT_DURABILITY);
     output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
         "a write or sync of the log failed; what was acknowledged before is safe; check the "
@@ -405,7 +406,8 @@ static int share_descriptors(struct server *server)
     server->config.settings->connections_most = most;
     settings_limit_connections(server, wanted < most ? (uint32_t)wanted : most);
     if (wanted > most) {
-        log_warn("fewer connections than configured: the limit of open files is too low",
+        log_warn("fewer connections than configured: the limit of open files is too low; raise it "
+                 "(ulimit -n, or LimitNOFILE in systemd)",
             "connections=%u http_connections=%u files=%llu", most, server->http_connections_max,
             (unsigned long long)files.rlim_cur);
     }
@@ -498,8 +500,8 @@ static int lead_alone(struct server *server)
         if (leads && (late || node_level(node) == release_own.highest)) return 0;
         if (late)
             return SERVER_FAIL(EXIT_FAILED,
-                "%s: this node could not take the lead of its own data in time; check that the "
-                "disk works, and start it again",
+                "%s: this node did not become ready in time; check that the disk works, and start "
+                "it again",
                 server->config.data);
         node_turn_begin(node);
         enum err err = node_poll(node);
@@ -565,7 +567,8 @@ static bool prepare_folder(void *ctx, uint16_t level)
                                          : FOLDER_FORMAT_STRINGS);
     /* it is asked again and again */
     if (err != OK && !server->format_waits)
-        log_warn("the folder's identity cannot be written; the cluster's level waits for it",
+        log_warn("the folder's identity file cannot be written, which holds up the cluster's "
+                 "upgrade; check the disk and its free space",
             "error=%s", err_name(err));
     server->format_waits = err != OK;
     return err == OK;
@@ -628,7 +631,8 @@ static int open_node(struct server *server, struct folder *folder)
     struct start_history starts;
     enum err counted = folder_count_start(folder, &starts);
     if (counted != OK)
-        return SERVER_FAIL(exit_code_of(counted), "%s: the start cannot be counted: %s",
+        return SERVER_FAIL(exit_code_of(counted),
+            "%s: the file incarnation, which counts the node's starts, cannot be updated: %s",
             folder->path,
             counted == ERR_MISMATCH
                 ? "its file incarnation was written by a newer version of Duramen; "
@@ -658,7 +662,7 @@ static int open_node(struct server *server, struct folder *folder)
             opening_ends(opening);
             return SERVER_FAIL(EXIT_USAGE, "%s: %s", config->data, detail);
         }
-        if (unfinished) detail = "a repair was cut off";
+        if (unfinished) detail = "a repair was interrupted";
         bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
         bool renewed = damaged && rejoin_folder(server, folder, detail, true);
         opening_ends(opening);

@@ -168,8 +168,9 @@ bool tls_ports_reload(struct server *server, struct buffer *said)
         buffer_printf(said, "the files of TLS were read again, but %s", detail);
         return false;
     }
-    buffer_printf(said, "the certificate was read again, and is valid for %lld more days",
-        (long long)(seconds_left(server) / DAY_S));
+    long long days = seconds_left(server) / DAY_S;
+    buffer_printf(said, "the certificate was read again, and is valid for %lld more day%s", days,
+        days == 1 ? "" : "s");
     return true;
 }
 

@@ -101,8 +101,8 @@ static bool subscribe(struct request *request, struct op_client *client)
         if (!request_demand(request, pattern ? "psubscribe KEY" : "subscribe KEY")) return false;
         if (!client_subscribe(
                 client, pattern ? TOPIC_PATTERN : TOPIC_CHANNEL, bytes_of(request->key, size))) {
-            request->outcome =
-                outcome_busy("the memory for clients is used up; try again later", 1);
+            request->outcome = outcome_busy(
+                "the memory for clients (--client-memory) is used up; try again later", 1);
             return false;
         }
     }

@@ -135,7 +135,7 @@ static bool submit_key(struct request *request)
     /* a leader of an older version would not look at the fence there */
     if (key.fence != 0 && (make || !own_concerns(node, request->bucket))) {
         request_fail(request, 400, "not_in_mode",
-            "only what is in a bucket of the mode directory has a fence");
+            "a fence is only for keys in a bucket of the mode directory");
         return false;
     }
     enum bucket_mode mode =
@@ -143,9 +143,9 @@ static bool submit_key(struct request *request)
     if (request->head->client.size > 0 && mode != BUCKET_LEADER) {
         request_fail(request, 400, "not_in_mode",
             mode == BUCKET_DIRECTORY
-                ? "a directory bucket has no versions and no Duramen-Client: who "
-                  "has the right to a key is alone with it"
-                : "exactly once needs a leader: use a bucket of another mode");
+                ? "a directory bucket has no versions and no Duramen-Client: use the right to a "
+                  "key (POST .../own/) instead"
+                : "Duramen-Client (exactly once) needs a leader: use a bucket of another mode");
         return false;
     }
     if (make) key.new_bucket = bytes_of_text(request->bucket_name);
@@ -174,7 +174,7 @@ static struct outcome outcome_of_key(struct request *request, const struct versi
     };
     /* in the words of this door */
     static const char *const messages[ANSWER_ERROR_LAST + 1] = {
-        [ANSWER_NUMBER_OLD] = "this number was used before; its answer is not kept",
+        [ANSWER_NUMBER_OLD] = "this sequence number was used before; its answer is no longer kept",
         [ANSWER_CLIENT_EXPIRED] = "nothing is known of this client here; nothing was run: start "
                                   "anew with another Duramen-Client and number 1",
         [ANSWER_BUCKET_GONE] = "the bucket was dropped",
@@ -564,7 +564,8 @@ void request_list_keys(struct request *request)
         request_fail(request, 400, "bad_query", "limit is a number from 1 to 1000");
     if (request->outcome.status != 0 || !request_has_bucket(request, NULL)) return;
     if (parameters[2].found && !read_cursor(request, parameter_value(&parameters[2]), &after)) {
-        request_fail(request, 400, "bad_cursor", "this cursor was not given out here");
+        request_fail(request, 400, "bad_cursor",
+            "this cursor is not valid; give the one from the previous page, or none");
         return;
     }
     if (limit > PAGE_LIMIT_MAX) limit = PAGE_LIMIT_MAX;

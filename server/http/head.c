@@ -220,7 +220,8 @@ static void check_browser(struct request *request)
     struct bytes origin;
     if (request->head->repeated) {
         request_refuse(request,
-            outcome_of(400, "bad_request", "a header field that must be single came twice"));
+            outcome_of(
+                400, "bad_request", "a header field that may be given only once came twice"));
         return;
     }
     /* in absolute form the target's authority counts, and Host with it */
@@ -269,7 +270,7 @@ void request_take_auth(struct request *request, enum auth_result result)
         request_refuse(request,
             (struct outcome){.status = 429,
                 .code = "too_many_attempts",
-                .message = "too many wrong passwords from this address; wait",
+                .message = "too many wrong passwords from this address; try again later",
                 .retry_s = 1});
         return;
     case AUTH_BUSY:

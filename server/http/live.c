@@ -83,9 +83,11 @@ void request_follow_status(struct request *request)
 {
     struct http *http = request->http;
     if (http->live != NULL && http->live->followers.count >= FOLLOWERS_MAX)
-        request->outcome = outcome_busy("too many follow the status already; try again later", 5);
+        request->outcome =
+            outcome_busy("too many clients follow the status already; try again later", 5);
     else if (clients_over_budget(http->server))
-        request->outcome = outcome_busy("the memory for clients is used up; try again later", 5);
+        request->outcome =
+            outcome_busy("the memory for clients (--client-memory) is used up; try again later", 5);
     if (request->outcome.status != 0) return;
     enum err err = open_live(http);
     if (err == OK) err = news_join(http->live->news, &request->reader);
@@ -111,7 +113,7 @@ void live_turn(struct http *http)
     if (http->live == NULL || http->server->now_ns - http->live->told_ns < TELL_MS * MILLISECOND)
         return;
     enum err err = tell(http);
-    if (err != OK) log_debug("status not told", "error=%s", err_name(err));
+    if (err != OK) log_debug("status not sent", "error=%s", err_name(err));
     LIST_EACH (&http->live->followers, struct request, link, request) {
         if (request_has_rights(request)) {
             connection_wake(connection_of(request));

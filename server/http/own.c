@@ -127,9 +127,11 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
     struct bytes body = buffer_view(&request->body);
     const char *name;
     json_t *value;
-    char text[160] = "the body is a JSON object whose values are texts, as {\"mode\":\"leader\"}";
+    char text[160] =
+        "the body is a JSON object whose values are strings, such as {\"mode\":\"leader\"}";
     if (body.size > BODY_MAX) {
-        request->outcome = outcome_of(413, "too_large", "a bucket's settings are shorter");
+        request->outcome =
+            outcome_of(413, "too_large", "the body is too long for a bucket's settings");
         return false;
     }
     json_t *settings = text_open(body, &body) == NULL
@@ -222,7 +224,7 @@ static void make_bucket(struct request *request)
     if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     if (sets && wish.quota.given != 0) {
         if (wish.settings.together) {
-            request->outcome = bad_settings("together and a quota are set one after the other");
+            request->outcome = bad_settings("set together and a quota in separate requests");
             return;
         }
         request->quota_change =
@@ -278,12 +280,12 @@ static bool find_object(struct request *request, struct own_object *object_out)
     if (!request_has_bucket(request, NULL)) return false;
     if (!own_concerns(request->http->server->node, request->bucket))
         request->outcome = outcome_of(400, "not_in_mode",
-            "there is a right to the keys of a bucket only if it was made with the mode directory");
+            "keys can be owned only in a bucket that was made with the mode directory");
     else if (request->key_size > KEY_SIZE_SHORT)
         request->outcome = outcome_of(400, "key_too_large", KEY_NOT_OWNED_TEXT);
     else if (!own_object_of(request->bucket, bytes_of(request->key, request->key_size), object_out))
         request->outcome = outcome_of(
-            400, "bad_key", "in a directory bucket a hash tag stands at the beginning of the key");
+            400, "bad_key", "in a directory bucket a hash tag must be at the beginning of the key");
     return request->outcome.status == 0;
 }
 
@@ -334,16 +336,16 @@ static bool read_own_wish(struct request *request, struct own_wish *wish)
     if (request_query(request, parameters, post ? 3 : 1) != OK) {
         request->outcome = outcome_of(400, "bad_query",
             post ? "POST takes ?ttl_ms= and ?wait_ms=, or ?epoch= and ?ttl_ms= to renew"
-                 : "say which right: ?epoch=, as POST has given it, and nothing else");
+                 : "give ?epoch= with the epoch that POST returned, and nothing else");
         return false;
     }
     if (!post && !parameters[0].found) {
-        request->outcome = outcome_of(
-            400, "bad_epoch", "say which right it is about: ?epoch=, as POST has given it");
+        request->outcome =
+            outcome_of(400, "bad_epoch", "give ?epoch= with the epoch that POST returned");
         return false;
     }
     return take_number(request, &parameters[0], 1, INT64_MAX, "bad_epoch",
-               "the epoch is a positive number, as POST has given it", &wish->epoch) &&
+               "the epoch must be the positive number that POST returned", &wish->epoch) &&
         take_number(request, &parameters[1], 1, OWN_TTL_MAX_MS, "bad_ttl",
             "ttl_ms is a number of milliseconds from 1 to one day", &wish->ttl_ms) &&
         take_number(request, &parameters[2], 0, OWN_TTL_MAX_MS, "bad_wait",
@@ -380,7 +382,7 @@ void request_run_own(struct request *request)
 void request_stop_waiting(struct request *request)
 {
     if (request->own == NULL || !request->own_acquires) return;
-    request->outcome = outcome_of(503, "stopping", "this node stops; ask another one");
+    request->outcome = outcome_of(503, "stopping", "this node is stopping; ask another one");
     finish(request);
 }
 

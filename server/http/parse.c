@@ -213,7 +213,8 @@ static enum http_event check_field(struct http_parser *parser, struct bytes line
     bool encoding = bytes_is_word(name, "transfer-encoding");
     bool host = bytes_is_word(name, "host");
     if (!length && !encoding && !host) return trailer ? HTTP_MORE : take_field(parser, name, value);
-    if (trailer) return refuse(parser, 400, "a trailer holds a field that belongs into the head");
+    if (trailer)
+        return refuse(parser, 400, "a trailer holds a field that is allowed only in the header");
     if (host) {
         struct bytes host_name;
         uint16_t port;

@@ -29,7 +29,7 @@ void place_note_request(struct connection *connection)
     bool public = request->route != NULL && (request->route->flags & ROUTE_PUBLIC) != 0;
     if (public || request->outcome.status != 0) return;
     if (connection->spare) {
-        request->outcome = outcome_busy("all connections for HTTP are at work; try again", 1);
+        request->outcome = outcome_busy("all HTTP connections are busy; try again", 1);
     } else if (request->auth == AUTH_OK) {
         connection->known = true;
     }

@@ -54,7 +54,8 @@ bool request_has_room(struct request *request, size_t all, size_t more)
     uint64_t room = clients_room(server);
     if (all <= CLIENT_LITTLE || (room > CLIENT_LITTLE && more <= room)) return true;
     server->op.throttled++;
-    request->outcome = outcome_busy("the memory for clients is used up; try again later", 1);
+    request->outcome =
+        outcome_busy("the memory for clients (--client-memory) is used up; try again later", 1);
     return false;
 }
 

@@ -135,7 +135,7 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
     uint16_t id;
     enum err err = node_bucket_find(request->http->server->node, name, &id);
     if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX) {
-        request_fail(request, 400, "bad_bucket", "this is no name of a bucket");
+        request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
         return;
     }
     struct bucket_request *bucket = &request->bucket_request;
@@ -166,7 +166,7 @@ static void put_together(struct request *request, struct bytes name)
 {
     uint16_t id;
     if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID) {
-        request_fail(request, 400, "bad_bucket", "this is no name of a bucket");
+        request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
         return;
     }
     request->bucket_change = bucket_put_together(&request->http->server->op, name, on_set, request);
@@ -265,11 +265,11 @@ static void start(struct request *request, enum fill_step step, const struct par
             "the body has no entries of a backup; nothing was written");
     else if (err == ERR_MISMATCH)
         request_fail(request, 409, "refused",
-            "a collection is for a bucket of another mode than the one of this name has");
+            "the backup has a collection that the mode of the bucket of this name does not allow");
     else if (err == ERR_UNSUPPORTED)
         request_fail(request, 409, "refused",
-            "a key of more than 400 bytes is not for a directory bucket; nor is it, or a "
-            "collection, for a cluster with nodes of an older version");
+            "a directory bucket takes no key of more than 400 bytes, and a cluster with nodes of "
+            "an older version takes neither such keys nor collections");
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");

@@ -76,7 +76,7 @@ bool request_has_rights(struct request *request)
     if (request->method == METHOD_DELETE) needs = all->delete;
     if ((request->route->flags & ROUTE_PUBLIC) != 0) return true;
     if (needs == NULL || request->user == NULL) {
-        request_fail(request, 403, "forbidden", "no right allows this method on this path");
+        request_fail(request, 403, "forbidden", "no user is allowed this method on this path");
         return false;
     }
     if (request->user->acl->unrestricted) return true;

@@ -117,11 +117,11 @@ static bool has_only_body(struct request *request)
         request->outcome = outcome_of(400, "bad_query", "a transaction takes no parameters");
     } else if (request->head->client.at != NULL || request->head->sequence.at != NULL) {
         request->outcome = outcome_of(400, "bad_sequence",
-            "Duramen-Client and Duramen-Sequence are of requests to a key: here it is "
-            "[\"DURAMEN.ONCE\", CLIENT, NUMBER, COMMAND...]");
+            "Duramen-Client and Duramen-Sequence are for requests to a single key; in a "
+            "transaction write [\"DURAMEN.ONCE\", CLIENT, NUMBER, COMMAND...]");
     } else if (request->head->if_match.at != NULL || request->head->if_none_match.at != NULL) {
-        request->outcome =
-            outcome_of(400, "bad_condition", "conditions of a transaction are its \"compare\"");
+        request->outcome = outcome_of(400, "bad_condition",
+            "a transaction takes no conditional headers; put conditions into its \"compare\"");
     }
     return request->outcome.status == 0;
 }
@@ -163,9 +163,9 @@ static void read_body(struct request *request, struct txn *txn)
         request->outcome = bad_txn(
             "the body is an object with \"then\", and with \"compare\" and \"else\" if wanted");
     } else if (!is_list_of(txn->commands, is_command) || !is_list_of(otherwise, is_command)) {
-        request->outcome = bad_txn(
-            "\"then\" and \"else\" are lists of commands, each a list of its name and arguments: "
-            "texts, numbers, or {\"base64\": TEXT}");
+        request->outcome =
+            bad_txn("\"then\" and \"else\" are lists of commands, each a list of its name and "
+                    "arguments: strings, numbers, or {\"base64\": TEXT}");
     } else if (!is_list_of(compare, is_comparison)) {
         request->outcome = bad_txn("\"compare\" is a list of {\"key\": KEY, \"version\": NUMBER}; "
                                    "0: there is no such key");
@@ -189,7 +189,7 @@ static struct bytes argument_of(struct txn *txn, const json_t *item)
         const json_t *text = json_object_get(item, "base64");
         if (base64_decode(
                 bytes_of(json_string_value(text), json_string_length(text)), at, room, &size) != OK)
-            txn->request->outcome = bad_txn("what is called base64 is not that");
+            txn->request->outcome = bad_txn("a \"base64\" value is not valid base64");
     }
     txn->texts.size += size;
     return bytes_of(at, size);
@@ -240,7 +240,7 @@ static bool submit_command(struct txn *txn)
     if (command != NULL && !command_is_of_keys(command) &&
         !command_has(command, COMMAND_PUBLISHES | COMMAND_TEXT)) {
         snprintf(txn->request->message, sizeof txn->request->message,
-            "'%s' is not about keys: connections have it", command->name);
+            "'%s' is not about keys; send it over a Redis (RESP) connection", command->name);
         txn->request->outcome = bad_txn(txn->request->message);
     }
     if (txn->request->outcome.status != 0) return false;

@@ -85,7 +85,8 @@ static void open_feed(struct request *request)
     } else if (parameters[0].size > KEY_SIZE_MAX) {
         request->outcome = outcome_too_long(request, "prefix", KEY_SIZE_MAX);
     } else if (clients_over_budget(server)) {
-        request->outcome = outcome_busy("the memory for clients is used up; try again later", 5);
+        request->outcome =
+            outcome_busy("the memory for clients (--client-memory) is used up; try again later", 5);
     }
     if (request->outcome.status != 0 || !request_has_bucket(request, NULL)) return;
     /* a browser that comes back repeats the address, and says in the field how far it has got */

@@ -57,11 +57,11 @@ static enum err check_file(int folder, const char *name, char *reason)
     if (name == NULL || name[0] == '\0' || name[0] == '.' || strchr(name, '/') != NULL ||
         strlen(name) > CHILD_NAME_MAX)
         return refuse(reason, ERR_INVALID, "an executable",
-            "is called by its name alone, which has no / and does not begin with a point");
+            "is called by its name alone, which has no / and does not begin with a dot");
     if (fstatat(folder, name, &status, AT_SYMLINK_NOFOLLOW) != 0) return refuse_errno(reason, name);
     if (!S_ISREG(status.st_mode))
         return refuse(
-            reason, ERR_PERMISSION, name, "is no regular file (and links are not followed)");
+            reason, ERR_PERMISSION, name, "is not a regular file (and links are not followed)");
     if (!is_safe(&status))
         return refuse(reason, ERR_PERMISSION, name,
             "can be changed by others: it has to belong to the node's user or root (chown), "
@@ -191,7 +191,7 @@ static const char *flaw_of(struct bytes front)
         return "has lines that end with CR; save it with LF";
     for (size_t i = 0; i < text.size && text.at[i] != '\n'; i++) {
         if (text_blank(bytes_of(text.at + i, text.size - i)) > 1)
-            return "has a blank in its #! line that is no plain space";
+            return "has a blank in its #! line that is not a plain space";
     }
     return NULL;
 }
@@ -218,7 +218,7 @@ static enum err refuse_file(const struct start *start, char *reason)
     if (flaw != NULL) return refuse(reason, ERR_INVALID, name, flaw);
     if (errno == ENOEXEC)
         return refuse(
-            reason, ERR_INVALID, name, "is no program of this machine, and has no #! line");
+            reason, ERR_INVALID, name, "is not a program for this machine, and has no #! line");
     if (!bytes_have_prefix(text, bytes_of_text("#!")) || !text_line(&text, &line))
         return refuse(reason, ERR_INVALID, name, "needs a loader that is not there");
     snprintf(reason, CHILD_REASON_SIZE, "%.80s begins with %.*s, which is not there", name,

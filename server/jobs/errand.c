@@ -125,7 +125,8 @@ static void choose(struct server *server, struct errand *errand)
     if (errand->node != SCHEDULE_NOBODY)
         tell(server, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
     else if (errand->was_full)
-        finish(errand, ANSWER_AGAIN, bytes_of_text("too many jobs run; this one was not started"));
+        finish(errand, ANSWER_AGAIN,
+            bytes_of_text("too many jobs are running; this one was not started, try again later"));
     else
         finish(errand, ANSWER_WRONG,
             bytes_of_text(
@@ -157,8 +158,7 @@ static void on_news(
     }
     case ERRAND_LOST:
         finish(errand, ANSWER_UNKNOWN,
-            bytes_of_text(
-                "the node that ran the job was started anew: it may or may not have ended"));
+            bytes_of_text("the node that ran the job was restarted: it may or may not have ended"));
         break;
     default:
         break;
@@ -249,8 +249,8 @@ bool errand_start(void *ctx, struct call *call)
     struct job_input input;
     if (!job_input_of(call, &input)) return false;
     if (bucket == NULL || bucket->mode != BUCKET_LEADER) {
-        answer_error(
-            &call->answer, ANSWER_NOT_IN_MODE, "an executable runs over keys that have leaders");
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "an executable can run only in a bucket of mode leader");
         return false;
     }
     struct errand *errand = errand_new(server, client);

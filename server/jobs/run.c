@@ -357,7 +357,8 @@ static bool take_changes(struct run *run)
         const struct bytes *argv;
         const char *error;
         if (resp_parse(&parser, &limits, rest, &consumed, &argc, &argv, &error) != RESP_COMMAND) {
-            fail(run, ANSWER_JOB_FAILED, "what the job wrote to descriptor 3 is no whole command");
+            fail(run, ANSWER_JOB_FAILED,
+                "what the job wrote to descriptor 3 is not a complete command");
             sound = false;
             break;
         }

@@ -391,7 +391,7 @@ static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdi
 static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
     static const char *const lacks[] = {[BLOCKAGE_MAJORITY] = "no majority",
-        [BLOCKAGE_DISK] = "too few disks take them",
+        [BLOCKAGE_DISK] = "too few nodes have a working disk with room",
         [BLOCKAGE_LEADER] = "no leader"};
     uint32_t refusing = verdict->ranges_refusing;
     if (refusing == diagnosis->ranges && refusing > 1)
@@ -506,7 +506,7 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     /* who is missing is not known yet, unless somebody is dead */
     bool early = lacks && diagnosis->starting && count_of(diagnosis, is_dead) == 0;
     if (early) {
-        SAY(verdict->why, "%s has just started, and is not in step with the others yet", self);
+        SAY(verdict->why, "%s has just started, and has not caught up with the others yet", self);
         SAY(verdict->advice, WAIT_ADVICE);
     } else {
         say_absent(diagnosis, verdict);

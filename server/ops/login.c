@@ -205,12 +205,12 @@ void login_tick(struct server *server)
     bool secret = config->cluster_secret_file != NULL && config->cluster_secret_file[0] != '\0';
     if (server->op.users_unsure || server->now_ns < server->warn_ns) return;
     if (server->rescuer != NULL) {
-        log_error("RESCUE: on this node the user default may do everything, whatever is stored of "
-                  "it; mend the users, then start without --rescue",
+        log_error("RESCUE: on this node the user 'default' may do everything, whatever its stored "
+                  "rules say; correct the users (ACL SETUSER), then start without --rescue",
             "resp=%s http=%s", server->resp_text, server->http_text);
     } else if (server->exposed != NULL && login_is_open(server)) {
-        log_warn("the user default has no password, so it is not given to clients on other "
-                 "machines; give it one, or switch it off",
+        log_warn("the user 'default' has no password, so clients on other machines cannot use it; "
+                 "give it one, or switch it off (ACL SETUSER)",
             "flag=--%s", server->exposed);
     } else if (users_are_used(&server->op) && server->io.net.ctx != NULL && !secret) {
         log_warn("there are users, but the nodes have no secret: any process on this machine can "

@@ -105,17 +105,17 @@ static void metrics_process(struct buffer *out, struct server *server, const str
     about(out, "build_info", "gauge", "The program's version, always 1.");
     buffer_printf(out, "duramen_build_info{version=\"%s\"} 1\n", release_own.version);
     gauge(out, "ready", "1 if /health/ready says yes.", report_unready(server, true) == NULL);
-    about(out, "start_time_seconds", "gauge", "When the process started, since 1970.");
+    about(out, "start_time_seconds", "gauge", "When the process started, as Unix time.");
     buffer_printf(out, "duramen_start_time_seconds %.3f\n", (double)server->started_wall_ms / 1000);
-    gauge(out, "uptime_seconds", "Since the process started.", sample->uptime_s);
-    gauge(out, "resident_memory_bytes", "Memory of the process as the kernel counts it.",
-        sample->rss);
+    gauge(out, "uptime_seconds", "Seconds since the process started.", sample->uptime_s);
+    gauge(out, "resident_memory_bytes", "Resident memory of the process.", sample->rss);
     about(out, "cpu_seconds_total", "counter", "Processor time used.");
     buffer_printf(
         out, "duramen_cpu_seconds_total{mode=\"user\"} %.6f\n", (double)sample->cpu_user_us / 1e6);
     buffer_printf(out, "duramen_cpu_seconds_total{mode=\"system\"} %.6f\n",
         (double)sample->cpu_system_us / 1e6);
-    gauge(out, "disk_free_bytes", "Free on the file system of the data folder.", sample->disk_free);
+    gauge(out, "disk_free_bytes", "Free space on the file system of the data folder.",
+        sample->disk_free);
     gauge(
         out, "disk_size_bytes", "Size of the file system of the data folder.", sample->disk_total);
 }
@@ -123,19 +123,20 @@ static void metrics_process(struct buffer *out, struct server *server, const str
 static void script_metrics(struct buffer *out, const struct op_host *host)
 {
     struct eval_figures figures = eval_figures(host);
-    about(out, "scripts_total", "counter", "Lua scripts and functions run here, by their end.");
+    about(out, "scripts_total", "counter", "Lua scripts and functions run here, by outcome.");
     sample_of(out, "scripts_total", "end", "returned", figures.kept);
     sample_of(out, "scripts_total", "end", "failed", figures.failed);
     sample_of(out, "scripts_total", "end", "limit", figures.exceeded);
-    about(out, "script_seconds_total", "counter", "Processor time that they have used.");
+    about(out, "script_seconds_total", "counter",
+        "Processor time used by Lua scripts and functions.");
     buffer_printf(out, "duramen_script_seconds_total %.6f\n", (double)figures.spent_ns / 1e9);
-    counter(out, "script_rests_total", "Times one waited because others had run into the limits.",
-        figures.rested);
+    counter(out, "script_rests_total",
+        "Times a script was delayed because others had hit their limits.", figures.rested);
     counter(out, "script_questions_total", "Requests for scripts and functions, and for leases.",
         figures.copy.questions);
     gauge(
         out, "scripts_cached", "Scripts whose text this node has in memory.", figures.copy.scripts);
-    gauge(out, "script_memory_bytes", "Memory of Lua, and of those texts.",
+    gauge(out, "script_memory_bytes", "Memory used by Lua and by cached scripts.",
         figures.memory + figures.copy.script_bytes);
 }
 
@@ -143,20 +144,19 @@ static void metrics_tls(struct buffer *out, const struct server *server)
 {
     struct gate_stats stats = server_gate_stats(server);
     gauge(out, "tls_certificate_expiry_seconds",
-        "When the certificate ends, since 1970; 0 without TLS.",
+        "When the certificate expires, as Unix time; 0 without TLS.",
         server->tls == NULL ? 0 : (uint64_t)tls_context_expires_s(server->tls->context));
-    about(out, "tls_handshakes_total", "counter", "Handshakes that were completed.");
+    about(out, "tls_handshakes_total", "counter", "TLS handshakes that were completed.");
     sample_of(out, "tls_handshakes_total", "kind", "full", stats.full);
     sample_of(out, "tls_handshakes_total", "kind", "resumed", stats.resumed);
-    about(out, "tls_handshake_failures_total", "counter", "Handshakes that were not completed.");
+    about(out, "tls_handshake_failures_total", "counter", "TLS handshakes that failed.");
     sample_of(out, "tls_handshake_failures_total", "reason", "failed", stats.failed);
     sample_of(out, "tls_handshake_failures_total", "reason", "timed_out", stats.timed_out);
     sample_of(out, "tls_handshake_failures_total", "reason", "pushed_out", stats.pushed_out);
-    gauge(out, "tls_handshakes_under_way", "Connections that are in their handshake.",
-        stats.visitors);
+    gauge(out, "tls_handshakes_under_way", "Connections in their TLS handshake.", stats.visitors);
     counter(out, "reloads_total", "Times the certificate and other files were read again.",
         server->counters.reloads);
-    counter(out, "reload_failures_total", "Of these, those that found a file wrong.",
+    counter(out, "reload_failures_total", "Reloads that failed because of a bad file.",
         server->counters.reloads_failed);
 }
 
@@ -168,10 +168,11 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     about(out, "connections", "gauge", "Open client connections.");
     sample_of(out, "connections", "protocol", "resp", server->sessions.count);
     sample_of(out, "connections", "protocol", "http", http->connections);
-    about(out, "connections_accepted_total", "counter", "Client connections taken.");
+    about(out, "connections_accepted_total", "counter", "Client connections accepted.");
     sample_of(out, "connections_accepted_total", "protocol", "resp", counters->connections);
     sample_of(out, "connections_accepted_total", "protocol", "http", http->accepted);
-    about(out, "connections_rejected_total", "counter", "Client connections over a limit.");
+    about(out, "connections_rejected_total", "counter",
+        "Client connections refused because of a limit.");
     sample_of(
         out, "connections_rejected_total", "protocol", "resp", counters->connections_rejected);
     sample_of(out, "connections_rejected_total", "protocol", "http", http->rejected);
@@ -190,24 +191,26 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "protocol_errors_total", "Connections closed for malformed input.",
         counters->protocol_errors);
     counter(out, "auth_failures_total", "Wrong or refused passwords.", counters->auth_failures);
-    counter(
-        out, "audit_omitted_total", "Events that got no line in the audit.", audit_omitted(server));
+    counter(out, "audit_omitted_total", "Events that could not be written to the audit log.",
+        audit_omitted(server));
     counter(out, "slow_readers_total", "Connections dropped for not reading their replies.",
         counters->slow_readers);
-    counter(out, "throttled_total", "Times a client had to wait for room.", server->op.throttled);
+    counter(out, "throttled_total",
+        "Times a command had to wait for room in the log or the memtable.", server->op.throttled);
     struct pubsub_stats pubsub = messages_stats(&server->op);
     gauge(out, "subscribers", "Clients with subscriptions.", pubsub.subscribers);
     counter(out, "messages_published_total", "Messages published on this node.", pubsub.published);
-    counter(
-        out, "messages_delivered_total", "Messages given to its subscribers.", pubsub.delivered);
+    counter(out, "messages_delivered_total", "Messages delivered to this node's subscribers.",
+        pubsub.delivered);
     counter(out, "messages_dropped_total", "Messages not sent to a node that is too far behind.",
         pubsub.dropped);
-    gauge(out, "messages_queued_bytes", "Of messages that other nodes have yet to confirm.",
+    gauge(out, "messages_queued_bytes", "Bytes of messages that other nodes have yet to confirm.",
         pubsub.queued_bytes);
     counter(out, "keyspace_hits_total", "Reads that found their key.", server->op.keys_found);
     counter(out, "keyspace_misses_total", "Reads of absent keys.", server->op.keys_missed);
     script_metrics(out, &server->op);
-    about(out, "jobs_total", "counter", "Programs run, by who has their keys.");
+    about(out, "jobs_total", "counter",
+        "Job programs run here, as the leader of their keys or on copies.");
     sample_of(out, "jobs_total", "place", "leader", server->op.jobs_run);
     sample_of(out, "jobs_total", "place", "copy", server->op.jobs_run_on_copies);
     gauge(out, "jobs_waiting", "Submitted jobs that this node is about to run.",
@@ -223,7 +226,8 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     gauge(out, "backup_last_success_timestamp_seconds",
         "When a backup of the cluster was last verified; 0: never.",
         (uint64_t)node_last_backup_ms(server->node) / 1000);
-    about(out, "http_request_seconds", "histogram", "Head of a request to end of its answer.");
+    about(out, "http_request_seconds", "histogram",
+        "Time from an HTTP request's header to the end of its response.");
     buckets(out, "http_request_seconds", "", http->latency_ns, seconds_bounds,
         COUNT_OF(seconds_bounds), 1e9);
 }
@@ -242,7 +246,7 @@ static void metrics_commands(struct buffer *out, struct server *server)
     about(out, "commands_rejected_total", "counter", "RESP commands that were not run.");
     for (uint32_t i = 0; i < count; i++)
         sample_of(out, "commands_rejected_total", "family", families[i].name, families[i].rejected);
-    about(out, "command_seconds", "histogram", "Evaluation of RESP commands, by family.");
+    about(out, "command_seconds", "histogram", "Execution time of RESP commands, by family.");
     for (uint32_t i = 0; i < count; i++) {
         snprintf(label, sizeof label, "family=\"%s\"", families[i].name);
         buckets(out, "command_seconds", label, families[i].latency_ns, seconds_bounds,
@@ -254,21 +258,22 @@ static void metrics_commands(struct buffer *out, struct server *server)
 static void metrics_log(struct buffer *out, const struct sample *sample)
 {
     const struct wal_stats *wal = &sample->engine.wal;
-    gauge(out, "log_last_lsn", "Newest record appended.", wal->last);
-    gauge(out, "log_durable_lsn", "Newest record on stable storage.", wal->durable);
-    gauge(out, "log_checkpoint_lsn", "Newest record in the bottom store.",
+    gauge(out, "log_last_lsn", "LSN of the newest record appended to the log.", wal->last);
+    gauge(out, "log_durable_lsn", "LSN of the newest record on stable storage.", wal->durable);
+    gauge(out, "log_checkpoint_lsn", "LSN of the newest record checkpointed to LMDB.",
         sample->engine.checkpointed);
-    gauge(out, "log_bytes", "Size of all log slots on disk.", wal->bytes);
-    gauge(out, "log_spare_slots", "Slots filled ahead.", wal->slots_spare);
+    gauge(out, "log_bytes", "Size of all log files on disk.", wal->bytes);
+    gauge(out, "log_spare_slots", "Log files preallocated for later use.", wal->slots_spare);
     gauge(
         out, "log_full", "1 while writes are refused for want of disk space.", sample->engine.full);
     counter(out, "log_batches_total", "Durable writes of the log.", wal->batches);
-    counter(out, "log_payload_bytes_total", "Bytes of records.", wal->payload_bytes);
-    counter(out, "log_written_bytes_total", "Bytes written, headers and padding included.",
-        wal->written_bytes);
+    counter(out, "log_payload_bytes_total", "Bytes of records appended to the log.",
+        wal->payload_bytes);
+    counter(out, "log_written_bytes_total",
+        "Bytes written to the log, headers and padding included.", wal->written_bytes);
     counter(out, "log_delayed_total", "Log writes delayed to let the checkpoint keep up.",
         sample->engine.throttled);
-    about(out, "log_sync_seconds", "histogram", "One durable write of the log.");
+    about(out, "log_sync_seconds", "histogram", "Duration of one durable write of the log.");
     buckets(
         out, "log_sync_seconds", "", wal->sync_ns, seconds_bounds, COUNT_OF(seconds_bounds), 1e9);
     about(out, "log_batch_records", "histogram", "Records that shared one durable write.");
@@ -285,14 +290,15 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     about(out, "memtable_entries", "gauge", "Keys not checkpointed yet, removed ones included.");
     sample_of(out, "memtable_entries", "state", "active", engine->memtable_entries);
     sample_of(out, "memtable_entries", "state", "sealed", engine->sealed_entries);
-    gauge(out, "memtable_limit_bytes", "Budget of the memtables.", engine->memory_limit);
+    gauge(out, "memtable_limit_bytes", "Memory budget of the memtables.", engine->memory_limit);
     counter(out, "checkpoints_total", "Checkpoints completed.", engine->checkpoints);
     counter(
         out, "checkpoint_puts_total", "Entries written by checkpoints.", engine->checkpoint_puts);
     counter(out, "checkpoint_failures_total", "Checkpoint transactions that failed.",
         engine->checkpoint_failures);
     gauge(out, "checkpoint_running", "1 during a checkpoint.", engine->checkpoint_running);
-    about(out, "checkpoint_last_seconds", "gauge", "Work of the last whole checkpoint.");
+    about(
+        out, "checkpoint_last_seconds", "gauge", "Working time of the last completed checkpoint.");
     buffer_printf(
         out, "duramen_checkpoint_last_seconds %.6f\n", (double)engine->checkpoint_ns / 1e9);
     gauge(out, "store_file_bytes", "Size of the LMDB file.", engine->kv.file_bytes);
@@ -303,15 +309,16 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "store_readers", "LMDB reader slots in use.", engine->kv.readers);
     gauge(out, "keys", "Keys of all buckets, expired ones not yet removed included.",
         report_all_keys(server));
-    gauge(out, "collection_parts", "Pages and long strings of large collections; they are no keys.",
-        server->report.parts);
+    gauge(out, "collection_parts",
+        "Pages and long strings of large collections; not counted as keys.", server->report.parts);
     gauge(out, "collection_chores",
         "Deleted collections whose parts are still to go, and hashes with fields that expire.",
         server->report.chores);
     counter(out, "expired_keys_total", "Keys removed because they had expired.",
         node_expired_count(server->node));
     counter(out, "scrubbed_values_total", "Values checked in the background.", engine->scrubbed);
-    counter(out, "scrub_rounds_total", "Times every value was checked.", engine->scrub_rounds);
+    counter(out, "scrub_rounds_total", "Completed background checks of all values.",
+        engine->scrub_rounds);
     counter(out, "damaged_values_total", "Values that failed their checksum.", engine->damaged);
 }
 
@@ -320,7 +327,8 @@ static void metrics_verdict(struct buffer *out, struct server *server)
     struct verdict verdict;
     uint64_t keys;
     verdict_take(server, &verdict);
-    about(out, "verdict", "gauge", "1 for what `duramen status` says through this node.");
+    about(out, "verdict", "gauge",
+        "1 for the state that `duramen status` reports through this node.");
     for (enum verdict_state state = VERDICT_OK; state <= VERDICT_NO_WRITES; state++)
         sample_of(out, "verdict", "state", verdict_label(state), state == verdict.state);
     gauge(out, "ranges_refusing_writes", "Data ranges that take no writes through this node.",
@@ -330,10 +338,10 @@ static void metrics_verdict(struct buffer *out, struct server *server)
     if (verdict_cluster_keys(server, &keys))
         gauge(out, "cluster_keys", "Keys of the whole cluster, each counted once.", keys);
     struct verdict_moves moves = verdict_moves(server);
-    gauge(out, "moves_left_bytes", "All that is still to be moved in the cluster, estimated.",
+    gauge(out, "moves_left_bytes", "Bytes still to be moved in the cluster, estimated.",
         moves.bytes_left);
     if (moves.eta_s >= 0)
-        gauge(out, "moves_eta_seconds", "Until that is done, if the rates stay as they are.",
+        gauge(out, "moves_eta_seconds", "Seconds until all moves are done, at the current rates.",
             (uint64_t)moves.eta_s);
     counter(out, "client_commands_total",
         "Commands of this node's own clients, by RESP and HTTP, wherever they ran.",
@@ -361,20 +369,20 @@ static void metrics_cluster(struct buffer *out, struct server *server)
     counter(out, "config_changes_total", "Changes of a range's replicas begun here.",
         stats.config_changes);
     counter(out, "forwarded_total", "Requests sent to other nodes.", stats.forwarded);
-    counter(
-        out, "executed_total", "Requests of any node evaluated here by request.", stats.executed);
-    counter(
-        out, "unknown_outcomes_total", "Requests whose outcome could not be told.", stats.unknown);
+    counter(out, "executed_total", "Forwarded requests that were executed here.", stats.executed);
+    counter(out, "unknown_outcomes_total", "Requests whose outcome is unknown.", stats.unknown);
     counter(out, "writes_resent_total", "Writes sent again because their outcome was not known.",
         stats.resent);
     counter(out, "writes_repeated_total",
-        "Writes that came again and were answered from their receipts.", stats.repeated);
-    counter(out, "frames_sent_total", "Frames to other nodes.", stats.frames_sent);
-    counter(out, "frame_bytes_sent_total", "Bytes of these frames.", stats.frame_bytes_sent);
-    counter(out, "frames_received_total", "Frames of other nodes.", stats.frames_received);
+        "Repeated writes that got their stored reply and did not run again.", stats.repeated);
+    counter(out, "frames_sent_total", "Frames sent to other nodes.", stats.frames_sent);
+    counter(out, "frame_bytes_sent_total", "Bytes of frames sent to other nodes.",
+        stats.frame_bytes_sent);
+    counter(
+        out, "frames_received_total", "Frames received from other nodes.", stats.frames_received);
     counter(out, "frames_dropped_total", "Frames that could not be sent.", stats.frames_dropped);
     about(out, "dropped_total", "counter",
-        "Frames, messages and requests between nodes that went no further.");
+        "Frames, messages and requests between nodes that were dropped.");
     for (int reason = 0; reason < NODE_DROP_REASONS; reason++)
         sample_of(out, "dropped_total", "reason", node_drop_name((enum node_drop)reason),
             stats.dropped[reason]);
@@ -386,8 +394,10 @@ static void metrics_cluster(struct buffer *out, struct server *server)
     counter(out, "snapshots_sent_total", "Snapshots sent.", stats.snapshots_sent);
     counter(out, "snapshots_received_total", "Snapshots installed.", stats.snapshots_received);
     counter(out, "snapshot_bytes_total", "Bytes of snapshots, both ways.", stats.snapshot_bytes);
-    counter(out, "divergences_total", "Replicas found to differ.", stats.divergences);
-    counter(out, "repairs_total", "Replicas fetched anew.", stats.repairs);
+    counter(out, "divergences_total", "Replicas whose data was found to differ from the others.",
+        stats.divergences);
+    counter(out, "repairs_total",
+        "Replicas that were discarded and copied again from another node.", stats.repairs);
 }
 
 static void metrics_quorum(struct buffer *out, struct server *server)
@@ -395,21 +405,22 @@ static void metrics_quorum(struct buffer *out, struct server *server)
     struct leaderless_stats stats = report_quorum(server);
     counter(
         out, "quorum_reads_total", "Keys read by quorum for clients of this node.", stats.reads);
-    counter(out, "quorum_fast_reads_total", "Those that took one round.", stats.fast_reads);
+    counter(
+        out, "quorum_fast_reads_total", "Quorum reads that took one round trip.", stats.fast_reads);
     counter(out, "quorum_writes_total", "Keys written by quorum for clients of this node.",
         stats.writes);
     counter(out, "quorum_failed_total", "Reads and writes that found no majority in time.",
         stats.failed);
-    counter(out, "quorum_unknown_total", "Writes by quorum whose outcome could not be told.",
-        stats.unknown);
+    counter(
+        out, "quorum_unknown_total", "Writes by quorum whose outcome is unknown.", stats.unknown);
     gauge(out, "hints", "Records in buckets of mode gossip that some replica has not confirmed.",
         stats.hints);
     about(out, "clock_correction_seconds", "gauge",
-        "What is added to this node's clock, as most others say another time.");
+        "Correction added to this node's clock to match most other nodes.");
     buffer_printf(
         out, "duramen_clock_correction_seconds %.3f\n", (double)stats.clock_correction_ms / 1000);
-    counter(out, "stamps_ahead_total",
-        "Records that came with a time further ahead than clocks may differ.", stats.stamps_ahead);
+    counter(out, "stamps_ahead_total", "Records received with a timestamp too far in the future.",
+        stats.stamps_ahead);
 }
 
 static void per_bucket(struct buffer *out, const struct server *server, const char *name,
@@ -432,7 +443,7 @@ static void metrics_buckets(struct buffer *out, const struct server *server)
     per_bucket(out, server, "bucket_writes_total", "Commands that write keys of a bucket.",
         offsetof(struct bucket_counters, writes));
     per_bucket(out, server, "bucket_errors_total",
-        "Errors that clients of this node were answered, by their bucket.",
+        "Error replies to this node's clients, by bucket.",
         offsetof(struct bucket_counters, errors));
 }
 
@@ -443,10 +454,10 @@ static void per_move(
     static const struct {
         const char *name, *help;
     } each[] = {
-        {"move_done_bytes", "Sent of a range that is moved from this node."},
-        {"move_left_bytes", "Still to be sent of it, estimated."},
-        {"move_rate_bytes", "Bytes a second of it."},
-        {"move_eta_seconds", "Until it is done, if the rate stays as it is."},
+        {"move_done_bytes", "Bytes sent of a range that is being moved from this node."},
+        {"move_left_bytes", "Bytes of a moving range still to be sent, estimated."},
+        {"move_rate_bytes", "Bytes a second at which a moving range is sent."},
+        {"move_eta_seconds", "Seconds until a range's move is done, at the current rate."},
     };
     for (int which = 0; which < (int)COUNT_OF(each); which++) {
         about(out, each[which].name, "gauge", each[which].help);
@@ -474,9 +485,9 @@ static void metrics_moves(struct buffer *out, struct server *server)
     gauge(out, "moves", "Ranges on their way from this node to another one.", count);
     gauge(out, "moves_paused", "1 while moves are paused.", moving.settings.paused);
     gauge(out, "move_limit_bytes",
-        "What this node may send of moves in a second at present; 0: no limit.", moving.rate);
+        "Bytes a second that this node may now send for moves; 0: no limit.", moving.rate);
     counter(out, "moves_finished_total", "Ranges that were moved from this node.", moving.finished);
-    counter(out, "moved_bytes_total", "Bytes sent for that.", moving.bytes);
+    counter(out, "moved_bytes_total", "Bytes sent for moves from this node.", moving.bytes);
     per_move(out, server, moves, count);
 }
 

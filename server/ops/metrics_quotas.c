@@ -17,12 +17,14 @@ static void about(struct buffer *out, const struct series *series)
 static void of_buckets(struct buffer *out, struct server *server)
 {
     static const struct series all[] = {
-        {"bucket_quota_keys", "gauge", "Keys that a bucket may have; 0: any."},
-        {"bucket_quota_bytes", "gauge", "Bytes that a bucket may have; 0: any."},
+        {"bucket_quota_keys", "gauge", "Keys that a bucket may have; 0: no limit."},
+        {"bucket_quota_bytes", "gauge", "Bytes that a bucket may have; 0: no limit."},
         {"bucket_quota_used_keys", "gauge", "Keys of a bucket with a quota, in the cluster."},
         {"bucket_quota_used_bytes", "gauge", "Bytes of a bucket with a quota, in the cluster."},
-        {"bucket_quota_refusals_total", "counter", "Writes that this node has refused for it."},
-        {"bucket_evicted_keys_total", "counter", "Keys that this node has evicted for it."},
+        {"bucket_quota_refusals_total", "counter",
+            "Writes that this node has refused because of a bucket's quota."},
+        {"bucket_evicted_keys_total", "counter",
+            "Keys that this node has evicted because of a bucket's quota."},
     };
     for (size_t i = 0; i < COUNT_OF(all); i++) {
         about(out, &all[i]);
@@ -51,11 +53,14 @@ static void put_label(struct buffer *out, const char *name)
 static void of_users(struct buffer *out, const struct users *users)
 {
     static const struct series all[] = {
-        {"user_quota_rate", "gauge", "Requests a second that a user may give this node; 0: any."},
-        {"user_quota_connections", "gauge", "Connections that a user may have here; 0: any."},
+        {"user_quota_rate", "gauge",
+            "Requests a second that a user may send to this node; 0: no limit."},
+        {"user_quota_connections", "gauge",
+            "Connections that a user may have to this node; 0: no limit."},
         {"user_connections", "gauge", "Connections of a user with a quota to this node."},
         {"user_quota_refused_requests_total", "counter", "Requests over a user's rate."},
-        {"user_quota_refused_connections_total", "counter", "Refusals for a user's connections."},
+        {"user_quota_refused_connections_total", "counter",
+            "Refusals because a user was at its limit of connections."},
     };
     for (size_t i = 0; i < COUNT_OF(all); i++) {
         about(out, &all[i]);

@@ -190,11 +190,12 @@ const char *report_unready(struct server *server, bool for_writes)
     engine_stats(node_engine(server->node), &stats);
     if (for_writes && stats.full)
         return "the disk is full: writes are refused until keys are deleted or there is room on it";
-    if (stats.damaged > 0) return "stored values failed their checksum: see the log, and verify";
+    if (stats.damaged > 0)
+        return "stored values failed their checksum: see the log, and check the disk";
     if (!node_alone(server->node)) {
         for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
             if (node_range_leader(server->node, (uint16_t)id) == 0)
-                return "no leader is known of some range";
+                return "at least one range has no known leader";
         }
     }
     return NULL;

@@ -277,8 +277,8 @@ const char *secret_hindrance(const struct server *server)
                "and set cluster-secret-file";
     }
     if (node_level(server->node) < LEVEL_USERS) {
-        return "the cluster is between versions, or this node does not know its level yet; all "
-               "members must run Duramen 0.6.0 or later";
+        return "the cluster is between versions, or this node has just started; try again when all "
+               "members run Duramen 0.6.0 or later";
     }
     return NULL;
 }

@@ -37,8 +37,8 @@ static void tell_scrub(struct server *server)
 {
     if (node_set_scrub(server->node, server->config.scrub) == OK) return;
     server->config.scrub = false;
-    log_error(
-        "the scrub stays off: the system gives no further thread; raise its limit (ulimit -u)",
+    log_error("background checking of data (scrub) stays off: no thread can be started; raise the "
+              "limit (ulimit -u)",
         "scrub=no");
 }
 
@@ -163,7 +163,7 @@ const char *setting_text(
 static bool parse(const struct option_spec *spec, struct bytes value, struct option_value *parsed)
 {
     char text[OPTION_TEXT_MAX + 1];
-    *parsed = (struct option_value){.advice = "write a text of less than 4096 bytes"};
+    *parsed = (struct option_value){.advice = "the value must be shorter than 4096 bytes"};
     if (value.size == 0 && spec->fallback[0] == '\0') return true;
     if (value.size >= sizeof text || (value.size > 0 && memchr(value.at, '\0', value.size) != NULL))
         return false;

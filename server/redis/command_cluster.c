@@ -516,9 +516,8 @@ static void run_change(struct call *call)
 {
     if (!is_enabled(call)) return;
     resp_error(call->answer.out,
-        "ERR '%s' is not possible here, and nothing was changed: nodes join with --join, slots "
-        "have "
-        "their nodes by themselves; see `duramen member` and `duramen leader`",
+        "ERR '%s' is not possible here, and nothing was changed: nodes join with --join, slots are "
+        "assigned to nodes automatically; see `duramen member` and `duramen leader`",
         call->command->name);
 }
 

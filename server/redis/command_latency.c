@@ -153,7 +153,8 @@ static void run_doctor(struct call *call)
             (double)histogram_quantile(sync_ns, 0.99) / 1e6, (double)sync_ns->max / 1e6);
     }
     if (call->host->throttled > 0) {
-        buffer_printf(&text, "%llu times a command had to wait for room.\n",
+        buffer_printf(&text,
+            "Commands that had to wait for room in the log or the memtable: %llu.\n",
             (unsigned long long)call->host->throttled);
     }
     reply_verbatim_and_free(call, &text);

@@ -67,7 +67,8 @@ static const char *take_classes(struct call *call, struct bytes value, bool sets
     if (!classes_parse(value, &classes)) return CLASSES_REFUSAL;
     if (op_messages(call->host) == NULL) return "out of memory";
     if (classes != 0 && node_level(call->node) < LEVEL_PROGRAMS)
-        return "events wait until all members run a version that has channels";
+        return "keyspace events cannot be used until all members run a version that has channels; "
+               "upgrade the others";
     if (sets) client_set_classes(call->client, classes);
     return NULL;
 }
@@ -239,7 +240,7 @@ static const char *quota_refusal_of(struct call *call, const char *name, struct 
     struct quota_wish wish = {0};
     const char *refusal = quota_wish_take(&wish, bytes_of_text(name), value);
     if (refusal != NULL || !changes_quota(call, &wish)) return refusal;
-    if (call->in_exec) return "a quota is not changed inside a transaction";
+    if (call->in_exec) return "a quota cannot be changed inside a transaction";
     if (node_bucket_state(call->node, call->bucket, call->client->generation) != NODE_BUCKET_THERE)
         return BUCKET_GONE_TEXT;
     if (!may_set_quota(call)) return "this user has no permissions to BUCKET SET this bucket";
@@ -458,9 +459,9 @@ static void set_password(struct call *call, struct bytes password)
     bytes_hex(bytes_of(digest.at, sizeof digest.at), hashed + 1);
     struct bytes rules[] = {bytes_of_text("resetpass"),
         password.size > 0 ? bytes_of(hashed, sizeof hashed - 1) : bytes_of_text("nopass")};
-    const char *refusal = call->argc != 4 ? "it is set by itself"
+    const char *refusal = call->argc != 4 ? "it must be set in a CONFIG SET of its own"
         : password.size == 0 && auth_required(call_server(call))
-        ? "this node has a password in its settings, which no command takes away"
+        ? "this node has a password in its settings, which no command can remove"
         : NULL;
     if (refusal != NULL) {
         resp_error(call->answer.out,

@@ -145,7 +145,7 @@ static bool output_crowded(const struct session *session)
 static void drop_slow_reader(struct session *session)
 {
     session->server->counters.slow_readers++;
-    log_warn("a client that takes none of its replies was disconnected",
+    log_warn("a client that does not read its replies was disconnected",
         "client=%s id=%llu waiting_bytes=%llu", session->address, (unsigned long long)session->id,
         (unsigned long long)session_output_bytes(session));
     session_close(session);
@@ -197,7 +197,9 @@ static void replied(struct session *session, ticket_t ticket)
     uint64_t total = session->out_given + (session->out.size - session->out.head);
     session->out_total = total;
     if (session->out.failed) {
-        log_error("no memory for a reply", "client=%s", session->address);
+        log_error("no memory for a reply, so the client was disconnected; check the machine's free "
+                  "memory",
+            "client=%s", session->address);
         session_close(session);
         return;
     }
@@ -534,7 +536,9 @@ static void keep(struct session *session, struct bytes rest)
     struct server *server = session->server;
     if (rest.size == 0) return;
     if (buffer_append(&session->in, rest.at, rest.size) != OK) {
-        log_error("no memory for a client's command", "client=%s", session->address);
+        log_error("no memory for a client's command, so it was disconnected; check the machine's "
+                  "free memory",
+            "client=%s", session->address);
         session_close(session);
         return;
     }

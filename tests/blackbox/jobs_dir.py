@@ -118,7 +118,7 @@ def test_an_executable_runs_where_its_keys_are():
 
 WRONG = {
     "fail": ("JOBFAILED exit code 3: it is so",), "signal": ("JOBFAILED", "signal 9"), "slow": ("JOBFAILED", "more than 1 s"),
-    "talk": ("JOBFAILED", "64 KiB"), "stranger": ("JOBFAILED", "not given"), "half": ("JOBFAILED", "no whole command"),
+    "talk": ("JOBFAILED", "64 KiB"), "stranger": ("JOBFAILED", "not given"), "half": ("JOBFAILED", "not a complete command"),
     "other": ("JOBFAILED", "SET key value"), "expiry": ("ERR line 2",), "plain": ("chmod +x",), "open": ("chmod go-w",),
     "unknown": ("no job",), "../tell": ("no job",), "..": ("no job",), "/bin/true": ("no job",), "a/tell": ("no job",)}
 

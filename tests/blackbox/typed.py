@@ -226,7 +226,7 @@ def test_a_join_line_that_leads_nowhere_delays_no_start():
             began = time.monotonic()
             node.restart()
             in_time(time.monotonic() - began < 3, "it has waited for an answer that nobody gives", seeds)
-            check(("nobody at --join" in node.stderr()) == (seeds == nowhere), "it may be another cluster", node.stderr())
+            check(("no node at --join" in node.stderr()) == (seeds == nowhere), "it may be another cluster", node.stderr())
 
 
 def test_a_restored_folder_takes_the_name_that_it_is_given():
@@ -252,7 +252,7 @@ def test_a_secret_may_be_mounted_as_kubernetes_does():
     os.symlink("..data/secret", os.path.join(folder, "secret"))
     args = ["--cluster-secret-file", os.path.join(folder, "secret")]
     with Node(args=args) as node:
-        check("nobody sees" not in node.stderr(), node.stderr())
+        check("invisible characters" not in node.stderr(), node.stderr())
     for mode, owner in ((0o444, 0), (0o460, 0), (0o440, 12345)):
         os.chmod(file, mode)
         os.chown(file, owner, 0)

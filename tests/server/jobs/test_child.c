@@ -249,8 +249,8 @@ Test(child, only_what_is_the_operators_can_be_started)
     expect_refused(".hidden", ERR_INVALID, "called by its name alone");
     expect_refused(long_name, ERR_INVALID, "called by its name alone");
     expect_refused("absent", ERR_NOT_FOUND, "absent: No such file");
-    expect_refused("link", ERR_PERMISSION, "no regular file");
-    expect_refused("folder", ERR_PERMISSION, "no regular file");
+    expect_refused("link", ERR_PERMISSION, "not a regular file");
+    expect_refused("folder", ERR_PERMISSION, "not a regular file");
     expect_refused("shared", ERR_PERMISSION, "chmod go-w");
     expect_refused("open", ERR_PERMISSION, "chmod go-w");
     expect_refused("plain", ERR_PERMISSION, "chmod +x");
@@ -305,7 +305,7 @@ Test(child, a_file_that_does_not_run_says_why)
         const char *text, *why;
     } cases[] = {{"#!/bin/sh\r\necho\r\n", "CR LF"}, {"\ufeff#!/bin/sh\necho\n", "byte-order mark"},
         {"#!/no/such/shell -e\necho\n", "/no/such/shell -e, which is not there"},
-        {"#!/bin/sh\recho\r", "end with CR;"}, {"#!/bin/sh\u00a0\necho\n", "no plain space"},
+        {"#!/bin/sh\recho\r", "end with CR;"}, {"#!/bin/sh\u00a0\necho\n", "not a plain space"},
         {"echo\n", "no #! line"}, {"\xff\xfe#", "UTF-16"}};
     const char *const arguments[] = {"job", NULL};
     struct child_command command = command_of(arguments);
