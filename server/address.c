@@ -84,10 +84,11 @@ int address_refuse_unbound(
     const struct server *server, const char *flag, const char *text, const char *why)
 {
     const char *origin = origin_of(server, flag);
-    if (why != NULL)
+    if (why != NULL) {
         return SERVER_FAIL(EXIT_FAILED,
             "--%s %s%s cannot be listened on: %s; give --%s another address", flag, text, origin,
             why, flag);
+    }
     return SERVER_FAIL(EXIT_FAILED,
         "--%s %s%s: the port is in use by another process; stop it or choose another with --%s",
         flag, text, origin, flag);
