@@ -148,7 +148,7 @@ def test_wrong_usage():
     fails(2, "set KEY VALUE", "set", "k")
     fails(2, "unexpected argument", "get", "k", "v")
     fails(2, "4096 bytes", "get", "k" * 4097)
-    fails(2, "the least is 1ms", "set", "k", "v", "--ttl", "0")
+    fails(2, "at least 1ms", "set", "k", "v", "--ttl", "0")
     fails(2, "DURAMEN_NODE", "get", "k", env={"DURAMEN_NODE": "host:port"})
     fails(2, "neither a port nor", "get", "k", "--node", "x" * 64)  # too long for any resolver to be asked
 
@@ -270,8 +270,9 @@ def test_watch_goes_on_where_it_was():
             with relay(door, 60000) as dying, Watcher("w:", "--node", dying + "," + other) as watcher:
                 for i in range(10):
                     client.must("SET", "x", i)
-                    client.must("SET", "w:%d" % i, "v" * 10000)
-                check([watcher.next()["key"] for _ in range(10)] == ["w:%d" % i for i in range(10)], door)
+                    client.must("SET", "w:{one range}%d" % i, "v" * 10000)
+                told = [watcher.next()["key"] for _ in range(10)]
+                check(told == ["w:{one range}%d" % i for i in range(10)], door, told)
                 client.must("SET", b"w:\xff", ALL_BYTES)
                 event = watcher.next()
                 check(member(json.dumps(event), "value") == ALL_BYTES and event["key_base64"] == "dzr/", event)
