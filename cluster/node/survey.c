@@ -60,13 +60,18 @@ void survey_range(const struct node *node, uint16_t range, struct survey_range *
     if (group != NULL && group->raft.role == RAFT_LEADER) {
         out->served = node_serves(node, range);
         out->current = node_has(node, range);
+        out->uncommitted = group->raft.last > group->raft.commit ? group->raft.commit + 1 : 0;
         return;
     }
     out->served = out->status.leader != 0 && out->status.leader != node->config.number;
     out->status.changing = report->joint || !report->settled;
     out->age_ms = (node->host.now_ns - report->heard_ns) / 1000000;
-    bool fresh = report->heard_ns != 0 && out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
+    bool fresh = report->heard_ns != 0 &&
+        out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
     out->current = fresh && node_has(node, range) && group->applied >= report->committed;
+    for (uint32_t i = 0; fresh && i < report->count; i++) {
+        if (report->replicas[i].match > report->committed) out->uncommitted = report->committed + 1;
+    }
     out->counted = fresh && report->keys != 0;
     out->keys = out->counted ? report->keys - 1 : 0;
 }

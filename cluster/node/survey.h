@@ -22,6 +22,7 @@ struct survey_range {
     struct node_range
         status; /* `leader`: whom requests are sent to; `changing`: as its leader says */
     uint64_t age_ms; /* of what `status` says of other replicas; 0: this node leads */
+    uint64_t uncommitted; /* as of then, the leader's first entry that awaits a majority; 0: none */
     bool served; /* false: nobody leads, or this node does and evaluates nothing yet */
     const uint16_t
         *placed; /* the members that shall have a copy; lives until the node's next turn */

@@ -45,22 +45,24 @@ static bool votes(const json_t *replica)
     return strcmp(text_of(replica, "role"), "voter") == 0;
 }
 
-/* As many as the poorest range has voters; more while that is few and has a learner, or no copy is known of it. */
+/* As many as the poorest range has voters; more if that is few, and ranges seem to be getting others. */
 static uint32_t copies_wanted(const json_t *ranges)
 {
     size_t index, place;
     const json_t *range, *replica;
-    uint32_t fewest = UINT32_MAX;
+    uint32_t fewest = UINT32_MAX, most = 0;
     json_array_foreach(ranges, index, range)
     {
         const json_t *replicas = json_object_get(range, "replicas");
         uint32_t voters = 0;
         json_array_foreach(replicas, place, replica) voters += votes(replica);
-        bool growing = voters == 0 || voters < json_array_size(replicas);
+        bool growing = voters == 0 || voters < json_array_size(replicas) ||
+            json_is_true(json_object_get(range, "changing"));
         if (growing && voters < USUAL_COPIES) return USUAL_COPIES;
         if (voters < fewest) fewest = voters;
+        if (voters > most) most = voters;
     }
-    return fewest;
+    return fewest < USUAL_COPIES && most > fewest ? USUAL_COPIES : fewest;
 }
 
 static void add_range(struct diagnosis *diagnosis, const json_t *members, const json_t *range)

@@ -95,7 +95,7 @@ struct row {
 
 #define CELL(row, column, ...) snprintf((row)->cells[column], CELL_SIZE, __VA_ARGS__)
 
-static void describe_absence(const json_t *member, struct row *row)
+static void describe_absence(const json_t *status, const json_t *member, struct row *row)
 {
     char moment[16], duration[32];
     const char *state = text_of(member, "state");
@@ -109,6 +109,7 @@ static void describe_absence(const json_t *member, struct row *row)
             duration_of(ago_s, duration, sizeof duration));
     else
         CELL(row, STATE, "%s", word);
+    if (json_object_get(status, "moves_total") == NULL) return; /* an older node does not say */
     if (repair_s > 0)
         CELL(row, REPAIR, "in %s", duration_of(repair_s, duration, sizeof duration));
     else if (json_is_integer(json_object_get(member, "repair_in_seconds")))
@@ -146,7 +147,7 @@ static void describe_member(const json_t *status, const json_t *member, struct r
     CELL(row, VERSION, "%s", version[0] == '\0' ? "older" : version);
     if (number_of(copies, "missing") > 0) row->tints[MISSING] = YELLOW;
     if (!json_is_true(json_object_get(member, "reachable"))) {
-        describe_absence(member, row);
+        describe_absence(status, member, row);
         return;
     }
     CELL(row, STATE, "up%s", json_is_true(json_object_get(member, "leaving")) ? ", leaving" : "");

@@ -10,6 +10,7 @@ enum {
     MAJORITY_PATIENCE_MS = 1000, /* a broken connection is made again; a write waits for longer */
     LEADER_PATIENCE_MS = 3000, /* two elections, or a hand-over and the report of it */
     COPY_PATIENCE_MS = 3000, /* a new leader does not know at once which copies are whole */
+    COMMIT_PATIENCE_MS = 2000, /* as long as a write waits */
     NAMES_SHOWN = 4,
     NAMES_SIZE = NAMES_SHOWN * 66 + 24,
 };
@@ -112,7 +113,7 @@ static bool is_mended(const struct diagnosis_member *member)
 
 static bool is_awaited(const struct diagnosis_member *member)
 {
-    return member->awaited && !member->full && !member->stalled;
+    return member->awaited && !member->full && !member->stalled && !member->damaged;
 }
 
 static bool is_leaving(const struct diagnosis_member *member)
@@ -189,6 +190,16 @@ static enum blockage blockage_of(const struct diagnosis *diagnosis,
     return leader->full || leader->stalled ? BLOCKAGE_DISK : BLOCKAGE_NONE;
 }
 
+/* The same entry has waited for long, by what its leader has said at two times. */
+static bool is_stuck(const struct diagnosis *diagnosis, const struct diagnosis_range *range,
+    struct diagnosis_memory *memory)
+{
+    uint64_t said_ms = diagnosis->now_ms > range->age_ms ? diagnosis->now_ms - range->age_ms : 0;
+    if (range->uncommitted != memory->uncommitted) memory->uncommitted_ms = said_ms;
+    memory->uncommitted = range->uncommitted;
+    return range->uncommitted != 0 && said_ms >= memory->uncommitted_ms + COMMIT_PATIENCE_MS;
+}
+
 /* Voters that were whole a moment ago, and still answer, are taken to be so: a new leader does not know at once. When
  * one comes to a range that was short of it, that has to be proven, with voters that are final: only then the range
  * survives what it should. */
@@ -226,6 +237,10 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
     struct tally tally = tally_of(diagnosis, range);
     uint64_t patience_ms;
     enum blockage blockage = blockage_of(diagnosis, range, &tally, &patience_ms);
+    if (is_stuck(diagnosis, range, memory) && blockage == BLOCKAGE_NONE) {
+        blockage = BLOCKAGE_COMMIT;
+        patience_ms = MAJORITY_PATIENCE_MS; /* this node may have been the one that stood still */
+    }
     if (blockage == BLOCKAGE_NONE)
         memory->blocked_ms = 0;
     else if (memory->blocked_ms == 0)
@@ -392,7 +407,8 @@ static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verd
 {
     static const char *const lacks[] = {[BLOCKAGE_MAJORITY] = "no majority",
         [BLOCKAGE_DISK] = "too few nodes have a working disk with room",
-        [BLOCKAGE_LEADER] = "no leader"};
+        [BLOCKAGE_LEADER] = "no leader",
+        [BLOCKAGE_COMMIT] = "too few copies confirm them"};
     uint32_t refusing = verdict->ranges_refusing;
     if (refusing == diagnosis->ranges && refusing > 1)
         SAY(verdict->why, "all %u ranges refuse writes", refusing);
@@ -503,8 +519,8 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     }
     bool refuses = verdict->ranges_refusing > 0;
     bool lacks = !refuses && (diagnosis->copies_missing > 0 || diagnosis->meta_short);
-    /* who is missing is not known yet, unless somebody is dead */
-    bool early = lacks && diagnosis->starting && count_of(diagnosis, is_dead) == 0;
+    /* who is missing is not known yet, unless somebody is dead or damaged */
+    bool early = lacks && diagnosis->starting && count_of(diagnosis, is_dead) + count_of(diagnosis, is_damaged) == 0;
     if (early) {
         SAY(verdict->why, "%s has just started, and has not caught up with the others yet", self);
         SAY(verdict->advice, WAIT_ADVICE);

@@ -64,6 +64,8 @@ struct diagnosis_range {
     bool meta; /* range 0: it has no keys of clients */
     uint16_t leader; /* index of a member; DIAGNOSIS_NOBODY: none that evaluates writes */
     bool changing; /* its voters are */
+    uint64_t uncommitted; /* its leader's first entry that awaits a majority; 0: none */
+    uint64_t age_ms; /* of that */
     uint32_t wanted; /* copies */
     struct diagnosis_copy copies[DIAGNOSIS_COPIES_MAX];
     uint32_t copy_count;
@@ -74,6 +76,7 @@ struct diagnosis_memory {
     uint64_t blocked_ms; /* since when it takes no writes; 0: it does */
     uint64_t
         whole_ms; /* when the voters that are up were last known to be whole; 0: others are up */
+    uint64_t uncommitted, uncommitted_ms; /* as last heard; and since when that is so */
     uint32_t up; /* how many there were last time */
 };
 
@@ -83,6 +86,7 @@ enum blockage {
     BLOCKAGE_MAJORITY, /* too few of its voters answer */
     BLOCKAGE_DISK, /* too few of these can write, or its leader cannot */
     BLOCKAGE_LEADER, /* it has none */
+    BLOCKAGE_COMMIT, /* whatever the cause, no majority confirms what its leader sends */
     BLOCKAGES
 };
 

@@ -21,6 +21,7 @@ enum {
 struct acquaintance {
     uint16_t number;
     bool reachable;
+    bool has_returned; /* it is reachable, and has been before it was not */
     uint64_t met_ms; /* since when it is known to be a member */
     uint64_t changed_ms; /* when that last changed; 0: it was never reached */
     uint64_t dead_ms; /* since when it counts as dead; 0: it does not */
@@ -130,7 +131,10 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
         .was_damaged = (load->troubles & NODE_WAS_DAMAGED) != 0,
         .disk_free = load->disk_free,
         .disk_total = load->disk_total};
-    if (known->reachable != surveyed->answers) known->changed_ms = now_ms;
+    if (known->reachable != surveyed->answers) {
+        known->has_returned = surveyed->answers && known->changed_ms != 0;
+        known->changed_ms = now_ms;
+    }
     known->reachable = surveyed->answers;
     if (presence_of(surveyed) != PRESENCE_DEAD)
         known->dead_ms = 0;
@@ -181,6 +185,8 @@ static void describe_range(const struct verdict_watch *watch, const struct surve
     *out = (struct diagnosis_range){.meta = status->id == 0,
         .leader = surveyed->served ? index_of(watch, status->leader) : DIAGNOSIS_NOBODY,
         .changing = status->changing,
+        .uncommitted = surveyed->uncommitted,
+        .age_ms = surveyed->age_ms,
         .wanted = wanted};
     for (uint32_t i = 0; i < status->replica_count; i++) {
         const struct node_replica *replica = &status->replicas[i];
@@ -189,7 +195,7 @@ static void describe_range(const struct verdict_watch *watch, const struct surve
         /* what was said before a member came back was said of its last process */
         bool outdated = index != DIAGNOSIS_NOBODY && !replica->local &&
             surveyed->age_ms > watch->diagnosis.now_ms - watch->known[index].changed_ms &&
-            watch->known[index].reachable;
+            watch->known[index].has_returned;
         out->copies[out->copy_count++] = (struct diagnosis_copy){
             .member = index, .voter = replica->voter, .whole = replica->whole && !outdated};
     }

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The verdict and `duramen status`: what they say is what a write gets."""
 
+import itertools
 import json
 import os
 import pty
@@ -27,7 +28,8 @@ def comes(node, state, words="", seconds=30):
     def shown():
         told, result = verdict(node), node.run("status")
         first = result.out.split("\n")[0]
-        same = first.startswith("%s - %s." % (state, told["why"])) and result.code == (state != "OK") and \
+        check(result.code == (0 if first.startswith("OK") else 1), "0 only for OK", result)
+        same = first.startswith("%s - %s." % (state, told["why"])) and \
             ('duramen_verdict{state="%s"} 1' % LABELS[state]).encode() in node.http("GET", "/metrics")[2] and \
             ("verdict:%s\r\n" % LABELS[state]).encode() in node.client().must("INFO")
         return told["state"] == state and words in first and same and result.out
@@ -188,27 +190,47 @@ def test_full_disks():
             cluster.add(data=os.path.join(folder, "data"))
         roomy = cluster.add()
         comes(roomy, "OK")
-        client = roomy.client()
-        for node, folder, state in zip(cluster, folders, ("DEGRADED", "NO WRITES")):
+        client, numbers = roomy.client(), itertools.count()
+        check(roomy.run("leader", "transfer", "n1").code == 0)
+        eventually(lambda: roomy.run("leader", "transfer", "n3", "--range", 1) and roomy.status()["ranges"][0]["leader"] == "n3")
+
+        def write():
+            """To the range that n3 leads: nobody else has a client to refuse."""
+            return client.cmd("SET", "{%s}%d" % (key_of_range(1, 4), next(numbers)), os.urandom(200000))
+
+        def fill(node, folder):
             subprocess.run(["dd", "if=/dev/zero", "of=" + os.path.join(folder, "ballast"), "bs=1M"], stderr=subprocess.DEVNULL, check=False)
-            comes(roomy, "DEGRADED", "of %s is nearly full" % node.name)
-            for i in range(100000):  # what it has reserved
-                if node.status()["disk"]["full"]:
-                    break
-                client.cmd("SET", "%s %d" % (node.name, i), os.urandom(200000))
-            client.pipeline([("SET", "more %d" % i, os.urandom(200000)) for i in range(100)])  # and what a checkpoint may free
-            text = comes(roomy, state, "disk of n1 is full" if state == "DEGRADED" else "disks of n1 and n2 are full")
-            check(" full " in row(text, node.name), text)
-            if state == "DEGRADED":
-                eventually(lambda: cluster.leaders(2)["n1"] == 0, what="it hands over although nobody is refused")
-                check(refused(node, 4) == 0 and verdict(node)["state"] == "DEGRADED")
-            else:
-                check(client.cmd("SET", "large", os.urandom(2 << 20)) != "OK")
+            comes(roomy, "DEGRADED", node.name)
+
+        fill(cluster[0], folders[0])
+        eventually(lambda: write() and "disk of n1 is full" in verdict(roomy)["why"], 60, "its reserves are used up")
+        eventually(lambda: write() and cluster.leaders(2)["n1"] == 0, what="it hands over by itself")
+        comes(roomy, "DEGRADED", "disk of n1")
+        check(refused(cluster[0], 4) == 0)
+        fill(cluster[1], folders[1])
+        eventually(lambda: write() != "OK" and verdict(roomy)["state"] == "NO WRITES", 120, "a refusal, and the verdict says so")
         for folder in folders:
-            os.unlink(os.path.join(folder, "ballast"))
+            subprocess.run(["mount", "-o", "remount,size=2g", folder], check=True)
         comes(roomy, "OK", seconds=90)
     for folder in folders:
         subprocess.run(["umount", "-l", folder], check=False)
+
+
+def test_damage_shows_until_it_is_gone():
+    value = b"a value that is going to be damaged"
+    with Node(args=["--name", "n1", "--ranges", "4"]) as node:
+        node.client().must("SET", "k", value)
+        check(node.term() == 0)
+        with open(os.path.join(node.data, "db", "data.mdb"), "r+b") as file:
+            file.seek(file.read().index(value))
+            file.write(b"A")
+        node.start()
+        check(node.client().cmd("GET", "k") != value)
+        there = ("status", "--node", node.http_address)
+        eventually(lambda: run(*there).out.startswith("DEGRADED - damaged data was found on n1; 1 of 4 copies is missing. Write"), what="damage")
+        node.client().must("SET", "k", "anew")
+        result = run(*there, "--wait=100s")
+        check(result.code == 0 and "is repaired" in result.out, result)
 
 
 def test_five_nodes_count_each_key_once_and_repair():

@@ -57,8 +57,10 @@ static void begin(uint32_t count)
     }
     for (uint32_t r = 0; r <= RANGES; r++) {
         uint32_t copies = count < 3 ? count : 3;
-        ranges[r] = (struct diagnosis_range){
-            .meta = r == 0, .leader = (uint16_t)(r % count), .wanted = copies, .copy_count = copies};
+        ranges[r] = (struct diagnosis_range){.meta = r == 0,
+            .leader = (uint16_t)(r % count),
+            .wanted = copies,
+            .copy_count = copies};
         for (uint32_t i = 0; i < copies; i++)
             ranges[r].copies[i] = (struct diagnosis_copy){(uint16_t)((r + i) % count), true, true};
     }
@@ -150,6 +152,22 @@ Test(diagnosis, an_election_does_not_show_and_a_long_one_does)
     ranges[4].leader = DIAGNOSIS_NOBODY;
     becomes(VERDICT_NO_WRITES, 3000);
     cr_assert_str_eq(verdict.why, "1 of 10 ranges refuses writes (no leader)");
+}
+
+Test(diagnosis, a_write_that_no_majority_confirms_shows_whatever_the_cause)
+{
+    begin(3);
+    for (ranges[4].uncommitted = 1; ranges[4].uncommitted < 10; ranges[4].uncommitted++)
+        holds(VERDICT_OK, 1000);
+    for (ranges[4].age_ms = 0; ranges[4].age_ms < 5000; ranges[4].age_ms += STEP_MS) {
+        holds(VERDICT_OK, 0); /* one report, however old, does not say that it waits still */
+        facts.now_ms += STEP_MS;
+    }
+    ranges[4].age_ms = 0;
+    becomes(VERDICT_NO_WRITES, 1000);
+    SAYS(verdict.why, "1 of 10 ranges refuses writes (too few copies confirm them)");
+    ranges[4].uncommitted = 0;
+    holds(VERDICT_OK, 0);
 }
 
 Test(diagnosis, a_copy_that_stays_behind_shows)
@@ -264,7 +282,8 @@ Test(diagnosis, a_node_that_knows_nothing_yet_is_not_ok)
     begin(3);
     memset(memories, 0, sizeof memories);
     for (int r = 0; r <= RANGES; r++)
-        ranges[r] = (struct diagnosis_range){.meta = r == 0, .leader = DIAGNOSIS_NOBODY, .wanted = 3};
+        ranges[r] =
+            (struct diagnosis_range){.meta = r == 0, .leader = DIAGNOSIS_NOBODY, .wanted = 3};
     facts.starting = true;
     holds(VERDICT_DEGRADED, 2000);
     SAYS(verdict.why, "n1 has just started");
