@@ -298,9 +298,10 @@ static void take_action(struct command_line *line)
     if (strcmp(line->words[0], "ls") == 0 && option_word(command->actions, list) >= 0)
         line->words[0] = list;
     line->action = option_word(command->actions, line->words[0]);
-    if (line->action < 0)
+    if (line->action < 0) {
         subcommand_refuse(
             line, "there is no action '%.*s'; %s", SHOWN_MAX, line->words[0], command->missing);
+    }
 }
 
 static void check_words(struct command_line *line)

@@ -64,9 +64,10 @@ static enum err read_file(struct loading *loading, const char *what, const char 
     } else {
         size_t size = (size_t)status.st_size;
         void *at = buffer_reserve(&loading->file, size + 1);
-        if (at == NULL || file_read_all(fd, at, size, &loading->file.size) != OK)
+        if (at == NULL || file_read_all(fd, at, size, &loading->file.size) != OK) {
             err = REFUSE(
                 loading, "the %s %s cannot be read: %m; %s", what, path, output_advice(errno));
+        }
     }
     if (fd >= 0) close(fd);
     return err;
@@ -162,11 +163,12 @@ static enum err load_key(struct loading *loading)
             "the key %s is encrypted; write it without a passphrase: openssl pkey -in %s -out FILE",
             path, path);
     }
-    if (key == NULL)
+    if (key == NULL) {
         return REFUSE(loading,
             "%s holds no private key in PEM form, or a damaged one; name the right file, or make "
             "one with `duramen cert`",
             path);
+    }
     bool fits = X509_check_private_key(SSL_CTX_get0_certificate(ssl), key) == 1 &&
         SSL_CTX_use_PrivateKey(ssl, key) == 1;
     EVP_PKEY_free(key);

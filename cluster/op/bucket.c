@@ -54,12 +54,12 @@ static const char *protocol_of(uint32_t number)
 static bool refuse_value(char text_out[160], const char *property, struct bytes value,
     const char *(*name_of)(uint32_t number))
 {
-    int size = snprintf(text_out, 160, "'%.*s' is no %s; write",
+    int size = snprintf(text_out, 160, "'%.*s' is no %s; choose from",
         (int)(value.size < 32 ? value.size : 32), (const char *)value.at, property);
     for (uint32_t i = 0; name_of(i) != NULL && size < 140; i++)
         size += snprintf(text_out + size, 160 - (size_t)size, "%s%s",
             i == 0                       ? " "
-                : name_of(i + 1) == NULL ? " or "
+                : name_of(i + 1) == NULL ? " and "
                                          : ", ",
             name_of(i));
     return false;

@@ -264,10 +264,11 @@ static int run_cert(const struct command_line *line)
         const char *client = input->clients[i];
         taken = taken || strcmp(client, "ca") == 0 || strcmp(client, input->name) == 0;
     }
-    if (taken)
+    if (taken) {
         subcommand_refuse(line,
             "the CA (ca), the node and each client need a name of their own; change --name or "
             "--client");
+    }
     struct clock clock = clock_real();
     struct folder folder = {input, -1, .now_s = clock.wall_ms(clock.ctx) / 1000};
     if (mkdir(input->dir, 0755) == 0 || errno == EEXIST)

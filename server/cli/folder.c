@@ -33,16 +33,6 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
         fprintf(stderr, "\r%llu\033[K", (unsigned long long)done);
 }
 
-json_t *result_backup(const char *place, const struct backup_info *info, const char *what)
-{
-    return json_pack("{ss so s{ss so sI sI sI sI sI sI sI sI}}", "result", what, "place",
-        result_text(place), "backup", "cluster_id", info->cluster_id, "node",
-        result_text(info->name), "time_ms", (json_int_t)info->time_ms, "ranges",
-        (json_int_t)info->ranges, "nodes", (json_int_t)info->nodes, "entries",
-        (json_int_t)info->entries, "lsn", (json_int_t)info->end_lsn, "bytes",
-        (json_int_t)info->bytes, "users", (json_int_t)info->users, "keys", (json_int_t)info->keys);
-}
-
 static int print_backup(const char *path, const struct backup_info *info, const char *what)
 {
     if (output_json()) return result_print(result_backup(path, info, what));

@@ -45,14 +45,16 @@ static int change(const struct command_line *line, const char *more)
 {
     char path[512];
     const char *action = line->words[0], *name = line->words[1];
-    if (name == NULL)
+    if (name == NULL) {
         subcommand_refuse(
             line, "%s needs the NAME of a member; `duramen member list` shows them", action);
+    }
     snprintf(path, sizeof path, "/admin/%s/%s?name=", line->command->name, action);
     if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX ||
-        !client_path_add(path, sizeof path - strlen(more), bytes_of_text(name)))
+        !client_path_add(path, sizeof path - strlen(more), bytes_of_text(name))) {
         subcommand_refuse(
             line, "'%.80s' is not a member's name; `duramen member list` shows them", name);
+    }
     snprintf(path + strlen(path), sizeof path - strlen(path), "%s", more);
     return operator_change(line->values, path);
 }

@@ -4,6 +4,7 @@
 
 #include "cluster/codec/json_quote.h"
 #include "server/cli/cli.h"
+#include "storage/archive/backup.h"
 
 json_t *result_text(const char *text)
 {
@@ -40,4 +41,14 @@ int result_done(const char *format, ...)
     if (output_json()) return result_print(json_pack("{so}", "done", result_text(sentence)));
     puts(sentence);
     return CLI_DONE;
+}
+
+json_t *result_backup(const char *place, const struct backup_info *info, const char *what)
+{
+    return json_pack("{ss so s{ss so sI sI sI sI sI sI sI sI}}", "result", what, "place",
+        result_text(place), "backup", "cluster_id", info->cluster_id, "node",
+        result_text(info->name), "time_ms", (json_int_t)info->time_ms, "ranges",
+        (json_int_t)info->ranges, "nodes", (json_int_t)info->nodes, "entries",
+        (json_int_t)info->entries, "lsn", (json_int_t)info->end_lsn, "bytes",
+        (json_int_t)info->bytes, "users", (json_int_t)info->users, "keys", (json_int_t)info->keys);
 }

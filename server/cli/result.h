@@ -13,7 +13,7 @@ json_t *result_text(const char *text);
 int result_print(json_t *value);
 /* Says what a change has done: as a line, or as {"done":...}. Returns the exit code. */
 int result_done(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* What restore and verify tell of a backup: `what` has become of it at that place. server/cli/folder.c. */
+/* What restore and verify tell of a backup: `what` has become of it at that place. */
 json_t *result_backup(const char *place, const struct backup_info *info, const char *what);
 
 #endif

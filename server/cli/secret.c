@@ -187,18 +187,20 @@ static void check_line(const struct command_line *line)
         subcommand_refuse(
             line, "%s needs a FILE; write secret %s FILE", line->words[0], line->words[0]);
     }
-    if (action == COMBINE && (input->use == NULL || (input->fresh != NULL && input->old != NULL)))
+    if (action == COMBINE && (input->use == NULL || (input->fresh != NULL && input->old != NULL))) {
         subcommand_refuse(line,
             "combine needs --use FILE; give that, and at most one of --new FILE and --old FILE");
+    }
     if (file && (action == STATUS || (action == ROTATE && input->fresh != NULL)))
         subcommand_refuse_word(line, line->words[1]);
     subcommand_only_for(line, "use", "combine");
     subcommand_only_for(line, "old", "combine");
     subcommand_only_for(line, "new", "combine|rotate");
     subcommand_only_for(line, "until", "rotate");
-    if (input->until != NULL && option_word("accept|use|drop", input->until) < 0)
+    if (input->until != NULL && option_word("accept|use|drop", input->until) < 0) {
         subcommand_refuse(
             line, "--until: '%.80s' is not valid; write accept, use or drop", input->until);
+    }
 }
 
 static int act(const struct command_line *line, struct secrets *secrets)
