@@ -38,7 +38,7 @@ def test_commands_that_come_together_are_answered_in_order():
             check(client.pipeline([("GET", key) for key in keys]) == values, mode)
             check(client.must("MGET", *keys) == values and client.must("MGET", *(keys[:1] * 4096)) == values[:1] * 4096, mode)
             check(client.must("MSET", *(keys + keys)) == "OK" and client.must("DEL", *keys) == 4096, mode)
-            check("takes 4096" in str(client.cmd("MGET", "one more", *keys)), mode)
+            check("the limit is 4096" in str(client.cmd("MGET", "one more", *keys)), mode)
 
 
 def test_an_answer_that_would_be_too_long_is_refused():
