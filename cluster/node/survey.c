@@ -68,7 +68,8 @@ void survey_range(const struct node *node, uint16_t range, struct survey_range *
     out->age_ms = (node->host.now_ns - report->heard_ns) / 1000000;
     bool fresh = report->heard_ns != 0 &&
         out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
-    out->current = fresh && node_has(node, range) && group->applied >= report->committed;
+    out->current =
+        fresh && group != NULL && node_has(node, range) && group->applied >= report->committed;
     for (uint32_t i = 0; fresh && i < report->count; i++) {
         if (report->replicas[i].match > report->committed) out->uncommitted = report->committed + 1;
     }

@@ -122,10 +122,11 @@ static void show(const struct status_input *input, struct look *look)
 {
     struct bytes text = text_without_end(buffer_view(&look->text));
     if (output_json()) {
-        if (text.size > 0)
+        if (text.size > 0) {
             fwrite(text.at, 1, text.size, stdout);
-        else
+        } else {
             json_dumpf(look->status, stdout, JSON_COMPACT | JSON_REAL_PRECISION(10));
+        }
         putchar('\n');
         return;
     }
@@ -174,19 +175,21 @@ static int watch(struct status_input *input)
     for (bool first = true;; first = false) {
         look_anew(&input->nodes, &look);
         if (look.status == NULL && look.hopeless && !answered) break;
-        if (redraws)
+        if (redraws) {
             fputs("\033[H\033[J", stdout);
-        else if (!first && !output_json())
+        } else if (!first && !output_json()) {
             putchar('\n');
+        }
         size_t index;
         const json_t *member;
         json_array_foreach(json_object_get(look.status, "members"), index, member)
             operator_add_member(&input->nodes, member);
         answered = answered || look.status != NULL;
-        if (look.status != NULL)
+        if (look.status != NULL) {
             show(input, &look);
-        else
+        } else {
             show_silence(&look);
+        }
         if (fflush(stdout) != 0) {
             snprintf(look.detail, sizeof look.detail, "standard output cannot be written: %m");
             break;
@@ -212,10 +215,11 @@ static int look_until_ok(struct status_input *input)
         told = true;
     }
     bool ok = is_ok(&look);
-    if (look.status == NULL)
+    if (look.status == NULL) {
         cli_fail(look.code, "%s", look.detail);
-    else
+    } else {
         show(input, &look);
+    }
     if (look.status != NULL && !ok && input->wait_ms > 0) {
         fflush(stdout);
         cli_complain("the cluster is still not OK after %g s; do what the status says, or wait "
@@ -229,9 +233,10 @@ static int look_until_ok(struct status_input *input)
 static const char *take_time(const char *text, uint64_t least_ms, uint64_t *ms_out)
 {
     uint64_t us;
-    if (option_duration(text, 1000000, &us) != OK || us / 1000 < least_ms)
+    if (option_duration(text, 1000000, &us) != OK || us / 1000 < least_ms) {
         return least_ms > 0 ? "write a time like 2s, at least 100ms"
                             : "write a time like 30s or 10m";
+    }
     *ms_out = us / 1000;
     return NULL;
 }

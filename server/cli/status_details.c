@@ -114,9 +114,10 @@ static void print_trouble(const json_t *ranges)
     if (leaderless > 0) printf("\n%zu ranges have no leader that this node knows of\n", leaderless);
     if (learners > 0) printf("\n%zu replicas are learners: they catch up, then vote\n", learners);
     if (faulty > 0) printf("\n%zu replicas are under repair\n", faulty);
-    if (incoming > 0)
+    if (incoming > 0) {
         printf("\n%zu ranges are being copied to this node, %.0f%% of them so far\n", incoming,
             100 * progress / (double)incoming);
+    }
 }
 
 static void print_full(const json_t *members)

@@ -28,10 +28,11 @@ void status_make_printable(json_t *status)
         const char *end = name;
         while (isprint((unsigned char)*end))
             end++;
-        if (*end == '\0')
+        if (*end == '\0') {
             status_make_printable(part);
-        else
+        } else {
             json_object_del(status, name);
+        }
     }
     if (!json_is_string(status)) return;
     struct buffer text = {0};
@@ -49,10 +50,10 @@ static int64_t now_s(void)
 /* "45 s", "12 min", "5 h", "3 days". Returns target. */
 static const char *duration_of(json_int_t seconds, char *target, size_t capacity)
 {
-    enum { MINUTE = 60, HOUR = 3600, DAY = 86400 };
-    json_int_t unit = seconds < 2 * MINUTE ? 1 : seconds < 2 * HOUR ? MINUTE : HOUR;
-    if (seconds >= 2 * DAY) unit = DAY;
-    const char *name = unit == 1 ? "s" : unit == MINUTE ? "min" : unit == HOUR ? "h" : "days";
+    const json_int_t minute = 60, hour = 3600, day = 86400;
+    json_int_t unit = seconds < 2 * minute ? 1 : seconds < 2 * hour ? minute : hour;
+    if (seconds >= 2 * day) unit = day;
+    const char *name = unit == 1 ? "s" : unit == minute ? "min" : unit == hour ? "h" : "days";
     snprintf(target, capacity, "%" JSON_INTEGER_FORMAT " %s",
         seconds / unit + (seconds % unit * 2 >= unit), name);
     return target;
@@ -64,7 +65,7 @@ static const char *moment_of(json_int_t ago_s, char *target, size_t capacity)
     time_t then = (time_t)(now_s() - (ago_s < 0 ? 0 : ago_s));
     struct tm local;
     if (localtime_r(&then, &local) == NULL ||
-        strftime(target, capacity, ago_s < 20 * 3600 ? "%H:%M:%S" : "%Y-%m-%d", &local) == 0)
+        strftime(target, capacity, ago_s / 3600 < 20 ? "%H:%M:%S" : "%Y-%m-%d", &local) == 0)
         snprintf(target, capacity, "?");
     return target;
 }
@@ -104,20 +105,22 @@ static void describe_absence(const json_t *status, const json_t *member, struct 
     json_int_t ago_s = number_of(member, "state_seconds");
     json_int_t repair_s = number_of(member, "repair_in_seconds");
     row->tints[STATE] = RED;
-    if (json_is_integer(json_object_get(member, "state_seconds")))
+    if (json_is_integer(json_object_get(member, "state_seconds"))) {
         CELL(row, STATE, "%s since %s (%s)", word, moment_of(ago_s, moment, sizeof moment),
             duration_of(ago_s, duration, sizeof duration));
-    else
+    } else {
         CELL(row, STATE, "%s", word);
+    }
     if (json_object_get(status, "moves_total") == NULL) return; /* an older node does not say */
-    if (repair_s > 0)
+    if (repair_s > 0) {
         CELL(row, REPAIR, "in %s", duration_of(repair_s, duration, sizeof duration));
-    else if (json_is_integer(json_object_get(member, "repair_in_seconds")))
+    } else if (json_is_integer(json_object_get(member, "repair_in_seconds"))) {
         CELL(row, REPAIR, "now");
-    else if (dead && number_of(json_object_get(member, "copies"), "missing") == 0)
+    } else if (dead && number_of(json_object_get(member, "copies"), "missing") == 0) {
         CELL(row, REPAIR, "not needed");
-    else if (dead)
+    } else if (dead) {
         CELL(row, REPAIR, "manual");
+    }
 }
 
 static void describe_load(const json_t *load, struct row *row)
@@ -217,20 +220,22 @@ void status_print_between(const json_t *status, const char *before)
     }
     if (highest <= level) return;
     printf("%sthe cluster is between versions: ", before);
-    if (lowest <= level)
+    if (lowest <= level) {
         printf("what is new waits until all members can do it, and %s cannot yet\n", oldest);
-    else
+    } else {
         printf("its members prepare their folders for what is new\n");
+    }
 }
 
 static void print_keys(const json_t *status)
 {
     size_t ranges = json_array_size(json_object_get(status, "ranges"));
-    if (json_is_integer(json_object_get(status, "cluster_keys")))
+    if (json_is_integer(json_object_get(status, "cluster_keys"))) {
         printf("keys    %" JSON_INTEGER_FORMAT " in the cluster, in %zu range%s\n",
             number_of(status, "cluster_keys"), ranges, ranges == 1 ? "" : "s");
-    else
+    } else {
         puts("keys    not known at the moment");
+    }
 }
 
 static void print_moves(const json_t *all)
@@ -239,10 +244,11 @@ static void print_moves(const json_t *all)
     if (number_of(all, "copies") == 0) return;
     printf("moves   %" JSON_INTEGER_FORMAT " to go, about %s", number_of(all, "copies"),
         cli_bytes((double)number_of(all, "bytes_left"), left, sizeof left));
-    if (json_is_integer(json_object_get(all, "eta_seconds")))
+    if (json_is_integer(json_object_get(all, "eta_seconds"))) {
         printf(", %s/s, done in about %s",
             cli_bytes((double)number_of(all, "rate"), rate, sizeof rate),
             duration_of(number_of(all, "eta_seconds"), duration, sizeof duration));
+    }
     putchar('\n');
 }
 
@@ -250,11 +256,12 @@ static void print_backup(const json_t *at_ms)
 {
     char duration[32];
     json_int_t ago_s = now_s() - json_integer_value(at_ms) / 1000;
-    if (json_is_integer(at_ms))
+    if (json_is_integer(at_ms)) {
         printf("backup  the last one %s ago\n",
             duration_of(ago_s < 0 ? 0 : ago_s, duration, sizeof duration));
-    else if (at_ms != NULL)
+    } else if (at_ms != NULL) {
         puts("backup  none known");
+    }
 }
 
 void status_print(const json_t *status, const char *node, bool colour)

@@ -241,10 +241,11 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
         blockage = BLOCKAGE_COMMIT;
         patience_ms = MAJORITY_PATIENCE_MS; /* this node may have been the one that stood still */
     }
-    if (blockage == BLOCKAGE_NONE)
+    if (blockage == BLOCKAGE_NONE) {
         memory->blocked_ms = 0;
-    else if (memory->blocked_ms == 0)
+    } else if (memory->blocked_ms == 0) {
         memory->blocked_ms = diagnosis->now_ms;
+    }
     bool refuses = memory->blocked_ms != 0 && diagnosis->now_ms - memory->blocked_ms >= patience_ms;
     bool trusted = are_trusted(diagnosis, range, &tally, memory);
     bool complete = trusted && tally.up >= range->wanted;
@@ -372,13 +373,14 @@ static void say_damage(const struct diagnosis *diagnosis, struct verdict *verdic
     struct names names = names_of(diagnosis, is_damaged);
     if (names.count == 0) return;
     SAY(verdict->why, "damaged data was found on %s", names.text);
-    if (diagnosis_copies(diagnosis) > 1)
+    if (diagnosis_copies(diagnosis) > 1) {
         SAY(verdict->advice, "check the disk of %s while the other copies repair it", names.text);
-    else
+    } else {
         SAY(verdict->advice,
             "write the keys that the log of %s names again, or restore a backup (`duramen "
             "restore`)",
             names.text);
+    }
 }
 
 static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdict)
@@ -396,10 +398,11 @@ static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdi
     } else if (verdict->why[0] == '\0') {
         SAY(verdict->why, "the list of members does not have all its copies yet");
     }
-    if (diagnosis->repairs_paused && diagnosis->moves > 0)
+    if (diagnosis->repairs_paused && diagnosis->moves > 0) {
         SAY(verdict->advice, "copying is paused: run `duramen move resume`");
-    else if (verdict->advice[0] == '\0')
+    } else if (verdict->advice[0] == '\0') {
         SAY(verdict->advice, WAIT_ADVICE);
+    }
 }
 
 /* What refuses comes first, the causes after it. */
@@ -410,11 +413,12 @@ static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verd
         [BLOCKAGE_LEADER] = "no leader",
         [BLOCKAGE_COMMIT] = "too few copies confirm them"};
     uint32_t refusing = verdict->ranges_refusing;
-    if (refusing == diagnosis->ranges && refusing > 1)
+    if (refusing == diagnosis->ranges && refusing > 1) {
         SAY(verdict->why, "all %u ranges refuse writes", refusing);
-    else
+    } else {
         SAY(verdict->why, "%u of %u ranges %s writes", refusing, diagnosis->ranges,
             by_count(refusing, "refuses", "refuse"));
+    }
     if (diagnosis->refusing[BLOCKAGE_DISK] == refusing) return; /* the next clause says it */
     const char *before = " (";
     for (int blockage = BLOCKAGE_MAJORITY; blockage < BLOCKAGES; blockage++) {
@@ -428,12 +432,13 @@ static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verd
 static void say_well(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
     uint32_t up = count_of(diagnosis, is_up), copies = diagnosis_copies(diagnosis);
-    if (up == 1)
+    if (up == 1) {
         SAY(verdict->why, "%s is up and takes writes", diagnosis->members[diagnosis->self].name);
-    else
+    } else {
         SAY(verdict->why, "%s%.0u nodes are up and every range has its %u %s",
             up == 2 ? "both" : "all ", up == 2 ? 0 : up, copies,
             by_count(copies, "copy", "copies"));
+    }
 }
 
 static void note_fragility(const struct diagnosis *diagnosis, struct verdict *verdict)
@@ -486,9 +491,10 @@ static void add_notes(const struct diagnosis *diagnosis, struct verdict *verdict
     if (names.count > 0)
         NOTE(verdict, "%s %s leaving the cluster", names.text, by_count(names.count, "is", "are"));
     names = names_of(diagnosis, gets_repaired);
-    if (names.count > 0)
+    if (names.count > 0) {
         NOTE(verdict, "other nodes get the copies of %s by themselves (--replace-after)",
             names.text);
+    }
     names = names_of(diagnosis, is_filling);
     if (names.count > 0) NOTE(verdict, "less than a tenth of the disk is free on %s", names.text);
     names = names_of(diagnosis, is_mended);
@@ -520,7 +526,8 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     bool refuses = verdict->ranges_refusing > 0;
     bool lacks = !refuses && (diagnosis->copies_missing > 0 || diagnosis->meta_short);
     /* who is missing is not known yet, unless somebody is dead or damaged */
-    bool early = lacks && diagnosis->starting && count_of(diagnosis, is_dead) + count_of(diagnosis, is_damaged) == 0;
+    bool early = lacks && diagnosis->starting &&
+        count_of(diagnosis, is_dead) + count_of(diagnosis, is_damaged) == 0;
     if (early) {
         SAY(verdict->why, "%s has just started, and has not caught up with the others yet", self);
         SAY(verdict->advice, WAIT_ADVICE);
@@ -534,10 +541,11 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
         say_well(diagnosis, verdict);
     } else {
         verdict->state = refuses ? VERDICT_NO_WRITES : VERDICT_DEGRADED;
-        if (verdict->advice[0] == '\0')
+        if (verdict->advice[0] == '\0') {
             SAY(verdict->advice,
                 "if `duramen status --wait` does not end, read the log of %s and check the network",
                 self);
+        }
     }
     add_notes(diagnosis, verdict);
 }

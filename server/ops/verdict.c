@@ -65,10 +65,11 @@ static uint16_t index_of(const struct verdict_watch *watch, uint16_t number)
     while (low < high) {
         uint32_t middle = (low + high) / 2;
         if (watch->known[middle].number == number) return (uint16_t)middle;
-        if (watch->known[middle].number < number)
+        if (watch->known[middle].number < number) {
             low = middle + 1;
-        else
+        } else {
             high = middle;
+        }
     }
     return DIAGNOSIS_NOBODY;
 }
@@ -77,6 +78,7 @@ static uint16_t index_of(const struct verdict_watch *watch, uint16_t number)
 static bool survey(struct verdict_watch *watch, const struct node *node)
 {
     uint32_t count = survey_members(node, watch->surveyed, watch->count);
+    ASSERT(count > 0);
     bool same = count == watch->count;
     for (uint32_t i = 0; i < count && same; i++)
         same = watch->surveyed[i].number == watch->known[i].number;
@@ -93,7 +95,7 @@ static bool survey(struct verdict_watch *watch, const struct node *node)
     (void)survey_members(node, surveyed, count);
     for (uint32_t i = 0; i < count; i++) {
         uint16_t before = index_of(watch, surveyed[i].number);
-        if (before != DIAGNOSIS_NOBODY) known[i] = watch->known[before];
+        if (before < watch->count) known[i] = watch->known[before];
         known[i].number = surveyed[i].number;
     }
     free(watch->surveyed);
@@ -136,10 +138,11 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
         known->changed_ms = now_ms;
     }
     known->reachable = surveyed->answers;
-    if (presence_of(surveyed) != PRESENCE_DEAD)
+    if (presence_of(surveyed) != PRESENCE_DEAD) {
         known->dead_ms = 0;
-    else if (known->dead_ms == 0)
+    } else if (known->dead_ms == 0) {
         known->dead_ms = now_ms;
+    }
 }
 
 /* As range 0's leader decides it (cluster/node/duties.c), if that has the same --replace-after. */
@@ -159,11 +162,12 @@ static void foresee_repairs(struct verdict_watch *watch, const struct server *se
         uint64_t waited_ms = diagnosis->now_ms - since_ms;
         known->repair_in_s = -1;
         if (known->dead_ms == 0 || watch->members[i].missing == 0 || !possible) continue;
-        if (watch->surveyed[i].given_up || watch->surveyed[i].leaving)
+        if (watch->surveyed[i].given_up || watch->surveyed[i].leaving) {
             known->repair_in_s = 0;
-        else if (patience_ms != 0 && dead * 3 <= watch->count)
+        } else if (patience_ms != 0 && dead * 3 <= watch->count) {
             known->repair_in_s =
                 waited_ms >= patience_ms ? 0 : (int64_t)((patience_ms - waited_ms + 999) / 1000);
+        }
         watch->members[i].repair_comes = known->repair_in_s >= 0 && !watch->surveyed[i].leaving;
     }
 }
@@ -201,9 +205,10 @@ static void describe_range(const struct verdict_watch *watch, const struct surve
     }
     for (uint32_t i = 0; i < surveyed->placed_count; i++) {
         const struct node_replica *replica = replica_on(status, surveyed->placed[i]);
-        if (replica == NULL || (out->meta && !replica->voter))
+        if (replica == NULL || (out->meta && !replica->voter)) {
             out->copies[out->copy_count++] =
                 (struct diagnosis_copy){.member = index_of(watch, surveyed->placed[i])};
+        }
     }
 }
 
@@ -248,9 +253,10 @@ static struct verdict_watch *look(struct server *server)
 {
     struct node *node = server->node;
     struct node_moving moving;
-    if (server->verdict == NULL)
+    if (server->verdict == NULL) {
         server->verdict = calloc(
             1, sizeof *server->verdict + (node_ranges(node) + 1) * sizeof(struct diagnosis_memory));
+    }
     struct verdict_watch *watch = server->verdict;
     if (watch == NULL || !survey(watch, node)) return NULL;
     uint64_t now_ms = report_now_ns(server) / 1000000 + 1;
@@ -260,10 +266,11 @@ static struct verdict_watch *look(struct server *server)
     for (uint32_t i = 0; i < watch->count; i++)
         describe_member(watch, i, now_ms);
     watch->members[self].full = engine_is_full(node_engine(node)); /* its load is a second old */
-    if (!server->op.users_unsure)
+    if (!server->op.users_unsure) {
         watch->unsure_ms = 0;
-    else if (watch->unsure_ms == 0)
+    } else if (watch->unsure_ms == 0) {
         watch->unsure_ms = now_ms;
+    }
     node_moving(node, &moving);
     watch->diagnosis = (struct diagnosis){.now_ms = now_ms,
         .members = watch->members,
@@ -368,9 +375,10 @@ struct verdict_moves verdict_moves(const struct server *server)
         all.rate += moves[i].rate;
     }
     if (watch != NULL && watch->diagnosis.moves > all.copies) all.copies = watch->diagnosis.moves;
-    if (watch != NULL && watch->unfilled > count)
+    if (watch != NULL && watch->unfilled > count) {
         all.bytes_left += (watch->unfilled - count) *
             (count > 0 ? listed_bytes / count : bytes_of_a_copy(server, watch));
+    }
     if (all.rate == 0) return all;
     double seconds = (double)all.bytes_left / (double)all.rate;
     double slowest = seconds_of_slowest(moves, count);
@@ -384,10 +392,11 @@ static uint64_t keys_here(struct server *server, uint16_t range)
 {
     uint64_t keys = 0;
     for (uint32_t i = 0; i < node_bucket_count(server->node) && i < NODE_BUCKETS_MAX; i++) {
-        if (!leaderless_concerns(server->node, (uint16_t)i))
+        if (!leaderless_concerns(server->node, (uint16_t)i)) {
             keys += node_count(server->node, NODE_COMMITTED, range, (uint16_t)i);
-        else if (op_leaderless(&server->op))
+        } else if (op_leaderless(&server->op)) {
             keys += leaderless_count(server->op.leaderless, range, (uint16_t)i);
+        }
     }
     return keys;
 }
@@ -400,12 +409,13 @@ bool verdict_cluster_keys(struct server *server, uint64_t *keys_out)
     for (uint32_t id = 1; id <= node_ranges(node); id++) {
         struct survey_range range;
         survey_range(node, (uint16_t)id, &range);
-        if ((range.current || node_alone(node)) && exact)
+        if ((range.current || node_alone(node)) && exact) {
             keys += keys_here(server, (uint16_t)id);
-        else if (range.counted)
+        } else if (range.counted) {
             keys += range.keys;
-        else
+        } else {
             return false;
+        }
     }
     *keys_out = keys;
     return true;

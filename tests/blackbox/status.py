@@ -227,7 +227,8 @@ def test_damage_shows_until_it_is_gone():
         node.start()
         check(node.client().cmd("GET", "k") != value)
         there = ("status", "--node", node.http_address)
-        eventually(lambda: run(*there).out.startswith("DEGRADED - damaged data was found on n1; 1 of 4 copies is missing. Write"), what="damage")
+        start = "DEGRADED - damaged data was found on n1; 1 of 4 copies is missing. Write"
+        eventually(lambda: run(*there).out.startswith(start), what="damage")
         node.client().must("SET", "k", "anew")
         result = run(*there, "--wait=100s")
         check(result.code == 0 and "is repaired" in result.out, result)

@@ -281,9 +281,10 @@ Test(diagnosis, a_node_that_knows_nothing_yet_is_not_ok)
 {
     begin(3);
     memset(memories, 0, sizeof memories);
-    for (int r = 0; r <= RANGES; r++)
+    for (int r = 0; r <= RANGES; r++) {
         ranges[r] =
             (struct diagnosis_range){.meta = r == 0, .leader = DIAGNOSIS_NOBODY, .wanted = 3};
+    }
     facts.starting = true;
     holds(VERDICT_DEGRADED, 2000);
     SAYS(verdict.why, "n1 has just started");
