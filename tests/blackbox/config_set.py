@@ -49,7 +49,7 @@ def test_each_setting_changes_or_names_its_flag():
             for wrong in ("? ?", typed + "\0", "9" * 5000):
                 said = client.cmd("CONFIG", "SET", "timeout", 9, name, wrong)
                 check(isinstance(said, RespError) and "'%s'" % name in str(said), name, said)
-        check("the most is 60000" in str(client.cmd("CONFIG", "SET", "deadline-ms", 60001)))
+        check("write at most 60000" in str(client.cmd("CONFIG", "SET", "deadline-ms", 60001)))
         check(client.must("CONFIG", "GET", "*") == before, "a command that was refused has changed something")
 
         client.must("CONFIG", "SET", *[word for name, (typed, _) in CHANGES.items() for word in (name, typed)])
