@@ -83,7 +83,7 @@ def test_a_bucket_that_makes_no_sense():
                            ({"mode": "tree"}, "leader"), ({"mode": "directory", "size": "3"}, "size"),
                            ({"protocol": "ivy"}, "MODE"), ({"mode": "leader", "tree": "mst"}, "directory"),
                            ({"mode": "directory", "protocol": "ivy", "policy": "edge-min"}, "edge-min"),
-                           ({"mode": 3}, "texts"), ({}, "MODE"), ("{", "JSON"), ("[]", "JSON"), ("", "JSON")):
+                           ({"mode": 3}, "strings"), ({}, "MODE"), ("{", "JSON"), ("[]", "JSON"), ("", "JSON")):
             message = refused(node, "PUT", "/buckets/jobs", 400, "bad_settings", body)
             check(word in message, body, message)
         refused(node, "PUT", "/buckets/jobs", 413, "too_large", "x" * 5000)

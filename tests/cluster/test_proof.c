@@ -123,7 +123,7 @@ static void a_running_member_is_not_replaced_by_its_copy(void)
     three_voters();
     world_wait(1500);
     struct join_request request = renewal_of(&machines[1]);
-    expect_refusal(&request, "runs");
+    expect_refusal(&request, "is running");
     world_end();
 }
 
