@@ -15,8 +15,9 @@
 /* An address is remembered together with all that guarded it, or the start is refused: a password by the path of its
  * file, and otherwise only as the fact that there was one.
  *
- * Two kinds of start are taken at their word, so that leaving a setting out still takes it away. One that gives listen,
- * http and peer takes nothing from the folder; and one with a configuration file takes nothing that came from a file.
+ * Two kinds of start are taken at their word, so that leaving a setting out still takes it away. One that gives listen
+ * and http, and peer if there is one to remember, takes nothing from the folder; and one with a configuration file
+ * takes nothing that came from a file.
  *
  * Root does not open what a lesser user names: from a note that belongs to somebody else no path is taken. */
 
@@ -24,6 +25,7 @@
 static const char never[] = "data|config|join|join-timeout|name|ranges|accept-loss|rescue|"
                             "enable-debug-command|seccomp|core-dumps";
 static const char of_tls_ports[] = "tls-cert|tls-key|tls-ca|tls-clients";
+static const char for_clients[] = "listen|http|tls-listen|tls-http";
 static const char passwords[] = "requirepass|password-file";
 
 #define AFRESH "give --listen, --http and --peer, and nothing is taken from the last start"
@@ -62,12 +64,42 @@ static bool parse_line(char *line, struct memory *memory_out)
     return true;
 }
 
-/* This start says otherwise, or has no use for it. The addresses of TLS stand before its files. */
+/* Of the note's lines, by the index of their setting; `index` is -1 where there is none. False: a line was left out. */
+static bool parse_note(char *lines, struct memory memories_out[CONFIG_SETTINGS])
+{
+    bool whole = true;
+    for (int i = 0; i < CONFIG_SETTINGS; i++)
+        memories_out[i] = (struct memory){.index = -1};
+    for (char *line; (line = strsep(&lines, "\n")) != NULL;) {
+        struct memory memory;
+        if (parse_line(line, &memory)) {
+            memories_out[memory.index] = memory;
+        } else if (line[0] != '\0') {
+            whole = false;
+        }
+    }
+    return whole;
+}
+
+/* Who moves a port to TLS does not mean it to go on taking plain text. */
+static bool is_given_to_tls(const struct config *config, const struct memory *memory)
+{
+    const char *tls = is_among("listen", memory->index) ? config->server.tls_listen
+        : is_among("http", memory->index)               ? config->server.tls_http
+                                                        : NULL;
+    if (address_is_off(tls) || memory->text == NULL) return false;
+    const char *port = strrchr(tls, ':'), *plain = strrchr(memory->text, ':');
+    return plain != NULL && strcmp(port, ":0") != 0 && strcmp(port, plain) == 0;
+}
+
+/* This start says otherwise, or has no use for it. The addresses of TLS stand behind the plain ones, and before its
+ * files. */
 static bool is_overruled(const struct config *config, const struct memory *memory)
 {
     const struct server_config *server = &config->server;
     if (config->values[memory->index].origin != CONFIG_DEFAULT) return true;
     if (memory->from_file && config->file != NULL) return true;
+    if (is_given_to_tls(config, memory)) return true;
     if (is_among(passwords, memory->index)) {
         return config->password != NULL || config->password_file != NULL ||
             (server->rescue && memory->text == NULL);
@@ -105,30 +137,42 @@ static int recall(struct config *config, const struct memory *memory, const char
 {
     char address[OPTION_ADDRESS_SIZE + 8];
     const char *text = memory->text, *colon = strrchr(text, ':');
-    if (memory->port != NULL && colon != NULL) {
-        snprintf(address, sizeof address, "%.*s:%s", (int)(colon - text), text, memory->port);
+    if (colon != NULL && config_settings[memory->index].kind == OPTION_ADDRESS) {
+        bool closed = config->server.rescue && is_among(for_clients, memory->index);
+        struct bytes host =
+            closed ? bytes_of_text("127.0.0.1") : bytes_of(text, (size_t)(colon - text));
+        snprintf(address, sizeof address, "%.*s:%s", (int)host.size, (const char *)host.at,
+            memory->port != NULL ? memory->port : colon + 1);
         text = address;
     }
     enum err err =
         config_set(config, memory->index, CONFIG_FOLDER, place, text, cli_complain_setting, NULL);
     if (err != OK) return err == ERR_NOMEM ? CLI_FAILED : CLI_USAGE;
-    config->values[memory->index].picked = text == address;
+    config->values[memory->index].picked = text == address && memory->port != NULL;
     config->values[memory->index].was_in_file = memory->from_file;
     return CLI_DONE;
 }
 
-static int recall_all(struct config *config, char *lines, bool foreign, const char *place)
+static bool gives_client_addresses(const struct config *config)
 {
+    return config_given(config, "listen") && config_given(config, "http");
+}
+
+static int recall_all(struct config *config, struct folder_note *note, const char *place)
+{
+    struct memory memories[CONFIG_SETTINGS];
+    bool whole = parse_note(note->lines, memories);
+    const struct memory *peer = &memories[config_find("peer")];
+    if (gives_client_addresses(config) && (peer->index < 0 || is_overruled(config, peer)))
+        return CLI_DONE;
+    if (!whole)
+        cli_complain("%s has a setting that this version does not know; it is left out", place);
     int code = CLI_DONE;
-    for (char *line; code == CLI_DONE && (line = strsep(&lines, "\n")) != NULL;) {
-        struct memory memory;
-        if (line[0] == '\0') continue;
-        if (!parse_line(line, &memory)) {
-            cli_complain("%s has a setting that this version does not know; it is left out", place);
-        } else if (!is_overruled(config, &memory)) {
-            code = is_usable(config->server.data, &memory, foreign) ? recall(config, &memory, place)
-                                                                    : CLI_USAGE;
-        }
+    for (int i = 0; i < CONFIG_SETTINGS && code == CLI_DONE; i++) {
+        const struct memory *memory = &memories[i];
+        if (memory->index < 0 || is_overruled(config, memory)) continue;
+        bool usable = is_usable(config->server.data, memory, note->foreign);
+        code = usable ? recall(config, memory, place) : CLI_USAGE;
     }
     return code;
 }
@@ -150,12 +194,11 @@ int last_start_recall(struct config *config)
     struct folder_note *note = malloc(sizeof *note);
     if (note == NULL) return CLI_FAILED;
     snprintf(place, sizeof place, "%s/" FOLDER_NOTE_NAME, data);
-    bool afresh = config_given(config, "listen") && config_given(config, "http") &&
-        config_given(config, "peer");
+    bool afresh = gives_client_addresses(config) && config_given(config, "peer");
     enum err err = folder_read_note(data, note);
     int code = CLI_DONE;
     if (err == OK) {
-        if (!afresh) code = recall_all(config, note->lines, note->foreign, place);
+        code = recall_all(config, note, place);
     } else if (err != ERR_NOT_FOUND && afresh) {
         cli_complain("%s %s; this start does without it, and writes it anew", place, flaw_of(err));
     } else if (err != ERR_NOT_FOUND) {
@@ -214,6 +257,28 @@ static void put_setting(
     buffer_printf(lines, "\n");
 }
 
+/* A password or a zone must not go without a word. */
+static void log_dropped(const struct config *config)
+{
+    struct memory memories[CONFIG_SETTINGS];
+    struct buffer dropped = {0};
+    struct folder_note *note = malloc(sizeof *note);
+    if (note != NULL && folder_read_note(config->server.data, note) == OK) {
+        (void)parse_note(note->lines, memories);
+        for (int i = 0; i < CONFIG_SETTINGS; i++) {
+            if (memories[i].index >= 0 && config->values[i].origin == CONFIG_DEFAULT)
+                buffer_printf(
+                    &dropped, "%s%s", dropped.size > 0 ? "," : "", config_settings[i].name);
+        }
+    }
+    if (dropped.size > 0) {
+        log_info("settings of the last start were not given, and are back at their defaults",
+            "settings=%.*s", (int)dropped.size, (const char *)dropped.at);
+    }
+    buffer_deinit(&dropped);
+    free(note);
+}
+
 void last_start_note(const struct config *config, const struct server *server)
 {
     struct buffer lines = {0}, recalled = {0};
@@ -228,6 +293,7 @@ void last_start_note(const struct config *config, const struct server *server)
         log_info("settings that were not given are as at the last start", "settings=%.*s",
             (int)recalled.size, (const char *)recalled.at);
     }
+    log_dropped(config);
     /* a rescue has other addresses for once */
     enum err err = config->server.rescue ? OK
         : lines.failed                   ? ERR_NOMEM

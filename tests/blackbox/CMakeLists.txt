@@ -35,7 +35,8 @@ script_test(prompt.py ARGS test_one_command_and_a_pipe test_a_lost_connection_re
 script_test(prompt.py NAME prompt_faults ARGS test_nodes_die_hang_and_want_a_password
   test_a_subscription_goes_on_at_the_next_node LABELS long)
 script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
-  test_a_damaged_note_is_said LABELS once)
+  test_a_damaged_note_is_said test_a_start_that_needs_no_address_from_the_folder_is_taken_at_its_word
+  test_a_remembered_address_is_no_way_round_tls_or_in_the_way_of_a_rescue LABELS once)
 script_test(restart.py NAME restart_all LABELS "cluster;long")
 script_test(dashboard_keys.py LABELS "cluster;once;long")
 script_test(dashboard_truth.py ARGS test_the_reports_agree LABELS "cluster;once")

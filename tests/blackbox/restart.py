@@ -48,8 +48,8 @@ def occupy(port):
     return socket.create_server(("127.0.0.1", port))
 
 
-def shown(node, name):
-    lines = run("config", "show", "--data", node.data).out.splitlines()
+def shown(node, name, *flags):
+    lines = run("config", "show", "--data", node.data, *flags).out.splitlines()
     return next(line.split()[2] for line in lines if line.split()[0] == name)
 
 
@@ -110,6 +110,31 @@ def test_a_line_that_leaves_the_file_holds_no_more():
         check(shown(node, "weight") == "3")
         check(node.again("--config", write("b.conf", addresses)).ready["peer"] == "off")
         check(shown(node, "weight") == "1")
+
+
+def test_a_start_that_needs_no_address_from_the_folder_is_taken_at_its_word():
+    """As the packaged settings, and scripts for a single node, which name no peer address. With a password and no secret,
+    the default one is not listened on."""
+    settings = write("a.conf", "listen = 0\nhttp = 0\n")
+    with Bare(args=["--config", settings, "--requirepass", "for once", "--weight", "2", "--ranges", "1"]) as node:
+        node.kill9()
+        for flags in ["--config", settings], ["--listen", "0", "--http", "0"]:
+            said = run("config", "show", "--data", node.data, *flags)
+            check(said.code == 0 and "last-start" not in said.out, said)
+        check(run("config", "show", "--data", node.data, "--listen", "0").code == EXIT_USAGE)
+        check("settings=weight,requirepass" in node.again(*ANY).stderr(), node.stderr())
+
+
+def test_a_remembered_address_is_no_way_round_tls_or_in_the_way_of_a_rescue():
+    files, password = pki.Pki(), write("password", "correct horse\n")
+    with socket.create_server(("127.0.0.2", 0)) as free:
+        port = free.getsockname()[1]
+    address = f"127.0.0.2:{port}"
+    with Bare(args=["--listen", address, "--http", "off", "--peer", "off", "--password-file", password]) as node:
+        node.kill9()
+        check(shown(node, "listen", "--rescue") == f"127.0.0.1:{port}" and shown(node, "http", "--rescue") == "off")
+        check(shown(node, "listen", *files.serve(), "--tls-listen", address) != address)
+        check(shown(node, "listen", *files.serve()) == address)
 
 
 def test_tls_comes_back():
