@@ -189,6 +189,9 @@ static int ask_to_join(struct server *server, struct join *join)
     const struct clock *clock = &server->io.clock;
     uint64_t began_ns = clock->monotonic_ns(clock->ctx);
     char why[SEEDS_WHY_SIZE] = "";
+    const char *founding = join->founders != 0
+        ? "; a new cluster starts only when all nodes of --join run, each with the same list"
+        : "";
     for (;;) {
         enum err err = join_poll(join);
         if (err == OK || err == ERR_NOT_FOUND) return 0;
@@ -203,13 +206,13 @@ static int ask_to_join(struct server *server, struct join *join)
                 return SERVER_FAIL(EXIT_FAILED, "this node cannot join: %s", why);
             if (late) {
                 output_complain(NULL, "unreachable",
-                    "nobody has let this node in within %u seconds (--join-timeout): %s",
-                    config->join_timeout_s, why);
+                    "nobody has let this node in within %u seconds (--join-timeout): %s%s",
+                    config->join_timeout_s, why, founding);
                 return EXIT_FAILED;
             }
             if (limit_ms > 2 * JOIN_SAY_MS)
-                server_complain(
-                    "still trying to join, for up to %u seconds: %s", config->join_timeout_s, why);
+                server_complain("still trying to join, for up to %u seconds: %s%s",
+                    config->join_timeout_s, why, founding);
         }
         if (interrupted(server))
             return SERVER_FAIL(PEER_STOPPED, "stopped before this node was a member");

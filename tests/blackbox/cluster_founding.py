@@ -52,7 +52,7 @@ def test_one_list_for_all():
         for node in nodes:
             node.kill9()
         for said in start_together([new_node(cluster, peer, peers, SOON) for peer in peers[:2]]):
-            check(said is not None and "within 1 second" in said, said)
+            check(said is not None and "within 1 second" in said and "all nodes of --join run" in said, said)
 
 
 def test_lists_that_differ_found_nothing():
