@@ -302,6 +302,7 @@ void config_deinit(struct config *config)
         if (text != NULL && config_settings[i].kind == OPTION_SECRET)
             explicit_bzero(text, strlen(text));
         free(text);
+        free(config->values[i].asked);
         forget_older(&config->values[i]);
     }
     memset(config, 0, sizeof *config);
@@ -428,7 +429,8 @@ enum err config_fit_memory(
     if (copy == NULL) return ERR_NOMEM;
     config_say(complain, ctx, "%s: memory is %s, of which this node can use no more than %s here",
         value->place[0] != '\0' ? value->place : "default", value->text, text);
-    free(value->text);
+    free(value->asked);
+    value->asked = value->text;
     value->text = copy;
     config->server.memory = mib << 20;
     return OK;

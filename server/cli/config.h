@@ -19,6 +19,7 @@ struct config_value {
     char *text; /* as it was meant (base/text.h), checked; addresses in full form; NULL: unset */
     /* of a path or password, with what releases up to 0.2 took for a part of it, such as a remark; NULL: the same */
     char *older;
+    char *asked; /* the text before it was cut down to what this machine has; or NULL */
     enum config_origin origin;
     char place[280]; /* "file:line", "DURAMEN_X", "--x"; "" for a default */
     bool picked, was_in_file; /* of CONFIG_FOLDER: the system chose the port; a file gave it once */

@@ -252,7 +252,7 @@ static void put_setting(
     } else if (kept && names_file(index, value->text)) {
         put_path(lines, value->text);
     } else if (kept) {
-        buffer_printf(lines, " %s", value->text);
+        buffer_printf(lines, " %s", value->asked != NULL ? value->asked : value->text);
     }
     buffer_printf(lines, "\n");
 }

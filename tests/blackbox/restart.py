@@ -137,6 +137,12 @@ def test_a_remembered_address_is_no_way_round_tls_or_in_the_way_of_a_rescue():
         check(shown(node, "listen", *files.serve()) == address)
 
 
+def test_memory_is_remembered_as_it_was_asked_for():
+    """The next machine may have more."""
+    with Bare(args=ANY + ["--memory", "1024GiB", "--ranges", "1"]) as node:
+        check("given memory 1024GiB\n" in node.note() and shown(node, "memory") != "1024GiB", node.note())
+
+
 def test_tls_comes_back():
     files = pki.Pki()
     with Bare(args=ANY + files.serve(clients="required")) as node:
