@@ -37,24 +37,31 @@ export async function command(bucket, ...words) {
 }
 
 // Calls look() again and again, one call at a time, and only while somebody can see the section. look() returns how many
-// milliseconds the next call shall wait.
+// milliseconds the next call shall wait. From when it was last seen until the next answer, the section has the class "old".
 export function whileInSight(section, look) {
   let inSight = false;
   let asking = false;
+  let asked = false;
   let timer = null;
+  const isSeen = () => inSight && !document.hidden;
   const lookIn = (ms) => {
     clearTimeout(timer);
     timer = setTimeout(async () => {
-      if (asking || !inSight || document.hidden) return;
-      asking = true;
+      if (asking || !isSeen()) return;
+      asking = asked = true;
       const pause = await look();
       asking = false;
+      section.classList.toggle('old', !isSeen());
       lookIn(pause);
     }, ms);
   };
-  document.addEventListener('visibilitychange', () => lookIn(0));
+  const onSight = () => {
+    if (!isSeen() && asked) section.classList.add('old');
+    lookIn(0);
+  };
+  document.addEventListener('visibilitychange', onSight);
   new IntersectionObserver((entries) => {
     inSight = entries.at(-1).isIntersecting;
-    lookIn(0);
+    onSight();
   }).observe(section);
 }

@@ -7,6 +7,7 @@
 import { ask } from './ask.js';
 
 const SILENCE_MS = 3000; // news comes every second
+const GIVE_UP_MS = 7000; // after that; a large report may be on its way over a slow line
 const AGAIN_MS = 1000;
 const HIDDEN_MS = 5000;
 
@@ -47,7 +48,10 @@ export class Contact {
 
   follow() {
     const source = this.source = new EventSource('/status/stream');
-    const awaitNews = () => this.later(SILENCE_MS, () => this.lose(null));
+    const awaitNews = () => this.later(SILENCE_MS, () => {
+      this.onLost(null);
+      this.later(GIVE_UP_MS, () => this.begin());
+    });
     const take = (event) => {
       this.onNews(JSON.parse(event.data), event.type === 'status');
       awaitNews();

@@ -61,8 +61,8 @@ function showBuckets() {
 }
 
 function showAll() {
-  document.body.className = '';
   showVerdict(cluster, nodeClock());
+  document.body.className = '';
   show(element('member-rows'), nodeRows(cluster));
   showMoves();
   showHour(cluster);

@@ -3,7 +3,7 @@
 import { ask } from './ask.js';
 import { Chart, runsOf } from './charts.js';
 import { draw, element, make, setText, show } from './dom.js';
-import { age, bytes, clock, micros, short } from './format.js';
+import { bytes, clock, micros, short } from './format.js';
 import { kindOf, withCode } from './verdict.js';
 
 const HOUR_MS = 3600000;
@@ -66,14 +66,13 @@ function present(cluster, now) {
 // The worse the verdict, the higher its bar: colour only repeats that.
 function showVerdicts(all, axis) {
   const heights = { ok: 3, degraded: 7, 'no-writes': 12, unknown: 0 };
-  const lasted = new Map();
-  const bars = runsOf(all, axis, (sample) => sample.state).flatMap((run) => run.slice(1).map((sample, index) => {
-    lasted.set(sample.state, (lasted.get(sample.state) ?? 0) + sample.at_ms - run[index].at_ms);
-    return { kind: kindOf(sample.state), from: axis.share(run[index].at_ms), to: axis.share(sample.at_ms) };
-  }));
+  const bars = runsOf(all, axis, (sample) => sample.state).flatMap((run) => run.slice(1).map((sample, index) =>
+    ({ kind: kindOf(sample.state), from: axis.share(run[index].at_ms), to: axis.share(sample.at_ms) })));
   show(element('c-verdicts'), Object.entries(heights).map(([kind, height]) => draw('path', { class: kind,
     d: bars.filter((one) => one.kind === kind).map(({ from, to }) => `M${(from * 1000).toFixed(1)} 12v-${height}H${(to * 1000).toFixed(1)}V12Z`).join('') })));
-  setText(element('v-verdicts'), [...lasted].map(([state, ms]) => `${state} for ${age(ms / 1000)}`).join(', '));
+  show(element('v-verdicts'), [...new Set(all.map((sample) => sample.state))].sort((a, b) => heights[kindOf(a)] - heights[kindOf(b)]).map((state) =>
+    make('li', {}, draw('svg', { viewBox: '0 0 12 12', 'aria-hidden': 'true' },
+      draw('path', { class: kindOf(state), d: `M0 12v-${heights[kindOf(state)]}H12V12Z` })), state)));
 }
 
 // A verdict says by itself how bad it is.

@@ -1,5 +1,5 @@
 // The key browser: the keys of a bucket page by page, and the value of one. It only reads, by the routes that any client has and as
-// the user of the page, so the node decides what may be seen. It reads when it is told to, and says when that was.
+// the user of the page, so the node decides what may be seen. It reads only when asked or scrolled to, and says when.
 
 import { ask } from './ask.js';
 import { escaped, inUrl, keyOf, sizeOfBase64, unescaped } from './binary.js';
@@ -8,6 +8,7 @@ import { bytes, clock, some } from './format.js';
 import { cut, pathOf, readValue, timeToLive } from './value.js';
 
 const PAGE_KEYS = 20;
+const PAGE_LETTERS = 32 << 20; // of values: the node's pages come with them, and end early for large ones
 const KEY_LETTERS = 120; // in the list
 const NUMBERED_BUCKETS = 16;
 
@@ -62,16 +63,30 @@ function sentenceOf(found) {
   return (cursors.length > 1 ? 'No more keys' : query.prefix.length > 0 ? 'No key begins with this prefix' : 'No keys') + when;
 }
 
+// -> { rows, cursor }
+async function readPage({ bucket, prefix }, from) {
+  const rows = [];
+  let cursor = from;
+  let letters = 0;
+  for (let more = true; more;) {
+    const after = cursor === null ? '' : '&cursor=' + encodeURIComponent(cursor);
+    const page = await ask(`${pathOf(bucket)}?limit=${PAGE_KEYS - rows.length}&prefix=${inUrl(prefix)}${after}`);
+    ({ cursor } = page);
+    rows.push(...page.entries.map((entry) => rowOf(bucket, entry)));
+    for (const entry of page.entries) letters += entry.value_base64?.length ?? 0;
+    more = cursor !== null && page.entries.length > 0 && rows.length < PAGE_KEYS && letters < PAGE_LETTERS;
+  }
+  return { rows, cursor };
+}
+
 async function list() {
   const own = ++listings;
-  const { bucket, prefix } = query;
-  const cursor = cursors.at(-1) === null ? '' : '&cursor=' + encodeURIComponent(cursors.at(-1));
   next = null;
   try {
-    const page = await ask(`${pathOf(bucket)}?limit=${PAGE_KEYS}&prefix=${inUrl(prefix)}${cursor}`);
+    const { rows, cursor } = await readPage(query, cursors.at(-1));
     if (own !== listings) return;
-    next = page.cursor;
-    showPage(page.entries.map((entry) => rowOf(bucket, entry)), sentenceOf(page.entries.length), false);
+    next = cursor;
+    showPage(rows, sentenceOf(rows.length), false);
   } catch (error) {
     if (own === listings) showPage([], refusalOf(error), true);
   }
@@ -109,7 +124,9 @@ element('key-next').addEventListener('click', () => {
   cursors.push(next);
   list();
 });
-// the first page comes when somebody first looks
+// whoever comes to the section gets the page as it is now
 new IntersectionObserver((entries) => {
-  if (query === null && entries.at(-1).isIntersecting) search();
+  if (!entries.at(-1).isIntersecting) return;
+  if (query === null) search();
+  else list();
 }).observe(element('keys'));

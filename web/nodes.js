@@ -9,10 +9,11 @@ const NOTHING = '–';
 export const nodeLink = (name) => make('a', { href: '#node-' + encodeURIComponent(name) }, name);
 export const chip = (member) => make('span', { class: 'chip ' + hue(member), 'aria-hidden': 'true' });
 
-// Links to the dashboards of the other nodes, at a place of the page.
+// Links to the dashboards of the other nodes, at a place of the page. If none is up, it may be this one that is cut off.
 export function otherPages(cluster, hash = '') {
   const others = cluster.members.filter((member) => member.name !== cluster.status.node && addressOf(member));
-  return listed(others.map((member) => make('a', { href: siteOf(member) + hash }, member.name)));
+  const up = others.filter((member) => member.up);
+  return listed((up.length > 0 ? up : others).map((member) => make('a', { href: siteOf(member) + hash }, member.name)));
 }
 
 function repairOf(member) {
@@ -36,12 +37,9 @@ export function diskOf(load) {
   return make('span', { class: load.disk_free < load.disk_total / 10 ? 'state suspect' : null }, bar(used, load.disk_total, bytes(load.disk_free) + ' free'));
 }
 
-// While every range has its copies, those that a node lacks are only on their way to it.
-function copiesOf(cluster, { up, copies: { whole, missing } }) {
+function copiesOf({ copies: { whole, missing } }) {
   if (missing === 0) return count(whole);
-  const harmless = up && cluster.status.verdict.copies_missing === 0;
-  return [whole > 0 ? count(whole) + ', ' : null,
-    harmless ? count(missing) + ' to come' : make('span', { class: 'state suspect' }, count(missing) + ' missing')];
+  return [whole > 0 ? count(whole) + ', ' : null, make('span', { class: 'state suspect' }, count(missing) + ' missing')];
 }
 
 function nameOf(cluster, member, names, link) {
@@ -61,7 +59,7 @@ export function nodeRows(cluster) {
       cell('Commands/s', 'number', load ? short(load.commands_per_second) : null),
       cell('p99', 'number', load?.p99_us > 0 ? micros(load.p99_us) : null),
       cell('Leads', 'number', count(member.leads)),
-      cell('Copies', 'number', copiesOf(cluster, member)),
+      cell('Copies', 'number', copiesOf(member)),
       cell('Disk', 'disk', load ? diskOf(load) : null),
       cell('Memory', 'number', load?.memory_bytes ? bytes(load.memory_bytes) : null),
       cell('Version', 'version', member.version || null));

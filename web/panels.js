@@ -43,11 +43,13 @@ export function moveRows(moves) {
     make('span', { class: 'soft' }, bar(move.bytes_done, move.bytes_done + move.bytes_left, moveText(move)))));
 }
 
+const rough = (seconds) => (seconds < 120 ? seconds : Math.round(seconds / 60) * 60);
+
 // All that is still to be moved, in a sentence.
 export function movesTotal({ moves, moves_total: total, move_settings: settings }) {
   const left = `${some(total.copies, 'copy', 'copies')} to go, about ${bytes(total.bytes_left)}`;
   if (settings.paused && moves.every((move) => move.paused)) return left + '; paused until `duramen move resume`';
-  const time = total.eta_seconds === null ? 'the time left is not known yet' : `about ${age(total.eta_seconds)} left`;
+  const time = total.eta_seconds === null ? 'the time left is not known yet' : `about ${age(rough(total.eta_seconds))} left`;
   return `${left}; ${time}` + (settings.default || settings.limit === 0 ? '' : ` (limited to ${bytes(settings.limit)}/s for each node)`);
 }
 

@@ -10,14 +10,14 @@ const LOOK_MS = 2000;
 const COMMANDS_NAMED = 3;
 
 function longest(commands) {
-  const first = commands.slice(0, COMMANDS_NAMED).map((one) => `${one.name.toUpperCase()} (${micros(one.max_us)})`);
+  const first = commands.slice(0, COMMANDS_NAMED).map((one) => `${one.name.toUpperCase().replace('|', ' ')} (${micros(one.max_us)})`);
   return first.length > 0 ? ` The longest of the last seconds: ${first.join(', ')}.` : '';
 }
 
 function sentenceOf({ node, slow, commands, slow_threshold_us: threshold }) {
   if (slow === null) return 'Your user may not read them: that needs the right to SLOWLOG GET.';
   if (threshold === null && slow.length === 0) return `The slow log is turned off on ${node}.`;
-  if (slow.length === 0) return `No command ran for ${micros(threshold)} or more on ${node} in the last 10 minutes.` + longest(commands);
+  if (slow.length === 0) return `No command kept ${node} busy for ${micros(threshold)} or more in the last 10 minutes.` + longest(commands);
   return `On ${node} in the last 10 minutes, the slowest first.`;
 }
 

@@ -9,8 +9,11 @@ const KINDS = { OK: 'ok', DEGRADED: 'degraded', 'NO WRITES': 'no-writes' };
 
 export const kindOf = (state) => KINDS[state] ?? 'unknown';
 
+// A line may not break between the dashes of a flag and its name.
+const code = (words) => make('code', {}, words.split(/(--[a-z-]+)/).map((part, index) => (index % 2 === 1 ? make('span', { class: 'flag' }, part) : part)));
+
 // The node's sentences have commands in backticks.
-export const withCode = (sentence) => sentence.split('`').map((part, index) => (index % 2 === 1 ? make('code', {}, part) : part));
+export const withCode = (sentence) => sentence.split('`').map((part, index) => (index % 2 === 1 ? code(part) : part));
 
 function showBanner(node, { state, why, advice, notes }) {
   document.title = [state, node, 'Duramen'].filter(Boolean).join(' – ');

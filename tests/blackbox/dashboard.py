@@ -109,8 +109,11 @@ def test_the_ring_follows_a_cluster():
         cluster[2].start()
         for stop, resume in ((cluster[0].kill9, cluster[0].start), (cluster[0].freeze, cluster[0].thaw)):
             browser.wait(says("OK"), 60)
+            browser.size(1280, 400)
+            browser.run("scrollTo(0, 2000)")
             stop()
             browser.wait(says("NO CONTACT"), 10)
+            check(browser.run("document.getElementById('verdict').getBoundingClientRect().top") >= 0, "it is in sight")
             seen = browser.run("document.body.innerText")
             check("n1, which serves this page, does not answer; last heard at" in seen and not re.search("nodes up|up for|Leads|keys", seen), seen)
             check(browser.run("[...document.querySelectorAll('#hour strong')].every((one) => one.innerText === '–')"), seen)
@@ -283,7 +286,9 @@ def test_the_hour_before_the_page_was_opened():
         browser.wait(text_of("p-commands") + " === 'max 77.0 k'", what="the peak of 50 minutes ago")
         runs = browser.run("document.querySelector('#c-commands .line').getAttribute('d')").split("M")[1:]
         check(len(runs) == 2 and 195 < float(runs[1].split()[0]) < 201, "a gap, where it belongs:", [run[:20] for run in runs])
-        check(browser.run(text_of("h-hour")) == "The last hour" and "NO WRITES for 5 min" in browser.run(text_of("v-verdicts")))
+        check(browser.run(text_of("h-hour")) == "The last hour" and browser.run(text_of("v-verdicts")) == "OK\nNO WRITES")
+        bar = browser.run("(({ x, width }) => [x, width])(document.querySelector('#c-verdicts .no-writes').getBBox())")
+        check(735 < bar[0] < 755 and 80 < bar[1] < 87, "from 15 to 10 minutes ago:", bar)
         node.history["events"].append({"at_ms": int(time.time() * 1000), "level": "info", "text": "n2 is up"})
         events = "[...document.querySelectorAll('#event-rows li > span')].map((one) => one.innerText).join()"
         browser.wait(events + " === 'n2 is up,Error: <b>n2</b> is dead'", 20, "each once, the newest first")
@@ -312,9 +317,9 @@ def test_the_password_of_the_page_is_enough():
 # ---- for the documentation ----
 
 def take_picture(path):
-    """Five nodes under load, one with data on its way."""
+    """Five nodes under load."""
     stop = threading.Event()
-    with Cluster(5, ranges=64) as cluster, Browser(1280, 900) as browser:
+    with Cluster(5, ranges=64) as cluster, Browser(1280, 1372) as browser:
 
         def work(node, seed):
             dice, client = random.Random(seed), node.client()
@@ -328,8 +333,8 @@ def take_picture(path):
             worker.start()
         browser.prefer(color_scheme="light")
         browser.open(page_of(cluster[0]))
-        time.sleep(60)  # so that the charts have something to show
-        browser.picture(path)
+        time.sleep(120)  # so that the charts have something to show
+        browser.picture(path, whole=False)
         stop.set()
         for worker in workers:
             worker.join()

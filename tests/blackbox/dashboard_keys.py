@@ -61,6 +61,8 @@ def test_pages_of_keys_and_values_of_any_kind():
         pages = [search(browser, "page:"), listed(browser, "#key-next"), listed(browser, "#key-next")]
         check(sum(pages, []) == ["page:%02d" % i for i in range(45)] and browser.run("document.getElementById('key-next').disabled"), pages)
         check(listed(browser, "#key-back") == pages[1])
+        client.pipeline([("SET", "mebibyte:%d" % i, b"m" * (1 << 20)) for i in range(3)])
+        check(len(search(browser, "mebibyte:")) == 3, "large values do not cut a page short")
         check(search(browser, "nothing") == [] and browser.run(text_of("key-state")).startswith("No key begins"))
 
         for key, bucket, kind, size, parts in (

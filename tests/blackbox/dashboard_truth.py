@@ -35,7 +35,7 @@ def plain(sentence):
 
 def row_differs(row, member):
     whole, missing, load = member["copies"]["whole"], member["copies"]["missing"], member.get("load")
-    copies = ", ".join([str(whole)] * (whole > 0 or not missing) + ["%d %s" % (missing, "to come" if load else "missing")] * (missing > 0))
+    copies = ", ".join([str(whole)] * (whole > 0 or not missing) + ["%d missing" % missing] * (missing > 0))
     if (row["Leads"], row["Copies"], row["Version"]) != (str(member["leads"]), copies, member["version"]):
         return True
     if load is None:
@@ -85,10 +85,10 @@ def take_pictures(browser, situation):
     with readers(situation.cluster):
         time.sleep(DWELL_SECONDS)
         for theme, width in views(browser):
-            browser.size(width, 4000)  # what is out of sight is not asked for
-            browser.wait("!document.body.innerText.includes('Reading…')", 20, "all sections are filled")
-            browser.size(width, 844)
-            browser.picture(os.path.join(PICTURES, "%s-%d-%s.png" % (situation.name, width, theme)))
+            browser.size(width, 6000)  # what is out of sight is not asked for
+            time.sleep(0.5)
+            browser.wait("!document.querySelector('section.old') && !document.body.innerText.includes('Reading…')", 20, "all sections are filled")
+            browser.picture(os.path.join(PICTURES, "%s-%d-%s.png" % (situation.name, width, theme)), whole=False, of="body")
 
 
 def test_the_reports_agree():
