@@ -122,7 +122,8 @@ def test_keys_and_bytes_on_one_node():
 def test_eviction_on_one_node():
     with Node() as node, node.client() as client, node.client() as listener:
         client.must("CONFIG", "SET", "maxmemory", "50kb", "maxmemory-policy", "allkeys-lru", "notify-keyspace-events", "Ee")
-        check(client.must("CONFIG", "GET", "maxmemory*") == [b"maxmemory", b"51200", b"maxmemory-policy", b"allkeys-lru"])
+        told = client.must("CONFIG", "GET", "maxmemory*")
+        check({b"maxmemory": b"51200", b"maxmemory-policy": b"allkeys-lru"}.items() <= dict(zip(told[::2], told[1::2])).items(), told)
         listener.must("SUBSCRIBE", "__keyevent@0__:evicted")
         hot = names(50, "hot")
         fill(client, hot, "x" * 93)
