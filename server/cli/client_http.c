@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cluster/map/release.h"
+#include "server/ops/probe.h"
 
 /* HTTP or HTTPS, to exactly the node named: no proxy from the environment, no redirects, no ~/.netrc. A transfer that
  * stands still for 30 seconds is given up.
@@ -117,7 +118,7 @@ static bool refused_in_tls(struct client_request *request)
     if (remote_context_init(&context, &request->login->access, sentence))
         err = remote_open(&remote, &context, request->node, TIMEOUT_S, sentence);
     if (err == OK && remote.tls != NULL) {
-        (void)!remote_send_all(&remote, bytes_of_text(CLIENT_PROBE)); /* the answer tells */
+        (void)!remote_send_all(&remote, bytes_of_text(PROBE_REQUEST)); /* the answer tells */
         (void)remote_receive(&remote, &first, 1);
     }
     bool refused =

@@ -13,13 +13,6 @@ struct client_login {
     char password[CLI_PASSWORD_SIZE]; /* "": none */
 };
 
-/* A well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of two
- * words. Each door refuses it in its own form, and neither takes it for a protocol error or a browser's attack. It is
- * longer than the head of a message between nodes, so that a peer address closes the connection and does not wait. */
-#define CLIENT_PROBE                                                                               \
-    "'PROBE /a-duramen-command-asks-whether-this-is-the-resp-or-the-http-address-of-a-node"        \
-    "-and-expects-an-error-for-an-answer' HTTP/1.0\r\n\r\n"
-
 enum { CLIENT_SILENCE_S = 2 }; /* after which a node is suspected of hanging */
 
 struct client_request {

@@ -9,9 +9,10 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/codec/resp.h"
+#include "server/ops/probe.h"
 
 /* A node that was stopped, or whose machine has frozen, still takes connections and then says nothing. So each
- * connection begins with CLIENT_PROBE, before anything is sent that could not be sent elsewhere afterwards. Later a
+ * connection begins with PROBE_REQUEST, before anything is sent that could not be sent elsewhere afterwards. Later a
  * silence may be honest work; a second connection tells the one from the other. */
 
 enum { PATIENCE_S = 30, HANGS_AFTER_S = 3, PIECE = 64 << 10, REPLY_SIZE_MAX = 1 << 30 };
@@ -92,7 +93,7 @@ static bool says_enough(struct bytes answer)
 
 static enum client_door probe(struct client_resp *resp, unsigned timeout_s)
 {
-    (void)!remote_send_all(&resp->remote, bytes_of_text(CLIENT_PROBE)); /* the answer tells */
+    (void)!remote_send_all(&resp->remote, bytes_of_text(PROBE_REQUEST)); /* the answer tells */
     enum err err = OK;
     double until_s = cli_now_s() + timeout_s, left_s;
     while (err != ERR_CLOSED && !says_enough(buffer_view(&resp->in)) &&
@@ -103,7 +104,9 @@ static enum client_door probe(struct client_resp *resp, unsigned timeout_s)
         client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not answer within %u s", timeout_s);
         return DOOR_NONE;
     }
-    if (begins(answer, "-ERR unknown") || begins(answer, "-NOAUTH ")) return DOOR_RESP;
+    if (begins(answer, "-ERR unknown") || begins(answer, "-NOAUTH ") ||
+        begins(answer, "-TRYAGAIN "))
+        return DOOR_RESP;
     if (is_node_over_http(answer)) return DOOR_HTTP;
     (void)text_line(&rest, &line);
     /* a port may take both kinds, so an error that is about something else stands */

@@ -112,6 +112,7 @@ struct request {
     bool audit_due, audited; /* it has the right to something that gets a line; it has its line */
     bool judged; /* request_has_rights() was asked */
     bool counts_itself; /* it has become a command, which is counted in its bucket */
+    bool probes; /* server/ops/probe.h */
     bool remote_active;
     bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "cluster/op/changefeed.h"
 #include "server/http/internal.h"
+#include "server/ops/probe.h"
 
 void request_begin(struct request *request, struct http *http, const struct http_head *head)
 {
@@ -15,7 +16,9 @@ void request_begin(struct request *request, struct http *http, const struct http
     request->head = head;
     request->method = head->method;
     request->began_ns = http->server->now_ns;
-    http->server->counters.http_requests++;
+    request->probes =
+        head->method == METHOD_OTHER && bytes_equal(head->target.path, bytes_of_text(PROBE_PATH));
+    if (!request->probes) http->server->counters.http_requests++;
 }
 
 enum err request_query(struct request *request, struct parameter *parameters, size_t count)

@@ -585,6 +585,8 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
     session->server->counters.net_in += bytes.size;
     note_activity(session);
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_CLOSING)) != 0) return;
+    if ((session->flags & SESSION_HEARD) == 0 && session_take_probe(session, &bytes))
+        replied(session, 0);
     if (session->asked_ns == 0) session->asked_ns = session->server->now_ns;
     if (session->in.size == 0) {
         size_t used = stopped(session) ? 0 : parse(session, bytes);

@@ -19,6 +19,7 @@ enum session_flags {
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_STOPPED_READING = 4096, /* loop_pause() is in force */
+    SESSION_HEARD = 1 << 13, /* its first bytes have come */
     SESSION_TARGET = 1 << 16, /* invalidations of others are, or were, redirected to it */
 };
 
@@ -96,6 +97,8 @@ static inline struct session *session_find(const struct server *server, uint64_t
 void session_accept(void *ctx, int fd);
 /* The same for a connection from the gate. */
 void session_take(void *ctx, int fd, struct loop_tls *tls);
+/* For its first bytes. True: they began with the probe (server/ops/probe.h), which is taken off and answered. */
+bool session_take_probe(struct session *session, struct bytes *first);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd, struct loop_tls *tls);
 /* Makes a stranger the user that it is without a password, if there is one and the users are known. */
