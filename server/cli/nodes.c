@@ -251,12 +251,6 @@ enum err operator_try(struct operator_input *input, struct client_request *reque
     return errand.err;
 }
 
-static bool is_loopback(const char *address)
-{
-    return strncmp(address, "127.", 4) == 0 || strncmp(address, "[::1]:", 6) == 0 ||
-        strncmp(address, "localhost:", 10) == 0;
-}
-
 /* Of CLUSTER NODES: "id host:port@peer flags ...". Returns whether the node itself is on the port that was named. */
 static bool learn_by_resp(struct operator_input *members, struct bytes text, const char *named)
 {
@@ -305,7 +299,7 @@ bool operator_learn(struct operator_input *input, struct client_resp *resp, enum
                            : learn_by_http(&members, status, named));
     json_decref(status);
     for (size_t i = input->node_count; direct && i < members.node_count; i++) {
-        if (is_loopback(named) || !is_loopback(members.nodes[i]))
+        if (operator_is_loopback(named) || !operator_is_loopback(members.nodes[i]))
             (void)operator_add_node(input, bytes_of_text(members.nodes[i]));
     }
     return outcome == CLIENT_DONE || outcome == CLIENT_REFUSED;

@@ -12,6 +12,12 @@
 
 /* The nodes that a command may ask, and requests to them. */
 
+bool operator_is_loopback(const char *address)
+{
+    return strncmp(address, "127.", 4) == 0 || strncmp(address, "[::1]:", 6) == 0 ||
+        strncmp(address, "localhost:", 10) == 0;
+}
+
 bool operator_add_node(struct operator_input *input, struct bytes address)
 {
     char node[OPTION_ADDRESS_SIZE];
@@ -82,8 +88,7 @@ void operator_add_member(struct operator_input *input, const json_t *member)
     const char *door = remote_encrypts(&input->login.access) ? "tls_http" : "http";
     const char *http = text_of(member, door), *peer = text_of(member, "peer");
     if (strncmp(http, "0.0.0.0:", 8) == 0 || strncmp(http, "[::]:", 5) == 0) {
-        bool local = strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]:", 6) == 0 ||
-            strncmp(peer, "localhost:", 10) == 0 || strrchr(peer, ':') == NULL;
+        bool local = operator_is_loopback(peer) || strrchr(peer, ':') == NULL;
         const char *host = local ? operator_node(input) : peer;
         snprintf(address, sizeof address, "%.*s%s", (int)(strrchr(host, ':') - host), host,
             strrchr(http, ':'));

@@ -66,6 +66,8 @@ const char *operator_take_nodes(void *values, const char *text);
 const char *operator_take_resp_nodes(void *values, const char *text);
 const char *operator_take_bucket(void *values, const char *text);
 const char *operator_take_password(void *values, const char *text);
+/* The address means the machine that it is used on. */
+bool operator_is_loopback(const char *address);
 /* Appends a node, unless it is there or the list is full. False: that is no address. */
 bool operator_add_node(struct operator_input *input, struct bytes address);
 /* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. */

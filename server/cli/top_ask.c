@@ -123,12 +123,6 @@ json_t *top_ask_activity(struct top_line *line)
     return ask(line, "/activity");
 }
 
-static bool is_loopback(const char *address)
-{
-    return strncmp(address, "127.", 4) == 0 || strncmp(address, "[::1]:", 6) == 0 ||
-        strncmp(address, "localhost:", 10) == 0;
-}
-
 /* Appends the member's address to the one node of `input`, through which it was told of. An address that is only for
  * the member's own machine does not count from another: somebody else would get the password. */
 static bool add_door(struct operator_input *input, const json_t *member, bool resp)
@@ -140,7 +134,7 @@ static bool add_door(struct operator_input *input, const json_t *member, bool re
     operator_add_member(input, door);
     json_decref(door);
     return input->node_count == 2 &&
-        (is_loopback(input->nodes[0]) || !is_loopback(input->nodes[1]));
+        (operator_is_loopback(input->nodes[0]) || !operator_is_loopback(input->nodes[1]));
 }
 
 /* The teller stays where it was found: its own idea of its address may not hold here. */
