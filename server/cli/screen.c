@@ -44,14 +44,14 @@ static void enter(struct screen *screen)
         keys.c_cc[VTIME] = 0;
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &keys);
     }
-    fputs(ENTER, stdout);
+    if (!screen->plain) fputs(ENTER, stdout);
     screen->entered = true;
 }
 
 static void leave(struct screen *screen)
 {
     if (!screen->entered) return;
-    fputs(LEAVE, stdout);
+    if (!screen->plain) fputs(LEAVE, stdout);
     fflush(stdout);
     if (screen->has_keys) (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &screen->found);
     screen->entered = screen->has_keys = false;
@@ -64,7 +64,8 @@ bool screen_open(struct screen *screen)
     sigemptyset(&signals);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
         sigaddset(&signals, numbers[i]);
-    *screen = (struct screen){.signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK)};
+    *screen = (struct screen){.signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK),
+        .plain = !screen_is_there()};
     if (screen->signal_fd < 0) return false;
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
     /* one write for a whole screen, which does not flicker then */
@@ -83,6 +84,10 @@ void screen_show(struct screen *screen, struct bytes lines)
 {
     unsigned row = 1, columns, rows = 0;
     if (!screen->entered) enter(screen);
+    if (screen->plain) {
+        if (lines.size > 0) fwrite(lines.at, 1, lines.size, stdout);
+        return;
+    }
     for (struct bytes line; text_line(&lines, &line); row++)
         printf("\033[%u;1H\033[K%.*s", row, (int)line.size, (const char *)line.at);
     if (!screen_size(&columns, &rows) || row <= rows) printf("\033[%u;1H\033[J", row);

@@ -12,6 +12,8 @@ struct screen {
     int signal_fd;
     bool has_keys; /* standard input is a terminal */
     bool entered;
+    bool
+        plain; /* it cannot move its cursor: only its keys are taken, and what is shown is appended */
     struct termios found;
 };
 

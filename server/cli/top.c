@@ -29,6 +29,7 @@ struct top {
     struct top_line first; /* to the nodes of --node */
     struct top_poll poll;
     struct screen screen;
+    bool attended; /* by a person at a terminal, who ends it */
     bool on_screen; /* else frames are printed */
     bool quits, resumed;
     json_t *frame; /* NULL: none yet, or it is old */
@@ -43,7 +44,7 @@ static void show(struct top *top)
     look.colors = top->on_screen && (no_color == NULL || no_color[0] == '\0');
     if (!top->on_screen) look.rows = 0;
     top_draw(top->frame, look, &lines);
-    if (top->on_screen) {
+    if (top->attended) {
         screen_show(&top->screen, buffer_view(&lines));
     } else if (lines.size > 0) {
         fwrite(lines.at, 1, lines.size, stdout);
@@ -55,7 +56,7 @@ static void take_event(struct top *top, enum screen_event event)
 {
     top->quits |= event == SCREEN_QUIT;
     top->resumed |= event == SCREEN_RESUMED;
-    if (event == SCREEN_RESIZED && top->frame != NULL && !top->resumed) show(top);
+    if (event == SCREEN_RESIZED && top->on_screen && top->frame != NULL && !top->resumed) show(top);
 }
 
 /* Waits until `until_s`; if it is `for_round`, only while that is not complete. */
@@ -64,7 +65,7 @@ static void pause_until(struct top *top, double until_s, bool for_round)
     struct pollfd answers = {.fd = for_round ? top->poll.fd : -1, .events = POLLIN};
     while (!top->quits && !top->resumed && !(for_round && top_poll_take(&top->poll))) {
         int left_ms = (int)ceil(fmax(until_s - cli_now_s(), 0) * 1000);
-        if (top->on_screen) {
+        if (top->attended) {
             take_event(top, screen_wait(&top->screen, answers.fd, left_ms));
         } else {
             (void)poll(&answers, 1, left_ms);
@@ -123,7 +124,7 @@ static bool run_rounds(struct top *top)
 static int watch(struct top *top, json_t *status)
 {
     if (!top_poll_open(&top->poll, &top->first, status) ||
-        (top->on_screen && !screen_open(&top->screen))) {
+        (top->attended && !screen_open(&top->screen))) {
         cli_complain("there is no memory or no file descriptor left; try again with more");
         return CLI_FAILED;
     }
@@ -131,8 +132,8 @@ static int watch(struct top *top, json_t *status)
     int why = errno;
     clearerr(stdout); /* it is told here, while the reason is known */
     written = written || why == EPIPE; /* the reader has had enough */
-    if (top->on_screen) screen_close(&top->screen);
-    const json_t *silence = top->on_screen ? NULL : json_object_get(top->frame, "no_answer");
+    if (top->attended) screen_close(&top->screen);
+    const json_t *silence = top->attended ? NULL : json_object_get(top->frame, "no_answer");
     if (!written) {
         cli_complain("standard output cannot be written: %s; check where it is redirected to",
             strerror(why));
@@ -152,7 +153,8 @@ static int run_top(const struct command_line *line)
     output_begin_stream();
     struct top top = {.input = input,
         .first.input = input->operator,
-        .on_screen = input->count == 0 && !output_json() && screen_is_there()};
+        .attended = input->count == 0 && !output_json() && isatty(STDOUT_FILENO)};
+    top.on_screen = top.attended && screen_is_there();
     json_t *status = top_ask_status(&top.first, true);
     if (status == NULL) {
         cli_fail(top.first.resp.code, "%s", top.first.detail);

@@ -144,6 +144,8 @@ def test_the_screen_and_what_is_left_of_the_terminal():
         with Terminal(top, rows=100, env={"TERM": "dumb"}) as terminal:
             terminal.wait_for(hot, r"^OK(.*\n)+OK")
             check(b"\x1b" not in terminal.raw, "a dumb terminal gets plain text")
+            terminal.type("q")
+            check(terminal.wait() == 0 and terminal.is_as_found(), "and its q is heard")
         result = run(*top, "--count", 2)
         check(result.code == 0 and len(re.findall(r"^OK", result.out, re.M)) == 2 and "\x1b" not in result.out, "a pipe", result)
         ended = subprocess.run(["bash", "-o", "pipefail", "-c", '"$@" | head -1', "-", DURAMEN, *map(str, top)], capture_output=True,
