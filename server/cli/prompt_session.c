@@ -230,11 +230,19 @@ static void give_up_node(struct prompt_session *session)
     input->current = (input->current + 1) % input->node_count;
 }
 
-static bool reconnect(struct prompt_session *session, const struct standing *standing)
+/* A single command has no state that its user could miss on the new connection. */
+static bool reconnect(
+    struct prompt_session *session, const struct standing *standing, const char *why)
 {
     if (!connect_as(session, standing)) return false;
-    cli_complain("the connection was lost; now connected to %s", session->resp.node);
+    if (!session->quiet_errors) cli_complain("%s; now connected to %s", why, session->resp.node);
     return true;
+}
+
+/* The node is cut off from the others, and has certainly applied nothing. */
+static bool is_cut_off(const struct client_resp *resp)
+{
+    return client_resp_said(resp, "CLUSTERDOWN ") || client_resp_said(resp, "TRYAGAIN ");
 }
 
 /* Prints what has come unasked, and so finds a connection that has ended meanwhile before anything is put at risk. */
@@ -378,9 +386,10 @@ static enum session_result interrupt(
         session, "unknown", "interrupted; it is not known whether the command was applied");
 }
 
-/* Prints the replies to a command that was sent. ERR_CLOSED: not all have come. */
-static enum err take_replies(
-    struct prompt_session *session, const struct errand *errand, enum session_result *result_out)
+/* Prints the replies to a command that was sent. ERR_CLOSED: not all have come. ERR_AGAIN, only if it `may_move`:
+ * nothing was printed, and another node may do better. */
+static enum err take_replies(struct prompt_session *session, const struct errand *errand,
+    bool may_move, enum session_result *result_out)
 {
     bool streams_now = false,
          pushes = is_among(errand, subscriptions) || is_among(errand, unsubscriptions);
@@ -388,6 +397,7 @@ static enum err take_replies(
     for (enum err err; (err = await(session, streams_now || may_wait(errand))) != ERR_CLOSED;) {
         if (err == OK) {
             bool own = !session->resp.pushed || pushes, queued = session->in_multi;
+            if (may_move && !streams_now && is_cut_off(&session->resp)) return ERR_AGAIN;
             if (own && !streams_now) note_reply(session, errand);
             bool begins = own && !streams_now && !queued && is_among(errand, streams) &&
                 session->resp.reply.at[0] != '-';
@@ -428,15 +438,29 @@ static enum session_result run(struct prompt_session *session, const struct erra
     /* what waits, or watches one node, would miss something without a word */
     bool repeats = is_among(errand, subscriptions) ||
         (only_reads(errand) && !may_wait(errand) && !is_among(errand, streams));
+    char why[CLIENT_DETAIL_SIZE] = "the connection was lost";
+    size_t count = session->input->node_count, first = session->input->current, farthest = 0;
     catch_up(session);
     for (size_t tries = 0; !is_of_lost(session, errand); tries++) {
         enum session_result result = SESSION_DONE;
-        if (!resp->open && !reconnect(session, &errand->after)) {
+        if (!resp->open && !reconnect(session, &errand->after, why)) {
             (void)prompt_session_fail(session, resp->code, "%s", resp->detail);
             return SESSION_OVER;
         }
         bool sent = client_resp_send(resp, errand->words, errand->count);
-        if (sent && take_replies(session, errand, &result) == OK) return result;
+        /* once round the list; a transaction cannot leave its node */
+        size_t place = (session->input->current + count - first) % count;
+        bool may_move = (tries == 0 || place > farthest) && place + 1 < count &&
+            !session->in_multi && !session->watching;
+        farthest = place;
+        enum err err = sent ? take_replies(session, errand, may_move, &result) : ERR_CLOSED;
+        if (err == OK) return result;
+        if (err == ERR_AGAIN) {
+            (void)client_resp_judge(resp); /* for its words */
+            memcpy(why, resp->detail, sizeof why);
+            give_up_node(session);
+            continue;
+        }
         if (!sent && was_refused(session)) {
             result = print_reply(session, false);
             drop(session);
@@ -448,7 +472,7 @@ static enum session_result run(struct prompt_session *session, const struct erra
         if (is_among(errand, subscriptions) && sent) {
             cli_complain(
                 "%s; subscribing again, and what is published meanwhile is missed", resp->detail);
-        } else if (tries >= session->input->node_count && !session->in_multi) {
+        } else if (tries >= count && !session->in_multi) {
             return prompt_session_fail(
                 session, "unreachable", "%s; give the command again", resp->detail);
         }

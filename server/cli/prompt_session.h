@@ -10,7 +10,8 @@
 /* The commands of `duramen cli` on their way to a node, over as many connections as it takes.
  *
  * A new connection has the user, bucket and version of RESP that the lost one had. A command is sent a second time only
- * if it reads. No command of a transaction runs outside it, and no transaction without its WATCH. */
+ * if it reads, or if a node that is cut off has refused it. No command of a transaction runs outside it, and no
+ * transaction without its WATCH. */
 
 /* What a connection is, beyond being open. */
 struct standing {

@@ -216,6 +216,10 @@ static int run_scan(const struct command_line *line)
         snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),
             "; the list is not complete");
     }
+    struct bytes prefix = buffer_view(&job->key);
+    bool starred = !job->input->hex_key && prefix.size > 0 && prefix.at[prefix.size - 1] == '*';
+    if (outcome == CLIENT_DONE && scan.count == 0 && starred)
+        cli_complain("no key begins so; a prefix is not a pattern, so leave the * out");
     buffer_deinit(&scan.last);
     buffer_deinit(&scan.key);
     buffer_deinit(&scan.value);

@@ -2,7 +2,7 @@ script_test(cli.py LABELS quick)
 script_test(json_output.py LABELS "cluster;once")
 script_test(mistakes.py LABELS "cluster;once")
 script_test(client.py ARGS test_keys_and_values_through_both_doors test_wrong_usage test_the_password
-  test_nodes_are_tried_in_turn LABELS quick)
+  test_finding_a_node_is_no_error test_nodes_are_tried_in_turn LABELS quick)
 script_test(client.py NAME client_commands ARGS test_values_from_pipes_and_files test_a_typo_in_a_bucket_is_noticed
   test_scan_gives_each_key_once_and_in_order test_watch_goes_on_where_it_was test_any_address_of_a_node_will_do LABELS once)
 script_test(client.py NAME client_long ARGS test_restore_and_the_environment test_one_door_alone_with_tls_and_the_largest_value

@@ -163,16 +163,41 @@ def test_the_password():
             check(run("set", "k", "v", "--node", door, "--password-file", path).out == "OK\n", door)
 
 
+def test_finding_a_node_is_no_error():
+    path = os.path.join(temp_folder(), "password")
+    with open(path, "w", encoding="ascii") as file:
+        file.write("secret\n")
+    with Node(args=["--ranges", 1, "--password-file", path]) as node:
+        env = {"DURAMEN_PASSWORD": "secret"}
+        for door in doors(node):
+            out("set", "k", "v", "--node", door, env=env)
+            out("member", "list", "--node", door, env=env)
+        text = node.http("GET", "/metrics", headers={"Authorization": "Bearer secret"})[2].decode()
+        metrics = dict(line.rsplit(" ", 1) for line in text.splitlines() if line[:1] != "#")
+        for name in ("error_replies_total", 'http_answers_total{status="4xx"}'):
+            check(metrics["duramen_" + name] == "0", name, metrics["duramen_" + name])
+
+
 def test_nodes_are_tried_in_turn():
     with Node() as node, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         dead = "127.0.0.1:%d" % closed.getsockname()[1]
         fails(1, dead + " cannot be reached", "get", "k", "--node", dead)
+        result = run("scan", "k*", "--node", node.resp_port)
+        check(result.code == 0 and result.out == "" and "not a pattern" in result.err, result)
         check(run("member", "list", "--node", dead + "," + node.ready["http"]).code == 0)
         for replies in ([b"SSH-2.0\r\n"], [b"HTTP/1.0 404 Not Found\r\n\r\n"], [b""],
                         [RESP_REFUSAL, b"-CLUSTERDOWN no majority\r\n"]):
             with impostor(replies) as other:
                 check(run("set", "k", "v", "--node", ",".join((dead, other, node.ready["resp"]))).code == 0, replies)
+        cut_off = [RESP_REFUSAL, b"-CLUSTERDOWN no majority\r\n"]
+        with impostor(cut_off) as other:
+            check(out("cli", "INCR", "n", "--node", ",".join((other, dead, node.ready["resp"]))) == b"1\n")
+        with impostor(cut_off, cut_off) as other:
+            fails(1, "CLUSTERDOWN", "cli", "INCR", "n", "--node", other + "," + dead)
+        with impostor([RESP_REFUSAL, b"+OK\r\n", cut_off[1]]) as other:
+            result = run("cli", "--node", other + "," + node.ready["resp"], stdin=b"WATCH n\nINCR n\n")
+            check(result.code == 1 and "CLUSTERDOWN" in result.err, "a WATCH stays with its node", result)
         with impostor([RESP_REFUSAL, b"-MOVED 7629 %s\r\n" % node.ready["resp"].encode()]) as other:
             check(run("get", "k", "--node", other).out == "v\n", "the leader that a node names is asked")
         for connections in ([[RESP_REFUSAL, b"-UNKNOWN in time\r\n"]], [[RESP_REFUSAL, b""]], [[HTTP_REFUSAL], [b""]],
