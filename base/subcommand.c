@@ -109,9 +109,23 @@ static const char *flag_meant(const struct subcommand *command, const char *name
     return suggest_best(&suggest);
 }
 
+static const char *advice_on_habit(const struct subcommand *command, const char *typed)
+{
+    char name[SHOWN_MAX];
+    snprintf(name, sizeof name, "%s", typed);
+    for (char *at = name; *at != '\0'; at++)
+        *at = (char)tolower((unsigned char)*at);
+    for (size_t i = 0; command->habits != NULL && command->habits[i][0] != NULL; i++) {
+        if (option_word(command->habits[i][0], name) >= 0) return command->habits[i][1];
+    }
+    return NULL;
+}
+
 static _Noreturn void refuse_flag(
     const struct command_line *line, const char *dashes, const char *name)
 {
+    const char *advice = advice_on_habit(line->command, name);
+    if (advice != NULL) subcommand_refuse(line, "there is no flag %s%s; %s", dashes, name, advice);
     const char *meant = flag_meant(line->command, name);
     if (meant != NULL)
         subcommand_refuse(line, "there is no flag %s%s; did you mean --%s?", dashes, name, meant);
@@ -267,6 +281,8 @@ static const char *flag_for_word(const struct command_line *line, const char *wo
 void subcommand_refuse_word(const struct command_line *line, const char *word)
 {
     const struct subcommand *command = line->command;
+    const char *advice = advice_on_habit(command, word);
+    if (advice != NULL) subcommand_refuse(line, "unexpected argument '%s'; %s", word, advice);
     const char *flag = command->usage == NULL ? flag_for_word(line, word) : NULL;
     if (flag != NULL) {
         subcommand_refuse(line, "unexpected argument '%.*s'; did you mean --%s %.*s?", SHOWN_MAX,

@@ -34,6 +34,9 @@ struct subcommand {
     const char *doc; /* before the flags in the help; behind a \v, after them */
     bool
         dashed_words; /* behind the first word, one dash begins a flag only if that is a letter of its own: -inf */
+    /* Flags (without dashes) and words that other programs take here, in lower case and separated by '|', and what to
+     * do instead. Ends with NULL; may be NULL. */
+    const char *const (*habits)[2];
     /* Takes every flag in place of its row, for values that have other sources, too. Defaults are its business. */
     void (*take)(const struct command_line *line, int index, char *text);
 };

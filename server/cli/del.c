@@ -99,8 +99,13 @@ static int run_del(const struct command_line *line)
 
 static const struct option_spec options[] = {CLIENT_OPTIONS, HEX_KEY_OPTION("each KEY"), {0}};
 
+static const char *const habits[][2] = {{"prefix",
+                                            "write `duramen scan PREFIX --hex | xargs -r duramen "
+                                            "del --hex-key`, with your flags on both sides"},
+    {NULL}};
+
 const struct subcommand cli_del = {"del", "delete keys", run_del, KEYS(options), "KEY...", 1,
-    SIZE_MAX, .missing = "which keys? write: del KEY...",
+    SIZE_MAX, .missing = "which keys? write: del KEY...", .habits = habits,
     .doc = "Deletes keys, and prints how many of them existed.\vExit code 5: none of them existed. "
            "The keys are not deleted in one transaction. A key that begins with - stands behind "
            "--.\n\n"

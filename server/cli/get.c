@@ -118,8 +118,11 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
     FORM_OPTIONS("print exactly the bytes, without a line end", "print the value in hex digits"),
     HEX_KEY_OPTION("KEY"), {0}};
 
+static const char *const habits[][2] = {{"prefix", "write `duramen scan PREFIX --values`"},
+    {"print-value-only", "leave it out, as only the value is printed"}, {NULL}};
+
 const struct subcommand cli_get = {"get", "print the value of a key", run_get, KEYS(options), "KEY",
-    1, 1, .missing = "which key? write: get KEY",
+    1, 1, .missing = "which key? write: get KEY", .habits = habits,
     .doc = "Prints the value of a key, and a line end; a hash, list, set, sorted set or stream as "
            "JSON.\vExit code 5: there is no such key. On a terminal, a value that is not text is "
            "shown in quotes, with escapes. A key that begins with - stands behind --.\n\n"

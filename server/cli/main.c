@@ -9,8 +9,10 @@
 
 #include "base/suggest.h"
 #include "bench/bench.h"
+#include "cluster/call/command.h"
 #include "cluster/map/release.h"
 #include "server/cli/cli.h"
+#include "server/server.h"
 #include "sim/sim.h"
 
 /* The program: finds the subcommand and hands over. */
@@ -52,8 +54,8 @@ static const struct subcommand *command_named(const char *name)
     return cli_commands[i];
 }
 
-/* The command that was misspelt, or that other programs call so; NULL: none. */
-static const char *command_meant(const char *typed)
+/* The command that was misspelt, or that other programs call so; NULL: none. A command of Redis is no typo. */
+static const char *command_meant(const char *typed, bool of_redis)
 {
     static const char *const synonyms[][2] = {{"server|start|run|up|daemon|init", "serve"},
         {"join|add", "serve --join"}, {"info|health|ping|cluster|stats", "status"},
@@ -68,6 +70,7 @@ static const char *command_meant(const char *typed)
     for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
         if (option_word(synonyms[i][0], name) >= 0) return synonyms[i][1];
     }
+    if (of_redis && command_named(name) == NULL) return NULL;
     struct suggest suggest;
     suggest_begin(&suggest, name);
     for (size_t i = 0; cli_commands[i] != NULL; i++)
@@ -78,13 +81,18 @@ static const char *command_meant(const char *typed)
 
 static int refuse_command(const char *name)
 {
-    const char *meant = command_meant(name);
+    server_know_commands();
+    bool of_redis = command_find(bytes_of_text(name)) != NULL;
+    const char *meant = command_meant(name, of_redis);
     if (option_word("stop|down|shutdown|kill|restart", name) >= 0) {
         cli_complain("there is no command '%s'; stop a node with Ctrl-C, SIGTERM or `systemctl "
                      "stop duramen`",
             name);
     } else if (meant != NULL) {
         cli_complain("there is no command '%s'; did you mean '%s'?", name, meant);
+    } else if (of_redis) {
+        cli_complain(
+            "there is no command '%s'; send those of Redis with `duramen cli %s ...`", name, name);
     } else {
         cli_complain("there is no command '%.80s'; `duramen --help` lists them", name);
     }

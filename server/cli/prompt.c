@@ -293,9 +293,14 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
         .variable = "DURAMEN_HISTORY"},
     {0}};
 
+static const char *const habits[][2] = {{"n", "choose the bucket with -b"},
+    {"x", "write `duramen set KEY < FILE`"}, {"scan", "write `duramen scan PREFIX`"},
+    {"pipe", "leave it out, and give a command a line on standard input"}, {NULL}};
+
 const struct subcommand cli_prompt = {"cli",
     "give any command: at a prompt, from a pipe, or just one", run_cli, options,
     sizeof(struct prompt_flags), "\nCOMMAND [ARGUMENT...]", 0, SIZE_MAX, .dashed_words = true,
+    .habits = habits,
     .doc = "Sends commands as redis-cli does. On a terminal it shows a prompt with history, Tab "
            "completion and `help`. "
            "From a pipe it reads a command a line, and the exit code is 1 if one has failed.\v"

@@ -234,8 +234,12 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
         "print keys and values without quotes and escapes", "print keys and values in hex digits"),
     HEX_KEY_OPTION("PREFIX"), {0}};
 
+static const char *const habits[][2] = {{"prefix", "write `duramen scan PREFIX`"},
+    {"match|pattern", "write `duramen scan PREFIX`, or for a pattern `duramen cli KEYS PATTERN`"},
+    {NULL}};
+
 const struct subcommand cli_scan = {"scan", "list the keys that begin with a prefix", run_scan,
-    KEYS(options), "[PREFIX]", 0, 1,
+    KEYS(options), "[PREFIX]", 0, 1, .habits = habits,
     .doc =
         "Prints the keys of the whole cluster that begin with PREFIX, or all, one a line and in "
         "the order of their bytes.\vPREFIX is not a pattern: a * in it is a star. A key or value "

@@ -172,9 +172,15 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
     "  duramen " name " greeting hello --ttl 60s\n"                                                \
     "  duramen " name " -b photos cat < cat.jpg"
 
+static const char *const habits[][2] = {{"ex|px|lease", "write --ttl TIME, like --ttl 60s"},
+    {"nx|xx|get|keepttl|exat|pxat",
+        "for the options of Redis, write `duramen cli SET KEY VALUE ...`"},
+    {NULL}};
+
 const struct subcommand cli_set = {"set", "store a value under a key", run_set, KEYS(options),
     "KEY [VALUE]", 1, 2, .missing = "which key, and which value? write: set KEY VALUE",
-    .doc = DOC("set")};
+    .habits = habits, .doc = DOC("set")};
 
 const struct subcommand cli_put = {"put", "the same as set", run_set, KEYS(options), "KEY [VALUE]",
-    1, 2, .missing = "which key, and which value? write: put KEY VALUE", .doc = DOC("put")};
+    1, 2, .missing = "which key, and which value? write: put KEY VALUE", .habits = habits,
+    .doc = DOC("put")};

@@ -346,9 +346,13 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
         "print keys and values without quotes and escapes", "print keys and values in hex digits"),
     HEX_KEY_OPTION("PREFIX"), {0}};
 
+static const char *const habits[][2] = {
+    {"prefix", "leave it out, as `duramen watch PREFIX` always takes a prefix"},
+    {"rev", "write --from POSITION, as --positions prints it"}, {NULL}};
+
 const struct subcommand cli_watch = {"watch", "print the changes of keys as they happen", run_watch,
     KEYS(options), "PREFIX", 1, 1,
-    .missing = "which keys? write: watch PREFIX, or watch '' for all",
+    .missing = "which keys? write: watch PREFIX, or watch '' for all", .habits = habits,
     .doc = "Prints a line for each change of a key that begins with PREFIX, until Ctrl-C: put KEY "
            "VALUE, delete KEY, or clear if the bucket was emptied, with tabs between the "
            "parts.\vIf its node dies it goes on through another, and prints each change once. A "
