@@ -65,6 +65,8 @@ def _of_a_growing_cluster():
         cluster[1].start()
         cluster[2].start()
         cluster.settle()
+        # a limit would also hold back a copy that is still catching up
+        eventually(lambda: all(node.status()["verdict"]["state"] == "OK" for node in cluster), what="all copies are whole again")
         check(cluster[0].run("move", "limit", "4KiB").code == 0)
         eventually(lambda: all(node.status()["move_settings"]["limit"] == 4096 for node in cluster), what="all know the limit")
         cluster.add()
@@ -127,7 +129,8 @@ def _untrue(situation, status):
     true = {"state": situation.state, "nodes": len(situation.cluster), "dead": situation.dead,
             "figures": [node.name for node in situation.cluster.running()], "missing": {situation.missing} if situation.dead else set(),
             "led": 0 if len(situation.dead) > 1 else RANGES, "full": situation.full, "keys": situation.keys, "moving": situation.moving}
-    return {name: (told[name], true[name]) for name in true if told[name] != true[name]}
+    wrong = {name: (told[name], true[name]) for name in true if told[name] != true[name]}
+    return wrong and (wrong, status["verdict"])
 
 
 def _disagreement(situation, status, others):
