@@ -99,10 +99,9 @@ static int run_del(const struct command_line *line)
 
 static const struct option_spec options[] = {CLIENT_OPTIONS, HEX_KEY_OPTION("each KEY"), {0}};
 
-static const char *const habits[][2] = {{"prefix",
-                                            "write `duramen scan PREFIX --hex | xargs -r duramen "
-                                            "del --hex-key`, with your flags on both sides"},
-    {NULL}};
+static const char by_prefix[] =
+    "write `duramen scan PREFIX --hex | xargs -r duramen del --hex-key`, with your flags on both";
+static const char *const habits[][2] = {{"prefix", by_prefix}, {NULL}};
 
 const struct subcommand cli_del = {"del", "delete keys", run_del, KEYS(options), "KEY...", 1,
     SIZE_MAX, .missing = "which keys? write: del KEY...", .habits = habits,

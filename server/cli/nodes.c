@@ -251,9 +251,14 @@ enum err operator_try(struct operator_input *input, struct client_request *reque
     return errand.err;
 }
 
-/* Of CLUSTER NODES: "id host:port@peer flags ...". Returns whether the node itself is on the port that was named. */
-static bool learn_by_resp(struct operator_input *members, struct bytes text, const char *named)
+/* Members are taken only from a node that is on the port that was named. Else ports are mapped on the way, and what
+ * it calls an address may be another cluster's here. */
+
+/* Of CLUSTER NODES: "id host:port@peer flags ...". */
+static void learn_by_resp(struct operator_input *input, struct bytes text)
 {
+    struct operator_input more = *input;
+    const char *named = operator_node(input);
     bool direct = false;
     for (struct bytes line; text_line(&text, &line);) {
         char row[256], address[OPTION_ADDRESS_SIZE];
@@ -261,47 +266,43 @@ static bool learn_by_resp(struct operator_input *members, struct bytes text, con
         if (sscanf(row, "%*s %95[^@ ]", address) != 1) continue;
         if (strstr(row, " myself,") != NULL) {
             direct = strcmp(port_of(address), port_of(named)) == 0;
-        } else if (strcmp(port_of(address), ":0") != 0) {
-            (void)operator_add_node(members, bytes_of_text(address));
+        } else if (strcmp(port_of(address), ":0") != 0 &&
+            (operator_is_loopback(named) || !operator_is_loopback(address))) {
+            (void)operator_add_node(&more, bytes_of_text(address));
         }
     }
-    return direct;
+    if (direct) *input = more;
 }
 
-static bool learn_by_http(struct operator_input *members, const json_t *status, const char *named)
+void operator_learn_from(struct operator_input *input, const json_t *status)
 {
-    const char *door = remote_encrypts(&members->login.access) ? "tls_http" : "http";
-    bool direct = false;
+    struct operator_input more = *input;
+    const char *port = port_of(operator_node(input));
+    bool tls = remote_encrypts(&input->login.access), direct = false;
     size_t index;
     const json_t *member;
     json_array_foreach(json_object_get(status, "members"), index, member)
     {
         if (strcmp(text_of(member, "name"), text_of(status, "node")) == 0) {
-            direct = strcmp(port_of(text_of(member, door)), port_of(named)) == 0;
+            direct = strcmp(port_of(text_of(member, tls ? "tls_http" : "http")), port) == 0 ||
+                strcmp(port_of(text_of(member, tls ? "tls_resp" : "resp")), port) == 0;
         } else if (strcmp(text_of(member, "state"), "left") != 0) {
-            operator_add_member(members, member);
+            operator_add_member(&more, member);
         }
     }
-    return direct;
+    if (direct) *input = more;
 }
 
 bool operator_learn(struct operator_input *input, struct client_resp *resp, enum client_door door)
 {
-    struct operator_input members = *input;
     struct client_request request = {.path = "/status"};
     enum client_outcome outcome = door == DOOR_RESP
         ? client_resp_ask(resp, "CLUSTER", "NODES", NULL)
         : operator_http(input, resp, &request, NULL);
     json_t *status = operator_json(&request);
-    const char *named = operator_node(input);
-    bool direct = outcome == CLIENT_DONE &&
-        (door == DOOR_RESP ? learn_by_resp(&members, resp->reply, named)
-                           : learn_by_http(&members, status, named));
+    if (outcome == CLIENT_DONE && door == DOOR_RESP) learn_by_resp(input, resp->reply);
+    if (outcome == CLIENT_DONE && door != DOOR_RESP) operator_learn_from(input, status);
     json_decref(status);
-    for (size_t i = input->node_count; direct && i < members.node_count; i++) {
-        if (operator_is_loopback(named) || !operator_is_loopback(members.nodes[i]))
-            (void)operator_add_node(input, bytes_of_text(members.nodes[i]));
-    }
     return outcome == CLIENT_DONE || outcome == CLIENT_REFUSED;
 }
 

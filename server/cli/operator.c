@@ -94,7 +94,8 @@ void operator_add_member(struct operator_input *input, const json_t *member)
             strrchr(http, ':'));
         http = address;
     }
-    (void)operator_add_node(input, bytes_of_text(http));
+    if (operator_is_loopback(operator_node(input)) || !operator_is_loopback(http))
+        (void)operator_add_node(input, bytes_of_text(http));
 }
 
 const struct client_login *operator_login(struct operator_input *input)

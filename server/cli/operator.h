@@ -70,7 +70,8 @@ const char *operator_take_password(void *values, const char *text);
 bool operator_is_loopback(const char *address);
 /* Appends a node, unless it is there or the list is full. False: that is no address. */
 bool operator_add_node(struct operator_input *input, struct bytes address);
-/* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. */
+/* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. One that is only
+ * for the member's own machine does not count from another: somebody else would get the password. */
 void operator_add_member(struct operator_input *input, const json_t *member);
 /* What the flags say, with the environment's password if they have none. */
 const struct client_login *operator_login(struct operator_input *input);
@@ -100,6 +101,8 @@ bool operator_connect(struct operator_input *input, struct client_resp *resp);
 /* Appends the addresses of the other members at the same kind of `door`, as the node that `resp` has knocked at names
  * them, unless it shows that they would mean something else from here. False: ask again at another time. */
 bool operator_learn(struct operator_input *input, struct client_resp *resp, enum client_door door);
+/* The same for HTTP addresses, from the /status that the current node has given through either door. */
+void operator_learn_from(struct operator_input *input, const json_t *status);
 /* From now on no other node stands in for the current one. */
 void operator_pin(struct operator_input *input);
 /* Sends the request to the HTTP door of the current node, and of the others in turn while none has seen it, or, if it

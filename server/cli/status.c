@@ -180,10 +180,7 @@ static int watch(struct status_input *input)
         } else if (!first && !output_json()) {
             putchar('\n');
         }
-        size_t index;
-        const json_t *member;
-        json_array_foreach(json_object_get(look.status, "members"), index, member)
-            operator_add_member(&input->nodes, member);
+        operator_learn_from(&input->nodes, look.status);
         answered = answered || look.status != NULL;
         if (look.status != NULL) {
             show(input, &look);

@@ -336,6 +336,18 @@ def test_any_address_of_a_node_will_do():
         with impostor([RESP_REFUSAL, b"$%d\r\n%s\r\n" % (len(info), info)]) as other:
             fails(1, "on its own machine", "move", "pause", "--node", other)
         check(not json.loads(node.http("GET", "/status")[2])["move_settings"]["paused"], "it was sent to another node")
+        # a cluster behind a tunnel, whose members' addresses are those of another cluster here
+        far = json.loads(node.http("GET", "/status")[2])
+        far["members"].append({**far["members"][0], "name": "another"})
+        text = b"status:" + json.dumps(far).encode()
+        with impostor([RESP_REFUSAL, b"$%d\r\n%s\r\n" % (len(text), text)]) as tunnel:
+            watch = subprocess.Popen([DURAMEN, "status", "--watch=100ms", "--json", "--node", tunnel], stdout=subprocess.PIPE,
+                                     env=own_environment(), preexec_fn=lib._die_with_parent())
+            check("verdict" in json.loads(watch.stdout.readline()))
+        later = json.loads(watch.stdout.readline())
+        watch.kill()
+        watch.wait()
+        check("error" in later, "another cluster is shown in its place")
 
 
 def test_restore_and_the_environment():
