@@ -215,7 +215,8 @@ static bool may_go_home(struct node *node, struct group *group, const struct rec
 }
 
 /* A leader whose disk is full refuses writes that a majority with room would take: it hands over to one of these.
- * Without such a majority it stays, for another could do no better. */
+ * Without such a majority it stays, for another could do no better. Copies that are behind or damaged do not count: the
+ * range takes nothing, not even deletions, while a hand-over waits for one of them. */
 static bool hands_over_when_full(struct node *node, struct group *group)
 {
     const struct raft *raft = &group->raft;
@@ -227,7 +228,8 @@ static bool hands_over_when_full(struct node *node, struct group *group)
         const struct raft_progress *progress = &raft->progress[i];
         struct node_load load = load_of(node, progress->node);
         if (raft_config_is_voter(&raft->config, progress->node) &&
-            is_active(node, raft, progress) && (load.disk_total == 0 || load.disk_free != 0))
+            is_active(node, raft, progress) && copy_of_peer_is_whole(group, progress) &&
+            (load.disk_total == 0 || load.disk_free != 0))
             heirs[count++] = progress->node;
     }
     if (count * 2 <= raft->config.voter_count) return false;

@@ -270,6 +270,37 @@ Test(driver, a_leader_whose_disk_has_no_room_hands_over)
     cr_assert_geq(refused_ms, 1900, "not at the first refusal");
 }
 
+/* Peers 2 and 3 answer heartbeats, and take no entries. */
+static void run_with_heartbeats(uint64_t ms, bool whole)
+{
+    for (uint64_t passed = 0; passed < ms && group()->raft.transfer_to == 0; passed += 50) {
+        for (uint16_t peer = 2; peer <= PEERS; peer++) {
+            say(peer,
+                (struct raft_message){.type = RAFT_HEARTBEAT_REPLY,
+                    .index = world.has[peer],
+                    .log_term = group()->raft.term,
+                    .whole = whole || peer == 2});
+        }
+        run(50);
+    }
+}
+
+/* While a hand-over waits for its heir, the range takes not even the deletions that would make room. */
+Test(driver, a_full_leader_hands_over_unasked_but_only_among_whole_copies)
+{
+    begin_as_leader(false);
+    silence(true);
+    world.node->membership.placement[1] =
+        (struct place_range){.nodes = {1, 2, 3}, .count = 3, .leader = 1};
+    world.node->membership.reconcile_ns = 0;
+    peer_of(world.node, 2)->up = peer_of(world.node, 3)->up = true;
+    node_set_load(world.node, &(struct node_load){.disk_total = 1000});
+    run_with_heartbeats(3000, false);
+    cr_assert_eq(group()->raft.transfer_to, 0);
+    run_with_heartbeats(1500, true);
+    cr_assert_neq(group()->raft.transfer_to, 0);
+}
+
 Test(driver, a_leader_whose_log_has_no_room_hands_over)
 {
     begin_as_leader(false);
