@@ -68,11 +68,14 @@ void survey_range(const struct node *node, uint16_t range, struct survey_range *
     out->age_ms = (node->host.now_ns - report->heard_ns) / 1000000;
     bool fresh = report->heard_ns != 0 &&
         out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
-    out->current =
-        fresh && group != NULL && node_has(node, range) && group->applied >= report->committed;
+    /* while clients write, a follower has never applied all that its leader has just called committed */
+    bool keeps_up = group != NULL && group->applied >= report->committed;
     for (uint32_t i = 0; fresh && i < report->count; i++) {
-        if (report->replicas[i].match > report->committed) out->uncommitted = report->committed + 1;
+        const struct node_replica *replica = &report->replicas[i];
+        if (replica->match > report->committed) out->uncommitted = report->committed + 1;
+        keeps_up |= replica->local && replica->whole;
     }
+    out->current = fresh && keeps_up && node_has(node, range);
     out->counted = fresh && report->keys != 0;
     out->keys = out->counted ? report->keys - 1 : 0;
 }

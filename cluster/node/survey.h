@@ -27,7 +27,7 @@ struct survey_range {
     const uint16_t
         *placed; /* the members that shall have a copy; lives until the node's next turn */
     uint32_t placed_count;
-    bool current; /* the copy here has all that was committed when its leader last reported */
+    bool current; /* the copy here has all that was committed a report of its leader ago */
     bool counted; /* its leader has said lately how many keys it has: */
     uint64_t keys;
 };

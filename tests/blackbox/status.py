@@ -256,6 +256,18 @@ def test_five_nodes_count_each_key_once_and_repair():
         check(cluster.status()["cluster_keys"] is None)
 
 
+def test_followers_count_keys_while_clients_write():
+    with Cluster(3, ranges=64) as cluster:
+        client = cluster[0].client()
+        comes(cluster[2], "OK")
+        eventually(lambda: cluster[2].status()["cluster_keys"] == 0, what="no keys")
+        unknown, end = 0, time.monotonic() + 6
+        while time.monotonic() < end:
+            client.pipeline([("SET", "k%d" % i, i) for i in range(200)])
+            unknown += cluster[2].status()["cluster_keys"] is None
+        in_time(unknown == 0, "times that the keys were not known", unknown)
+
+
 def test_a_node_that_only_forwards_has_a_load():
     with Cluster(3, ranges=1) as cluster:
         leader = cluster.busiest()
