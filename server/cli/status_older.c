@@ -37,7 +37,8 @@ static struct diagnosis_member member_of(const json_t *member)
         .leaving = strcmp(state, "left") == 0,
         .full = json_is_true(json_object_get(load, "disk_full")),
         .disk_free = (uint64_t)number_of(load, "disk_free"),
-        .disk_total = (uint64_t)number_of(load, "disk_total")};
+        .disk_total = (uint64_t)number_of(load, "disk_total"),
+        .store_bytes = (uint64_t)number_of(load, "store_bytes")};
 }
 
 static bool votes(const json_t *replica)

@@ -19,6 +19,9 @@ enum {
 enum { NEARLY_FULL_PART = 20, FILLING_PART = 10 };
 #define NEARLY_FULL_BYTES (UINT64_C(1) << 30)
 
+/* A node reserves up to so much when it starts, and on a smaller disk all but a few MiB. */
+enum { RESERVED_BYTES = 320 << 20, LEFT_BYTES = 4 << 20 };
+
 const char *verdict_name(enum verdict_state state)
 {
     static const char *const names[] = {"OK", "DEGRADED", "NO WRITES"};
@@ -91,9 +94,17 @@ static bool has_less_than(const struct diagnosis_member *member, uint64_t part)
     return is_up(member) && !member->full && member->disk_free < member->disk_total / part;
 }
 
+/* What is not free is its own reserve, and still unused. */
+static bool has_only_reserved(const struct diagnosis_member *member)
+{
+    return member->disk_total < RESERVED_BYTES && member->disk_free >= LEFT_BYTES &&
+        member->store_bytes < member->disk_total / NEARLY_FULL_PART;
+}
+
 static bool is_nearly_full(const struct diagnosis_member *member)
 {
-    return has_less_than(member, NEARLY_FULL_PART) && member->disk_free < NEARLY_FULL_BYTES;
+    return has_less_than(member, NEARLY_FULL_PART) && member->disk_free < NEARLY_FULL_BYTES &&
+        !has_only_reserved(member);
 }
 
 static bool is_filling(const struct diagnosis_member *member)

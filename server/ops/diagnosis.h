@@ -46,6 +46,7 @@ struct diagnosis_member {
     bool full, stalled; /* its disk takes no writes: for want of room; it does not finish them */
     bool damaged, was_damaged; /* stored data fails its checksum; some did since it started */
     uint64_t disk_free, disk_total; /* 0 in all: not known */
+    uint64_t store_bytes; /* that its data takes */
     /* Counted by diagnosis_add(), of data ranges: */
     uint32_t leads, whole, missing;
     bool awaited; /* it is up, and a range is short of its copy */

@@ -132,7 +132,8 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
         .damaged = (load->troubles & NODE_DAMAGED) != 0,
         .was_damaged = (load->troubles & NODE_WAS_DAMAGED) != 0,
         .disk_free = load->disk_free,
-        .disk_total = load->disk_total};
+        .disk_total = load->disk_total,
+        .store_bytes = load->store_bytes};
     if (known->reachable != surveyed->answers) {
         known->has_returned = surveyed->answers && known->changed_ms != 0;
         known->changed_ms = now_ms;

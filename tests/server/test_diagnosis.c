@@ -244,6 +244,19 @@ Test(diagnosis, a_large_disk_with_room_for_long_is_a_note)
     holds(VERDICT_OK, 0);
 }
 
+Test(diagnosis, what_a_new_node_has_reserved_does_not_make_its_small_disk_nearly_full)
+{
+    begin(3);
+    members[1].disk_total = 200 << 20;
+    members[1].disk_free = 8 << 20;
+    holds(VERDICT_OK, 0);
+    members[1].disk_free = 1 << 20; /* somebody else has taken the rest */
+    holds(VERDICT_DEGRADED, 0);
+    members[1].disk_free = 8 << 20;
+    members[1].store_bytes = 40 << 20;
+    holds(VERDICT_DEGRADED, 0);
+}
+
 Test(diagnosis, damage_counts_until_it_is_repaired)
 {
     begin(3);
