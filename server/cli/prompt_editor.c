@@ -249,7 +249,7 @@ static void bind_keys(EditLine *line)
         {"\\e[1~", "ed-move-to-beg"}, {"\\e[4~", "ed-move-to-end"}, {"\\e[1;5C", "em-next-word"},
         {"\\e[1;5D", "ed-prev-word"}};
     el_set(line, EL_EDITOR, "emacs");
-    el_set(line, EL_ADDFN, "complete", "Complete a command", on_tab);
+    el_wset(line, EL_ADDFN, L"complete", L"Complete a command", on_tab); /* el_set() leaks both */
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         el_set(line, EL_BIND, keys[i][0], keys[i][1], NULL);
     el_source(line, NULL); /* ~/.editrc */
