@@ -9,14 +9,18 @@ A command must end with 0, unless the remark behind it says "exit code 1". If th
 units may differ. The dashboard must be at each address that the page links to, when the page does so.
 """
 
+import contextlib
 import os
+import pty
 import re
 import select
 import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
+import tty
 import urllib.request
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -25,6 +29,7 @@ from lib import DURAMEN, SOURCE, own_environment, temp_folder  # noqa: E402
 
 CLONE = "git clone <repository-url> duramen && cd duramen"
 END = "-- ended with"
+NOTES = re.compile(r"^(bash: line \d+: +\d+ (Killed|Terminated)|waiting up to) .*\n|^.*\r\x1b\[K", re.M)
 STEPS = re.compile(r"^```(\w*)\n(.*?)\n```$|<(http://127\.0\.0\.1:\d+/)>", re.M | re.S)
 
 
@@ -36,12 +41,16 @@ def lines_of(text, figures_vary):
 
 
 class Terminal:
-    """A shell that is given one line after the other."""
+    """A shell that is given one line after the other, and prints to a terminal, where some commands say other things."""
 
     def __init__(self, folder, path):
-        environment = {**own_environment(), "PATH": path, "HOME": folder, "PYTHONDONTWRITEBYTECODE": "1"}
+        environment = {**own_environment(), "PATH": path, "HOME": folder, "PYTHONDONTWRITEBYTECODE": "1", "NO_COLOR": "1"}
+        self.screen, output = pty.openpty()
+        tty.setraw(output)
         self.shell = subprocess.Popen(["bash"], cwd=folder, env=environment, bufsize=0, start_new_session=True,
-                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                                      stdin=subprocess.PIPE, stdout=output, stderr=output)
+        os.close(output)
+        self.reader = None
 
     def type(self, line):
         self.shell.stdin.write(line.encode() + b"\n")
@@ -49,21 +58,34 @@ class Terminal:
     def read_until(self, pattern, seconds):
         said, until = b"", time.monotonic() + seconds
         while (found := re.search(pattern, said.decode(errors="replace"), re.M)) is None:
-            check(select.select([self.shell.stdout], [], [], max(0, until - time.monotonic()))[0], "it takes too long:", said)
-            more = self.shell.stdout.read(65536)
-            check(more, "the shell has ended:", said)
-            said += more
+            check(select.select([self.screen], [], [], max(0, until - time.monotonic()))[0], "it takes too long:", said)
+            try:
+                said += os.read(self.screen, 65536)
+            except OSError:
+                check(False, "the shell has ended:", said)
         return found
 
     def run(self, command):
-        """What it prints, and its exit code. The shell's own notes on jobs come when it pleases, and are left out."""
+        """What it prints, and its exit code. Notes on jobs and on progress come by chance, and are left out."""
         self.type("{ %s\n} </dev/null\necho \"%s $?\"" % (command, END))
         found = self.read_until(END + r" (\d+)\n", 120)
-        return re.sub(r"^bash: line \d+: +\d+ (Killed|Terminated) .*\n", "", found.string[:found.start()], flags=re.M), int(found[1])
+        return NOTES.sub("", found.string[:found.start()]), int(found[1])
+
+    def ignore_the_rest(self):
+        """A terminal that nobody reads would hold up the node's log."""
+        def read():
+            with contextlib.suppress(OSError):
+                while os.read(self.screen, 65536):
+                    pass
+        self.reader = threading.Thread(target=read, daemon=True)
+        self.reader.start()
 
     def close(self):
         os.killpg(self.shell.pid, signal.SIGKILL)
         self.shell.wait()
+        if self.reader is not None:
+            self.reader.join(60)
+        os.close(self.screen)
 
 
 class Reader:
@@ -78,6 +100,7 @@ class Reader:
         self.first.type(block.replace(CLONE, self.clone))
         ready = self.first.read_until(r"^ready .*(?=\n)", 600)[0]
         check(ready in page, "the page does not show", ready)
+        self.first.ignore_the_rest()
         self.second = Terminal(os.path.join(self.home, "duramen"), self.path)
 
     def console(self, block):
