@@ -16,6 +16,7 @@ from lib import DURAMEN, SOURCE, Node, check, eventually, main, own_environment,
 
 SCHEMAS = os.path.join(SOURCE, "docs", "schemas")
 SMALL = ["--ranges", "2", "--log-bytes", "256MiB", "--memory", "16MiB"]
+OPEN = ("cli", "status")  # any reply of Redis; and all of GET /status, which docs/HTTP.md describes
 STREAMS = ("scan", "watch", "top", "cli", "serve")
 
 
@@ -107,6 +108,11 @@ def schema_of(command):
     return jsonschema.Draft202012Validator(schema, resolver=jsonschema.RefResolver("file://%s/" % SCHEMAS, schema))
 
 
+def notices_a_change(schema, value, name):
+    """Schemas let unknown fields pass, as later versions may add some; so a field that was renamed would go unnoticed."""
+    return not schema.is_valid({**value, name: 0.5 if isinstance(value[name], bool) else True})
+
+
 class World:
     def __init__(self):
         os.chdir(temp_folder())
@@ -166,9 +172,12 @@ def test_results_match_their_schemas():
         out = world.output_of(line, *case[2:])
         check(part in out and out.endswith("\n"), line, "does not print", part, out[:2000])
         values = [json.loads(each) for each in out.split("\n")[:-1]] if command in STREAMS else [json.loads(out)]
+        schema = schema_of(command)
         for value in values:
-            error = jsonschema.exceptions.best_match(schema_of(command).iter_errors(value))
+            error = jsonschema.exceptions.best_match(schema.iter_errors(value))
             check(error is None, line, error and (list(error.absolute_path), error.message[:500]))
+            lax = [name for name in value if not notices_a_change(schema, value, name)] if command not in OPEN else []
+            check(not lax, line, "prints fields that its schema does not describe", lax)
 
 
 def test_a_result_is_not_followed_by_an_error():
