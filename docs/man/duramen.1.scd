@@ -23,7 +23,8 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *serve*
 	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
 	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
-	With TLS the line ends with _tls-resp=... tls-http=..._.
+	With TLS the line ends with _tls-resp=... tls-http=..._. A restart needs only *--data*: the folder remembers the addresses
+	and settings of the last start, unless *--listen*, *--http* and *--peer* are all given.
 
 *get* KEY [--raw | --hex] [--hex-key] [-b _BUCKET_]
 	Prints the value of a key and a line end; with *--raw* exactly its bytes. *--hex* prints hex digits, and *--hex-key* reads KEY
@@ -85,6 +86,9 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
 	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
+
+*bucket* set NAME --together
+	Keeps all keys of an empty bucket in one range, so that any of them go into one transaction. *create* takes this, too.
 
 *bucket* list, *bucket* info NAME, *bucket* drop NAME
 	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
@@ -193,7 +197,7 @@ Every command that talks to a node takes these.
 # SETTINGS
 
 Each is a flag of *serve*, an environment variable, and a line _name = value_ of the configuration file; a flag wins over
-the environment, which wins over the file. Sizes: 64MiB, 1GB, 1048576. Times: 500ms, 10s, 5m. Addresses:
+the environment, which wins over the file. Sizes: 64MiB, 1GB, 1048576. Times: 500ms, 10s, 5m, 1h, 1d. Addresses:
 host:port, a port of this machine, [::1]:port, off. # and ; begin remarks at the front of a line and behind a blank; a
 value may stand in quotes.
 
@@ -402,7 +406,9 @@ _/var/lib/duramen_
 
 	duramen set greeting hello
 
-	redis-cli -p 7379 GET greeting
+	duramen get greeting
+
+	duramen status --node db1,db2,db3
 
 	duramen backup --out monday.backup
 

@@ -193,7 +193,7 @@ class Story:
             expected = []
             while lines and not re.match(r"[a-g]# ", lines[0]):
                 expected.append(lines.pop(0))
-            unwell = expected[:1] and expected[0].startswith(("DEGRADED", "NO WRITES"))
+            unwell = expected[:1] and expected[0].startswith(("DEGRADED", "NO WRITES", "duramen: "))
             self.compare(command, self.run(name, command, 1 if unwell else 0), expected)
 
     def tell(self, page):
@@ -231,7 +231,7 @@ def test_every_command_of_the_page_does_what_it_says():
         story.end()
 
 
-for needed in ("bash", "jq", "redis-cli"):
+for needed in ("bash", "jq"):
     if shutil.which(needed) is None:
         print("no %s" % needed)
         sys.exit(77)
