@@ -32,6 +32,11 @@ static const char *const synonyms[][3] = {{"p|port|host|address|addr|bind", "nod
     {"db|database", "bucket"}, {"ex|expire", "ttl"}, {"cacert", "ca"}, {"maxmemory", "memory"},
     {"secret|cluster-secret", "cluster-secret-file"}, {"j|o|format|output", "json"}};
 
+/* Abbreviations that named one flag before another came that begins alike. They keep their meaning. */
+static const char *const old_abbreviations[][3] = {{"n", "name"}, {"sc|scr", "scrub"},
+    {"req|requ|requi|requir|require", "requirepass"}, {"m", "mode"}, {"t", "tree", "ttl"},
+    {"k|ke", "keys", "key"}};
+
 struct parser {
     struct command_line line;
     char **next; /* the arguments that are left; ends with NULL */
@@ -91,18 +96,37 @@ static const struct option_spec *row_named(const struct subcommand *command, con
     return spec;
 }
 
-static const char *flag_meant(const struct subcommand *command, const char *name)
+static const struct option_spec *row_lettered(const struct subcommand *command, char letter)
 {
-    for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
-        if (option_word(synonyms[i][0], name) < 0) continue;
-        for (size_t j = 1; j < 3 && synonyms[i][j] != NULL; j++) {
-            if (row_named(command, synonyms[i][j]) != NULL) return synonyms[i][j];
+    const struct option_spec *spec;
+    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
+        if (spec->letter == letter) break;
+    }
+    return spec;
+}
+
+/* The first flag of the command that the table has for this name; NULL: none. */
+static const struct option_spec *row_in(
+    const char *const table[][3], size_t count, const struct subcommand *command, const char *name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (option_word(table[i][0], name) < 0) continue;
+        for (size_t j = 1; j < 3 && table[i][j] != NULL; j++) {
+            const struct option_spec *spec = row_named(command, table[i][j]);
+            if (spec != NULL) return spec;
         }
     }
+    return NULL;
+}
+
+static const char *flag_meant(const struct subcommand *command, const char *name)
+{
+    const struct option_spec *spec =
+        row_in(synonyms, sizeof synonyms / sizeof *synonyms, command, name);
+    if (spec != NULL) return spec->name;
     if (strlen(name) < 2) return NULL; /* one letter is like too many */
     struct suggest suggest;
     suggest_begin(&suggest, name);
-    const struct option_spec *spec;
     for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
         if (spec->name != NULL) suggest_offer(&suggest, spec->name);
     }
@@ -129,7 +153,7 @@ static _Noreturn void refuse_flag(
     const char *meant = flag_meant(line->command, name);
     if (meant != NULL)
         subcommand_refuse(line, "there is no flag %s%s; did you mean --%s?", dashes, name, meant);
-    bool free_words = line->command->words_most > 0 && line->command->actions == NULL;
+    bool free_words = line->command->usage != NULL && line->command->actions == NULL;
     subcommand_refuse(line, "there is no flag %s%s; `duramen %s --help` lists them%s", dashes, name,
         line->command->name, free_words ? ", and what is not a flag may follow --" : "");
 }
@@ -138,6 +162,10 @@ static _Noreturn void refuse_flag(
 static const struct option_spec *find_flag(const struct command_line *line, const char *name)
 {
     const struct option_spec *found = row_named(line->command, name), *spec;
+    if (found == NULL) {
+        found = row_in(old_abbreviations, sizeof old_abbreviations / sizeof *old_abbreviations,
+            line->command, name);
+    }
     if (found != NULL) return found;
     for (int i = 0; name[0] != '\0' && (spec = subcommand_row(line->command, i)) != NULL; i++) {
         if (spec->name == NULL || strncmp(spec->name, name, strlen(name)) != 0) continue;
@@ -176,6 +204,18 @@ static bool needs_value(const struct option_spec *spec)
 static bool is_flag(const char *text)
 {
     return text[0] == '-' && text[1] != '\0' && text[1] != '.' && !isdigit((unsigned char)text[1]);
+}
+
+int subcommand_flag_size(const struct subcommand *command, const char *flag)
+{
+    if (!is_flag(flag)) return 0;
+    char name[SHOWN_MAX];
+    size_t size = flag[1] == '-' ? strcspn(flag + 2, "=") : 0;
+    snprintf(name, sizeof name, "%.*s", (int)size, flag + 2);
+    const struct option_spec *spec =
+        flag[1] == '-' ? row_named(command, name) : row_lettered(command, flag[1]);
+    if (spec == NULL) return 0;
+    return needs_value(spec) && flag[2 + size] == '\0' ? 2 : 1;
 }
 
 /* Takes the next argument, unless that is plainly the next flag. A file for JSON is standard output by default. */
@@ -236,13 +276,15 @@ static void take_short_flags(struct parser *parser, char *flags)
     snprintf(name, sizeof name, "%.*s", (int)strcspn(flags, "="), flags);
     if (row_named(command, name) != NULL) refuse_flag(&parser->line, "-", name);
     for (char *at = flags; *at != '\0'; at++) {
-        const struct option_spec *spec;
-        for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
-            if (spec->letter == (*at == '?' ? 'h' : *at)) break;
-        }
+        const struct option_spec *spec =
+            *at == '?' ? &shared_rows[SHARED_HELP] : row_lettered(command, *at);
         /* -http is not -h */
         if (spec == NULL || (spec == &shared_rows[SHARED_HELP] && at[1] != '\0'))
             refuse_flag(&parser->line, "-", name);
+        /* as redis-cli has it: the help, and exit code 0, would pass for success */
+        if (*at == 'h' && command->habits != NULL && *parser->next != NULL &&
+            !is_flag(*parser->next))
+            subcommand_refuse(&parser->line, "-h asks for help; name a host with --node HOST");
         bool valued = needs_value(spec);
         take_flag(parser, spec, valued && at[1] != '\0' ? at + 1 : NULL);
         if (valued) return;

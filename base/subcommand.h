@@ -55,6 +55,9 @@ void subcommand_only_for(const struct command_line *line, const char *flag, cons
 
 /* The command's rows, then those that all commands have; NULL behind the last. */
 const struct option_spec *subcommand_row(const struct subcommand *command, int index);
+/* How many arguments a flag that is written in full, or as one letter, takes up: 1, or 2 with its value. 0: the command
+ * has no such flag. */
+int subcommand_flag_size(const struct subcommand *command, const char *flag);
 /* Whether --json is among the arguments, which end with NULL: for a line that cannot be parsed. */
 bool subcommand_wants_json(char *const *arguments);
 void subcommand_print_help(const struct subcommand *command);

@@ -173,8 +173,10 @@ static enum err load_key(struct loading *loading)
         SSL_CTX_use_PrivateKey(ssl, key) == 1;
     EVP_PKEY_free(key);
     if (fits) return OK;
-    return REFUSE(loading, "the key %s does not belong to the first certificate in %s", path,
-        loading->config->cert);
+    return REFUSE(loading,
+        "the key %s does not belong to the first certificate in %s; name the two files that were "
+        "made together",
+        path, loading->config->cert);
 }
 
 static enum err load_authorities(struct loading *loading)

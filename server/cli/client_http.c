@@ -134,7 +134,9 @@ static bool refused_in_tls(struct client_request *request)
 static const char *next_step(const char *code, const char *message)
 {
     if (strcmp(code, "bucket_not_found") == 0) return "; `duramen bucket list` shows the buckets";
-    if (strcmp(code, "unavailable") == 0) return "; see `duramen status`, and try again";
+    if (strcmp(code, "bucket_exists") == 0) return "; choose another, or see `duramen bucket list`";
+    if (strcmp(code, "unavailable") == 0 || strcmp(code, "no_backup") == 0)
+        return "; see `duramen status`, and try again";
     if (strcmp(code, "unknown") == 0) return "; look whether it was before you repeat it";
     if (strncmp(message, "there is no ", 12) == 0 && strstr(message, " member ") != NULL)
         return "; `duramen member list` shows the members";

@@ -259,8 +259,10 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     const char *wanted = text[0] != '\0' ? text : setting->fallback;
     bool unset = wanted[0] == '\0';
     if (meant.size >= sizeof text || (!unset && !option_parse(setting, wanted, &parsed))) {
-        config_say(complain, ctx, "%s: '%.120s' is not valid for %s; %s", place,
-            setting->kind == OPTION_SECRET ? "(hidden)" : text, setting->name, parsed.advice);
+        bool named = strncmp(place, "--", 2) == 0; /* by its flag */
+        config_say(complain, ctx, "%s: '%.120s' is not valid%s%s; %s", place,
+            setting->kind == OPTION_SECRET ? "(hidden)" : text, named ? "" : " for ",
+            named ? "" : setting->name, parsed.advice);
         return ERR_INVALID;
     }
     if (origin < value->origin) return OK;

@@ -123,6 +123,25 @@ static bool is_command(const char *word)
     return command_named(word) != NULL || strcmp(word, "help") == 0;
 }
 
+/* Whether all that stands before argv[index] is flags of that command, and their values. */
+static bool follows_its_flags(char **argv, int index)
+{
+    const struct subcommand *command = command_named(argv[index]);
+    int at = 1;
+    for (int size = 1; command != NULL && at < index && size > 0; at += size)
+        size = subcommand_flag_size(command, argv[at]);
+    return command != NULL && at == index;
+}
+
+/* A value may be called like a command: `duramen -b config get KEY`. */
+static int find_command(char **argv)
+{
+    for (int i = 1; argv[i] != NULL; i++) {
+        if (follows_its_flags(argv, i)) return i;
+    }
+    return find_word(argv, 1, is_command);
+}
+
 static bool is_nothing(const char *word)
 {
     (void)word;
@@ -171,7 +190,7 @@ static int run_help(char **argv)
 static int run(int argc, char **argv)
 {
     output_set_json(subcommand_wants_json(argv + 1));
-    int index = find_word(argv, 1, is_command);
+    int index = find_command(argv);
     const char *name = argv[index];
     if (name == NULL || is_flag(argv[1], "-V", "--version")) return run_flags(argv);
     if (!is_command(name)) return refuse_command(name);

@@ -239,8 +239,8 @@ static int run_serve(const struct command_line *line)
 
 const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_settings,
     sizeof(struct config), .take = take_setting,
-    .doc = "Runs a node. The first start needs --data and makes a cluster of one there; "
-           "later ones need no more than --data: the folder remembers the addresses and "
+    .doc = "Runs a node. On an empty folder it starts a new cluster, or with --join becomes a "
+           "member of one. A restart needs only --data: the folder remembers the addresses and "
            "settings of the last start, unless --listen, --http and --peer are all given.\v"
            "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a "
            "line of the configuration file (log-bytes = 4GiB); a flag is stronger than the "
@@ -248,6 +248,7 @@ const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_se
            "Examples:\n"
            "  duramen serve --data /var/lib/duramen\n"
            "  duramen serve --data ./data --listen 7000 --http off\n"
+           "  duramen serve --data n2 --listen 7389 --http 7390 --peer 7391 --join 7381\n"
            "  duramen serve --config /etc/duramen/duramen.conf"};
 
 /* What `config show` or `config list` tell of a setting; `value` is NULL for the latter. */

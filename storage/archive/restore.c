@@ -683,8 +683,10 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
     snprintf(temporary, sizeof temporary, "%s%s" CUT_OFF_TEMPLATE, target, fresh ? "." : "/");
     int held = make_temporary(parent, target, fresh, temporary);
     if (held < 0)
-        return explain(reader, err_from_errno(errno), "no folder can be made in %s (%s).", parent,
-            strerror(errno));
+        return explain(reader, err_from_errno(errno),
+            "no folder can be made in %s (%s); give --data a place in a folder that exists and "
+            "that you may write to.",
+            parent, strerror(errno));
 
     err = fill_folder(reader, sink, temporary);
     if (err == OK) err = file_sync_folder(AT_FDCWD, temporary);

@@ -48,9 +48,12 @@ MISTAKES = [
     ("serve redis.conf", 2, "usage", "did you mean --config redis.conf?"),
     ("serve", 2, "usage", "give --data DIR"),
     ("get k -p 7379", 2, "usage", "did you mean --node?"),
+    ("set -h db1 k v", 2, "usage", "name a host with --node"),
     ("get k -a secret", 2, "usage", "did you mean --password-file?"),
     ("get k --raw=yes", 2, "usage", "write it alone"),
     ("status --frobnicate", 2, "usage", "`duramen status --help` lists them"),
+    ("status -w", 2, "usage", "--help` lists them"),
+    ("-b config get k", 1, "bucket_not_found", "`duramen bucket ls` lists them"),
     ("status 7380", 2, "usage", "did you mean --node 7380?"),
     ("version 2", 2, "usage", "leave it out"),
     # settings
@@ -137,6 +140,7 @@ MISTAKES = [
     ("bucket create b --together", 2, "usage", "add --mode leader"),
     ("bucket create b --mode fast", 1, "bad_settings", "leader, directory, quorum"),
     ("bucket set b --max-bytes many", 2, "usage", "such as 64MiB"),
+    ("bucket create taken --mode leader", 1, "bucket_exists", "choose another"),
     ("bucket drop absent", 1, "bucket_not_found", "`duramen bucket list` shows"),
     ("own k", 2, "usage", "write own KEY -- COMMAND"),
     ("own k ls -l", 2, "usage", "may follow --"),
@@ -149,6 +153,7 @@ MISTAKES = [
     ("backup --out absent/b", 1, "failed", "check that its folder exists"),
     ("backup --every 1h", 2, "usage", "give --dir DIR"),
     ("backup --keep 3 --out {new}", 2, "usage", "in place of --out"),
+    ("backup --out {new} --key key", 1, "tls", "write --key-file"),
     ("backup --make-key text", 1, "failed", "name a new file"),
     ("restore good.backup", 2, "usage", "did you mean --in good.backup?"),
     ("restore --data {new}", 2, "usage", "give --in FILE and --data DIR"),
@@ -157,6 +162,7 @@ MISTAKES = [
     ("restore --in dump.rdb --data {new}", 3, "corrupt", "name a file that `duramen backup` has written"),
     ("restore --in cut.backup --data {new}", 3, "corrupt", "take another"),
     ("restore --in foreign --data {new}", 1, "failed", "name a file that `duramen backup` has written"),
+    ("restore --in good.backup --data absent/data", 1, "failed", "a folder that exists"),
     ("restore --in good.backup --data foreign", 1, "failed", "choose a new one"),
     ("restore --in good.backup --data {new} --node {http}", 2, "usage", "give only"),
     ("restore --in good.backup --node {http}", 1, "refused", "take an empty one"),
@@ -207,7 +213,8 @@ def prepare():
         # bound, so that nobody else gets it; a node may bind it too, as long as nobody listens
         dead.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         dead.bind(("127.0.0.1", 0))
-        for words in (["secret", "new", "secret"], ["set", "k", "v"], ["backup", "--out", "good.backup"],
+        for words in (["secret", "new", "secret"], ["set", "k", "v"], ["bucket", "create", "taken", "--mode", "leader"],
+                      ["backup", "--out", "good.backup"],
                       ["backup", "--make-key", "key"], ["backup", "--out", "encrypted.backup", "--key-file", "key"]):
             check(run(*words, env={"DURAMEN_NODE": node.http_address}).code == 0, words)
         with open("good.backup", "rb") as good, open("cut.backup", "wb") as cut:
@@ -264,6 +271,15 @@ def test_each_mistake_gets_one_sentence():
                 make_all([mistake], addresses, {})
         finally:
             subprocess.run(["umount", "full"], check=True)
+
+
+def test_what_only_looks_like_a_mistake():
+    """Abbreviations that older versions took, and values that are called like commands."""
+    for line, part in (("config show --n a --req b --scr=no", "name = a"), ("config show --require=b", "requirepass = (set)"),
+                       ("--name status --zone=get config show", "name = status"), ("--scrub config show --name get", "name = get"),
+                       ("bench --ke 1 --requests 1 --emit -", "key:000000000000")):
+        result = run(*line.split())
+        check(result.code == 0 and part in " ".join(result.out.split()), line, result)
 
 
 def test_a_join_that_waits_says_why_and_goes_on():
