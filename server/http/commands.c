@@ -109,9 +109,10 @@ void request_close_client(struct request *request)
     struct server *server = request->http->server;
     if (commands->client.host == NULL) return;
     /* how long a stream takes says nothing of this node */
-    if (commands->answered && request->read == NULL)
+    if (commands->answered && request->read == NULL) {
         histogram_record(
             &server->report.answers_ns, http_now_ns(request->http) - request->began_ns);
+    }
     if (server->audit != NULL) audit_abandoned(server, &commands->client);
     op_client_close(&commands->client);
     buffer_deinit(&commands->reply);

@@ -74,9 +74,10 @@ const char *config_tls_take_protocols(struct call *call, struct bytes value, boo
 
 static const char *take_path(struct server *server, const char *path, struct bytes value, bool sets)
 {
-    if (!bytes_equal(value, bytes_of_text(path == NULL ? "" : path)))
+    if (!bytes_equal(value, bytes_of_text(path == NULL ? "" : path))) {
         return "Unable to update TLS configuration: paths are set when a node starts; restart it "
                "with --tls-cert, --tls-key or --tls-ca";
+    }
     return path == NULL ? NULL : load(server, rules_of(server), sets);
 }
 

@@ -16,7 +16,8 @@ MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
 
 def open_keys(browser, address):
     browser.open(address)
-    browser.wait("(document.getElementById('keys').scrollIntoView(), !%s.startsWith('Reading…'))" % text_of("key-state"), what="the first page")
+    browser.wait("(document.getElementById('keys').scrollIntoView(), !%s.startsWith('Reading…'))" % text_of("key-state"),
+                 what="the first page")
 
 
 def listed(browser, action):
@@ -27,7 +28,8 @@ def listed(browser, action):
 
 
 def search(browser, prefix, bucket="0"):
-    browser.wait("(document.getElementById('key-bucket').value = '%s', document.getElementById('key-bucket').value === '%s')" % (bucket, bucket))
+    browser.wait("(document.getElementById('key-bucket').value = '%s', document.getElementById('key-bucket').value === '%s')"
+                 % (bucket, bucket))
     browser.run("document.getElementById('key-prefix').value = " + json.dumps(prefix))
     return listed(browser, "#key-choice button")
 
@@ -51,9 +53,11 @@ def test_pages_of_keys_and_values_of_any_kind():
         many = ["%03d" % i for i in range(250)]
         replies = client.pipeline([("SET", "page:%02d" % i, i) for i in range(45)] + [
             ("SET", "text", "grüße\nzwei", "EX", 7000), ("SET", MARKUP, MARKUP), ("SET", b"\xff\x00\\k", b"\x00\x01\xfeA"), ("SET", "", ""),
-            ("SET", "turned\u202e/ +%", "x"), ("SET", "large", "é" * (4 << 20)), ("SET", "w" * 4000, "x"), ("SET", "gone", 1), ("SET", "gone2", 2),
-            ("HSET", "hash", MARKUP, b"\xff", "error", "none"), ("RPUSH", "list", *many), ("SADD", "set", *many), ("ZADD", "zset", 1.5, "a", "inf", "b"),
-            ("XADD", "stream", "1-1", "f", "v"), ("BUCKET", "CREATE", "tags", "MODE", "gossip"), ("SELECT", "tags"), ("SADD", "s", "m"), ("SELECT", 0)])
+            ("SET", "turned\u202e/ +%", "x"), ("SET", "large", "é" * (4 << 20)), ("SET", "w" * 4000, "x"),
+            ("SET", "gone", 1), ("SET", "gone2", 2), ("HSET", "hash", MARKUP, b"\xff", "error", "none"),
+            ("RPUSH", "list", *many), ("SADD", "set", *many), ("ZADD", "zset", 1.5, "a", "inf", "b"),
+            ("XADD", "stream", "1-1", "f", "v"), ("BUCKET", "CREATE", "tags", "MODE", "gossip"),
+            ("SELECT", "tags"), ("SADD", "s", "m"), ("SELECT", 0)])
         check(not [reply for reply in replies if isinstance(reply, Exception)], replies)
         open_keys(browser, page_of(cluster[0]))
         check(browser.run(KEYS)[:2] == ["(the empty key)", MARKUP], browser.run(KEYS))
@@ -66,10 +70,13 @@ def test_pages_of_keys_and_values_of_any_kind():
         check(search(browser, "nothing") == [] and browser.run(text_of("key-state")).startswith("No key begins"))
 
         for key, bucket, kind, size, parts in (
-                ("text", "0", "string", "12 bytes", ["grüße\nzwei", "in 1 h 56 min"]), (MARKUP, "0", "string", "49 bytes", [MARKUP, "never"]),
-                ("\\xff\\x00\\\\k", "0", "string", "4 bytes", ["00 01 fe 41", "Binary"]), ("turned\\xe2\\x80\\xae/ +%", "0", "string", "1 byte", []),
+                ("text", "0", "string", "12 bytes", ["grüße\nzwei", "in 1 h 56 min"]),
+                (MARKUP, "0", "string", "49 bytes", [MARKUP, "never"]),
+                ("\\xff\\x00\\\\k", "0", "string", "4 bytes", ["00 01 fe 41", "Binary"]),
+                ("turned\\xe2\\x80\\xae/ +%", "0", "string", "1 byte", []),
                 ("large", "0", "string", "8.0 MiB (8,388,608 bytes)", ["ééé", "Only the first 16.0 KiB"]),
-                ("hash", "0", "hash", "2 fields", [MARKUP + "\t\\xff", "error\tnone"]), ("list", "0", "list", "250 elements", ["99\t099", "first 100"]),
+                ("hash", "0", "hash", "2 fields", [MARKUP + "\t\\xff", "error\tnone"]),
+                ("list", "0", "list", "250 elements", ["99\t099", "first 100"]),
                 ("set", "0", "set", "250 members", ["Only the first"]), ("zset", "0", "zset", "2 members", ["a\t1.5", "b\tinf"]),
                 ("stream", "0", "stream", "1 message", ["1-1\tf = v"]), ("s", "tags", "set", "1 member", ["\nm\n"])):
             facts, text = value_of(browser, key, bucket)
@@ -112,7 +119,8 @@ def test_it_shows_what_its_user_may_read():
 
 
 def test_ownership_offers_buckets_and_keys():
-    offered = "(document.getElementById('ownership').scrollIntoView(), [...document.querySelectorAll('#own-keys a')].map((one) => one.innerText).join())"
+    offered = ("(document.getElementById('ownership').scrollIntoView(),"
+               " [...document.querySelectorAll('#own-keys a')].map((one) => one.innerText).join())")
     with Cluster(3, ranges=4) as cluster, Browser() as browser:
         browser.open(page_of(cluster[0]))
         browser.wait("document.getElementById('own-none').checkVisibility()", what="there is no directory bucket")

@@ -23,9 +23,11 @@ DWELL_SECONDS = 20  # before a picture, so that the charts have something to sho
 PAGE = """(() => {
   const text = (id) => (document.getElementById(id).checkVisibility() ? document.getElementById(id).innerText : null);
   return { title: document.title, state: text('verdict-state'), why: text('verdict-why'), advice: text('verdict-advice'),
-    notes: [...document.querySelectorAll('#verdict-notes li')].map((one) => one.innerText), nodes: text('summary-nodes'), keys: text('summary-keys'),
+    notes: [...document.querySelectorAll('#verdict-notes li')].map((one) => one.innerText),
+    nodes: text('summary-nodes'), keys: text('summary-keys'),
     moves: text('move-total'), rows: Object.fromEntries([...document.querySelectorAll('#member-rows tr')].map((row) =>
-      [row.dataset.node, Object.fromEntries([...row.querySelectorAll('td')].map((cell) => [cell.dataset.label, cell.innerText.trim()]))])) };
+      [row.dataset.node, Object.fromEntries([...row.querySelectorAll('td')].map((cell) =>
+        [cell.dataset.label, cell.innerText.trim()]))])) };
 })()"""
 
 
@@ -87,7 +89,8 @@ def take_pictures(browser, situation):
         for theme, width in views(browser):
             browser.size(width, 6000)  # what is out of sight is not asked for
             time.sleep(0.5)
-            browser.wait("!document.querySelector('section.old') && !document.body.innerText.includes('Reading…')", 20, "all sections are filled")
+            browser.wait("!document.querySelector('section.old') && !document.body.innerText.includes('Reading…')", 20,
+                         "all sections are filled")
             browser.picture(os.path.join(PICTURES, "%s-%d-%s.png" % (situation.name, width, theme)), whole=False, of="body")
 
 
@@ -110,7 +113,8 @@ def test_the_page_agrees_with_them():
             agreed_report(situation, lambda status: page_differs(browser, situation, status))
             for view in views(browser):
                 check_readable(browser, situation.name, *view)
-                bottom = browser.run("document.querySelector('#member-rows tr:nth-child(3), #member-rows tr:last-child').getBoundingClientRect().bottom")
+                bottom = browser.run("document.querySelector('#member-rows tr:nth-child(3), #member-rows tr:last-child')"
+                                     ".getBoundingClientRect().bottom")
                 check(bottom <= 844, "the verdict and three nodes are on the first screen", situation.name, view, bottom)
             if PICTURES:
                 take_pictures(browser, situation)

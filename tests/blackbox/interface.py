@@ -31,7 +31,8 @@ PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buc
          "/admin/secret", "/admin/secret/rotate",
          "/admin/compact", "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
          "/admin/reload",
-         "/admin/move/resume", "/admin/move/limit", "/publish/{channel}", "/subscribe", "/watch", "/buckets/{bucket}/watch", "/buckets/{bucket}/own")
+         "/admin/move/resume", "/admin/move/limit", "/publish/{channel}", "/subscribe", "/watch", "/buckets/{bucket}/watch",
+         "/buckets/{bucket}/own")
 
 
 def kind_of(value):

@@ -125,7 +125,8 @@ def _untrue(situation, status):
             "figures": [one["name"] for one in members if "load" in one],
             "missing": {one["copies"]["missing"] for one in members if one["state"] == "dead"},
             "led": sum(one["leads"] for one in members), "full": any(one.get("load", {}).get("disk_full") for one in members),
-            "keys": situation.keys and status["cluster_keys"], "moving": status["moves_total"]["eta_seconds"] is not None and bool(status["moves"])}
+            "keys": situation.keys and status["cluster_keys"],
+            "moving": status["moves_total"]["eta_seconds"] is not None and bool(status["moves"])}
     true = {"state": situation.state, "nodes": len(situation.cluster), "dead": situation.dead,
             "figures": [node.name for node in situation.cluster.running()], "missing": {situation.missing} if situation.dead else set(),
             "led": 0 if len(situation.dead) > 1 else RANGES, "full": situation.full, "keys": situation.keys, "moving": situation.moving}

@@ -16,7 +16,7 @@ static json_t *told;
 static void begin(void)
 {
     cr_assert_eq(timeline_open(&timeline), OK);
-    for (uint16_t i = 0; i < sizeof members / sizeof *members; i++) {
+    for (int i = 0; i < TIMELINE_MEMBERS + 4; i++) {
         members[i] = (struct node_member){.number = (uint16_t)(i + 1),
             .starts = 1,
             .program.version = "1.0",

@@ -11,6 +11,7 @@
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "server/ops/denials.h"
+#include "server/ops/verdict.h"
 #include "server/ops/slowlog.h"
 #include "server/redis/command.h"
 #include "tests/temp_folder.h"
@@ -221,6 +222,7 @@ static void finish(void)
         turn();
     auth_close(server);
     denials_close(server);
+    verdict_close(server);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
     node_close(server->node, false);
