@@ -105,10 +105,11 @@ static bool load_files(SSL_CTX *tls, const struct remote_access *access, char *s
     if (access->ca != NULL && SSL_CTX_load_verify_file(tls, access->ca) != 1)
         return complain_of_file(sentence, "ca", access->ca, "certificates in PEM");
     if (key == NULL) return true;
-    if (access->cert == NULL)
+    if (access->cert == NULL) {
         return !say(sentence,
             "--key is the key of a TLS certificate; add --cert, or for the key of a backup write "
             "--key-file");
+    }
     if (SSL_CTX_use_certificate_chain_file(tls, access->cert) != 1)
         return complain_of_file(sentence, "cert", access->cert, "a certificate in PEM");
     char no_passphrase[] = ""; /* else OpenSSL asks at the terminal */
