@@ -266,9 +266,10 @@ static void log_dropped(const struct config *config)
     if (note != NULL && folder_read_note(config->server.data, note) == OK) {
         (void)parse_note(note->lines, memories);
         for (int i = 0; i < CONFIG_SETTINGS; i++) {
-            if (memories[i].index >= 0 && config->values[i].origin == CONFIG_DEFAULT)
+            if (memories[i].index >= 0 && config->values[i].origin == CONFIG_DEFAULT) {
                 buffer_printf(
                     &dropped, "%s%s", dropped.size > 0 ? "," : "", config_settings[i].name);
+            }
         }
     }
     if (dropped.size > 0) {
