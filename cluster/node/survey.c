@@ -31,9 +31,12 @@ uint32_t survey_members(const struct node *node, struct survey_member *out, uint
             .given_up = member->state == MEMBER_DOWN};
         to->state = node_member_state(node, member->number, &to->load);
     }
-    /* in the first moments its own record is not known here, and it has the highest number */
+    /* its own record is not known here in the first moments, and may be erased after its removal */
     if (members_by_number(table, node->config.number) == NULL && count++ < max) {
-        out[count - 1] = (struct survey_member){
+        uint32_t at = count - 1;
+        for (; at > 0 && out[at - 1].number > node->config.number; at--)
+            out[at] = out[at - 1];
+        out[at] = (struct survey_member){
             .number = node->config.number, .name = node->name, .answers = true, .load = node->load};
     }
     return count;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cluster/node/join.h"
+#include "cluster/node/survey.h"
 #include "tests/cluster/driver_world.h"
 
 /* What one driver does with its peers' messages, its log and its store. */
@@ -299,6 +300,20 @@ Test(driver, a_full_leader_hands_over_unasked_but_only_among_whole_copies)
     cr_assert_eq(group()->raft.transfer_to, 0);
     run_with_heartbeats(1500, true);
     cr_assert_neq(group()->raft.transfer_to, 0);
+}
+
+/* The verdict finds members by a binary search, and asserts that it finds this one. */
+Test(driver, a_node_whose_record_is_gone_is_surveyed_in_the_order_of_numbers)
+{
+    struct survey_member surveyed[3];
+    begin(2, false);
+    struct members *table = &world.node->membership.table;
+    table->count = 2;
+    table->at[0] = (struct member){.number = 1, .state = MEMBER_JOINING};
+    table->at[1] = (struct member){.number = 3, .state = MEMBER_JOINING};
+    cr_assert_eq(survey_members(world.node, surveyed, 3), 3);
+    for (uint16_t i = 0; i < 3; i++)
+        cr_assert_eq(surveyed[i].number, i + 1);
 }
 
 Test(driver, a_leader_whose_log_has_no_room_hands_over)
