@@ -225,6 +225,16 @@ enum err client_resp_receive(struct client_resp *resp, int timeout_ms)
     return OK;
 }
 
+struct bytes client_resp_field(const struct client_resp *resp, const char *name)
+{
+    struct bytes rest = resp->reply, start = bytes_of_text(name);
+    for (struct bytes line; text_line(&rest, &line);) {
+        if (line.size > start.size && line.at[start.size] == ':' && bytes_have_prefix(line, start))
+            return bytes_skip(line, start.size + 1);
+    }
+    return bytes_of_text("");
+}
+
 bool client_resp_said(const struct client_resp *resp, const char *start)
 {
     return begins(resp->reply, "-") && begins(bytes_skip(resp->reply, 1), start);

@@ -72,6 +72,8 @@ enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count);
 /* The same with up to 8 texts, which end with NULL. */
 enum client_outcome client_resp_ask(struct client_resp *resp, ...) __attribute__((sentinel));
+/* The value of a field in the last reply, which is one of INFO; empty if it has none. */
+struct bytes client_resp_field(const struct client_resp *resp, const char *name);
 /* The last reply is an error that begins so. */
 bool client_resp_said(const struct client_resp *resp, const char *start);
 /* Sets `detail` to the address and these words, and `code` to what stands for `outcome`. Returns that. */

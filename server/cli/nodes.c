@@ -81,13 +81,11 @@ enum client_outcome operator_http(struct operator_input *input, struct client_re
     return !reads ? CLIENT_UNKNOWN : delivered ? CLIENT_REFUSED : CLIENT_UNAVAILABLE;
 }
 
-static void field_of(struct bytes info, const char *name, char *target, size_t capacity)
+static void field_of(
+    const struct client_resp *resp, const char *name, char *target, size_t capacity)
 {
-    for (struct bytes line; text_line(&info, &line);) {
-        if (!bytes_have_prefix(line, bytes_of_text(name))) continue;
-        line = bytes_skip(line, strlen(name));
-        snprintf(target, capacity, "%.*s", (int)line.size, (const char *)line.at);
-    }
+    struct bytes value = client_resp_field(resp, name);
+    snprintf(target, capacity, "%.*s", (int)value.size, (const char *)value.at);
 }
 
 static enum client_outcome identify_by_resp(struct client_resp *resp, struct identity *identity)
@@ -96,12 +94,12 @@ static enum client_outcome identify_by_resp(struct client_resp *resp, struct ide
     enum client_outcome outcome = client_resp_login(resp);
     if (outcome == CLIENT_DONE) outcome = client_resp_ask(resp, "INFO", "server", NULL);
     if (outcome != CLIENT_DONE) return outcome == CLIENT_UNKNOWN ? CLIENT_UNAVAILABLE : outcome;
-    field_of(resp->reply, "cluster_id:", identity->cluster, sizeof identity->cluster);
-    field_of(resp->reply, "node_name:", identity->name, sizeof identity->name);
+    field_of(resp, "cluster_id", identity->cluster, sizeof identity->cluster);
+    field_of(resp, "node_name", identity->name, sizeof identity->name);
     identity->resp[0] = ':';
-    field_of(resp->reply, tls ? "tls_port:" : "tcp_port:", identity->resp + 1, 8);
-    field_of(resp->reply, tls ? "tls_http_address:" : "http_address:", identity->http,
-        sizeof identity->http);
+    field_of(resp, tls ? "tls_port" : "tcp_port", identity->resp + 1, 8);
+    field_of(
+        resp, tls ? "tls_http_address" : "http_address", identity->http, sizeof identity->http);
     if (identity->name[0] != '\0') return CLIENT_DONE;
     return client_resp_fail(resp, CLIENT_UNAVAILABLE, "speaks RESP, but is no Duramen node");
 }

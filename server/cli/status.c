@@ -55,11 +55,8 @@ static enum client_outcome ask(struct operator_input *input, struct client_resp 
     if (outcome == CLIENT_DONE) outcome = client_resp_ask(resp, "INFO", "status", NULL);
     look->hopeless = outcome == CLIENT_REFUSED;
     if (outcome != CLIENT_DONE) return look->hopeless ? outcome : CLIENT_UNAVAILABLE;
-    struct bytes rest = resp->reply, name = bytes_of_text("status:");
-    for (struct bytes line; text_line(&rest, &line);) {
-        if (bytes_have_prefix(line, name))
-            (void)!buffer_append(&look->text, line.at + name.size, line.size - name.size);
-    }
+    struct bytes status = client_resp_field(resp, "status");
+    (void)!buffer_append(&look->text, status.at, status.size);
     return CLIENT_DONE;
 }
 

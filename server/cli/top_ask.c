@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "base/text.h"
 #include "server/cli/status.h"
 
 enum { PATIENCE_S = 5, NOT_FOUND = 404 };
@@ -17,11 +16,7 @@ static json_t *parse(struct bytes text)
 static enum client_outcome ask_info(struct client_resp *resp, const char *section, json_t **out)
 {
     enum client_outcome outcome = client_resp_ask(resp, "INFO", section, NULL);
-    struct bytes rest = resp->reply, name = bytes_of_text(section);
-    for (struct bytes field; outcome == CLIENT_DONE && *out == NULL && text_line(&rest, &field);) {
-        if (field.size > name.size && bytes_have_prefix(field, name))
-            *out = parse(bytes_skip(field, name.size + 1));
-    }
+    if (outcome == CLIENT_DONE) *out = parse(client_resp_field(resp, section));
     return outcome == CLIENT_UNKNOWN ? CLIENT_UNAVAILABLE : outcome;
 }
 
