@@ -248,12 +248,6 @@ def test_c():
     on_one_node(Invoices)
 
 
-def test_their_node_dies_or_hangs():
-    for example in filter(command_of, (Payments, Orders, Links, Cart, Invoices)):
-        for fault in ("kill9", "freeze"):
-            on_three_nodes(example, fault)
-
-
 def test_the_lines_of_the_index():
     if not all(map(command_of, (Payments, Orders, Links, Cart, Invoices))):
         return
@@ -264,8 +258,16 @@ def test_the_lines_of_the_index():
     with Node(args=SMALL) as node:
         environment = {**own_environment(), "DURAMEN_NODE": str(node.resp_port), "PATH": "/usr/bin:" + os.environ["PATH"]}
         for line, printed in steps:
-            done = subprocess.run(["sh", "-c", line], cwd=folder, env=environment, capture_output=True, text=True, check=False)
+            done = subprocess.run(["sh", "-c", line], cwd=folder, env=environment, capture_output=True, text=True, check=False,
+                                  timeout=300)
             check(done.returncode == 0 and re.fullmatch(re.escape(printed).replace("…", ".+"), done.stdout), line, done)
+
+
+def test_their_node_dies_or_hangs():
+    """The last one: a cluster takes this process into a network of its own, from which npm reaches no registry."""
+    for example in filter(command_of, (Payments, Orders, Links, Cart, Invoices)):
+        for fault in ("kill9", "freeze"):
+            on_three_nodes(example, fault)
 
 
 main()
