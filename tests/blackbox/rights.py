@@ -371,7 +371,8 @@ def test_answers_are_the_same_whether_other_keys_exist():
 def test_lists_get_past_any_number_of_other_keys():
     with Node(args=("--ranges", "1")) as node, node.client() as admin:
         make(node, "u", "+@all ~*own")
-        admin.pipeline(["MSET"] + [word for i in range(1000) for word in ("secret%d.%d" % (part, i), "")] for part in range(70))
+        # more than a page ever passes over: a drawn number below 65,536, and the rest of a step of 10,000
+        admin.pipeline(["MSET"] + [word for i in range(1000) for word in ("secret%d.%d" % (part, i), "")] for part in range(80))
         admin.must("MSET", "a-own", "v", "z-own", "v")
         with login(node, "u") as client:
             pages = scan(client)
