@@ -1,5 +1,6 @@
 #include "cluster/codec/json_quote.h"
 
+#include "base/base64.h"
 #include "base/text.h"
 
 /* Writes the character at the front as it stands in a string, of up to ESCAPED_MAX bytes; returns how many it takes
@@ -49,4 +50,16 @@ enum err json_quote(struct buffer *out, struct bytes text)
         text = bytes_of(text.at + used, text.size - used);
     }
     return buffer_append(out, "\"", 1);
+}
+
+void json_bytes_member(struct buffer *out, const char *name, struct bytes bytes)
+{
+    if (text_is_utf8(bytes)) {
+        buffer_printf(out, "\"%s\":", name);
+        (void)!json_quote(out, bytes);
+        return;
+    }
+    buffer_printf(out, "\"%s_base64\":\"", name);
+    (void)!base64_append(out, bytes, false);
+    buffer_printf(out, "\"");
 }

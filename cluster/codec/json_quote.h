@@ -5,5 +5,8 @@
 
 /* Appends a JSON string, quotes included; bytes that are not UTF-8 become U+FFFD. */
 enum err json_quote(struct buffer *out, struct bytes text) MUST_CHECK;
+/* Appends a member that loses no byte: "name":"text" if they are UTF-8, else "name_base64":"...". A failure is seen in
+ * the buffer. */
+void json_bytes_member(struct buffer *out, const char *name, struct bytes bytes);
 
 #endif

@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 #include "server/http/json_answer.h"
 
@@ -88,7 +89,7 @@ static void show(struct get *get)
     if (get->value.failed) out->failed = true;
     if (output_json()) {
         buffer_printf(out, "{");
-        key_text_put_member(out, "key", buffer_view(&job->key));
+        json_bytes_member(out, "key", buffer_view(&job->key));
         keys_put_value(job, bytes_of_text(get->type), value);
         if (!string) buffer_printf(out, ",\"value\":");
         if (!string) key_text_put(out, value, FORM_BYTES);

@@ -6,7 +6,6 @@
 #include "base/base64.h"
 #include "base/escape.h"
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 
 static bool is_text(struct bytes bytes, bool lines)
 {
@@ -36,18 +35,6 @@ void key_text_put(struct buffer *out, struct bytes bytes, enum key_form form)
         escape_bytes(out, bytes);
         buffer_printf(out, "\"");
     }
-}
-
-void key_text_put_member(struct buffer *out, const char *name, struct bytes bytes)
-{
-    if (text_is_utf8(bytes)) {
-        buffer_printf(out, "\"%s\":", name);
-        (void)!json_quote(out, bytes);
-        return;
-    }
-    buffer_printf(out, "\"%s_base64\":\"", name);
-    (void)!base64_append(out, bytes, false);
-    buffer_printf(out, "\"");
 }
 
 bool key_text_get_member(const json_t *object, const char *name, struct buffer *out)

@@ -130,7 +130,7 @@ void keys_put_value(struct keys_job *job, struct bytes type, struct bytes value)
         buffer_printf(out, ",\"type\":");
         (void)!json_quote(out, type); /* `out` remembers */
         if (string) buffer_printf(out, ",");
-        if (string) key_text_put_member(out, "value", value);
+        if (string) json_bytes_member(out, "value", value);
     } else {
         buffer_printf(out, string ? "\t" : "\t(");
         key_text_put(out, string ? value : type, string ? keys_form(job) : FORM_FIELD);

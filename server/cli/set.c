@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
 /* `duramen set` and `duramen put`. The write goes to another node only if it is certain that the first has not applied
@@ -143,7 +144,7 @@ static int run_set(const struct command_line *line)
     }
     if (outcome == CLIENT_DONE && output_json()) {
         buffer_printf(&job->out, "{");
-        key_text_put_member(&job->out, "key", buffer_view(&job->key));
+        json_bytes_member(&job->out, "key", buffer_view(&job->key));
         buffer_printf(&job->out, ",\"bytes\":%zu}\n", set.value.size);
     } else if (outcome == CLIENT_DONE) {
         buffer_printf(&job->out, "OK\n");

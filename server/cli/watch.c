@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
 /* `duramen watch`: a changefeed (docs/WATCH.md) as lines.
@@ -73,14 +74,14 @@ static void put_json(struct keys_job *job, const struct event *event, bool chang
 {
     struct buffer *out = &job->out;
     buffer_printf(out, "{");
-    key_text_put_member(out, "event", event->name);
+    json_bytes_member(out, "event", event->name);
     buffer_printf(out, ",");
-    if (change) key_text_put_member(out, "key", event->key);
+    if (change) json_bytes_member(out, "key", event->key);
     if (change) buffer_printf(out, ",\"version\":%lld", (long long)event->version);
     if (is(event, "put")) keys_put_value(job, event->type, event->value);
-    if (is(event, "reset")) key_text_put_member(out, "reason", event->reason);
+    if (is(event, "reset")) json_bytes_member(out, "reason", event->reason);
     if (!is(event, "position")) buffer_printf(out, ",");
-    key_text_put_member(out, "position", event->position);
+    json_bytes_member(out, "position", event->position);
     buffer_printf(out, "}\n");
 }
 

@@ -1,36 +1,22 @@
 /* GET /watch: a changefeed as server-sent events. They are made as the client takes them. */
 
-#include "base/base64.h"
-#include "base/text.h"
+#include "cluster/codec/json_quote.h"
 #include "cluster/op/changefeed.h"
 #include "server/http/internal.h"
 
 enum { AHEAD_BYTES = 64 << 10 };
 
-/* A failure is seen in the buffer. */
-static void put_field(struct buffer *out, const char *name, struct bytes value)
-{
-    if (text_is_utf8(value)) {
-        buffer_printf(out, "\"%s\":", name);
-        (void)!json_quote(out, value);
-        return;
-    }
-    buffer_printf(out, "\"%s_base64\":\"", name);
-    (void)!base64_append(out, value, false);
-    (void)!buffer_append(out, "\"", 1);
-}
-
 static void put_change(struct buffer *out, const struct change *change)
 {
     (void)!buffer_append(out, "{", 1);
-    put_field(out, "key", change->key);
+    json_bytes_member(out, "key", change->key);
     buffer_printf(out, ",\"event\":\"%s\",\"version\":%llu", change_name(change),
         (unsigned long long)change->place.index);
     if (change->kind == CHANGE_PUT && change->type != TYPE_STRING) {
         buffer_printf(out, ",\"type\":\"%s\"", type_name(change->type));
     } else if (change->kind == CHANGE_PUT) {
         (void)!buffer_append(out, ",", 1);
-        put_field(out, "value", change->value);
+        json_bytes_member(out, "value", change->value);
     }
     (void)!buffer_append(out, "}", 1);
 }

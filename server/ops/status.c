@@ -204,10 +204,7 @@ static void status_moves(struct buffer *out, struct server *server)
 static void status_backup(struct buffer *out, const struct server *server)
 {
     int64_t at_ms = node_last_backup_ms(server->node);
-    if (at_ms > 0)
-        buffer_printf(out, ",\"last_backup_ms\":%llu", U(at_ms));
-    else
-        buffer_printf(out, ",\"last_backup_ms\":null");
+    number_or_null(out, "last_backup_ms", at_ms > 0, (uint64_t)at_ms);
 }
 
 static void status_replication(struct buffer *out, struct server *server)
