@@ -133,7 +133,7 @@ static bool may_have_users(const struct server_config *config)
     struct folder_identity identity;
     char detail[512];
     return folder_read_identity(config->data, &identity, detail, sizeof detail) == OK &&
-        identity.format == FOLDER_FORMAT;
+        identity.format >= FOLDER_FORMAT_USERS;
 }
 
 int address_bind(struct server *server, const char *flag, const char *text, bool plain, int *fd_out,

@@ -557,14 +557,13 @@ static bool has_gathered(void *ctx, uint16_t range, uint64_t backup)
     return server->op.node != NULL && op_gathered(&server->op, range, backup);
 }
 
-/* Each level above the first has a format that the programs below it refuse, but for 3, which stores nothing new. */
+/* Each level has the folder format of the same number, which older programs refuse. Levels 2 and 3 share format 3. */
 static bool prepare_folder(void *ctx, uint16_t level)
 {
     struct server *server = ctx;
-    enum err err = folder_raise_format(server->folder,
-        level >= LEVEL_USERS             ? FOLDER_FORMAT
-            : level >= LEVEL_COLLECTIONS ? FOLDER_FORMAT_COLLECTIONS
-                                         : FOLDER_FORMAT_STRINGS);
+    uint32_t format = level < FOLDER_FORMAT ? level : FOLDER_FORMAT;
+    if (format < FOLDER_FORMAT_STRINGS) format = FOLDER_FORMAT_STRINGS;
+    enum err err = folder_raise_format(server->folder, format);
     /* it is asked again and again */
     if (err != OK && !server->format_waits)
         log_warn("the folder's identity file cannot be written, which holds up the cluster's "

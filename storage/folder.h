@@ -23,7 +23,8 @@ enum {
     FOLDER_FORMAT_LEAST = 2,
     FOLDER_FORMAT_STRINGS = 3,
     FOLDER_FORMAT_COLLECTIONS = 4,
-    FOLDER_FORMAT = 5, /* it may have users, whose rights older programs would not heed */
+    FOLDER_FORMAT_USERS = 5, /* it may have users, whose rights older programs would not heed */
+    FOLDER_FORMAT = 6, /* the folder may have records of protocol 6 */
 };
 
 struct folder_identity {

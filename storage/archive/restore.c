@@ -576,7 +576,7 @@ static enum err fill_folder(struct reader *reader, struct sink *sink, const char
         .ranges = reader->header.ranges,
         .collections = reader->header.collections,
         .users = reader->header.users};
-    struct folder_identity identity = {.format = target.users ? FOLDER_FORMAT
+    struct folder_identity identity = {.format = target.users ? FOLDER_FORMAT_USERS
             : target.collections                              ? FOLDER_FORMAT_COLLECTIONS
                                                               : FOLDER_FORMAT_STRINGS,
         .ranges = reader->header.ranges};

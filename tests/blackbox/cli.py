@@ -366,7 +366,7 @@ def test_newer_format_is_refused():
     path = os.path.join(data, "identity")
     with open(path, encoding="utf-8") as file:
         text = file.read()
-    write(data, "identity", re.sub(r"^format \d+$", "format 6", text, flags=re.M))
+    write(data, "identity", re.sub(r"^format \d+$", "format 99", text, flags=re.M))
     check(run("serve", "--data", data, "--listen", "0", "--http", "0").code in (1, 3))
 
 

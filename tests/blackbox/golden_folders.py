@@ -36,7 +36,7 @@ def verify(folder):
 def is_raised(folder):
     """Earlier programs go by this line when they say that a folder is of a newer version."""
     with open(os.path.join(folder, "identity"), encoding="ascii") as file:
-        return file.read().splitlines()[1] == "format 5"
+        return file.read().splitlines()[1] == "format 6"
 
 
 def ask_twice(folder, questions):
