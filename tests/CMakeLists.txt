@@ -12,7 +12,7 @@
 #   search    computes much: under the sanitizers only in the long run, as those with `sim`
 
 # seconds after which a test hangs, on however busy a machine
-set(patience 900)
+set(patience 600)
 # what the parts of the default run need
 add_custom_target(unit_tests)
 add_custom_target(stress_tests)
@@ -89,6 +89,12 @@ function(fuzz_target name)
   if(DURAMEN_FUZZ)
     add_executable(${name} ${T_SOURCES})
     target_link_libraries(${name} PRIVATE ${T_USES} -fsanitize=fuzzer)
+    # new inputs go to the first folder, and the next round starts from them
+    set(found ${PROJECT_BINARY_DIR}/corpus/${name})
+    file(MAKE_DIRECTORY ${found})
+    add_test(NAME ${name} COMMAND ${name} -max_total_time=20 -print_final_stats=0 -verbosity=0
+      -artifact_prefix=${PROJECT_BINARY_DIR}/${name}- ${found} ${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/${name})
+    set_tests_properties(${name} PROPERTIES TIMEOUT ${patience} LABELS libfuzzer)
   else()
     add_executable(${name} ${T_SOURCES} ${PROJECT_SOURCE_DIR}/tests/fuzz/replay_main.c)
     target_link_libraries(${name} PRIVATE ${T_USES})

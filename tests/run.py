@@ -2,6 +2,10 @@
 """Builds, runs and judges the tests; scripts/test calls this when what is needed is installed.
 
     tests/run.py [default|quick|long [NAME...]]     all that belongs to it, or the tests of these names
+    tests/run.py long --minutes N                   the next part of the long run: no test starts after N minutes
+    tests/run.py long --again                       the long run from its beginning
+
+The long run records each result in build/long-run.json (results.py), and leaves out what has passed on this build.
 
 What there is to run, ctest says. The label `long` keeps a test out of the default run, `epoll` lets it run there a
 second time, with io_uring forbidden (tests/CMakeLists.txt).
@@ -11,8 +15,10 @@ lines: it is a fault to mend, of the test or of the program. How a test says so:
 `slow: what it waited for` before each that failed.
 """
 
+import argparse
 import concurrent.futures
 import json
+import math
 import os
 import re
 import signal
@@ -24,13 +30,20 @@ import threading
 import time
 from typing import NamedTuple
 
+import results
+
 SOURCE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-FUZZERS = os.path.join(SOURCE, "build", "fuzz", "tests", "fuzz")
+sys.path.insert(0, os.path.join(SOURCE, "tests", "tidy"))
+from tidy import listed as source_files  # noqa: E402
+
+RESULTS = os.path.join(SOURCE, "build", "long-run.json")
 PROCESSORS = len(os.sched_getaffinity(0))
 SKIPPED, SLOW = 77, 75
 OUTPUT_MAX = 200000
 MEMORY = "/dev/shm"
 GIB = 1 << 30
+TIMEOUT = 600  # seconds, as in tests/CMakeLists.txt
+BANK_SLICES = 16
 
 
 def only_waited(output):
@@ -50,6 +63,8 @@ class Part(NamedTuple):
 
 
 POSIX = {"DURAMEN_NO_URING": "1"}
+LONG = {"DURAMEN_LONG": "1"}  # larger sizes and fresh seeds
+BANK = Part("bugs", "bank")
 PARTS = {
     "quick": [Part("release", "unit|fuzz|quick", "long")],
     "default": [
@@ -60,11 +75,13 @@ PARTS = {
         Part("stress", "stress", "long"),
     ],
     "long": [
-        Part("release", "", environment={"CONFINE_NODES": "1"}),  # under the packaged service's filter
+        Part("release", "", environment={**LONG, "CONFINE_NODES": "1"}),  # under the packaged service's filter
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
-        Part("dev", "unit|fuzz|sim"),
+        Part("dev", "unit|fuzz|sim", environment=LONG),
         Part("stress", "stress"),
+        BANK,
+        Part("fuzz", "libfuzzer"),
     ],
 }
 # what the default run needs of a build
@@ -95,7 +112,7 @@ class Test:
         """Once; tried again, only with the functions whose waits ran out."""
         environment = dict(os.environ, **self.part.environment)
         environment.update(one.split("=", 1) for one in self.properties.get("ENVIRONMENT", []))
-        patience = self.properties.get("TIMEOUT", 300)
+        patience = self.properties.get("TIMEOUT", TIMEOUT)
         began = time.monotonic()
         with tempfile.TemporaryFile() as output:
             process = subprocess.Popen(
@@ -139,6 +156,23 @@ class Test:
             command = "ctest --test-dir build/%s -R '^%s$' --output-on-failure" % (
                 self.part.build, re.escape(self.name))
         return " ".join(settings + [command])
+
+
+class BankSlice(Test):
+    """A slice of the planted bugs. The bank uses all CPUs, so a slice runs alone."""
+
+    def __init__(self, number):
+        properties = {"LABELS": ["bank"], "WORKING_DIRECTORY": SOURCE, "RUN_SERIAL": True}
+        super().__init__(BANK, {
+            "name": "bank.%d" % number,
+            "command": ["tests/bugs/bank.py", "--no-build", "--slice", str(number), str(BANK_SLICES)],
+            "properties": [{"name": name, "value": value} for name, value in properties.items()]})
+
+    def functions(self):
+        return []
+
+    def repeat(self):
+        return "tests/run.py long " + self.name
 
 
 def fixed_layout():
@@ -189,9 +223,10 @@ def stop(number, _frame):
 
 
 class Report:
-    """What the closing lines tell."""
+    """What the closing lines tell. In the long run each result also goes to `recorded`."""
 
-    def __init__(self):
+    def __init__(self, recorded=None):
+        self.recorded = recorded
         self.counts = {"passed": 0, "failed": 0, "skipped": 0}
         self.lines = []
 
@@ -203,18 +238,20 @@ class Report:
     def take(self, test):
         verdict = "failed" if test.verdict == "slow" else test.verdict
         self.add(verdict, "failed: %s\n    %s" % (test, test.repeat()) if verdict == "failed" else "")
+        if self.recorded:
+            self.recorded.record(str(test), verdict, test.seconds)
 
     def close(self, seconds):
         print("\n" + "\n".join(self.lines))
         print("%d seconds" % seconds)
         print("tests: %(passed)d passed, %(failed)d failed, %(skipped)d skipped" % self.counts)
-        return 0 if self.counts["passed"] and not self.counts["failed"] else 1
 
 
 def how_to_build(name, which):
+    targets = TARGETS[name] if which == "default" else []
     if name == "bugs":
-        return [[sys.executable, "tests/bugs/bank.py", "--build-only", *TARGETS[name]]]
-    chosen = ["--target", *TARGETS[name]] if which == "default" else []
+        return [[sys.executable, "tests/bugs/bank.py", "--build-only", *targets]]
+    chosen = ["--target", *targets] if targets else []
     return [["cmake", "--preset", name], ["cmake", "--build", "--preset", name, *chosen]]
 
 
@@ -238,6 +275,8 @@ def build(name, which, report):
 
 
 def listed(part):
+    if part is BANK:
+        return [BankSlice(number + 1) for number in range(BANK_SLICES)]
     done = subprocess.run(["ctest", "--test-dir", "build/" + part.build, "--show-only=json-v1"], cwd=SOURCE,
                           stdout=subprocess.PIPE, check=True)
     return [Test(part, one) for one in json.loads(done.stdout)["tests"]]
@@ -249,25 +288,33 @@ def tell(test):
         print(test.output, flush=True)
 
 
-def run_together(tests):
+def run_together(tests, report, deadline):
     """Those that wait for processes, which is most of their time, beside those that compute. Clusters take longest, and
     begin."""
+    def start(test):
+        return test.run() if time.monotonic() < deadline else None
+
     pools = [concurrent.futures.ThreadPoolExecutor(PROCESSORS * many) for many in (1, 2)]
     tests = sorted(tests, key=lambda test: "cluster" not in test.labels)
-    ends = [pools["blackbox" in test.labels].submit(test.run) for test in tests]
-    for end in concurrent.futures.as_completed(ends):
-        tell(end.result())
+    ends = [pools["blackbox" in test.labels].submit(start, test) for test in tests]
+    for test in filter(None, (end.result() for end in concurrent.futures.as_completed(ends))):
+        tell(test)
+        if test.verdict != "slow":
+            report.take(test)
 
 
-def run(tests, report):
+def run(tests, report, deadline=math.inf):
+    """No test starts after the deadline, except for the second try of a slow one."""
     missing = [test for test in tests if test.command is None]
     for test in missing:
         report.add("failed", "failed: %s: its program was not built" % test)
     tests = [test for test in tests if test.command is not None]
-    run_together([test for test in tests if not test.properties.get("RUN_SERIAL")])
+    run_together([test for test in tests if not test.properties.get("RUN_SERIAL")], report, deadline)
     for test in tests:
-        if test.properties.get("RUN_SERIAL"):
+        if test.properties.get("RUN_SERIAL") and time.monotonic() < deadline:
             tell(test.run())
+        elif test.verdict != "slow":
+            continue
         if test.verdict == "slow":
             reasons = re.findall(r"^slow:? (.*)$", test.output, re.M)
             report.lines.append("slow: %s: %s" % (test, "; ".join(reasons) or "a wait ran out"))
@@ -276,9 +323,9 @@ def run(tests, report):
         report.take(test)
 
 
-def judge_bank(arguments, report):
+def judge_sample(report):
     print("== bugs: the bank", flush=True)
-    done = subprocess.run([sys.executable, "tests/bugs/bank.py", *arguments], cwd=SOURCE, stdin=subprocess.DEVNULL,
+    done = subprocess.run([sys.executable, "tests/bugs/bank.py", "--sample"], cwd=SOURCE, stdin=subprocess.DEVNULL,
                           stdout=subprocess.PIPE, text=True)
     print(re.sub(r"^ *\d+  caught .*\n.*\n", "", done.stdout, flags=re.M), flush=True)
     last = re.search(r"^(\d+) planted bugs, (\d+) caught\n\Z", done.stdout, re.M)
@@ -291,55 +338,81 @@ def judge_bank(arguments, report):
         report.add("failed", "failed: planted bugs that nobody noticed: tests/bugs/bank.py", planted - caught)
 
 
-def fuzz_target(name):
-    """A minute of it, on from what was found before."""
-    found = os.path.join(SOURCE, "build", "fuzz", "corpus", name)
-    known = os.path.join(SOURCE, "tests", "fuzz", "corpus", name)
-    for corpus in (found, known):
-        os.makedirs(corpus, exist_ok=True)
-    command = [os.path.join(FUZZERS, name), "-max_total_time=60", "-print_final_stats=0", "-verbosity=0",
-               "-artifact_prefix=build/fuzz/%s-" % name, found, known]
-    return subprocess.run(fixed_layout() + command, cwd=SOURCE, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT)
-
-
-def fuzz(report):
-    names = sorted(name for name in os.listdir(FUZZERS) if re.fullmatch(r"fuzz_\w+", name))
-    with concurrent.futures.ThreadPoolExecutor(PROCESSORS) as pool:
-        for name, done in zip(names, pool.map(fuzz_target, names)):
-            verdict = "failed" if done.returncode else "passed"
-            print("%-7s %s" % (verdict, name), flush=True)
-            if done.returncode:
-                print(done.stdout[-OUTPUT_MAX:].decode("utf-8", "replace"), flush=True)
-            report.add(verdict, "failed: %s: its input is in build/fuzz" % name if done.returncode else "")
-
-
 def in_default(tests):
     """Whether some part of the default run has the test; the tests may be listed by any build."""
     return [test for test in tests if any(test.is_in(part) for part in PARTS["default"])]
 
 
-def main():
-    which, names = (sys.argv + ["default"])[1], sys.argv[2:]
-    parts, report, began = PARTS[which], Report(), time.monotonic()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, stop)
-    if which != "long":
-        keep_files_in_memory()
+def run_short(which, names):
+    parts, report = PARTS[which], Report()
+    keep_files_in_memory()
     built = {name: build(name, which, report) for name in dict.fromkeys(part.build for part in parts)}
     tests = [test for part in parts if built[part.build] for test in listed(part)]
     chosen = [test for test in tests if test.is_in(test.part) and (not names or test.name in names)]
     run(chosen, report)
-    if names:
-        return report.close(time.monotonic() - began)
-    if which != "quick":
-        judge_bank([] if which == "long" else ["--sample"], report)
-    if which == "long" and build("fuzz", which, report):
-        fuzz(report)
+    if which != "quick" and not names:
+        judge_sample(report)
     left_out = sorted({test.name for test in tests} - {test.name for test in chosen})
-    if left_out:
+    if left_out and not names:
         report.lines.append(textwrap.fill("left out, for scripts/test --long: " + " ".join(left_out), 120))
-    return report.close(time.monotonic() - began)
+    return report, report.counts["passed"] > 0
+
+
+def long_tests(name):
+    """The long run's tests of one build. They have no commands until their programs are built."""
+    return [test for part in PARTS["long"] if part.build == name for test in listed(part) if test.is_in(part)]
+
+
+def run_stages(stages, tests_of, build_of, report, deadline):
+    """Runs the tests that each stage, a function of a test, selects. `tests_of` gives the tests of each build, and
+    `build_of` builds one and returns its tests: only builds that get their turn are made."""
+    for selects in stages:
+        for name, tests in tests_of.items():
+            chosen = {str(test) for test in tests if selects(test)}
+            if chosen and time.monotonic() < deadline:
+                run([test for test in build_of(name) if str(test) in chosen], report, deadline)
+
+
+def open_stages(recorded, tests):
+    """The open tests, by their state before the run: a test that fails now is not selected a second time."""
+    before = {str(test): recorded.state(str(test)) for test in tests}
+    return [lambda test, state=state: before[str(test)] == state for state in results.OPEN]
+
+
+def run_long(names, deadline):
+    recorded = results.Results(RESULTS, results.hash_of(SOURCE, source_files(SOURCE)))
+    report, tests_of = Report(recorded), {}
+    for name in dict.fromkeys(part.build for part in PARTS["long"]):
+        if name != BANK.build:
+            subprocess.run(["cmake", "--preset", name, "--log-level=WARNING"], cwd=SOURCE, stdout=subprocess.DEVNULL,
+                           check=True)
+        tests_of[name] = long_tests(name)
+    tests = [test for some in tests_of.values() for test in some]
+    stages = [lambda test: test.name in names] if names else open_stages(recorded, tests)
+    run_stages(stages, tests_of, lambda name: long_tests(name) if build(name, "long", report) else [], report, deadline)
+    if names:
+        return report, report.counts["passed"] > 0
+    report.lines += recorded.summary([str(test) for test in tests])
+    return report, all(recorded.state(str(test)) != results.FAILED for test in tests)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("which", nargs="?", choices=PARTS, default="default")
+    parser.add_argument("names", nargs="*")
+    parser.add_argument("--minutes", type=float, default=math.inf)
+    parser.add_argument("--again", action="store_true")
+    arguments, began = parser.parse_args(), time.monotonic()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, stop)
+    if arguments.again and os.path.exists(RESULTS):
+        os.unlink(RESULTS)
+    if arguments.which == "long":
+        report, good = run_long(arguments.names, began + 60 * arguments.minutes)
+    else:
+        report, good = run_short(arguments.which, arguments.names)
+    report.close(time.monotonic() - began)
+    return 0 if good and not report.counts["failed"] else 1
 
 
 if __name__ == "__main__":

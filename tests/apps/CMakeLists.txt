@@ -3,7 +3,6 @@ script_test(apps.py NAME apps_through_each ARGS test_through_each_of_three_nodes
   LABELS "cluster;once;long")
 foreach(library bullmq rq sidekiq)
   script_test(queues.py NAME queue_${library} ARGS test_${library} LABELS "cluster;once;long")
-  set_tests_properties(queue_${library} PROPERTIES TIMEOUT 3600)
 endforeach()
 script_test(queues.py NAME queue_spared ARGS test_nothing_is_lost_or_doubled_when_the_leader_is_another_node
   LABELS "cluster;once;long")

@@ -102,7 +102,6 @@ script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follow
 script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
 script_test(packages.py NAME packages_all ARGS test_the_program_runs_from_its_tarball test_the_sources_build_from_their_tarball
   test_lintian_finds_no_error test_the_package_is_installed_upgraded_removed_and_purged SERIAL LABELS "once;long")
-set_tests_properties(packages_all PROPERTIES TIMEOUT 3600)
 script_test(golden_folders.py LABELS "cluster;once")
 script_test(restore_whole.py LABELS long)
 script_test(compact.py LABELS long)
@@ -115,7 +114,6 @@ script_test(abuse/guards.py NAME abuse ARGS test_strangers test_slow_clients_wit
   test_the_first_right_password_gets_in_among_guesses test_sliced_commands_mean_the_same LABELS once)
 script_test(abuse/guards.py NAME abuse_all LABELS "cluster;long")
 script_test(abuse/timed.py NAME abuse_timed SERIAL LABELS "cluster;once;long")
-set_tests_properties(abuse_timed PROPERTIES TIMEOUT 3600)
 script_test(machines.py LABELS "cluster;once")
 script_test(cluster_founding.py LABELS "cluster;once")
 script_test(containers.py ARGS test_one_container test_what_only_kubernetes_would_notice LABELS once)
@@ -170,7 +168,6 @@ script_test(cluster_secret.py NAME cluster_secret_all LABELS "cluster;once;long"
 script_test(cluster_killall.py LABELS cluster)
 script_test(cluster_damage.py LABELS "cluster;long")
 script_test(cluster_faults.py LABELS "cluster;long")
-set_tests_properties(cluster_faults PROPERTIES TIMEOUT 3600) # twenty rounds of each kind take a quarter of an hour
 script_test(runbooks.py LABELS long)
 script_test(cluster_figures.py LABELS "cluster;long" SERIAL)
 script_test(cluster_disk.py LABELS "cluster;long")

@@ -7,6 +7,7 @@ DURAMEN_BUG chooses one at run time. Prints a table; exit 1 if a bug goes unnoti
 
     tests/bugs/bank.py [NUMBER ...]     all, or some
     tests/bugs/bank.py --sample         some of each folder, and those in functions that the last release did not have so
+    tests/bugs/bank.py --slice K N      the Kth of N slices, which together have all bugs
     tests/bugs/bank.py --names          only whether each bug has its place and its check; builds nothing
     tests/bugs/bank.py --build-only [TARGET ...]
                                         only the copy and its build, for `ctest --test-dir build/bugs -L unit`
@@ -152,6 +153,7 @@ def main():
     parser.add_argument("--names", action="store_true")
     parser.add_argument("--self-test", action="store_true")
     parser.add_argument("--sample", action="store_true")
+    parser.add_argument("--slice", nargs=2, type=int, metavar=("K", "N"))
     parser.add_argument("--build", default=os.path.join(SOURCE, "build", "bugs"))
     parser.add_argument("--build-only", nargs="*", metavar="TARGET")
     parser.add_argument("--no-build", action="store_true")
@@ -173,6 +175,10 @@ def main():
     if arguments.sample:
         numbers, told = sample.choose(SOURCE, bugs)
         print("%d of %d planted bugs: %s" % (len(numbers), len(bugs), told), flush=True)
+    if arguments.slice:
+        # bugs with the same check stay together, so that the check runs once without a bug
+        checks = sorted({bug.check for bug in bugs.values()})[arguments.slice[0] - 1::arguments.slice[1]]
+        numbers = [number for number in numbers if bugs[number].check in checks]
     chosen = {number: bugs[number] for number in sorted(numbers)}
     if not arguments.no_build:
         build_copy(arguments.build, fitting, sorted({command_of(bug.check)[0] for bug in chosen.values()}))

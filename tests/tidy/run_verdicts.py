@@ -4,9 +4,11 @@
 import os
 import re
 import sys
+import time
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [os.path.join(SOURCE, "tests"), os.path.join(SOURCE, "tests", "blackbox")]
+import results  # noqa: E402
 import run  # noqa: E402
 from lib import check, main, temp_folder  # noqa: E402
 
@@ -89,6 +91,43 @@ def test_what_unit_tests_say():
         check(test.verdict == verdict, text, test.verdict)
     check(run_of(["sh", "-c", "exit 77"], SKIP_RETURN_CODE=77).run().verdict == "skipped")
     check(run_of(["echo", "Tested: 0 "], FAIL_REGULAR_EXPRESSION=["Tested: 0 "]).run().verdict == "failed")
+
+
+def long_part(folder, build, scripts, deadline=float("inf")):
+    """A part of a long run over tests that are shell commands. Returns the names of those that ran, and the summary."""
+    trace = os.path.join(folder, "trace")
+    open(trace, "w").close()
+    tests = [run_of(["sh", "-c", "echo %s >>%s; %s" % (name, trace, script)], name, RUN_SERIAL=True)
+             for name, script in scripts.items()]
+    recorded = results.Results(os.path.join(folder, "results.json"), build)
+    run.run_stages(run.open_stages(recorded, tests), {"release": tests}, lambda _: tests, run.Report(recorded), deadline)
+    with open(trace, encoding="utf-8") as file:
+        return file.read().split(), recorded.summary([str(test) for test in tests])
+
+
+def test_the_long_run_goes_on_where_it_stopped():
+    folder, scripts = temp_folder(), {"bad": "false", "good": "sleep 3", "late": "true"}
+    ran, summary = long_part(folder, "one", scripts, time.monotonic() + 3)
+    check(ran == ["bad", "good"], ran)
+    check(summary[:2] == ["not passed yet (1): release late", "failed on this build (1): release bad"], summary)
+    check("1 of 3 tests passed, 0 skipped, 2 still open" in summary[2], summary)
+    scripts["good"] = "true"
+    check(long_part(folder, "one", scripts)[0] == ["late", "bad"], "what has passed is left out; what has failed comes last")
+    scripts = {"good": "true", "late": "true", "bad": "true"}
+    ran, summary = long_part(folder, "two", scripts, 0)
+    check(not ran and "passed on an earlier build (2): release good, release late" in summary, ran, summary)
+    ran, summary = long_part(folder, "two", scripts)
+    check(ran == ["bad", "good", "late"], "a new build runs all, and first what may have been fixed", ran)
+    check(summary == ["long run of build two: 3 of 3 tests passed, 0 skipped, 0 still open"], summary)
+
+
+def test_a_changed_file_makes_another_build():
+    folder, hashes = temp_folder(), set()
+    for name, text in (("a", "1"), ("a", "2"), ("b", "2"), ("a", "1")):
+        with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
+            file.write(text)
+        hashes.add(results.hash_of(folder, [name, "deleted"]))
+    check(len(hashes) == 3, hashes)
 
 
 main()
