@@ -137,6 +137,17 @@ bool acl_may_use_prefix(
 bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,
     struct bytes *start_out);
 
+/* The keys that a changefeed or a tracked client follows. */
+struct acl_scope {
+    const uint32_t *place; /* only selectors that allow this command count; NULL: all do */
+    struct bytes bucket; /* at == NULL: any bucket */
+    struct bytes prefix;
+};
+/* Whether `user` may read every key in the scope that `other` may read. Patterns are compared one with one, so the
+ * answer may be false although several patterns together, or one with wildcards in the middle, cover the keys. */
+bool acl_reads_all_of(
+    const struct acl_user *user, const struct acl_user *other, const struct acl_scope *scope);
+
 static inline bool acl_has_all_keys(const struct acl_selector *selector, enum acl_access access)
 {
     return selector->keys.star != 0 && (selector->keys.star & access) == access;

@@ -157,3 +157,84 @@ bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name)
 {
     return acl_has_all_buckets(selector) || any_matches(&selector->buckets, name, ACL_ANY);
 }
+
+/* ---- comparing the rules of two users ---- */
+
+static struct bytes literal_of(const struct acl_pattern *pattern)
+{
+    return bytes_of(pattern->text.at, pattern->literal_size);
+}
+
+/* Whether one of the patterns matches every name that has the prefix and matches `other`. The search begins at `hint`:
+ * a change of rules leaves most patterns in their places. */
+static bool covers(const struct acl_patterns *patterns, const struct acl_pattern *other,
+    struct bytes prefix, enum acl_access access, size_t hint)
+{
+    struct bytes start = other->literal_size > prefix.size ? literal_of(other) : prefix;
+    if (other->form == ACL_EXACT) return any_matches(patterns, other->text, access);
+    for (size_t i = 0; i < patterns->list.count; i++) {
+        const struct acl_pattern *pattern = &patterns->list.at[(hint + i) % patterns->list.count];
+        if ((pattern->access & access) != access) continue;
+        if (bytes_equal(pattern->text, other->text) ||
+            (pattern->form == ACL_PREFIX && bytes_have_prefix(start, literal_of(pattern))))
+            return true;
+    }
+    return false;
+}
+
+static bool covers_buckets(const struct acl_selector *selector, const struct acl_selector *other)
+{
+    if (acl_has_all_buckets(selector)) return true;
+    for (size_t i = 0; i < other->buckets.list.count; i++) {
+        if (!covers(&selector->buckets, &other->buckets.list.at[i], bytes_of_text(""), ACL_ANY, i))
+            return false;
+    }
+    return !acl_has_all_buckets(other);
+}
+
+static bool counts_in(const struct acl_selector *selector, const struct acl_scope *scope)
+{
+    return (scope->place == NULL || has_place(selector, *scope->place)) &&
+        (scope->bucket.at == NULL || acl_may_use_bucket(selector, scope->bucket));
+}
+
+static bool may_read_in(const struct acl_pattern *pattern, const struct acl_scope *scope)
+{
+    return (pattern->access & ACL_READ) != 0 &&
+        (bytes_have_prefix(literal_of(pattern), scope->prefix) ||
+            (pattern->form != ACL_EXACT && bytes_have_prefix(scope->prefix, literal_of(pattern))));
+}
+
+/* As acl_reads_all_of(), for the other user's selector with this index. */
+static bool reads_all_of(const struct acl_user *user, const struct acl_selector *other,
+    size_t index, const struct acl_scope *scope)
+{
+    const struct acl_selector *candidates[1 + ACL_SELECTORS_MAX];
+    ASSERT(user->selectors.count <= 1 + ACL_SELECTORS_MAX);
+    size_t count = 0;
+    for (size_t i = 0; i < user->selectors.count; i++) {
+        const struct acl_selector *selector =
+            &user->selectors.at[(index + i) % user->selectors.count];
+        if (counts_in(selector, scope) &&
+            (scope->bucket.at != NULL || covers_buckets(selector, other)))
+            candidates[count++] = selector;
+    }
+    for (size_t i = 0; i < other->keys.list.count; i++) {
+        const struct acl_pattern *pattern = &other->keys.list.at[i];
+        bool covered = !may_read_in(pattern, scope);
+        for (size_t j = 0; j < count && !covered; j++)
+            covered = covers(&candidates[j]->keys, pattern, scope->prefix, ACL_READ, i);
+        if (!covered) return false;
+    }
+    return true;
+}
+
+bool acl_reads_all_of(
+    const struct acl_user *user, const struct acl_user *other, const struct acl_scope *scope)
+{
+    for (size_t i = 0; i < other->selectors.count; i++) {
+        const struct acl_selector *selector = &other->selectors.at[i];
+        if (counts_in(selector, scope) && !reads_all_of(user, selector, i, scope)) return false;
+    }
+    return true;
+}

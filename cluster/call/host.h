@@ -9,6 +9,7 @@
 /* What operations ask of the process they run in, and what they keep between calls. One for each node, in its
  * thread. */
 
+struct acl_user;
 struct call;
 struct refusal; /* cluster/op/rights.h */
 
@@ -55,8 +56,8 @@ struct op_host {
     /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
      * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
     bool (*run_executable)(void *ctx, struct call *call);
-    /* The rules of a user that somebody holds are others now, or it is deleted. May be NULL. */
-    void (*user_changed)(void *ctx, struct user *user);
+    /* The rules of a user that somebody holds have changed from `before`, or it is deleted. May be NULL. */
+    void (*user_changed)(void *ctx, struct user *user, const struct acl_user *before);
     struct users *users; /* cluster/call/users.h; NULL: no client logs in here */
     bool users_unsure; /* nobody is served: users_state() */
     bool has_password; /* the node has one of its own, for `default` */

@@ -75,11 +75,7 @@ static void on_deliver(
     if (client == NULL) return; /* it has left */
     struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
     if (!message->again) both[0].size = both[1].size = 0;
-    if (!client_may_all(client)) {
-        /* it may have become another user since it has subscribed */
-        if (!client_may_subscribe(client, message->kind, message->topic)) disconnect(client);
-        if (client->closing || !client_may_hear(client, message)) return;
-    }
+    if (client->closing || (!client_may_all(client) && !client_may_hear(client, message))) return;
     if (encoded->size == 0)
         encode(&(struct answer){.format = host->format(client->dialect), .out = encoded}, message);
     if (!encoded->failed) {
@@ -266,8 +262,10 @@ static bool is_allowed(const void *client, enum topic_kind kind, struct bytes na
 }
 
 /* There is no other way to tell a subscriber that it will hear nothing more. */
-static void listener_review(struct waiter *waiter)
+static void listener_review(struct waiter *waiter, const struct acl_user *before)
 {
+    (void)before;
+    if (client_may_all(waiter->client)) return;
     if (!subscriber_has_only(&((struct listener *)waiter)->subscriber, is_allowed, waiter->client))
         disconnect(waiter->client);
 }

@@ -99,10 +99,17 @@ bool client_may_know_bucket(const struct op_client *client, struct bytes bucket)
 
 bool client_may_subscribe(const struct op_client *client, enum topic_kind kind, struct bytes topic)
 {
+    static const char *const commands[TOPIC_KINDS] = {[TOPIC_CHANNEL] = "subscribe",
+        [TOPIC_PATTERN] = "psubscribe",
+        [TOPIC_SHARD] = "ssubscribe"};
     if (client_may_all(client)) return true;
     const struct acl_user *acl = client->user->acl;
+    uint32_t place = command_place(command_find(bytes_of_text(commands[kind])));
     for (size_t i = 0; i < acl->selectors.count; i++) {
-        if (acl_may_use_channel(&acl->selectors.at[i], topic, kind == TOPIC_PATTERN)) return true;
+        const struct acl_selector *selector = &acl->selectors.at[i];
+        if (acl_may_run(selector, place, &topic) &&
+            acl_may_use_channel(selector, topic, kind == TOPIC_PATTERN))
+            return true;
     }
     return false;
 }

@@ -137,9 +137,11 @@ void users_close(struct op_host *host)
 /* Takes the reference to `acl`. */
 static void give_rules(struct op_host *host, struct user *user, struct acl_user *acl)
 {
-    acl_user_release(user->acl);
+    struct acl_user *before = user->acl;
     user->acl = acl;
-    if (host->user_changed != NULL && user->holders > 1) host->user_changed(host->ctx, user);
+    if (host->user_changed != NULL && user->holders > 1)
+        host->user_changed(host->ctx, user, before);
+    acl_user_release(before);
 }
 
 /* No command deletes `default`; should its record go, it may nothing. */

@@ -34,6 +34,8 @@ void waiter_end(struct waiter *waiter)
     list_remove(&waiter->of_host);
     list_remove(&waiter->of_client);
     list_remove(&waiter->asleep);
+    free(waiter->command);
+    waiter->command = NULL;
     if (kind->end != NULL) kind->end(waiter);
     if (waiter->allocated) free(waiter);
 }
@@ -80,11 +82,24 @@ void waiters_turn(struct op_host *host)
 
 /* ---- a command that blocks its client ---- */
 
+/* False: no memory. */
+static bool keep_command(struct waiter *waiter, const struct call *call)
+{
+    size_t size = sizeof *waiter->command + call->argc * sizeof(struct bytes) +
+        arguments_size(call->argc, call->argv);
+    struct waiting_command *kept = waiter->command = malloc(size);
+    if (kept == NULL) return false;
+    *kept = (struct waiting_command){.command = call->command, .size = size, .argc = call->argc};
+    arguments_copy(kept->argv, call->argc, call->argv);
+    return true;
+}
+
 void waiter_block(struct call *call, void *waiter, bool started)
 {
     /* the answers of a transaction are written in one go: such a row has COMMAND_NO_MULTI, or answers at once there */
     ASSERT(!call->client->blocked && !call->in_exec);
     ASSERT_IF(started, waiter != NULL);
+    if (started && ((struct waiter *)waiter)->kind->is_long) started = keep_command(waiter, call);
     call->client->blocked = started;
     if (started) return;
     if (waiter != NULL) waiter_end(waiter);
@@ -118,6 +133,23 @@ void waiter_fail(struct waiter *waiter, const struct answer_failure *failure)
     waiter_finish(waiter);
 }
 
+static void aborted_wake(struct waiter *waiter)
+{
+    waiter_fail(waiter, &waiter->command->failure);
+}
+
+void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
+{
+    static const struct waiter_kind aborted = {.wake = aborted_wake};
+    const struct waiter_kind *kind = waiter->kind;
+    ASSERT(waiter->command != NULL && waiter->client->blocked);
+    waiter->command->failure = *failure;
+    waiter->kind = &aborted;
+    if (kind->end != NULL) kind->end(waiter);
+    waiter_sleep(waiter, 0, AWAITS_NOTHING);
+    waiter->host->wake(waiter->host->ctx);
+}
+
 void client_relay(struct op_client *client, size_t before)
 {
     client->host->relayed(client->host->ctx, client, client->out, before);
@@ -138,6 +170,7 @@ size_t client_waiter_bytes(const struct op_client *client)
     size_t bytes = 0;
     LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
         if (waiter->kind->bytes != NULL) bytes += waiter->kind->bytes(waiter);
+        if (waiter->command != NULL) bytes += waiter->command->size;
     }
     return bytes;
 }

@@ -9,6 +9,7 @@
  * A waiter ends in one place, waiter_end(): when its owner is done with it, when its client goes, or when the node
  * closes. It may sleep until a deadline, or until the node has applied what it awaits. */
 
+struct acl_user;
 struct waiter;
 
 struct waiter_kind {
@@ -16,12 +17,24 @@ struct waiter_kind {
     void (*end)(struct waiter *waiter);
     /* Goes on after waiter_sleep(), from waiters_turn(). Only for kinds that sleep. */
     void (*wake)(struct waiter *waiter);
-    /* The rights of its client's user have changed. It ends no waiter at once. NULL: that does not concern it. */
-    void (*review)(struct waiter *waiter);
+    /* The client's permissions have changed from `before`; only rights_review() calls this. The callback must not end
+     * another waiter of any client. NULL: the waiter is short-lived, or `is_long` covers it. */
+    void (*review)(struct waiter *waiter, const struct acl_user *before);
     /* Returns the memory that counts against its client; NULL: little. */
     size_t (*bytes)(const struct waiter *waiter);
-    bool
-        is_long; /* it may last for hours: a client that has closed its side is not served to its end */
+    /* The wait may last for hours. A client that has closed its side is not served to the end, and waiter_block() keeps
+     * the command so that rights_review() can check it again. */
+    bool is_long;
+    bool may_have_written; /* ending the waiter early leaves the outcome of its command unknown */
+};
+
+/* A copy of the command that a long waiter serves; one allocation. */
+struct waiting_command {
+    const struct command *command;
+    struct answer_failure failure; /* set by waiter_abort() */
+    size_t size;
+    uint32_t argc;
+    struct bytes argv[];
 };
 
 /* The first member of the struct that it stands for. Zero-initialised it is ended. */
@@ -32,6 +45,7 @@ struct waiter {
     struct list_link of_host, of_client, asleep;
     uint64_t deadline_ns; /* while it sleeps */
     uint64_t awaits;
+    struct waiting_command *command; /* NULL: not `is_long`, or not blocking its client yet */
     size_t answer_at; /* waiter_call()'s */
     bool allocated;
 };
@@ -68,6 +82,9 @@ struct call waiter_call(struct waiter *waiter);
 void waiter_finish(struct waiter *waiter);
 /* Does both for an error; NULL: out of memory. */
 void waiter_fail(struct waiter *waiter, const struct answer_failure *failure);
+/* For a waiter with a `command`: cancels its work now, and answers with the error in the next waiters_turn(). Unlike
+ * waiter_fail(), this runs no further command of the client. */
+void waiter_abort(struct waiter *waiter, const struct answer_failure *failure);
 
 /* Gives the client an answer, from `before` on, that did not come from a command run here. */
 void client_relay(struct op_client *client, size_t before);

@@ -129,8 +129,9 @@ static void sliced_end(struct waiter *waiter)
 }
 
 /* As for those that it has already, there is no other way to say so. */
-static void sliced_review(struct waiter *waiter)
+static void sliced_review(struct waiter *waiter, const struct acl_user *before)
 {
+    (void)before;
     const struct sliced *sliced = (const struct sliced *)waiter;
     struct op_client *client = waiter->client;
     for (uint32_t i = sliced->names.taken; sliced->subscribes && i < sliced->names.count; i++) {

@@ -164,8 +164,9 @@ static struct block_head head_of(const struct block *block, struct forward_reade
     return block_get_head(reader_out);
 }
 
-static void on_review(struct waiter *waiter)
+static void on_review(struct waiter *waiter, const struct acl_user *before)
 {
+    (void)before;
     struct block *block = (struct block *)waiter;
     struct forward_arguments arguments = {0};
     struct forward_reader reader;
@@ -200,7 +201,7 @@ static void on_stays(struct node_request *request)
         if (slot < blocks->slot) slot = blocks->slot;
         list_append(&blocks->wheel[(slot + 1) % SLOTS], &block->timed);
     }
-    on_review(&block->waiter); /* rights may have changed on its way */
+    on_review(&block->waiter, NULL); /* rights may have changed on its way */
     client->door->waits(client);
 }
 

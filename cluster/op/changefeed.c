@@ -42,6 +42,7 @@ struct changefeed {
     uint32_t generation; /* of request.bucket */
     enum stage stage;
     bool awaited; /* changefeed_next() has said false */
+    bool revoked; /* the user has lost the permission to watch some or all of the keys */
     bool told; /* there has been an event */
     uint64_t told_ns;
     struct answer_failure failure;
@@ -401,7 +402,7 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     uint16_t bucket = feed->request.bucket;
     if (feed->stage == STAGE_OVER) return false;
     *kind_out = EVENT_END;
-    if (is_dropped(feed) || !is_allowed(feed)) return true;
+    if (is_dropped(feed) || feed->revoked) return true;
     *kind_out = feed->reset != NULL ? EVENT_RESET : EVENT_START;
     if (feed->stage == STAGE_BEGINS) return true;
     if (feed->stage == STAGE_RUNS && feed->position.count > 1 &&
@@ -510,6 +511,28 @@ static void on_end(struct waiter *waiter)
     feed->stage = STAGE_OVER;
 }
 
+/* Keys that the user may not read are skipped, so any change in which keys those are leaves the client's copy wrong. */
+static void on_review(struct waiter *waiter, const struct acl_user *before)
+{
+    struct changefeed *feed = (struct changefeed *)waiter;
+    const struct changefeed_request *request = &feed->request;
+    const struct acl_user *now = request->client->user->acl;
+    uint32_t place = command_place(request->command);
+    struct acl_scope scope = {.place = &place,
+        .bucket = sight_bucket(request->host->node, request->bucket),
+        .prefix = request->prefix};
+    if (!is_allowed(feed) || !acl_reads_all_of(now, before, &scope)) {
+        feed->revoked = true;
+    } else if (feed->told && !acl_reads_all_of(before, now, &scope)) {
+        feed->reset = "the user may read more of the keys now";
+        if (feed->stage == STAGE_RUNS) feed->stage = STAGE_BEGINS;
+    } else {
+        return;
+    }
+    sleep_for(feed, 0);
+    request->host->wake(request->host->ctx);
+}
+
 static struct changefeed *refuse(struct changefeed *feed, enum answer_error error, const char *text,
     struct answer_failure *failure_out)
 {
@@ -521,7 +544,7 @@ static struct changefeed *refuse(struct changefeed *feed, enum answer_error erro
 struct changefeed *changefeed_open(
     const struct changefeed_request *request, struct answer_failure *failure_out)
 {
-    static const struct waiter_kind waits = {.end = on_end, .wake = on_wake};
+    static const struct waiter_kind waits = {.end = on_end, .wake = on_wake, .review = on_review};
     struct op_host *host = request->host;
     struct node *node = host->node;
     if (own_concerns(node, request->bucket) || leaderless_concerns(node, request->bucket)) {
@@ -554,7 +577,8 @@ struct changefeed *changefeed_open(
     }
     if (!tail_join(host, &feed->reader))
         return refuse(feed, ANSWER_FAILED, "out of memory", failure_out);
-    waiter_add(&feed->waiter, &waits, host, NULL);
+    feed->revoked = !is_allowed(feed);
+    waiter_add(&feed->waiter, &waits, host, request->client);
     sleep_for(feed, LOOK_MS);
     begin(feed);
     return feed;

@@ -30,8 +30,9 @@ struct changefeed_event {
 
 struct changefeed_request {
     struct op_host *host;
-    /* Only keys in its sight are told, for as long as it may give the command. NULL: all are. */
-    const struct op_client *client;
+    /* Only keys that this client may read with `command` are reported; NULL: all are. The feed ends when the client
+     * loses some of them, and is reset when it gains some. */
+    struct op_client *client;
     const struct command *command;
     uint16_t bucket;
     struct bytes prefix;

@@ -350,12 +350,48 @@ struct answer_failure rights_refuse(const struct op_client *client, const struct
 
 /* ---- after a change ---- */
 
-void rights_review(struct op_host *host, const struct user *user)
+static void review(struct waiter *waiter, const struct acl_user *before)
 {
-    if (user->acl->unrestricted) return;
-    LIST_EACH (&host->waiters, struct waiter, of_host, waiter) {
-        struct op_client *client = waiter->client;
-        if (client != NULL && client->user == user && waiter->kind->review != NULL)
-            waiter->kind->review(waiter);
+    const struct waiter_kind *kind = waiter->kind;
+    const struct op_client *client = waiter->client;
+    const struct waiting_command *kept = waiter->command;
+    if (kind->review != NULL) {
+        kind->review(waiter, before);
+    } else if (kind->is_long && kept != NULL) {
+        struct answer_failure failure;
+        struct attempt attempt = {.command = kept->command,
+            .argc = kept->argc,
+            .argv = kept->argv,
+            .bucket = sight_bucket(client->host->node, client->bucket)};
+        if (rights_demand(client, &attempt, &failure)) return;
+        if (kind->may_have_written) {
+            failure = answer_failure_of(ANSWER_UNKNOWN,
+                "the command was stopped because this user lost its permissions for it; it may or "
+                "may not have been applied");
+        }
+        waiter_abort(waiter, &failure);
     }
+}
+
+/* The waiters of clients come first in the list. A review may end some of the node's, which follow them. */
+void rights_review(struct op_host *host, const struct user *user, const struct acl_user *before)
+{
+    struct waiter *waiter = LIST_HEAD_OF(&host->waiters, struct waiter, of_host);
+    while (waiter != NULL && waiter->client != NULL) {
+        struct waiter *next = LIST_NEXT_OF(waiter, struct waiter, of_host);
+        if (next != NULL && next->client == NULL) next = NULL;
+        if (waiter->client->user == user) review(waiter, before);
+        waiter = next;
+    }
+}
+
+void rights_switch_user(struct op_client *client, struct user *user)
+{
+    struct user *before = user_hold(client->user);
+    client_set_user(client, user);
+    if (before != NULL && before != user) {
+        LIST_EACH (&client->waiters, struct waiter, of_client, waiter)
+            review(waiter, before->acl);
+    }
+    user_release(before);
 }

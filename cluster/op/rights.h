@@ -58,9 +58,11 @@ static inline bool rights_allow(const struct call *call, struct refusal *refusal
 /* For what is not submitted as the command that it stands for. False: it is refused, with *failure_out. */
 bool rights_demand(const struct op_client *client, const struct attempt *attempt,
     struct answer_failure *failure_out);
-/* The user has changed: ends its clients' waits for keys that they may not use any more, and the clients that are
- * subscribed to what they may not. */
-void rights_review(struct op_host *host, const struct user *user);
+/* The user's rules have changed from `before`. Checks again everything that its clients wait for or listen to, and ends
+ * what they may no longer do. Whatever outlasts its command is a waiter of its client, and so is covered here. */
+void rights_review(struct op_host *host, const struct user *user, const struct acl_user *before);
+/* Logs the client in as `user`, and checks its waiters in the same way. */
+void rights_switch_user(struct op_client *client, struct user *user);
 
 /* The name under which a client's things are kept apart from those of others; empty for `default`, and for none. */
 struct bytes rights_owner(const struct op_client *client);

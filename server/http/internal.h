@@ -3,6 +3,7 @@
 
 #include "base/list.h"
 #include "cluster/call/users.h"
+#include "cluster/call/waiter.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
@@ -32,6 +33,7 @@ enum route_flags {
     ROUTE_PUBLIC = 8, /* needs no password */
     ROUTE_EVERYWHERE = 16, /* its rights are needed for all keys of all buckets */
     ROUTE_OBJECTS = 32, /* it lists what has an owner, in place of keys and values */
+    ROUTE_STREAMS = 64, /* the response may last for hours: request_keep_checking() */
 };
 
 /* For each kind of method, the commands whose rights it needs, as "bucket|drop BUCKET, get KEY": the capitals stand for
@@ -111,6 +113,8 @@ struct request {
     bool runnable;
     bool audit_due, audited; /* it has the right to something that gets a line; it has its line */
     bool judged; /* request_has_rights() was asked */
+    struct waiter review; /* request_keep_checking()'s, with: */
+    const char *review_needs;
     bool counts_itself; /* it has become a command, which is counted in its bucket */
     bool probes; /* server/ops/probe.h */
     bool remote_active;
@@ -339,6 +343,8 @@ bool request_has_room(struct request *request, size_t all, size_t more);
 bool request_has_rights(struct request *request);
 /* And this, in the form of struct route_needs. */
 bool request_demand(struct request *request, const char *needs);
+/* For a request that waits or streams: ends it as soon as its user is disabled or no longer has `needs`. */
+void request_keep_checking(struct request *request, const char *needs);
 
 /* ---- server/http/commands.c ----
  *

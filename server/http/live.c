@@ -114,11 +114,6 @@ void live_turn(struct http *http)
         return;
     enum err err = tell(http);
     if (err != OK) log_debug("status not sent", "error=%s", err_name(err));
-    LIST_EACH (&http->live->followers, struct request, link, request) {
-        if (request_has_rights(request)) {
-            connection_wake(connection_of(request));
-        } else {
-            connection_close(connection_of(request));
-        }
-    }
+    LIST_EACH (&http->live->followers, struct request, link, request)
+        connection_wake(connection_of(request));
 }

@@ -359,6 +359,7 @@ static bool start_own(struct request *request, const struct own_wish *wish)
     if (request->method != METHOD_POST) return own_verify(own, wish->epoch);
     if (wish->epoch != 0) return own_renew(own, wish->epoch, (uint32_t)wish->ttl_ms);
     request->own_acquires = true;
+    request_keep_checking(request, "own KEY");
     connection_of(request)->ends_with_client = true;
     connection_wake(connection_of(request)); /* it may have closed its side already */
     return own_acquire(own, (uint32_t)wish->ttl_ms, (uint32_t)wish->wait_ms);

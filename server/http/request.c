@@ -82,8 +82,11 @@ static void end_commands(struct request *request)
 
 void request_run(struct request *request)
 {
-    if (request->outcome.status == 0 && !request->judged)
+    if (request->outcome.status == 0 && !request->judged) {
         request->judged = request_has_rights(request);
+        if (request->judged && (request->route->flags & ROUTE_STREAMS) != 0)
+            request_keep_checking(request, request->route->needs.read);
+    }
     if (request->outcome.status == 0) request->route->run(request);
     if (request->outcome.status == 0 || request->waits_for_ticket) return;
     if (connection_of(request)->phase != PHASE_RUN) return; /* it has answered itself */

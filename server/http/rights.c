@@ -82,3 +82,29 @@ bool request_has_rights(struct request *request)
     if (request->user->acl->unrestricted) return true;
     return request_demand(request, needs) && demand_bucket(request);
 }
+
+static void on_review(struct waiter *waiter, const struct acl_user *before)
+{
+    struct request *request = CONTAINER_OF(waiter, struct request, review);
+    struct connection *connection = connection_of(request);
+    (void)before;
+    if (connection->phase == PHASE_CLOSED || request->outcome.status != 0) return;
+    if (!request->user->acl->enabled) {
+        request_fail(request, 403, "forbidden", "the user was disabled or deleted");
+    } else if (request->feed != NULL || request_demand(request, request->review_needs)) {
+        return; /* a changefeed checks its own permissions, and ends with a reset event */
+    }
+    request_cancel_own(request);
+    if (connection->phase == PHASE_RUN) {
+        request_retry(request);
+    } else {
+        connection_close(connection);
+    }
+}
+
+void request_keep_checking(struct request *request, const char *needs)
+{
+    static const struct waiter_kind checks = {.review = on_review};
+    request->review_needs = needs;
+    waiter_add(&request->review, &checks, &request->http->server->op, request_client(request));
+}

@@ -231,7 +231,8 @@ static void on_time(struct waiter *waiter)
 
 static struct errand *errand_new(struct server *server, struct op_client *client)
 {
-    static const struct waiter_kind waits = {.end = errand_end, .wake = on_time, .is_long = true};
+    static const struct waiter_kind waits = {
+        .end = errand_end, .wake = on_time, .is_long = true, .may_have_written = true};
     struct errand *errand =
         errands_of(server) == NULL ? NULL : waiter_new(&waits, sizeof *errand, &server->op, client);
     if (errand == NULL) return NULL;
@@ -268,7 +269,8 @@ bool errand_start(void *ctx, struct call *call)
     for (uint32_t i = 0; i < input.key_count; i++)
         add_key(server, errand, node_range_of(server->node, call->bucket, input.keys[i]),
             client->takes_stale);
-    client->blocked = true;
+    waiter_block(call, errand, true);
+    if (!client->blocked) return false;
     choose(server, errand); /* there is this node at least */
     return true;
 }

@@ -6,6 +6,7 @@
 #include "cluster/call/waiter.h"
 #include "cluster/op/block.h"
 #include "cluster/op/own.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/transaction.h"
 #include "server/ops/login.h"
 #include "server/redis/command.h"
@@ -180,7 +181,7 @@ static void conclude(
             answer_error(&call->answer, ANSWER_OVER_RATE, "%s", seat_refusal(user).text);
             break;
         }
-        client_set_user(call->client, user);
+        rights_switch_user(call->client, user);
         finish_hello(call, hello);
         break;
     case AUTH_LIMITED:

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/escape.h"
+#include "cluster/call/waiter.h"
 #include "cluster/op/rights.h"
 #include "server/ops/activity.h"
 #include "server/ops/slowlog.h"
@@ -29,14 +30,17 @@ static void append_arguments(struct buffer *line, const struct call *call)
     if (i < call->argc) buffer_printf(line, " \"... (%u more arguments)\"", call->argc - i);
 }
 
-/* Its user may have changed since, or be another. */
-static bool may_go_on(const struct op_client *monitor)
+static void on_review(struct waiter *waiter, const struct acl_user *before)
 {
     struct answer_failure failure;
     struct bytes name = bytes_of_text("monitor");
     struct attempt attempt = {.command = command_find(name), .argc = 1, .argv = &name};
-    return rights_demand(monitor, &attempt, &failure);
+    (void)before;
+    if (!rights_demand(waiter->client, &attempt, &failure))
+        session_close(session_of_client(waiter->client));
 }
+
+static const struct waiter_kind monitors = {.review = on_review};
 
 void monitor_show(struct server *server, const struct call *call, const char *who)
 {
@@ -50,11 +54,7 @@ void monitor_show(struct server *server, const struct call *call, const char *wh
     buffer_printf(&line, "\r\n");
     LIST_EACH (&server->monitors, struct session, in_monitors, monitor) {
         if (line.failed || monitor->client.closing || &monitor->client == call->client) continue;
-        if (may_go_on(&monitor->client)) {
-            client_push(&monitor->client, buffer_view(&line));
-        } else {
-            session_close(monitor);
-        }
+        client_push(&monitor->client, buffer_view(&line));
     }
     buffer_deinit(&line);
 }
@@ -73,6 +73,8 @@ void monitor_end(struct session *session)
     struct server *server = session->server;
     if (!list_is_linked(&session->in_monitors)) return;
     list_remove(&session->in_monitors);
+    struct waiter *waiter = waiter_find(&session->client, &monitors);
+    if (waiter != NULL) waiter_end(waiter);
     session->client.listens--;
     if (server->monitors.count == 0) server->monitor_given = NULL;
     activity_listen(server);
@@ -86,6 +88,10 @@ static void run_monitor(struct call *call)
         return;
     }
     if (!list_is_linked(&session->in_monitors)) {
+        if (waiter_new(&monitors, sizeof(struct waiter), call->host, call->client) == NULL) {
+            reply_no_memory(call);
+            return;
+        }
         list_append(&session->server->monitors, &session->in_monitors);
         session->client.listens++;
         session->server->monitor_given = on_given;

@@ -197,7 +197,7 @@ static void run_tracking(struct call *call)
         return;
     }
     tracker->flags = (tracker->flags & ~(uint32_t)(CHOSEN | TRACKER_BROKEN)) | options.flags;
-    tracker->target = options.target;
+    tracking_set_target(tracker, options.target);
     tracker->redirect = options.target != NULL ? options.target->id : 0;
     if (options.target != NULL) options.target->flags |= SESSION_TARGET;
     answer_on(call, tracker);

@@ -156,10 +156,10 @@ static void on_forbidden(void *ctx, const struct op_client *client, const struct
     if (server->audit != NULL) audit_refusal(server, client, refusal);
 }
 
-static void on_user_changed(void *ctx, struct user *user)
+static void on_user_changed(void *ctx, struct user *user, const struct acl_user *before)
 {
     struct server *server = ctx;
-    rights_review(&server->op, user);
+    rights_review(&server->op, user, before);
     if (!user->deleted) return;
     sessions_drop_user(server, user);
     server->user_deleted = true;

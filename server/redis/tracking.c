@@ -648,10 +648,41 @@ bool tracking_add_prefix(struct tracker *tracker, struct bytes prefix)
     return true;
 }
 
+/* broadcast() skips keys that the user may not read, so the client must drop the copies that it has of them. */
+static void on_review(struct waiter *waiter, const struct acl_user *before)
+{
+    struct tracker *tracker = ((struct tracker_review *)waiter)->tracker;
+    bool kept = true;
+    for (size_t i = 0; kept && i < tracker->prefixes.count; i++) {
+        struct acl_scope scope = {.prefix = buffer_view(&tracker->prefixes.at[i].prefix)};
+        kept = acl_reads_all_of(waiter->client->user->acl, before, &scope);
+    }
+    if (!kept && (tracker->flags & TRACKER_STARTS) == 0) forget_all(tracker);
+}
+
+static void keep_checking(
+    struct tracker *tracker, struct tracker_review *review, struct session *session)
+{
+    static const struct waiter_kind checks = {.review = on_review};
+    waiter_end(&review->waiter);
+    review->tracker = tracker;
+    if (session != NULL)
+        waiter_add(&review->waiter, &checks, &session->server->op, &session->client);
+}
+
+void tracking_set_target(struct tracker *tracker, struct session *target)
+{
+    tracker->target = target;
+    keep_checking(tracker, &tracker->of_client, tracker->session);
+    keep_checking(tracker, &tracker->of_target, target == tracker->session ? NULL : target);
+}
+
 void tracking_stop(struct session *session)
 {
     struct tracker *tracker = session->tracker;
     if (tracker == NULL) return;
+    waiter_end(&tracker->of_client.waiter);
+    waiter_end(&tracker->of_target.waiter);
     drop_reads(tracker, UINT64_MAX);
     LIST_EACH (&tracker->due, struct due, link, due)
         drop_due(tracker, due);

@@ -2,6 +2,7 @@
 #define SERVER_REDIS_TRACKING_H
 
 #include "base/array.h"
+#include "cluster/call/waiter.h"
 #include "server/redis/session.h"
 
 /* CLIENT TRACKING: a client that keeps what it has read is told when that changes, through whichever node. An
@@ -30,6 +31,12 @@ struct unreleased {
     ticket_t ticket;
 };
 
+/* Hears of changes to the permissions of a tracker's client, or of the client that it redirects to. */
+struct tracker_review {
+    struct waiter waiter;
+    struct tracker *tracker;
+};
+
 /* Of a session that is tracked. Its commands are numbered from 1, the one that has made it so. */
 struct tracker {
     struct session *session;
@@ -40,6 +47,7 @@ struct tracker {
 
     /* server/redis/tracking.c's */
     struct list_link link, in_broadcast, in_due;
+    struct tracker_review of_client, of_target;
     struct list reads, due;
     size_t due_bytes;
     uint64_t due_since_ns;
@@ -56,6 +64,8 @@ struct tracker {
 struct tracker *tracking_start(struct session *session, bool reads_unseen);
 /* It has its first prefix now, or another one. False: no memory. */
 bool tracking_add_prefix(struct tracker *tracker, struct bytes prefix);
+/* Sets `target`, which may be NULL, and has the permissions of both sessions watched. */
+void tracking_set_target(struct tracker *tracker, struct session *target);
 /* Harmless for one that is not tracked. */
 void tracking_stop(struct session *session);
 /* The session ends: nobody can redirect to it any more. */

@@ -3,6 +3,7 @@
 
 import base64
 import collections
+import contextlib
 import json
 import os
 import re
@@ -454,6 +455,104 @@ def waiting(admin, node):
         check(keeps.read() == [b"{t}q2", b"v"] and admin.must("LPOP", "{t}q1") == b"v")
 
 
+def owning(admin, node):
+    """OWN over both protocols."""
+    admin.pipeline([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks")])
+    admin.must("OWN", "k", "TTL", 60000)
+    for loss in ("resetkeys", "-own", "resetbuckets", "off"):
+        make(node, "u", "+@all ~k")
+        with login(node, "u", "SELECT locks") as client, contextlib.closing(node.http_connection()) as http:
+            client.send("OWN", "k", "WAIT", 60000)
+            client.send("PING")
+            http.request("POST", "/buckets/locks/own/k?wait_ms=60000", headers=basic("u"))
+            eventually(lambda: len(json.loads(node.http("GET", "/directory/locks/k")[2])["queue"]) == 2)
+            admin.must("ACL", "SETUSER", "u", "~other")
+            admin.must("ACL", "SETUSER", "u", loss)
+            check(http.getresponse().status == 403, loss)
+            if loss == "off":  # a connection that is logged in stays so
+                admin.must("OWN.RELEASE", "k")
+                check(isinstance(client.read(), int))
+            else:
+                check(is_refusal(client.read()), loss)
+            check(client.read() == "PONG")
+        eventually(lambda: json.loads(node.http("GET", "/directory/locks/k")[2])["queue"] == [])
+    admin.must("SELECT", 0)
+
+
+def next_event(feed):
+    while (push := feed.read())[1] == b"position":
+        pass
+    return push
+
+
+def watching(admin, node):
+    """A changefeed goes on only while its user may read the same keys of its prefix."""
+    for change, ends in (("resetkeys ~{t}a*", True), ("resetkeys %W~{t}*", True), ("~{t}c?", False)):
+        make(node, "u", "+@all ~{t}a* ~{t}b? ~other")
+        with login(node, "u", "HELLO 3", "DURAMEN.WATCH {t}") as feed, Watch(node, "{t}", headers=basic("u")) as watch:
+            admin.must("ACL", "SETUSER", "u", "resetkeys", "~{t}b?", "%R~{t}a*", "~{t}ab", "~elsewhere*", "-get")
+            admin.must("SET", "{t}a", "v")
+            check(next_event(feed)[3] == b"{t}a" and watch.next()["key"] == "{t}a", "a needless reset")
+            admin.must("ACL", "SETUSER", "u", *change.split())
+            admin.must("SET", "{t}c1", "v")
+            reset = next_event(feed)
+            check(reset[1] == b"reset" and (reset[2] == b"") == ends and watch.next()["event"] == "reset", change, reset)
+            check(ends or (next_event(feed)[3] == b"{t}c1" and watch.next()["key"] == "{t}c1"))
+    make(node, "v", "+@all ~{t}a*")
+    with login(node, "u", "HELLO 3", "DURAMEN.WATCH {t}") as feed:
+        feed.send("AUTH", "v", "pw")
+        while (reply := next_event(feed)) == "OK":
+            pass
+        check(reply[1:3] == [b"reset", b""], "the feed goes on under a user with fewer keys", reply)
+
+
+def streaming(admin, node):
+    make(node, "u", "+@all ~* &*")
+    with login(node, "u", "SUBSCRIBE a") as loses, login(node, "u", "PSUBSCRIBE a") as keeps:
+        admin.must("ACL", "SETUSER", "u", "-subscribe")
+        check(is_closed(loses) and not is_closed(keeps))
+    with login(node, "u", "HELLO 3", "CLIENT TRACKING ON BCAST PREFIX {t}a") as cache:
+        admin.must("ACL", "SETUSER", "u", "resetkeys", "~{t}a*")
+        check(cache.cmd("PING") == "PONG", "a needless invalidation")
+        admin.must("ACL", "SETUSER", "u", "bucket:1")
+        check(cache.read() == [b"invalidate", None])
+    make(node, "u", "+@all ~* &*")
+    connections = {path: node.http_connection() for path in ("/subscribe?channel=a", "/status/stream", "/watch")}
+    for path, connection in connections.items():
+        connection.request("GET", path, headers=basic("u"))
+    streams = [connection.getresponse() for connection in connections.values()]
+    admin.must("ACL", "SETUSER", "u", "off")
+    for stream in streams:
+        with stream:
+            check(stream.status == 200)
+            eventually(lambda rest=stream.fp: not rest.read1(), 5, "a stream ends when its user is disabled")
+
+
+def test_jobs_and_backups_end_with_their_permissions():
+    jobs = temp_folder()
+    with open(os.path.join(jobs, "slow"), "w") as file:
+        file.write("#!/bin/sh\nexec sleep 20\n")
+    os.chmod(file.name, 0o755)
+    with Node(args=["--jobs-dir", jobs]) as node, node.client() as admin:
+        make(node, "u", "+@all ~*")
+        with login(node, "u") as runs:
+            runs.send("JOB", "RUN", "slow", "KEYS", 1, "k")
+            eventually(lambda: b"cmd=job|run" in admin.must("CLIENT", "LIST"))
+            admin.must("ACL", "SETUSER", "u", "resetkeys")
+            check("lost its permissions" in str(runs.read()))
+        admin.pipeline([("SET", i, os.urandom(1 << 20)) for i in range(32)])  # more than the sockets hold
+        make(node, "u", "+@all ~*")
+        with contextlib.closing(node.http_connection()) as http:
+            http.request("GET", "/backup", headers=basic("u"))
+            backup = http.getresponse()
+            admin.must("ACL", "SETUSER", "u", "-dump")
+            size = 0
+            with contextlib.suppress(ConnectionError):
+                while part := backup.fp.read1():
+                    size += len(part)
+                    check(size < 32 << 20, "the backup goes on")
+
+
 def is_closed(client):
     try:
         return client.cmd("PING") is None
@@ -509,13 +608,15 @@ def test_a_monitor_ends_with_its_right():
                 admin.must("ECHO", "shown")
                 check("shown" in monitor.read())
                 admin.must("ACL", "SETUSER", "u", *loss.split())
-                admin.must("ECHO", "hidden")
                 check(is_closed(monitor), "a monitor goes on after", loss)
+
+
+LASTING = (transactions, replies_and_jobs, waiting, listening, owning, watching, streaming)
 
 
 def test_ways_that_last_on_one_node():
     with Node() as node, node.client() as admin:
-        for part in (transactions, replies_and_jobs, waiting, listening):
+        for part in LASTING:
             part(admin, node)
 
 
@@ -523,7 +624,7 @@ def test_through_a_node_that_sends_commands_on():
     with Cluster(3, ranges=4, args=PATIENT) as cluster:
         node = elsewhere(cluster, "%7Bt%7D")
         with next(other for other in cluster if other is not node).client() as admin:
-            for part in (transactions, replies_and_jobs, waiting, listening):
+            for part in LASTING:
                 part(admin, node)
             admin.must("FLUSHALL")
         nothing_shows([node], {"t": "leader TOGETHER"})
