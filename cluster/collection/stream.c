@@ -154,7 +154,14 @@ void stream_cut(struct collection *stream, uint64_t count)
 
 /* ---- how far a group has read ----
  *
- * Ranks would tell exactly. But clients compare with what Valkey says, which has only the state to go by. */
+ * Lag and entries read are unknown where Valkey's are, because clients test for that. A known value comes from ranks,
+ * so trimming, XSETID or a wrong ENTRIESREAD cannot make it drift. */
+
+static uint64_t count_behind(struct collection *stream, struct stream_id id)
+{
+    if (stream_id_compare(id, stream->stream.state.last) >= 0) return 0;
+    return stream->trees[ENTRIES].count - stream_rank(stream, stream_span_behind(id).first);
+}
 
 /* An entry from this id on may have been deleted. */
 static bool has_gap_from(const struct collection *stream, struct stream_id id)
@@ -186,20 +193,17 @@ static bool counts_on(const struct collection *stream, const struct stream_group
 void stream_group_advance(
     struct collection *stream, struct stream_group *group, struct stream_id id)
 {
-    bool trimmed = stream_id_compare(group->last, stream->stream.state.first) < 0;
-    if (!trimmed && counts_on(stream, group)) {
-        group->read = (int64_t)((uint64_t)group->read + 1);
-    } else if (stream->stream.state.added > 0) {
-        group->read = stream_read_up_to(stream, id);
-    }
+    const struct stream_state *state = &stream->stream.state;
+    bool from_first =
+        stream_id_compare(group->last, state->first) < 0 && !has_gap_from(stream, state->first);
+    bool known = from_first || counts_on(stream, group) || stream_id_compare(id, state->last) == 0;
+    group->read = known ? (int64_t)(state->added - count_behind(stream, id)) : STREAM_READ_UNKNOWN;
     group->last = id;
 }
 
 bool stream_group_lag(struct collection *stream, const struct stream_group *group, int64_t *lag_out)
 {
-    uint64_t added = stream->stream.state.added;
-    int64_t read = added > 0 && counts_on(stream, group) ? group->read
-                                                         : stream_read_up_to(stream, group->last);
-    *lag_out = (int64_t)(added - (uint64_t)read);
-    return read != STREAM_READ_UNKNOWN;
+    *lag_out = (int64_t)count_behind(stream, group->last);
+    return counts_on(stream, group) ||
+        stream_read_up_to(stream, group->last) != STREAM_READ_UNKNOWN;
 }

@@ -121,7 +121,7 @@ void stream_group_put(struct collection *stream, struct stream_group *group);
 void stream_group_remove(struct collection *stream, const struct stream_group *group);
 /* What `read` is for a group whose `last` is this, if the state tells. */
 int64_t stream_read_up_to(struct collection *stream, struct stream_id id);
-/* Moves the group on to the next entry, which has this id. It is not stored. */
+/* Moves the group forward to this id, past any number of entries. The group is not stored. */
 void stream_group_advance(
     struct collection *stream, struct stream_group *group, struct stream_id id);
 /* How many entries it has yet to be given. False: deletions have made that unknown. */

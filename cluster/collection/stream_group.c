@@ -150,6 +150,13 @@ uint64_t stream_group_count(struct collection *stream)
     return count_names(stream, NO_GROUP);
 }
 
+/* ENTRIESREAD and XSETID can claim that a group has read more entries than were ever added. */
+static int64_t capped_read(const struct collection *stream, int64_t read)
+{
+    uint64_t added = stream->stream.state.added;
+    return read > 0 && (uint64_t)read > added ? (int64_t)added : read;
+}
+
 static bool read_progress(struct collection *stream, struct stream_group *group)
 {
     uint64_t numbers[3] = {0};
@@ -157,7 +164,7 @@ static bool read_progress(struct collection *stream, struct stream_group *group)
         !read_numbers(stream, find(stream, key_of(group->number, PROGRESS)), 3, numbers, NULL))
         return false;
     group->last = (struct stream_id){numbers[0], numbers[1]};
-    group->read = (int64_t)(numbers[2] - 1);
+    group->read = capped_read(stream, (int64_t)(numbers[2] - 1));
     return true;
 }
 
@@ -180,6 +187,7 @@ bool stream_group_next(struct collection *stream, struct stream_group *group)
 
 void stream_group_put(struct collection *stream, struct stream_group *group)
 {
+    group->read = capped_read(stream, group->read);
     const uint64_t numbers[] = {group->last.ms, group->last.sequence, (uint64_t)group->read + 1};
     if (group->number == 0) group->number = add_name(stream, NO_GROUP, group->name);
     struct stream_key key = key_of(group->number, PROGRESS);

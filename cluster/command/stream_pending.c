@@ -240,7 +240,7 @@ static void run_xclaim(struct call *call)
         end++;
     if (!parse_claim(call, end, &claim, &last)) return;
     if (stream_id_compare(last, claim.group.last) > 0) {
-        claim.group.last = last;
+        stream_group_advance(claim.stream, &claim.group, last);
         stream_group_put(claim.stream, &claim.group);
     }
     begin_claim(call, &claim);

@@ -95,6 +95,16 @@ static bool parse(struct reading *reading)
 
 /* ---- the streams ---- */
 
+/* The stream's last id will not do: that entry may have been deleted, and XSETID may have raised the id. */
+static struct stream_id before_newest(struct collection *stream)
+{
+    struct stream_span all = STREAM_ALL;
+    struct stream_entry entry;
+    if (!stream_take(stream, &all, WALK_BACK | WALK_NO_VALUES, &entry)) return STREAM_ID_MIN;
+    (void)stream_id_decrement(&entry.id); /* no entry has the id 0-0 */
+    return entry.id;
+}
+
 static bool parse_id(const struct reading *reading, struct bytes argument, struct source *source)
 {
     struct call *call = reading->call;
@@ -115,9 +125,9 @@ static bool parse_id(const struct reading *reading, struct bytes argument, struc
             "%c ID would just return an empty result set.",
             argument.at[0], argument.at[0]);
         return false;
-    } else if (source->stream != NULL && (!newest || collection_count(source->stream) > 0)) {
-        source->behind = stream_state(source->stream)->last;
-        if (newest) (void)stream_id_decrement(&source->behind);
+    } else if (source->stream != NULL) {
+        source->behind =
+            newest ? before_newest(source->stream) : stream_state(source->stream)->last;
     }
     return true;
 }
@@ -211,12 +221,13 @@ static uint64_t deliver_new(const struct reading *reading, struct source *source
     size_t array = answer_array_begin(&call->answer);
     for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++) {
         pending.id = entry.id;
-        stream_group_advance(source->stream, source->group, entry.id);
         if (!reading->no_ack) stream_pending_put(source->stream, source->group->number, &pending);
         reply_entry(call, &entry);
     }
     answer_array_end(&call->answer, array, count);
-    if (count > 0) stream_group_put(source->stream, source->group);
+    if (count == 0) return 0;
+    stream_group_advance(source->stream, source->group, pending.id);
+    stream_group_put(source->stream, source->group);
     return count;
 }
 

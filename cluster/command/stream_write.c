@@ -114,17 +114,34 @@ static uint64_t surplus(struct collection *stream, const struct trim *trim)
     return count > (uint64_t)trim->length_max ? count - (uint64_t)trim->length_max : 0;
 }
 
+/* Redis ends a node at stream-node-max-entries, or at 4 KiB. The newest entry stands for the size of all: XADD has
+ * its page in memory. */
+static uint64_t batch_size(const struct call *call, struct collection *stream)
+{
+    enum { BATCH_BYTES = 4096 };
+    uint64_t most = stream_batch(&call->host->encodings);
+    struct stream_span all = STREAM_ALL;
+    struct stream_entry newest;
+    if (!stream_take(stream, &all, WALK_BACK, &newest)) return most;
+    uint64_t fitting = newest.packed.size < BATCH_BYTES ? BATCH_BYTES / newest.packed.size : 1;
+    return fitting < most ? fitting : most;
+}
+
 /* With ~ entries go in batches, which are counted from the first entry ever, as Redis has them in nodes. So most
  * commands leave the head of the stream alone. */
 static uint64_t whole_batches(
     const struct call *call, struct collection *stream, const struct trim *trim, uint64_t count)
 {
     enum { BATCHES_MAX = 100, LIMIT_MAX = 1000000 };
-    uint64_t batch = stream_batch(&call->host->encodings), length = collection_count(stream);
-    uint64_t limit = batch < LIMIT_MAX / BATCHES_MAX ? BATCHES_MAX * batch : LIMIT_MAX;
+    uint64_t most = stream_batch(&call->host->encodings), length = collection_count(stream);
+    uint64_t limit = most < LIMIT_MAX / BATCHES_MAX ? BATCHES_MAX * most : LIMIT_MAX;
     if (trim->limited) limit = (uint64_t)trim->limit;
     if (limit != 0 && count > limit) count = limit;
     if (count == length || trim->references > REFERENCES_KEPT) return count;
+    uint64_t batch = batch_size(call, stream);
+    /* A limit below one batch would never trim, so the limit becomes the batch. A short stream is left alone, as in
+     * Redis. */
+    if (limit != 0 && limit < batch) return count == limit && length >= 2 * batch ? count : 0;
     uint64_t begun = (stream_state(stream)->added - length + count) % batch;
     return count > begun ? count - begun : 0;
 }
@@ -155,17 +172,30 @@ static uint64_t trim_acknowledged(struct collection *stream, const struct trim *
     return removed;
 }
 
-/* Of the first `count` entries. */
-static void delete_references(struct collection *stream, uint64_t count)
+/* After trimming: removes the pending entries below the first entry that is left, also those of entries that were
+ * deleted earlier. Those below `old_first` can be any number, so one command removes only some of them. */
+static void delete_references(
+    struct collection *stream, const struct trim *trim, struct stream_id old_first)
 {
+    enum { OLDER_MAX = 10000 };
+    struct stream_id end = stream_state(stream)->first;
+    bool empty = collection_count(stream) == 0;
+    if (trim->by == TRIM_BY_ID && (empty || stream_id_compare(trim->id_min, end) < 0)) {
+        end = trim->id_min;
+        if (stream_id_is_zero(end)) return;
+    }
+    (void)stream_id_decrement(&end); /* of an empty stream: wraps around to the highest id */
     struct stream_group group = {0};
     struct stream_pending pending;
+    uint64_t older = 0;
     while (stream_group_next(stream, &group)) {
-        struct stream_span span = {stream_state(stream)->first, STREAM_ID_MAX};
-        while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending) &&
-            stream_rank(stream, pending.id) < count) {
-            if (stream_find(stream, pending.id, NULL))
+        struct stream_span span = {STREAM_ID_MIN, end};
+        while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending)) {
+            if (stream_id_compare(pending.id, old_first) < 0 && ++older > OLDER_MAX) {
+                span.first = old_first;
+            } else {
                 (void)stream_pending_remove(stream, group.number, pending.id);
+            }
         }
     }
 }
@@ -173,15 +203,17 @@ static void delete_references(struct collection *stream, uint64_t count)
 /* Returns how many entries have gone. */
 static uint64_t trim_stream(struct call *call, struct collection *stream, const struct trim *trim)
 {
+    struct stream_id first =
+        collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
     uint64_t count = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
     if (count > 0 && trim->about) count = whole_batches(call, stream, trim, count);
-    if (count == 0) return 0;
-    if (trim->references == REFERENCES_DELETED) delete_references(stream, count);
-    if (trim->references == REFERENCES_NONE && stream_group_count(stream) > 0) {
+    if (count > 0 && trim->references == REFERENCES_NONE && stream_group_count(stream) > 0) {
         count = trim_acknowledged(stream, trim, count);
     } else {
         stream_cut(stream, count);
     }
+    if (trim->references == REFERENCES_DELETED && (count > 0 || trim->by == TRIM_BY_ID))
+        delete_references(stream, trim, first);
     if (count > 0) call_notify(call, NOTIFY_STREAM, "xtrim", call->argv[1]);
     return count;
 }

@@ -33,7 +33,8 @@ enum err rdb_read_collection(
 
 /* Both write a payload to an empty buffer, which remembers if there was no memory. Every Redis since 5.0 and every
  * Valkey reads it, but for a hash with fields that expire: the two have no such form in common, and it is Valkey 9's.
- * A stream needs Redis 7.0, or 7.2 if a consumer was seen since it was last active.
+ * A stream needs Redis 7.0, or 7.2 if a consumer was seen since it was last active, or Valkey 9.1 if it has a string
+ * of 16,378 or 2,097,146 bytes.
  * False: it would have more than `size_max` bytes. */
 void rdb_write_string(struct buffer *out, struct bytes string);
 bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max);

@@ -10,14 +10,22 @@ struct node {
     uint64_t strings; /* how many these are */
     uint64_t count;
     struct stream_entry first;
+    bool disputed; /* some string has a size for which is_disputed() holds */
 };
 
 /* ---- listpacks ---- */
 
+/* A listpack entry ends with its size. For the last size of each width Redis 7 expects one byte more than Valkey 9.1
+ * and Redis 8.8 do. RESTORE does not check that, and the server crashes when it reads the entry. No encoding suits
+ * both, so such a payload gets a version that Redis refuses. */
+static bool is_disputed(uint64_t size)
+{
+    return size == (1 << 14) - 1 || size == (1 << 21) - 1;
+}
+
 static void pack(struct buffer *out, const uint8_t *head, size_t head_size, struct bytes string)
 {
     uint64_t size = head_size + string.size;
-    /* for the last size of each width Redis 7.0 wants a byte more, which newer ones refuse */
     size_t back = size < 1 << 7 ? 1 : size < 1 << 14 ? 2 : size < 1 << 21 ? 3 : 4;
     writer_bytes(out, head, head_size);
     writer_bytes(out, string.at, string.size);
@@ -46,6 +54,7 @@ static void add_string(struct node *node, struct bytes string)
     if (head_size == 1) head[0] = (uint8_t)(0x80 | string.size);
     if (head_size == 2) store_u16_be(head, (uint16_t)(0xe000 | string.size));
     pack(&node->bytes, head, head_size, string);
+    node->disputed = node->disputed || is_disputed(head_size + string.size);
     node->strings++;
 }
 
@@ -116,22 +125,26 @@ static void end_node(struct buffer *out, struct node *node)
     *node = (struct node){0};
 }
 
-static void put_entries(struct buffer *out, struct collection *stream, uint64_t size_max)
+/* True: a string has a disputed size. */
+static bool put_entries(struct buffer *out, struct collection *stream, uint64_t size_max)
 {
     struct stream_span span = STREAM_ALL;
     struct stream_entry entry;
     struct node node = {0};
     uint32_t nodes = 0;
+    bool disputed = false;
     writer_number(out, LENGTH_32, 1);
     size_t place = out->size;
     writer_number(out, 0, sizeof nodes);
     while (!out->failed && out->size <= size_max && stream_take(stream, &span, 0, &entry)) {
         nodes += node.count == 0;
         add_entry(&node, entry);
+        disputed = disputed || node.disputed;
         if (node.count == NODE_ENTRIES || node.bytes.size >= NODE_BYTES) end_node(out, &node);
     }
     if (node.count > 0) end_node(out, &node);
     if (!out->failed) store_u32(out->at + place, __builtin_bswap32(nodes));
+    return disputed;
 }
 
 /* ---- groups ---- */
@@ -192,7 +205,8 @@ bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t si
     struct stream_group group = {0};
     bool with_activity = needs_activity(stream);
     writer_number(out, with_activity ? FORM_STREAM_ACTIVE : FORM_STREAM_COUNTING, 1);
-    put_entries(out, stream, size_max);
+    uint16_t version = with_activity ? VERSION_STREAM_ACTIVE : VERSION_STREAM_COUNTING;
+    if (put_entries(out, stream, size_max)) version = VERSION_VALKEY;
     writer_length(out, collection_count(stream));
     put_id(out, state->last);
     put_id(out, state->first);
@@ -201,6 +215,6 @@ bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t si
     writer_length(out, stream_group_count(stream));
     while (!out->failed && out->size <= size_max && stream_group_next(stream, &group))
         put_group(out, stream, &group, with_activity);
-    writer_footer(out, with_activity ? VERSION_STREAM_ACTIVE : VERSION_STREAM_COUNTING);
+    writer_footer(out, version);
     return out->size <= size_max;
 }

@@ -230,7 +230,8 @@ def test_what_redis_and_valkey_have_written_is_read():
             check(make(client, commands), name)
             expected[name], ours = content(client, True), client.must("DUMP", "k")
             check(restored(client, ours, True) == expected[name], "our own", name)
-            version = 80 if "expiring" in name else 11 if "active" in name else 10 if "stream" in name else 9
+            disputed = b"\xf0" + struct.pack("<I", 16378) in ours  # a listpack entry that Redis 7 would misread
+            version = 80 if "expiring" in name or disputed else 11 if "active" in name else 10 if "stream" in name else 9
             check(ours[-10] == version, "the version", name)
         for server, name, payload in recorded():
             check(restored(client, payload, True) == expected[name], server, name)
@@ -256,10 +257,17 @@ def test_old_forms_are_read_and_the_installed_redis_reads_ours():
                 if name == "stream":  # an entry of a listpack with 16,383 bytes: Redis 7.0 and newer ones do not read each other's
                     client.must("XDEL", "k", *[entry[2] for entry in ENTRIES if len(str(entry[-1])) == 16378])
                 dumps.append((client.must("DUMP", "k"), content(client)))
+        for size in (16377, 16378, 16379, 2097145, 2097146, 2097147):
+            for entry in (["f", "c" * size], ["c" * size, "v"]):
+                make(client, [["XADD", "k", 1, *entry], ["XADD", "k", 2, "f", "v"]])
+                dumps.append((client.must("DUMP", "k"), None if size in (16378, 2097146) else content(client)))
     if shutil.which("redis-server"):
         with Redis() as redis, Client(redis.port) as client:
             for payload, expected in dumps:
-                check(restored(client, payload) == expected, payload[:20])
+                if expected is None:
+                    check(client.cmd("RESTORE", "k", 0, payload, "REPLACE") == WRONG, "Redis 7 must refuse what it would misread")
+                else:
+                    check(restored(client, payload) == expected, payload[:20])
 
 
 def test_what_is_no_payload_changes_nothing():

@@ -95,11 +95,56 @@ def check_each_group_is_served(node, client):
         same([line[i].read()[0][1][0][0] for i in served], [b"%d-0" % number] * len(served))
 
 
+def check_approximate_trimming(client):
+    """Whatever LIMIT is, a stream stays within two batches of its length. A batch is 100 entries or 4 KiB."""
+    for size, batch, count in ((1, 100, 450), (300, 13, 90), (5000, 1, 20)):
+        for limit in ([], ["LIMIT", 1], ["LIMIT", 7], ["LIMIT", 99], ["LIMIT", 0]):
+            for threshold in (lambda i: ["MAXLEN", "~", 10], lambda i: ["MINID", "~", max(0, i - 9)]):
+                client.must("DEL", "near")
+                client.pipeline([("XADD", "near", *threshold(i), *limit, i, "f", "x" * size) for i in range(1, count)])
+                length = client.must("XLEN", "near")
+                check(10 <= length <= 10 + 2 * batch, size, limit, threshold(0), length)
+    client.pipeline([("XADD", "backlog", i, "f", "v") for i in range(1, 400)])
+    same(client.pipeline([("XTRIM", "backlog", "MAXLEN", "~", 10, "LIMIT", 30)] * 2), [30, 30])
+
+
+def check_progress(client):
+    """Five entries, of which the group has read one; then these commands; then entries-read and lag."""
+    for commands, wanted in (("XTRIM p MAXLEN 1", (1, 1)), ("XTRIM p MAXLEN 0", (1, 0)), ("XDEL p 1 2 3 4 5", (1, 0)),
+                             ("XTRIM p MINID 4,XREADGROUP GROUP g c COUNT 1 STREAMS p >", (4, 1)), ("XDEL p 3", (1, None)),
+                             ("XCLAIM p g c 0 1 LASTID 3", (3, 2)), ("XSETID p 9 ENTRIESADDED 50", (1, 4)),
+                             ("XGROUP SETID p g $ ENTRIESREAD 99,XADD p 6 f v", (5, 1))):
+        client.pipeline([("DEL", "p")] + [("XADD", "p", i, "f", "v") for i in range(1, 6)])
+        for command in ["XGROUP CREATE p g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS p >"] + commands.split(","):
+            client.must(*command.split())
+        group = fields(client.must("XINFO", "GROUPS", "p")[0])
+        check((group[b"entries-read"], group[b"lag"]) == wanted, commands, group)
+
+
+def check_newest_entry(client):
+    client.pipeline([("XADD", "n", i, "f", "v") for i in (1, 2, 3)])
+    for command in (("XDEL", "n", 3), ("XSETID", "n", 9)):
+        client.must(*command)
+        same(client.must("XREAD", "BLOCK", 5000, "STREAMS", "n", "+"), [[b"n", [[b"2-0", [b"f", b"v"]]]]])
+
+
+def check_references_to_deleted_entries(client):
+    for threshold, left in (("MAXLEN 2", [6, 7]), ("MAXLEN 0", []), ("MINID 5", [5, 6, 7]), ("MINID 2", [2, 3, 4, 5, 6, 7])):
+        client.pipeline([("DEL", "r"), ("XGROUP", "CREATE", "r", "g", 0, "MKSTREAM")] + [("XADD", "r", i, "f", "v") for i in range(1, 8)])
+        client.pipeline([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "r", ">"), ("XDEL", "r", 1, 3, 5)])
+        client.must("XTRIM", "r", *threshold.split(), "DELREF")
+        same([id_of(pending[0])[0] for pending in client.must("XPENDING", "r", "g", "-", "+", 10)], left)
+
+
 def test_on_one_node():
     with Node() as node, node.client() as client:
         check_times(client)
         check_asking_in_vain(node, client)
         check_keys(client)
+        check_approximate_trimming(client)
+        check_progress(client)
+        check_newest_entry(client)
+        check_references_to_deleted_entries(client)
         check_events(node, client)
         check_each_group_is_served(node, client)
 

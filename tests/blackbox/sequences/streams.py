@@ -78,7 +78,8 @@ class Streams:
         return ["STREAMS"] + keys + [self.rng.choice(ids + (self.id(),)) for _ in keys]
 
     def read(self, strings, key):
-        return ["XREAD"] + self.count() + self.sources(key, "0", "$", "+")
+        """Without +, for which Valkey finds nothing after the last entry was deleted."""
+        return ["XREAD"] + self.count() + self.sources(key, "0", "$")
 
     def create(self, strings, key):
         return ["XGROUP", "CREATE", key, self.group(), self.rng.choice(["0", "0", "$", self.id()])] + some(self.rng, ["MKSTREAM"])
@@ -150,6 +151,9 @@ def timeless(reply):
     for i in range(1, len(items)):
         if word_of(items[i - 1]) in OPEN and items[i] != b":-1\r\n":
             items[i] = b"open"
+        # Valkey's numbers drift after trimming, so only whether they are known is compared
+        if word_of(items[i - 1]) in (b"lag", b"entries-read") and items[i][:1] == b":":
+            items[i] = b"known"
     if len(items) in (3, 4) and all(isinstance(item, bytes) and item[:1] == b":" for item in items[-2:]):
         items[-2] = b"open"
     return Aggregate(reply.head, items)
