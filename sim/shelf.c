@@ -137,17 +137,23 @@ static bool is_there_for_sure(const struct shelf_key *key)
 static void cut(struct shelf_key *key, size_t first, size_t count)
 {
     struct shelf_element *at = key->elements.at;
+    bool may_stay = false;
+    for (size_t i = first; i < first + count; i++)
+        may_stay = may_stay || at[i].doomed;
     key->elements.count -= count;
     if (count > 0)
         memmove(at + first, at + first + count, (key->elements.count - first) * sizeof *at);
     if (key->elements.count > 0) return;
     key->doomed = false;
-    memset(key->id, 0, sizeof key->id);
+    /* A hash whose fields have all expired stays stored until the leader removes them. HSET may reuse it till then. */
+    if (!may_stay) memset(key->id, 0, sizeof key->id);
 }
 
 static void clear(struct shelf_key *key)
 {
-    cut(key, 0, key->elements.count);
+    key->elements.count = 0;
+    key->doomed = false;
+    memset(key->id, 0, sizeof key->id);
 }
 
 void shelf_clear(struct shelf *shelf)
