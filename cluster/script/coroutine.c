@@ -14,12 +14,16 @@ static int coroutine_resume(lua_State *lua)
     lua_State *thread = lua_tothread(lua, 1);
     luaL_argcheck(lua, thread != NULL, 1, "coroutine expected");
     meter_look(meter);
+    /* Lua makes room for the arguments before it refuses a coroutine that is active. If that allocation failed, the
+     * error would jump to the active coroutine, past this one. */
+    lua_Debug frame;
+    if (lua_status(thread) == 0 && lua_getstack(thread, 0, &frame)) lua_settop(lua, 1);
     /* Lua's resume raises errors of its own, too; the meter must not be left with the wrong thread by those */
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
-    meter_switch(meter, thread);
+    meter_switch(meter, thread, lua);
     int status = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0);
-    meter_switch(meter, lua);
+    meter_switch(meter, lua, NULL);
     meter_raise_again(meter);
     return status != 0 ? lua_error(lua) : lua_gettop(lua);
 }

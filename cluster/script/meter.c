@@ -119,10 +119,12 @@ static void *allocate(void *ctx, void *block, size_t before, size_t size)
         return NULL;
     }
     bool metered = size > before && meter->limits != NULL;
-    if (metered && !may_grow(meter, size - before)) return NULL;
-    void *moved = block == NULL ? malloc(size) : realloc(block, size);
+    void *moved = NULL;
+    if (!metered || may_grow(meter, size - before))
+        moved = block == NULL ? malloc(size) : realloc(block, size);
     if (moved == NULL && size > before) {
         note_end(meter, METER_MEMORY);
+        meter->refused = true;
         return NULL;
     }
     meter->used += size - before;
@@ -131,13 +133,14 @@ static void *allocate(void *ctx, void *block, size_t before, size_t size)
     return moved != NULL ? moved : block; /* Lua counts on it that shrinking does not fail */
 }
 
-/* An allocation failed for a coroutine that was not running, as when its stack grows for the arguments of a resume. It
- * has nobody to catch that, and Lua would end the process. The main thread has. */
+/* An allocation failed for a suspended coroutine, as when its stack grows for the arguments of a resume. That coroutine
+ * has no error handler, and Lua would end the process. The error goes to the thread that called resume: a jump to any
+ * other thread would leave the threads in between with jump buffers of C frames that are gone. */
 static int on_panic(lua_State *lua)
 {
     struct meter *meter = meter_of(lua);
-    ASSERT(meter->limits != NULL && lua != meter->main);
-    meter->thread = meter->main;
+    ASSERT(meter->limits != NULL && lua == meter->thread && meter->resumer != NULL);
+    meter->thread = meter->resumer;
     meter_raise(meter, METER_MEMORY);
 }
 
@@ -154,6 +157,7 @@ void meter_begin(struct meter *meter, const struct script_limits *limits)
     ASSERT(meter->limits == NULL && limits->memory <= SIZE_MAX / 2);
     meter->limits = limits;
     meter->end = METER_RUNNING;
+    meter->refused = false;
     meter->began_ns = limits->clock->monotonic_ns(limits->clock->ctx);
     meter->steps = 0;
     meter->look_at = METER_LOOK_STEPS;
@@ -169,8 +173,9 @@ enum meter_end meter_finish(struct meter *meter)
     return meter->end;
 }
 
-void meter_switch(struct meter *meter, lua_State *thread)
+void meter_switch(struct meter *meter, lua_State *thread, lua_State *resumer)
 {
+    meter->resumer = resumer;
     meter->thread = thread;
     set_hook(meter);
 }

@@ -27,12 +27,14 @@ enum {
 struct meter {
     lua_State *main;
     lua_State *thread; /* the one that runs */
+    lua_State *resumer; /* the thread that is starting `thread`; NULL once a resume has returned */
     size_t used; /* bytes */
     uint32_t large[64]; /* how many large blocks there are, by the highest bit of their size */
     int interval; /* instructions between two hooks */
 
     const struct script_limits *limits; /* NULL between runs, when the rest means nothing */
     enum meter_end end;
+    bool refused; /* an allocation of Lua has failed */
     uint64_t began_ns;
     int64_t steps, look_at;
     size_t used_max, collect_at;
@@ -42,8 +44,8 @@ struct meter {
 bool meter_open(struct meter *meter);
 void meter_begin(struct meter *meter, const struct script_limits *limits);
 enum meter_end meter_finish(struct meter *meter);
-/* Another coroutine runs from now on. */
-void meter_switch(struct meter *meter, lua_State *thread);
+/* Another coroutine runs from now on. `resumer` is NULL when a resume returns to `thread`. */
+void meter_switch(struct meter *meter, lua_State *thread, lua_State *resumer);
 uint64_t meter_elapsed_ns(const struct meter *meter);
 
 /* Raises the end; an earlier one counts. */

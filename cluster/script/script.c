@@ -346,6 +346,8 @@ enum script_outcome script_run(
         if (strstr(lua_tostring(lua, -1), ": stack overflow script: ") != NULL)
             outcome = SCRIPT_EXCEEDED;
     }
+    /* Lua 5.1 hides entries of a table whose resize fails halfway, so the library's variables cannot be trusted */
+    if (meter->refused && run->function != NULL) drop(interpreter, compiled);
     tidy_up(interpreter);
     /* nothing else outlasts a run, so it is libraries that keep so much */
     if (interpreter->settled > 2 * (size_t)SCRIPT_CACHE_SIZE_MAX)

@@ -8,7 +8,8 @@
  *
  * Whatever a text says, compiling and running it ends within the limits, touches nothing but what is passed in, and
  * leaves nothing that another script could see. Only a library keeps its own local variables from call to call, for as
- * long as it stays compiled. docs/decisions/0056-lua-in-a-sandbox.md says how.
+ * long as it stays compiled; a failed allocation in one of its functions drops it.
+ * docs/decisions/0056-lua-in-a-sandbox.md says how.
  *
  * An interpreter keeps what it has compiled, by the SHA-1 of the text. That is only a cache: what was not used for long
  * is dropped, and whoever promises to know a script keeps its text. One thread, and one run at a time. */

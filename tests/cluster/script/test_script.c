@@ -3,20 +3,21 @@
 #include <stdio.h>
 
 #include "cluster/codec/resp_answer.h"
-#include "cluster/script/script.h"
+#include "cluster/script/script_internal.h"
 
 static struct interpreter *interpreter;
 static struct script_limits limits;
 static struct buffer out, logged;
 static enum script_outcome outcome;
 static int dialect;
-static uint64_t looks, commands;
+static uint64_t looks, commands, late_look = UINT64_MAX;
 
-/* Each look takes a microsecond. */
+/* Each look takes a microsecond. From `late_look` on, each takes an hour. */
 static uint64_t read_clock(void *ctx)
 {
     (void)ctx;
-    return ++looks * 1000;
+    looks++;
+    return looks * 1000 + (looks > late_look ? (looks - late_look) * 3600000000000 : 0);
 }
 
 /* ECHO answers its argument, RAW takes it for RESP, DIALECT answers a map, STOP ends the run. */
@@ -73,6 +74,7 @@ TestSuite(script_libraries, .init = begin, .fini = end, .timeout = 120);
 TestSuite(script_sandbox, .init = begin, .fini = end, .timeout = 120);
 TestSuite(script_limits, .init = begin, .fini = end, .timeout = 120);
 TestSuite(script_functions, .init = begin, .fini = end, .timeout = 120);
+TestSuite(script_faults, .init = begin, .fini = end, .timeout = 120);
 
 /* With a blank for each end of a line, but the last. */
 static const char *answered(void)
@@ -574,4 +576,196 @@ Test(script_limits, between_runs_there_is_no_more_garbage_than_what_lives)
         gives("return #{{}, {}}", ":2");
         cr_assert_leq(script_memory(interpreter), 2 * fresh + 4096);
     }
+}
+
+/* ---- a fault at every point of a run ---- */
+
+/* The linker sends all allocations of Lua and of the interpreter here. */
+void *__real_malloc(size_t size);
+void *__real_calloc(size_t count, size_t size);
+void *__real_realloc(void *block, size_t size);
+void *__wrap_malloc(size_t size);
+void *__wrap_calloc(size_t count, size_t size);
+void *__wrap_realloc(void *block, size_t size);
+
+enum fault {
+    FAULT_ONE_ALLOCATION,
+    FAULT_ALL_ALLOCATIONS, /* from that point on */
+    FAULT_STEPS,
+    FAULT_TIME,
+};
+
+static int64_t allocations_left = INT64_MAX;
+static bool allocations_stay_failed;
+
+static bool may_allocate(void)
+{
+    allocations_left--;
+    return allocations_stay_failed ? allocations_left >= 0 : allocations_left != -1;
+}
+
+void *__wrap_malloc(size_t size)
+{
+    return may_allocate() ? __real_malloc(size) : NULL;
+}
+
+void *__wrap_calloc(size_t count, size_t size)
+{
+    return may_allocate() ? __real_calloc(count, size) : NULL;
+}
+
+void *__wrap_realloc(void *block, size_t size)
+{
+    return may_allocate() ? __real_realloc(block, size) : NULL;
+}
+
+/* `work` is interrupted. `check` runs afterwards in the same library, uses what `work` has left, and returns true. */
+struct workload {
+    const char *locals, *work, *result, *check;
+};
+
+static const struct workload workloads[] = {
+    /* coroutines that resume each other with enough values to grow a stack, and outlive the call */
+    {"local all = {} local function new(f) all[#all + 1] = coroutine.create(f) return all[#all] "
+     "end "
+     "local function feed(c, n) return coroutine.resume(c, unpack({}, 1, n)) end",
+        "local outer outer = new(function() "
+        "  local middle = new(function() "
+        "    feed(new(function(...) coroutine.yield(...) end), 100) feed(outer, 200) "
+        "    coroutine.yield(pcall(coroutine.wrap(function(...) error({...}) end), 1, 2)) end) "
+        "  feed(middle, 60) coroutine.yield(unpack({}, 1, 90)) feed(middle, 300) return 7 end) "
+        "feed(outer, 50) return select(2, feed(outer, 400))",
+        ":7",
+        "for round = 1, 3 do for _, c in ipairs(all) do feed(c, 1000 * round) end end "
+        "for _, c in ipairs(all) do assert(coroutine.status(c) == 'dead') end"},
+    /* a table whose integer keys move from its hash part to its array part */
+    {"local t, low = {}, 65", "for i = 64, 1, -1 do t[i] = i t['k' .. i] = i low = i end return #t",
+        ":64", "for i = low, 64 do assert(t[i] == i) end"},
+    /* the libraries, the compiler, commands, and errors that are caught */
+    {"local kept = {} local function deep(n) if n > 0 then return 1 + deep(n - 1) end return 0 end",
+        "kept[1] = cjson.decode(cjson.encode({a = {1, 2, {b = 'c'}}, d = ('e'):rep(50)})) "
+        "kept[2] = cmsgpack.unpack(cmsgpack.pack(kept[1])) "
+        "kept[3] = {struct.unpack('>Is', struct.pack('>Is', 7, 'text'))} "
+        "kept[4] = ('a b c'):rep(9):gsub('%a', function(s) return ('%5s'):format(s:upper()) end) "
+        "kept[5] = loadstring('local a = ... return function() return a .. [[ [x] ]] end')(1.5) "
+        "for word in kept[4]:gmatch('%S+') do table.insert(kept[3], word) end "
+        "table.sort(kept[3], function(a, b) return tostring(a) < tostring(b) end) "
+        "kept[6] = {xpcall(function() redis.call('x') end, cjson.encode)} "
+        "kept[7] = {pcall(loadstring, 'x x'), load(('return 1'):gmatch('.'))} "
+        "kept[8] = setmetatable({}, {__mode = 'v', __index = function(_, k) return k .. k end}).x "
+        "redis.setresp(3) redis.log(1, 'x') collectgarbage() "
+        "return {deep(100), redis.call('echo', 12), redis.call('dialect'), {ok = kept[8]}}",
+        "*4 :100 $2 12 *0 +xx", "for _, value in pairs(kept) do cmsgpack.pack(value) end"},
+};
+
+static void arm(enum fault fault, int64_t point)
+{
+    allocations_stay_failed = fault == FAULT_ALL_ALLOCATIONS;
+    if (fault == FAULT_STEPS) {
+        limits.steps = (uint64_t)point * 41;
+    } else if (fault == FAULT_TIME) {
+        limits.time_ns = 1000000000;
+        late_look = looks + (uint64_t)point;
+    } else {
+        allocations_left = point;
+        return;
+    }
+    /* as if a huge string existed: the hook then checks the limits after every instruction */
+    interpreter->meter.large[40] = 1;
+    interpreter->meter.interval = 1;
+}
+
+/* Compiles and runs the text with a fault at that point. False: the run ended before the point. */
+static bool interrupt(
+    const char *text, const char *function, const char *result, enum fault fault, int64_t point)
+{
+    enum script_kind kind = function != NULL ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
+    struct script_limits usual = limits;
+    cr_assert_not_null(buffer_reserve(&out, 4096));
+    cr_assert_not_null(buffer_reserve(&logged, 4096));
+    arm(fault, point);
+    const struct script *script = compile(kind, text);
+    if (script == NULL && fault == FAULT_STEPS) {
+        /* compiling and running count their steps separately */
+        limits = usual;
+        script = compile(kind, text);
+        arm(fault, point);
+    }
+    const char *got = run(script, function);
+    bool reached = allocations_left < 0 || got[0] == '-';
+    allocations_left = INT64_MAX;
+    late_look = UINT64_MAX;
+    limits = usual;
+    if (strcmp(got, result) != 0 && strstr(got, "exceeded the limit") == NULL)
+        cr_assert_not_null(strstr(got, "memory"), "point %lld gives %s", (long long)point, got);
+    return reached;
+}
+
+static void interrupt_everywhere(const struct workload *load, bool in_library, enum fault fault)
+{
+    char text[3000];
+    (void)snprintf(text, sizeof text,
+        in_library ? "#!lua name=a\n%s redis.register_function('work', function() %s end) "
+                     "redis.register_function('check', function() %s return true end)"
+                   : "%s %s",
+        load->locals, load->work, load->check);
+    const char *function = in_library ? "work" : NULL;
+    int64_t point = 0;
+    for (bool reached = true; reached; point++) {
+        reached = interrupt(text, function, load->result, fault, point);
+        if (in_library) {
+            /* a second error would follow any stale jump buffer that the first has left */
+            for (int64_t next = 0; next < 12 && fault <= FAULT_ALL_ALLOCATIONS; next++)
+                (void)interrupt(text, "check", ":1", FAULT_ONE_ALLOCATION, next);
+            const char *got = run(compile(SCRIPT_LIBRARY, text), "check");
+            cr_assert_str_eq(got, ":1", "point %lld leaves %s", (long long)point, got);
+        }
+        cr_assert_str_eq(
+            run(compile(in_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN, text), function), load->result);
+        gives("return type(math) .. #KEYS", "$6 table1");
+        end(); /* which asserts that all memory comes back */
+        begin();
+    }
+    cr_assert_gt(point, 20);
+}
+
+static void interrupt_all_workloads(enum fault fault)
+{
+    for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++) {
+        interrupt_everywhere(&workloads[i], false, fault);
+        interrupt_everywhere(&workloads[i], true, fault);
+    }
+}
+
+Test(script_faults, each_allocation_fails_in_turn)
+{
+    interrupt_all_workloads(FAULT_ONE_ALLOCATION);
+}
+
+Test(script_faults, memory_runs_out_at_each_allocation)
+{
+    interrupt_all_workloads(FAULT_ALL_ALLOCATIONS);
+}
+
+Test(script_faults, steps_run_out_at_each_point)
+{
+    interrupt_all_workloads(FAULT_STEPS);
+}
+
+Test(script_faults, time_runs_out_at_each_look_at_the_clock)
+{
+    interrupt_all_workloads(FAULT_TIME);
+}
+
+Test(script_faults, opening_fails_cleanly_at_each_allocation)
+{
+    struct interpreter *opened = NULL;
+    for (int64_t point = 0; opened == NULL; point++) {
+        arm(FAULT_ALL_ALLOCATIONS, point);
+        opened = script_open("7.2.4", 1);
+        allocations_left = INT64_MAX;
+    }
+    script_close(interpreter);
+    interpreter = opened;
+    gives("return cjson.encode(KEYS)", "$5 [\"k\"]");
 }
