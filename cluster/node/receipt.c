@@ -134,7 +134,7 @@ void receipt_write(struct node *node, struct node_execution *execution)
     ASSERT(node->txn.spare == RECEIPT_ROOM && !execution->remembered);
     /* without room for a long reply the write goes on: only a repeat would miss it */
     if (whole && is_long && reply.size <= VALUE_SIZE_MAX - HEAD_SIZE &&
-        node_admit(node, node->txn.bytes + reply.size) == OK)
+        txn_can_grow(node, reply.size))
         (void)put(node, execution, true, &reply);
     node->txn.spare = 0;
     if (!put(node, execution, false, whole && !is_long ? &reply : NULL))

@@ -47,6 +47,14 @@ enum err node_admit_removal(struct node *node, size_t size)
     return engine_admit_removal(node->host.engine, logged_size(node, size));
 }
 
+bool txn_can_grow(struct node *node, size_t size)
+{
+    enum { FULL_DISK_MAX = 1 << 20 };
+    struct engine *engine = node->host.engine;
+    enum err err = wal_admit(engine_wal(engine), logged_size(node, node->txn.bytes + size));
+    return (err == OK || err == ERR_AGAIN) && (size <= FULL_DISK_MAX || !engine_is_full(engine));
+}
+
 void node_txn_begin(struct node *node)
 {
     ASSERT(!node->host.drafting);

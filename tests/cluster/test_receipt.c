@@ -1,4 +1,5 @@
 #include <criterion/criterion.h>
+#include <stdio.h>
 
 #include "tests/cluster/driver_world.h"
 
@@ -165,6 +166,24 @@ Test(receipt, a_reply_that_is_not_kept_is_not_taken_for_an_older_one, .fini = en
     cr_assert_eq(ask(1, 101, 1, 0).job, 8);
     cr_assert_eq(ask(1, 101, 1, 1).how, FORGOTTEN);
     cr_assert_eq(jobs(), 7);
+}
+
+Test(receipt, a_long_reply_is_kept_on_a_full_disk, .fini = end)
+{
+    sim_kv_on_small_disk(&world.kv);
+    begin_with(9);
+    sim_kv_set_full(world.stores, "store", true);
+    for (int i = 0; i < 1000 && node_admit(world.node, 5000) != ERR_FULL; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%d", i);
+        if (node_admit(world.node, 5000) == OK) (void)put(key, 5000);
+        run(10);
+    }
+    cr_assert_eq(node_admit(world.node, 5000), ERR_FULL);
+    reply_size = 5000;
+    cr_assert_eq(ask(1, 100, 1, 0).job, 9);
+    struct reply reply = ask(1, 100, 1, 1);
+    cr_assert(reply.job == 9 && reply.size == reply_size);
 }
 
 /* Writes the largest value that it may. */
