@@ -102,7 +102,9 @@ script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follow
 script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
 script_test(packages.py NAME packages_all ARGS test_the_program_runs_from_its_tarball test_the_sources_build_from_their_tarball
   test_lintian_finds_no_error test_the_package_is_installed_upgraded_removed_and_purged SERIAL LABELS "once;long")
-script_test(golden_folders.py LABELS "cluster;once")
+script_test(golden_folders.py ARGS test_nodes_that_were_stopped test_nodes_that_were_killed test_members test_backups
+  LABELS "cluster;once")
+script_test(golden_folders.py NAME golden_types ARGS test_all_types LABELS once)
 script_test(restore_whole.py LABELS long)
 script_test(compact.py LABELS long)
 script_test(parts.py LABELS long)

@@ -11,7 +11,8 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(HERE, "..", "lib")]
+sys.path[:0] = [HERE, os.path.join(HERE, "..", "lib"), os.path.join(HERE, "..", "golden", "folder")]
+import content  # noqa: E402
 import lib  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from lib import Node, check, eventually, main, run, temp_folder  # noqa: E402
@@ -20,12 +21,16 @@ from questions import ask_all  # noqa: E402
 GOLDEN = os.path.join(lib.SOURCE, "tests", "golden", "folder")
 
 
-def unpack(name):
-    """Where it is, and what it has to answer."""
+def extract(name):
     root = temp_folder()
     subprocess.run(["tar", "-C", root, "-xJf", os.path.join(GOLDEN, name + ".tar.xz")], check=True)
+    return root
+
+
+def unpack(name):
+    """Where it is, and what it has to answer."""
     with open(os.path.join(GOLDEN, name + ".json"), encoding="ascii") as file:
-        return root, json.load(file)
+        return extract(name), json.load(file)
 
 
 def verify(folder):
@@ -33,10 +38,14 @@ def verify(folder):
     check(done.code == 0, done)
 
 
-def is_raised(folder):
+def format_of(folder):
     """Earlier programs go by this line when they say that a folder is of a newer version."""
     with open(os.path.join(folder, "identity"), encoding="ascii") as file:
-        return file.read().splitlines()[1] == "format 6"
+        return file.read().splitlines()[1]
+
+
+def is_raised(folder):
+    return format_of(folder) == "format 6"
 
 
 def ask_twice(folder, questions):
@@ -104,6 +113,49 @@ def test_backups():
         check(done.code == 0, done)
         verify(folder)
         ask_twice(folder, questions)
+
+
+def ask_plan(node, plan, scripts=True):
+    """`restore --node` leaves out the scripts of SCRIPT LOAD."""
+    client, selected = node.client(), "0"
+    # before SELECT can make a bucket that is missing
+    names = [(row if isinstance(row, bytes) else content.as_dict(row)[b"name"]).decode() for row in client.must("BUCKET", "LIST")]
+    check(sorted(name for name in names if not name.isdigit()) == sorted(plan.named), names)
+    questions = [question for question in plan.questions if scripts or question[1][0] != "EVALSHA"]
+    for bucket, keys in plan.keys.items():
+        questions += [(bucket, ("KEYS", "*"), sorted(keys), sorted), (bucket, ("DBSIZE",), len(keys), int)]
+    for bucket, command, expected, view in questions:
+        if bucket != selected:
+            client.must("SELECT", bucket)
+            selected = bucket
+        reply = view(client.must(*command))
+        check(reply == expected, bucket, str(command)[:200], str(reply)[:200], str(expected)[:200])
+    for commands, begins in plan.trials:
+        reply = node.client().pipeline(commands)[-1]
+        check(str(reply).startswith(begins), commands, reply)
+
+
+def test_all_types():
+    """The killed folder, also after a restart, and the backup, restored in both ways."""
+    for version, folder_format in (("0.5.0", "format 4"), ("0.7.0", "format 5")):
+        print("  " + version, flush=True)
+        root, plan = extract(version + "-types"), content.plan(version)
+        killed, backup, restored = (os.path.join(root, name) for name in ("killed", "golden.backup", "restored"))
+        check(format_of(killed) == folder_format, format_of(killed))
+        verify(killed)
+        verify(backup)
+        done = run("restore", "--in", backup, "--data", restored)
+        check(done.code == 0, done)
+        for folder in (killed, killed, restored):
+            with Node(data=folder) as node:
+                ask_plan(node, plan)
+                check(node.term() == 0)
+            verify(folder)
+        with Node() as node:
+            done = run("restore", "--in", backup, "--node", node.http_address)
+            check(done.code == 0, done)
+            ask_plan(node, plan, scripts=False)
+        lib._remove(root)
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 """Makes data folders and a backup with a given program, for every later one to open (tests/blackbox/golden_folders.py):
 
     DURAMEN=PROGRAM tests/golden/folder/make.py VERSION             # as VERSION-*.tar.xz: a node that was stopped, one that was
-                                                                    # killed, the members of a cluster, and a backup
+                                                                    # killed, the members of a cluster, a backup, and all types
     DURAMEN=PROGRAM tests/golden/folder/make.py VERSION backup      # some of them
 
 Beside each stands what it holds, as questions with their replies (tests/lib/questions.py). What the program does not
@@ -17,6 +17,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, "..", "..", folder) for folder in ("blackbox", "lib")]
+import content  # noqa: E402
 import lib  # noqa: E402
 from cluster import Clock, Cluster  # noqa: E402
 from lib import Node, RespError, check, eventually, temp_folder  # noqa: E402
@@ -159,17 +160,18 @@ def end_while_it_writes(story):
     story.node.kill9()
 
 
-def pack(name, root, content, questions):
+def pack(name, root, paths, questions=()):
     """Slots of the log are mostly zeros."""
     target = os.path.join(HERE, name + ".tar.xz")
     sparse = ["tar", "--sparse", "--hole-detection=raw", "--owner=0", "--group=0"]
-    subprocess.run(sparse + ["-C", root, "-cf", root + ".tar"] + content, check=True)
+    subprocess.run(sparse + ["-C", root, "-cf", root + ".tar"] + paths, check=True)
     with open(target, "wb") as file:
         subprocess.run(["xz", "-9e", "-c", root + ".tar"], stdout=file, check=True)
     os.unlink(root + ".tar")
-    with open(os.path.join(HERE, name + ".json"), "w", encoding="ascii") as file:
-        json.dump(questions, file, indent=0)
-        file.write("\n")
+    if questions:
+        with open(os.path.join(HERE, name + ".json"), "w", encoding="ascii") as file:
+            json.dump(questions, file, indent=0)
+            file.write("\n")
     print("%s: %d bytes, %d questions" % (name, os.path.getsize(target), len(questions)), flush=True)
 
 
@@ -214,9 +216,36 @@ def make_backup(version):
     pack(version + "-backup", root, ["backup"], story.questions)
 
 
+def write_round(node, writes):
+    client, selected = node.client(), "0"
+    for bucket, command in writes:
+        if bucket != selected:
+            client.must("SELECT", bucket)
+            selected = bucket
+        client.must(*command)
+
+
+def make_types(version):
+    """The data of content.py, as a killed folder and as a backup."""
+    root, plan = os.path.join(temp_folder(), "packed"), content.plan(version)
+    os.mkdir(root)
+    with Node(data=os.path.join(root, "killed")) as node:
+        write_round(node, plan.writes["a"])
+        check(node.term() == 0)
+        node.start()
+        write_round(node, plan.writes["b"])
+        node.kill9()
+    # a backup makes a checkpoint, so it is taken from a copy
+    subprocess.run(["cp", "-a", "--sparse=always", "killed", "copy"], cwd=root, check=True)
+    with Node(data=os.path.join(root, "copy")) as node:
+        done = lib.run("backup", "--node", node.http_address, "--out", os.path.join(root, "golden.backup"))
+        check(done.code == 0, done)
+    pack(version + "-types", root, ["killed", "golden.backup"])
+
+
 def main():
     makers = {"stopped": lambda version: make_alone(version, False), "killed": lambda version: make_alone(version, True),
-              "members": make_members, "backup": make_backup}
+              "members": make_members, "backup": make_backup, "types": make_types}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(makers):
         print(__doc__, file=sys.stderr)
         sys.exit(2)
