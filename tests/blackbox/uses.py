@@ -36,7 +36,8 @@ MOVED = {
     # `status` has to begin with the verdict since 0.7.0, and shows a row a node in the place of raw fields
     "$~ duramen status": "$~ duramen status --details",
 }
-ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact")
+ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact",
+               "get", "set", "put", "del", "scan", "cli")
 HEADERS = ("content-type", "etag", "allow", "retry-after", "accept-encoding")
 SETTINGS = "data = here\nname = a\nlisten = 127.0.0.1:7379\nhttp = 127.0.0.1:7380\npeer = 127.0.0.1:7381\n"
 
