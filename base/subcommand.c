@@ -32,10 +32,30 @@ static const char *const synonyms[][3] = {{"p|port|host|address|addr|bind", "nod
     {"db|database", "bucket"}, {"ex|expire", "ttl"}, {"cacert", "ca"}, {"maxmemory", "memory"},
     {"secret|cluster-secret", "cluster-secret-file"}, {"j|o|format|output", "json"}};
 
-/* Abbreviations that named one flag before another came that begins alike. They keep their meaning. */
-static const char *const old_abbreviations[][3] = {{"n", "name"}, {"sc|scr", "scrub"},
-    {"req|requ|requi|requir|require", "requirepass"}, {"m", "mode"}, {"t", "tree", "ttl"},
-    {"k|ke", "keys", "key"}};
+/* Abbreviations that a release accepted and that a later flag made ambiguous. They keep their meaning; the first row
+ * that fits counts. tests/blackbox/interface.py names the rows that a new flag makes necessary. */
+static const struct {
+    const char *commands; /* NULL: each command that has the flag */
+    const char *typed, *flag;
+} old_abbreviations[] = {
+    {NULL, "n", "name"},
+    {NULL, "sc|scr", "scrub"},
+    {NULL, "req|requ|requi|requir|require", "requirepass"},
+    {"serve|config", "rep|repl", "replicas"},
+    {"bench", "m", "memory"},
+    {NULL, "m", "mode"},
+    {"bench", "b|bu", "busy"},
+    {"bench", "k|ke|key", "keys"},
+    {NULL, "k|ke", "key"},
+    {"sim", "c", "coverage"},
+    {"sim", "r", "runs"},
+    {"sim", "t", "ticks"},
+    {NULL, "t", "tree"},
+    {NULL, "t", "ttl"},
+    {"backup|bench|bucket|compact|config|directory|leader|member|move|own|restore|route|serve|"
+     "status",
+        "u|us", "usage"},
+};
 
 struct parser {
     struct command_line line;
@@ -105,24 +125,35 @@ static const struct option_spec *row_lettered(const struct subcommand *command, 
     return spec;
 }
 
-/* The first flag of the command that the table has for this name; NULL: none. */
-static const struct option_spec *row_in(
-    const char *const table[][3], size_t count, const struct subcommand *command, const char *name)
+/* The first flag of the command that is a synonym of this name; NULL: none. */
+static const struct option_spec *synonym_of(const struct subcommand *command, const char *name)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (option_word(table[i][0], name) < 0) continue;
-        for (size_t j = 1; j < 3 && table[i][j] != NULL; j++) {
-            const struct option_spec *spec = row_named(command, table[i][j]);
+    for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
+        if (option_word(synonyms[i][0], name) < 0) continue;
+        for (size_t j = 1; j < 3 && synonyms[i][j] != NULL; j++) {
+            const struct option_spec *spec = row_named(command, synonyms[i][j]);
             if (spec != NULL) return spec;
         }
     }
     return NULL;
 }
 
+/* The flag that this name abbreviated in an earlier release; NULL: none. */
+static const struct option_spec *old_meaning(const struct subcommand *command, const char *name)
+{
+    for (size_t i = 0; i < sizeof old_abbreviations / sizeof *old_abbreviations; i++) {
+        const char *commands = old_abbreviations[i].commands;
+        if (commands != NULL && option_word(commands, command->name) < 0) continue;
+        if (option_word(old_abbreviations[i].typed, name) < 0) continue;
+        const struct option_spec *spec = row_named(command, old_abbreviations[i].flag);
+        if (spec != NULL) return spec;
+    }
+    return NULL;
+}
+
 static const char *flag_meant(const struct subcommand *command, const char *name)
 {
-    const struct option_spec *spec =
-        row_in(synonyms, sizeof synonyms / sizeof *synonyms, command, name);
+    const struct option_spec *spec = synonym_of(command, name);
     if (spec != NULL) return spec->name;
     if (strlen(name) < 2) return NULL; /* one letter is like too many */
     struct suggest suggest;
@@ -162,10 +193,7 @@ static _Noreturn void refuse_flag(
 static const struct option_spec *find_flag(const struct command_line *line, const char *name)
 {
     const struct option_spec *found = row_named(line->command, name), *spec;
-    if (found == NULL) {
-        found = row_in(old_abbreviations, sizeof old_abbreviations / sizeof *old_abbreviations,
-            line->command, name);
-    }
+    if (found == NULL) found = old_meaning(line->command, name);
     if (found != NULL) return found;
     for (int i = 0; name[0] != '\0' && (spec = subcommand_row(line->command, i)) != NULL; i++) {
         if (spec->name == NULL || strncmp(spec->name, name, strlen(name)) != 0) continue;
@@ -241,6 +269,10 @@ static void take_flag(struct parser *parser, const struct option_spec *spec, cha
     if (text != NULL && spec->argument == NULL)
         subcommand_refuse(line, "--%s takes no value; write it alone", spec->name);
     if (text == NULL && needs_value(spec)) text = next_value(parser, spec);
+    /* a whole name may be an old abbreviation, too; the value decides, as in `bench --key 1000` */
+    const struct option_spec *old = old_meaning(command, spec->name);
+    if (old != NULL && text != NULL && option_parse(old, text, &(struct option_value){0}))
+        spec = old;
     if (text == NULL && spec->argument != NULL && *parser->next != NULL &&
         option_word("yes|no", *parser->next) >= 0)
         text = *parser->next++;

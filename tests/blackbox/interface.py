@@ -2,12 +2,13 @@
 """What programs and people may rely on is never taken away: commands, flags, settings, routes, fields, metrics.
 
 The list of a release is tests/golden/interface/VERSION.txt, a fact a line, as the program itself tells them: by its help
-texts and completions, COMMAND, CONFIG, INFO, /status, /metrics, and by which methods a path takes. Each fact has to hold in
-all later versions; more may come. A release adds its own list:
+texts and completions, COMMAND, CONFIG, INFO, the schemas of --json, /status, /metrics, and by which methods a path takes.
+Each fact has to hold in all later versions; more may come. Of 0.1.0 there are only the flags. A release adds its own list:
 
     tests/blackbox/interface.py --list > tests/golden/interface/0.2.0.txt
 """
 
+import collections
 import glob
 import json
 import os
@@ -56,6 +57,8 @@ def flags_of(command):
         default = re.search(r"\(default (.*?)\)(?:$| )", rest)
         takes = "may take" if value.startswith("[") else "takes" if value else "takes no"
         yield "%s: flag --%s %s value" % (command, name, takes)
+        if start.group(1):
+            yield "%s: flag -%s is --%s" % (command, start.group(1), name)
         if default:
             yield "%s: flag --%s is %s if not given" % (command, name, default.group(1))
 
@@ -91,6 +94,27 @@ def setting_facts():
             check(re.search("^%s .*; .*duramen.conf" % name, read, re.M), "it is not taken from the file", name, read)
             check(re.search("^%s .*; .*%s" % (name, variable), given, re.M), "it is not taken from the environment", name, given)
         yield "setting %s: in the environment as %s" % (name, variable)
+
+
+def schema_facts(schema, path):
+    """The fields of --json, which json_output.py holds against the program: their types, and which are always there."""
+    types = schema.get("type", [])
+    for kind in [types] if isinstance(types, str) else types:
+        yield "%s may be of type %s" % (path, kind)
+    for name in schema.get("required", ()):
+        yield "%s has %s" % (path, name)
+    for name, part in {**schema.get("$defs", {}), **schema.get("properties", {})}.items():
+        yield from schema_facts(part, "%s.%s" % (path, name))
+    if isinstance(schema.get("items"), dict):
+        yield from schema_facts(schema["items"], path + "[]")
+    for part in schema.get("oneOf", []) + schema.get("anyOf", []):
+        yield from schema_facts(part, path)
+
+
+def json_facts():
+    for path in glob.glob(os.path.join(SOURCE, "docs", "schemas", "*.json")):
+        with open(path, encoding="utf-8") as file:
+            yield from schema_facts(json.load(file), "--json: " + os.path.basename(path)[:-5])
 
 
 # ---- a node ----
@@ -202,18 +226,51 @@ def node_facts():
 
 def take_list():
     """All facts, each once, in order."""
-    return sorted(set(program_facts()) | set(setting_facts()) | node_facts())
+    return sorted(set(program_facts()) | set(setting_facts()) | set(json_facts()) | node_facts())
 
 
-def test_what_a_release_had_is_there():
-    now = set(take_list())
+def releases():
+    """The version and the facts of each release."""
     lists = sorted(glob.glob(os.path.join(LISTS, "*.txt")))
     check(lists, "there is no list of any release")
     for path in lists:
         with open(path, encoding="utf-8") as file:
-            then = [line for line in file.read().split("\n") if line]
+            yield os.path.basename(path)[:-4], [line for line in file.read().split("\n") if line]
+
+
+def test_what_a_release_had_is_there():
+    now = set(take_list())
+    for version, then in releases():
         gone = [fact for fact in then if fact not in now and fact not in CORRECTED]
-        check(not gone, "since %s this has gone or changed:\n%s\n" % (os.path.basename(path)[:-4], "\n".join(gone)))
+        check(not gone, "since %s this has gone or changed:\n%s\n" % (version, "\n".join(gone)))
+
+
+def abbreviations(facts):
+    """Maps (command, prefix) to the flag, for each prefix that names one flag of the command and no other."""
+    flags = collections.defaultdict(set)
+    for command, flag in re.findall(r"^([a-z]+): flag --([a-z-]+) ", "\n".join(facts), re.M):
+        flags[command].add(flag)
+    return {(command, flag[:size]): flag for command, names in flags.items() for flag in names for size in range(1, len(flag) + 1)
+            if size == len(flag) or sum(name.startswith(flag[:size]) for name in names) == 1}
+
+
+def test_abbreviated_flags_keep_their_meaning():
+    """A new flag can make an old abbreviation ambiguous. The program names the flag that it has understood when it
+    refuses a value for a flag that takes none, or misses the value of a flag that needs one."""
+    facts = list(program_facts())
+    plain = abbreviations(facts)
+    contested = {(*typed, flag) for _, then in releases() for typed, flag in abbreviations(then).items() if plain.get(typed) != flag}
+    check(("serve", "sc", "scrub") in contested, "--script-timeout came after --scrub", contested)
+    # a flag of its own since 0.6.0, so the value decides
+    contested.remove(("bench", "key", "keys"))
+    check("key:000000000000" in run("bench", "--key", "1", "--requests", "1", "--emit", "-").out)
+    wrong = []
+    for command, prefix, flag in sorted(contested):
+        needs_value = "%s: flag --%s takes value" % (command, flag) in facts
+        result = run(command, "--" + prefix + ("" if needs_value else "=?"))
+        if not re.search(r": --%s(?: needs a value| takes no value|: '\?' is not valid)" % flag, result.err):
+            wrong.append("%s --%s was --%s: %s" % (command, prefix, flag, result.err))
+    check(not wrong, "these belong in old_abbreviations of base/subcommand.c:\n" + "".join(wrong))
 
 
 if sys.argv[1:] == ["--list"]:
