@@ -12,7 +12,11 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { LINE_MAX_BYTES = 2048, PLACES = 64, PER_SECOND = 10 };
+#include "base/escape.h"
+
+enum { PLACES = 64, PER_SECOND = 10 };
+/* JSON at most doubles details that are escaped already, so a line is never cut, and a pipe takes it in one piece. */
+enum { LINE_MAX_BYTES = 4096, MESSAGE_MAX = 640, DETAILS_MAX = 1536, FORMAT_MAX = 512 };
 
 static atomic_int least_level = LOG_INFO;
 static atomic_bool as_json;
@@ -54,18 +58,71 @@ static bool too_often(const char *message, time_t second)
     return often;
 }
 
-/* keeps a line one line: control bytes and (for JSON) quotes and backslashes are escaped */
-static void escape(char *target, size_t capacity, const char *source, bool json)
+/* Returns `target`, with as much of the text as fits, escaped. */
+static const char *escaped(char *target, size_t capacity, struct bytes text)
 {
+    target[escape_json(&text, target, capacity - 1)] = '\0';
+    return target;
+}
+
+/* The details of a line as printf makes them, and what they were made from. */
+struct details {
+    const char *format;
+    va_list arguments;
+    char text[DETAILS_MAX];
+};
+
+/* Where the output of the format's bytes before `place` ends. Formatting that prefix again finds this without knowing
+ * the types of the arguments. */
+static size_t offset_of(struct details *details, const char *place)
+{
+    char prefix[FORMAT_MAX];
+    va_list arguments;
+    snprintf(prefix, sizeof prefix, "%.*s", (int)(place - details->format), details->format);
+    va_copy(arguments, details->arguments);
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral"
+    int size = vsnprintf(NULL, 0, prefix, arguments);
+#pragma GCC diagnostic pop
+    va_end(arguments);
+    return size < 0 ? 0 : strnlen(details->text, (size_t)size);
+}
+
+/* What the format's bytes from `start` to `end` have become. */
+static struct bytes output_of(struct details *details, const char *start, const char *end)
+{
+    size_t from = offset_of(details, start), to = offset_of(details, end);
+    return bytes_of(details->text + from, to > from ? to - from : 0);
+}
+
+static const char *field_end(const char *field)
+{
+    for (bool quoted = false; *field != '\0' && (quoted || *field != ' '); field++)
+        quoted ^= *field == '"';
+    return field;
+}
+
+/* The format says where each field begins and ends, so nothing in an argument can end a value or add a field. Text
+ * without a key is escaped, but not quoted. */
+static void write_fields(struct details *details, char target[DETAILS_MAX])
+{
+    enum { MARKS = sizeof " \"\"" };
     size_t used = 0;
-    for (; *source != '\0' && used + 7 < capacity; source++) {
-        unsigned char c = (unsigned char)*source;
-        if (c < 0x20 || c == 0x7f) {
-            used += (size_t)snprintf(target + used, capacity - used, "\\u%04x", c);
-        } else {
-            if (json && (c == '"' || c == '\\')) target[used++] = '\\';
-            target[used++] = (char)c;
-        }
+    for (const char *field = details->format, *end; *field != '\0'; field = end + (*end == ' ')) {
+        end = field_end(field);
+        const char *equals = memchr(field, '=', (size_t)(end - field));
+        const char *start = equals != NULL ? equals + 1 : field;
+        bool has_quotes = end - start >= 2 && *start == '"';
+        struct bytes key = output_of(details, field, start);
+        struct bytes value = output_of(details, start + has_quotes, end - has_quotes);
+        if (key.size + value.size == 0) continue;
+        if (used + key.size + MARKS + ESCAPE_JSON_MAX > DETAILS_MAX) break;
+        bool quotes = equals != NULL && (has_quotes || escape_needs_quotes(value));
+        if (used > 0) target[used++] = ' ';
+        used += escape_json(&key, target + used, DETAILS_MAX - MARKS + 1 - used);
+        if (quotes) target[used++] = '"';
+        used += escape_json(&value, target + used, DETAILS_MAX - sizeof "\"" - used);
+        if (quotes) target[used++] = '"';
     }
     target[used] = '\0';
 }
@@ -78,13 +135,15 @@ void logger_line(enum log_level level, const char *message, const char *format, 
     if (too_often(message, now.tv_sec)) return;
 
     bool json = atomic_load(&as_json);
-    char raw[LINE_MAX_BYTES / 2];
+    struct details details = {.format = format};
+    char fields[DETAILS_MAX], as_string[2 * DETAILS_MAX + ESCAPE_JSON_MAX], sentence[MESSAGE_MAX];
+    va_start(details.arguments, format);
     va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(raw, sizeof raw, format, arguments);
+    va_copy(arguments, details.arguments);
+    vsnprintf(details.text, sizeof details.text, format, arguments);
     va_end(arguments);
-    char details[LINE_MAX_BYTES / 2 + 256];
-    escape(details, sizeof details, raw, json);
+    write_fields(&details, fields);
+    va_end(details.arguments);
 
     struct tm tm;
     gmtime_r(&now.tv_sec, &tm);
@@ -95,12 +154,10 @@ void logger_line(enum log_level level, const char *message, const char *format, 
     int more = snprintf(line + used, sizeof line - (size_t)used,
         json ? "{\"time\":\"%s.%03ldZ\",\"level\":\"%s\",\"msg\":\"%s\",\"details\":\"%s\"}\n"
              : "time=%s.%03ldZ level=%s msg=\"%s\" %s\n",
-        stamp, now.tv_nsec / 1000000, level_names[level], message, details);
+        stamp, now.tv_nsec / 1000000, level_names[level],
+        escaped(sentence, sizeof sentence, bytes_of_text(message)),
+        json ? escaped(as_string, sizeof as_string, bytes_of_text(fields)) : fields);
     size_t size = (size_t)(used + more);
-    if (size >= sizeof line) {
-        size = sizeof line - 1;
-        line[size - 1] = '\n';
-    }
     /* nothing can be done about a stderr that does not take the line */
     ssize_t ignored = write(STDERR_FILENO, line, size);
     (void)ignored;

@@ -6,7 +6,7 @@
 /* Structured log lines to stderr, logfmt by default ("level=warn at=... msg=\"...\" key=value"), JSON on
  * request, with the "<N>" priority prefix when stderr is the journal (JOURNAL_STREAM). A
  * line is one write(2). Repeats of one place beyond 10 a second are counted, not written. Never
- * pass values or secrets; text from clients is escaped here. Thread-safe. */
+ * pass values or secrets; each value is quoted and escaped here (base/escape.h). Thread-safe. */
 /* LOG_NONE is only for logger_setup(): nothing is written. */
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR, LOG_NONE };
 #define LOG_LEVELS "debug|info|warn|error" /* as settings name them */

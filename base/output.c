@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include <wchar.h>
 
+#include "base/escape.h"
 #include "base/text.h"
 
 enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
@@ -24,11 +25,10 @@ static struct {
 
 static void put_string(FILE *out, const char *text)
 {
+    char part[256];
     fputc('"', out);
-    for (; *text != '\0'; text++) {
-        if (*text == '"' || *text == '\\') fputc('\\', out);
-        fputc(*text, out);
-    }
+    for (struct bytes rest = bytes_of_text(text); rest.size > 0;)
+        fwrite(part, 1, escape_json(&rest, part, sizeof part), out);
     fputc('"', out);
 }
 

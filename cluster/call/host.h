@@ -51,6 +51,8 @@ struct op_host {
     /* A client may give this command, and the next answer that it gets is to that; told each time that it comes. NULL:
      * likewise. */
     void (*admitted)(void *ctx, const struct call *call);
+    /* Set together with `admitted`: the command must be reported there, so it is not sent behind others in flight. */
+    bool (*needs_admission)(const struct call *call);
     /* The form that the answers to clients of this dialect have, here and on their way from other nodes. */
     const struct answer_format *(*format)(int dialect);
     /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is

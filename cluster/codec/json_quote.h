@@ -3,7 +3,7 @@
 
 #include "base/buffer.h"
 
-/* Appends a JSON string, quotes included; bytes that are not UTF-8 become U+FFFD. */
+/* Appends a JSON string, quotes included; escape_json() has the rules. */
 enum err json_quote(struct buffer *out, struct bytes text) MUST_CHECK;
 /* Appends a member that loses no byte: "name":"text" if they are UTF-8, else "name_base64":"...". A failure is seen in
  * the buffer. */

@@ -44,7 +44,7 @@ void link_warn(const struct link *link, uint64_t *told_ms, const char *message, 
         inet_ntop(AF_INET, &address.s_in.sa_addr, host, sizeof host);
     if (address.s_family == NNG_AF_INET6)
         inet_ntop(AF_INET6, address.s_in6.sa_addr, host, sizeof host);
-    log_warn(message, "from=%s%s", host, more);
+    log_warn(message, "from=%s %s", host, more);
 }
 
 /* Takes `size` bytes out of what was read, and returns them. NULL: no memory. */
@@ -141,7 +141,7 @@ static int do_now(struct link *link, void (*operation)(nng_stream *, nng_aio *),
 static void tell_version(struct link *link)
 {
     char versions[48];
-    (void)snprintf(versions, sizeof versions, " its_version=%u own_version=%u",
+    (void)snprintf(versions, sizeof versions, "its_version=%u own_version=%u",
         envelope_version(buffer_view(&link->in).at), ENVELOPE_VERSION);
     link_warn(link, &link->transport->foreign_ms,
         "a node speaks another version of the protocol between nodes, and neither understands the "

@@ -285,7 +285,7 @@ static void on_log(void *ctx, int level, struct bytes text)
     size_t size = text.size < sizeof line ? text.size : sizeof line - 1;
     if (((const struct run *)ctx)->probes) return;
     for (size_t i = 0; i < size; i++)
-        line[i] = (char)(text.at[i] < ' ' || text.at[i] == '"' ? ' ' : text.at[i]);
+        line[i] = (char)(text.at[i] == '\0' ? ' ' : text.at[i]); /* the logger escapes the rest */
     logger_line(levels[level], "a script called redis.log", "text=\"%.*s\"", (int)size, line);
 }
 

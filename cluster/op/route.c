@@ -607,7 +607,8 @@ static bool may_join(const struct call *call)
         !command_has(command, COMMAND_IN_MULTI) && rights_allow(call, &refusal) &&
         command_keys_fit(command, call->argc, call->argv, node_key_max(call->node)) &&
         !lacks_bucket(call) && !is_closed(call->node, call->bucket) && !is_owned(call) &&
-        !is_hidden(call) && !may_block(call);
+        !is_hidden(call) && !may_block(call) &&
+        (call->host->admitted == NULL || !call->host->needs_admission(call));
 }
 
 /* As join_flight(), in a bucket without leaders. */

@@ -2,6 +2,7 @@
 
 #include <stdarg.h>
 
+#include "base/escape.h"
 #include "cluster/codec/json_quote.h"
 #include "server/cli/cli.h"
 #include "storage/archive/backup.h"
@@ -17,6 +18,29 @@ json_t *result_text(const char *text)
     return string;
 }
 
+/* Jansson leaves DEL and C1 control characters as they are. It hands over whole characters, and only strings have any
+ * beyond ASCII. */
+static int write_part(const char *at, size_t size, void *out)
+{
+    char part[256];
+    for (size_t start = 0, end = 0; start < size; start = end) {
+        bool ascii = (uint8_t)at[start] <= '~';
+        while (end < size && ((uint8_t)at[end] <= '~') == ascii)
+            end++;
+        struct bytes run = bytes_of(at + start, end - start);
+        if (ascii) fwrite(run.at, 1, run.size, out);
+        while (!ascii && run.size > 0)
+            fwrite(part, 1, escape_json(&run, part, sizeof part), out);
+    }
+    return 0;
+}
+
+void result_dump(const json_t *value, int digits, FILE *out)
+{
+    (void)json_dump_callback(
+        value, write_part, out, JSON_COMPACT | JSON_REAL_PRECISION((size_t)digits));
+}
+
 int result_print(json_t *value)
 {
     if (value == NULL) {
@@ -25,7 +49,7 @@ int result_print(json_t *value)
     }
     FILE *out = output_results();
     /* main() tells of a failed write */
-    (void)json_dumpf(value, out, JSON_COMPACT);
+    result_dump(value, 0, out);
     fputc('\n', out);
     json_decref(value);
     return CLI_DONE;

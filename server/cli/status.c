@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include "server/cli/status.h"
+#include "server/cli/result.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -122,7 +123,7 @@ static void show(const struct status_input *input, struct look *look)
         if (text.size > 0) {
             fwrite(text.at, 1, text.size, stdout);
         } else {
-            json_dumpf(look->status, stdout, JSON_COMPACT | JSON_REAL_PRECISION(10));
+            result_dump(look->status, 10, stdout);
         }
         putchar('\n');
         return;
@@ -145,7 +146,7 @@ static void show_silence(const struct look *look)
     if (output_json()) {
         json_t *error = json_pack("{s{sssO}}", "error", "code",
             look->code[0] != '\0' ? look->code : "failed", "message", sentence);
-        json_dumpf(error, stdout, JSON_COMPACT);
+        result_dump(error, 0, stdout);
         json_decref(error);
     } else {
         status_make_printable(sentence);

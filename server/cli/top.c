@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "server/cli/result.h"
 #include "server/cli/screen.h"
 #include "server/ops/activity.h"
 
@@ -94,7 +95,7 @@ static bool put_frame(struct top *top)
     top->frame = top_frame(&top->poll);
     if (top->frame == NULL) return false;
     if (output_json()) {
-        json_dumpf(top->frame, stdout, JSON_COMPACT | JSON_REAL_PRECISION(12));
+        result_dump(top->frame, 12, stdout);
         putchar('\n');
     } else {
         show(top);

@@ -40,17 +40,19 @@ bool request_audit_demand(
     bool allowed = rights_demand(request_client(request), attempt, failure_out);
     audit_blame(request->http->server, (struct bytes){0});
     buffer_deinit(&text);
-    request->audit_due = allowed && is_audited(request);
+    if (allowed) request_audit_allowed(request);
     return allowed;
+}
+
+void request_audit_allowed(struct request *request)
+{
+    request->audit_due = is_audited(request);
 }
 
 void request_audit(struct request *request, unsigned status)
 {
-    bool due = request->audit_due ||
-        (request->judged && request->user != NULL && request->user->acl->unrestricted &&
-            is_audited(request));
     /* a refusal has its own line; and who has shown no right cannot fill the audit */
-    if (!due || request->audited) return;
+    if (!request->audit_due || request->audited) return;
     request->audited = true;
     if (status == 403) return;
     char result[16] = "unknown";
@@ -59,7 +61,7 @@ void request_audit(struct request *request, unsigned status)
     describe(request, &text);
     audit_note(request->http->server,
         &(struct audit_event){.kind = AUDIT_CHANGE,
-            .user = request->user->acl->name,
+            .user = bytes_of_text(request->user->name),
             .address = connection_of(request)->address,
             .request = buffer_view(&text),
             .result = bytes_of_text(result)});

@@ -466,6 +466,8 @@ void request_rotate_secret(struct request *request);
 
 /* server/http/audit.c; only while the audit is on. Status 0: the request ends without an answer. */
 void request_audit(struct request *request, unsigned status);
+/* The request has passed a check of its permissions, so it gets a line if its route is audited. */
+void request_audit_allowed(struct request *request);
 /* As rights_demand(), whose refusal then names the request. */
 struct attempt;
 bool request_audit_demand(

@@ -79,8 +79,10 @@ bool request_has_rights(struct request *request)
         request_fail(request, 403, "forbidden", "no user is allowed this method on this path");
         return false;
     }
-    if (request->user->acl->unrestricted) return true;
-    return request_demand(request, needs) && demand_bucket(request);
+    if (!request->user->acl->unrestricted)
+        return request_demand(request, needs) && demand_bucket(request);
+    if (request->http->server->audit != NULL) request_audit_allowed(request);
+    return true;
 }
 
 static void on_review(struct waiter *waiter, const struct acl_user *before)

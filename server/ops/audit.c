@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/escape.h"
 #include "base/hash.h"
 #include "base/rate.h"
 #include "cluster/codec/json_quote.h"
@@ -43,9 +44,7 @@ static const char *const kind_names[] = {"login", "login-failed", "refused", "ch
 static void put_field(struct buffer *line, bool json, const char *name, struct bytes text)
 {
     buffer_printf(line, json ? ",\"%s\":" : " %s=", name);
-    bool plain = !json && text.size > 0 && text.size <= TEXT_MAX;
-    for (size_t i = 0; plain && i < text.size; i++)
-        plain = text.at[i] > ' ' && text.at[i] <= '~' && strchr("\"=\\", text.at[i]) == NULL;
+    bool plain = !json && text.size <= TEXT_MAX && !escape_needs_quotes(text);
     uint8_t cut[TEXT_MAX];
     if (text.size > TEXT_MAX) {
         struct bytes mark = bytes_of_text(AUDIT_CUT);

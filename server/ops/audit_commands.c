@@ -39,6 +39,7 @@ static const struct audited {
 struct change {
     struct list_link link; /* the first one's, in server.audit_changes */
     const struct op_client *client;
+    struct user *user; /* held; the client may be another by the time of the answer */
     struct change *next;
     struct buffer words;
     size_t size_unless_done;
@@ -47,8 +48,16 @@ struct change {
     uint32_t position, commands;
 };
 
-static const struct audited *row_of(const struct command *command)
+/* Takes wrappers such as DURAMEN.ONCE off the arguments. NULL: the command within is not audited. */
+static const struct audited *row_of(
+    const struct command *command, uint32_t *argc, const struct bytes **argv)
 {
+    for (uint32_t skipped; command_has(command, COMMAND_WRAPS);) {
+        command = command_inner(command, *argc, *argv, &skipped);
+        if (command == NULL) return NULL;
+        *argc -= skipped;
+        *argv += skipped;
+    }
     if (command_has(command, COMMAND_KEYS) && !command_has(command, COMMAND_NAMES)) return NULL;
     for (size_t i = 0; i < sizeof audited / sizeof *audited; i++) {
         if (strcmp(audited[i].name, command->name) == 0) return &audited[i];
@@ -56,9 +65,17 @@ static const struct audited *row_of(const struct command *command)
     return NULL;
 }
 
-static struct bytes user_of(const struct op_client *client)
+bool audit_concerns(const struct call *call)
 {
-    return client->user != NULL ? client->user->acl->name : (struct bytes){0};
+    uint32_t argc = call->argc;
+    const struct bytes *argv = call->argv;
+    return row_of(call->command, &argc, &argv) != NULL;
+}
+
+/* The rules of a deleted user have another name. */
+static struct bytes name_of(const struct user *user)
+{
+    return user != NULL ? bytes_of_text(user->name) : (struct bytes){0};
 }
 
 static void put_word(struct buffer *words, struct bytes word)
@@ -74,13 +91,14 @@ static void put_word(struct buffer *words, struct bytes word)
 static struct change *change_of(const struct call *call, uint16_t bucket,
     const struct command *command, uint32_t argc, const struct bytes *argv)
 {
-    const struct audited *row = row_of(command);
+    const struct audited *row = row_of(command, &argc, &argv);
     if (row != NULL && strcmp(row->name, "acl|log") == 0 &&
         (argc < 3 || !argument_is(argv[2], "reset")))
         return NULL;
     struct change *change = row == NULL ? NULL : calloc(1, sizeof *change);
     if (change == NULL) return NULL;
     change->client = call->client;
+    change->user = user_hold(call->client->user);
     for (uint32_t i = 0; i < argc && i < row->words; i++) {
         put_word(&change->words, redact_argument(row->name, argv, i, true));
         if (i < row->words_unless_done) change->size_unless_done = change->words.size;
@@ -139,7 +157,7 @@ static struct bytes result_in_exec(
 static void tell(struct server *server, const struct change *change, struct bytes result)
 {
     struct audit_event event = {.kind = AUDIT_CHANGE,
-        .user = user_of(change->client),
+        .user = name_of(change->user),
         .address = change->client->address,
         .request = buffer_view(&change->words),
         .result = result};
@@ -152,6 +170,7 @@ static void forget(struct change *chain)
     for (struct change *next; chain != NULL; chain = next) {
         next = chain->next;
         buffer_deinit(&chain->words);
+        user_release(chain->user);
         free(chain);
     }
 }
@@ -242,7 +261,7 @@ void audit_refusal(
     if (refusal->lack != LACKS_COMMAND) put_word(&result, refusal->object);
     audit_note(server,
         &(struct audit_event){.kind = AUDIT_REFUSED,
-            .user = user_of(client),
+            .user = name_of(client->user),
             .address = client->address,
             .request = bytes_of_text(refusal->command->name),
             .result = buffer_view(&result)});

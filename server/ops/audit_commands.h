@@ -8,6 +8,8 @@
 
 /* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client is answered. */
 void audit_admitted(void *ctx, const struct call *call);
+/* As op_host.needs_admission: the command, or the one that it wraps, gets a line. */
+bool audit_concerns(const struct call *call);
 /* From a door: the client's answer begins at `before`. */
 void audit_answered(struct server *server, const struct op_client *client, size_t before);
 /* It will get none. */

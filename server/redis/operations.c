@@ -184,6 +184,7 @@ void operations_open(struct server *server)
         .wake = on_wake,
         .answer_max = reply_size_max,
         .admitted = server->config.audit_log != NULL ? audit_admitted : NULL,
+        .needs_admission = audit_concerns,
         .ran = on_ran,
         .refused = on_refused,
         .forbidden = on_forbidden,

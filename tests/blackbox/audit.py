@@ -2,14 +2,17 @@
 """The audit: one line for each event, with user, address and request; no values, no passwords, and little of strangers."""
 
 import base64
+import contextlib
 import json
 import os
+import re
 import shlex
 import signal
 import socket
 import subprocess
 
 import lib
+from cluster import Cluster
 from lib import Node, NodeExited, check, eventually, main, run, temp_folder
 
 PASSWORD, VALUE = "a-password-of-alice", "a-value-that-is-private"
@@ -94,6 +97,61 @@ def test_each_event_has_its_line():
         ("change", "default", None, "POST /admin/member/remove?name=nobody", "409"),
         ("change", "default", 0, "ACL DELUSER alice", "ok")]
     check(told[1:-1] == wanted, [pair for pair in zip(told[1:], wanted) if pair[0] != pair[1]][:2], len(told))
+
+
+def test_changes_in_pipelines_and_wrappers():
+    path = os.path.join(temp_folder(), "audit.log")  # all nodes append to it
+    wanted = []
+    with Cluster(2, ranges=4, args=("--audit-log", path, "--log-format", "json", "--deadline-ms", "30000")) as cluster:
+        for node in cluster:
+            name = node.name
+            commands = [("JOB", "DEFINE", name + "a", "return 1"), ("JOB", "DEFINE", name + "b", "return ("),
+                        ("DURAMEN.ONCE", name, 1, "JOB", "DEFINE", name + "c", "return 1"), ("JOB", "DROP", name + "a"),
+                        ("FUNCTION", "LOAD", "#!lua name=%s\nredis.register_function('%s', function() end)" % (name, name)),
+                        ("FUNCTION", "DELETE", name), ("SCRIPT", "FLUSH"), ("ACL", "DELUSER", name)]
+            with node.client() as client:
+                client.must("ACL", "SETUSER", name, "on", "nopass", "~*", "+@all")
+                client.must("AUTH", name, "any")
+                with contextlib.suppress(lib.ConnectionLost):  # the last command deletes this user
+                    client.pipeline([each for command in commands for each in [("SET", i, "v") for i in range(8)] + [command]])
+            wanted += [(name, request) for request in (
+                "JOB DEFINE %sa" % name, "JOB DEFINE %sb" % name, "JOB DEFINE %sc" % name, "JOB DROP %sa" % name,
+                "FUNCTION LOAD", "FUNCTION DELETE " + name, "SCRIPT FLUSH", "ACL DELUSER " + name)]
+
+        def changes():
+            with open(path, encoding="utf-8") as file:
+                events = [json.loads(line) for line in file if line.endswith("\n")]
+            return [e for e in events if e["event"] == "change" and e["user"] != "default"]
+        eventually(lambda: sum("DELUSER" in e["request"] for e in changes()) == 2)
+        check(sorted((e["user"], e["request"]) for e in changes()) == sorted(wanted), changes())
+        check(all((e["result"] == "ok") != e["request"].endswith("b") for e in changes() if "JOB" in e["request"]), changes())
+
+
+def test_any_bytes_stay_text():
+    texts = {b"caf\xe9": "caf\ufffd", b"C:\\tmp\\": "C:\\tmp\\", b'a"b=c\n': 'a"b=c\n', b"\xc2\x9b\xe2\x80\xa8\x7f": "\x9b\u2028\x7f"}
+    long_texts = [b"x" * 2000, b"\\" * 2000, b"\xff" * 2000, b"\x01" * 2000]
+    field = r'[a-z_-]+=(?:"(?:[^"\\]|\\.)*"|[^\s"=]+)'
+
+    def fields(line):
+        check(re.fullmatch("(?:%s(?: |$))*" % field, line), line)
+        pairs = (each.split("=", 1) for each in re.findall(field, line))
+        return {key: json.loads(value) if value[0] == '"' else value for key, value in pairs}
+
+    for form in ("logfmt", "json"):
+        with Audited("--log-format", form) as node, node.client() as client:
+            for text in [*texts, *long_texts]:
+                client.must("EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", 0, text)
+                client.cmd("JOB", "DROP", text)
+            check(node.term() == 0)
+            with open(node.log_path, "rb") as file:
+                log, audit = file.read().decode(), node.text()
+        check(all(letter.isprintable() or letter == "\n" for letter in log + audit), log, audit)
+        parse = json.loads if form == "json" else fields
+        logged = [parse(line) for line in log.splitlines() if "redis.log" in line]
+        logged = [(fields(line["details"]) if form == "json" else line)["text"] for line in logged]
+        check(logged[:len(texts)] == list(texts.values()) and len(logged) == len(texts) + len(long_texts), logged)
+        audited = [parse(line)["request"] for line in audit.splitlines() if "JOB DROP" in line]
+        check(audited[:len(texts)] == ["JOB DROP " + text for text in texts.values()], audited)
 
 
 def test_strangers_do_not_fill_it():
