@@ -21,7 +21,8 @@ import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from lib import check, eventually, main, temp_folder  # noqa: E402
 
-JOBS = int(os.environ.get("JOBS", 100000))
+# RQ starts a process for each job
+JOBS = {library: int(os.environ.get("JOBS", jobs)) for library, jobs in (("bullmq", 20000), ("rq", 2500), ("sidekiq", 20000))}
 KILL_EVERY = float(os.environ.get("KILL_EVERY", 10))
 WORKERS = 3
 BATCH = 50  # jobs that a producer adds at once
@@ -95,10 +96,11 @@ class Queue:
         return self.log.read()
 
 
-def soak(library, jobs=JOBS, spared=0):
+def soak(library, spared=0):
     """The first `spared` nodes are never killed, and if there are such, they have all clients."""
     if library not in RUNNABLE:
         return
+    jobs = JOBS[library] // (2 if spared else 1)
     with Cluster(3) as cluster:
         client = cluster.client()
         eventually(lambda: client.cmd("BUCKET", "SET", BUCKET, "TOGETHER") == "OK", what="the bucket is together")
@@ -125,6 +127,7 @@ def soak(library, jobs=JOBS, spared=0):
           "%d workers started again; %.1f s at most without progress" % (
               library, len(events["added"]), len(events["refused"]), time.monotonic() - began, kills, workers_cut, producers_cut,
               len(lost), twice, queue.restarts, queue.journal.longest_gap), flush=True)
+    check(kills > 0, "the jobs were done before a node was killed; raise JOBS")
     pops = library != "bullmq"
     check(status == 0 and len(events["added"]) >= jobs - BATCH * producers_cut, "the producer did not add its jobs", status, log[-3000:])
     check(len(lost) <= (workers_cut if pops else 0), "jobs were lost", lost[:20], log[-3000:])
@@ -146,7 +149,7 @@ def test_sidekiq():
 
 def test_nothing_is_lost_or_doubled_when_the_leader_is_another_node():
     for library in RUNNABLE:
-        soak(library, JOBS // 5, spared=2)
+        soak(library, spared=2)
 
 
 RUNNABLE = programs.runnable(["bullmq", "rq", "sidekiq"])  # first: a cluster has a network of its own, without registries

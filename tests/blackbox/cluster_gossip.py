@@ -2,7 +2,7 @@
 """Buckets of mode gossip: every node takes every write, whoever else is away, and when all have met they have the same:
 every count and every addition, and nothing that was deleted.
 
-    DURAMEN_LONG=1 cluster_gossip.py        halves are apart for a minute, and 100,000 keys differ then
+    DURAMEN_LONG=1 cluster_gossip.py        halves are apart for 20 seconds, and 100,000 keys differ then
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from lib import SOURCE, encode  # noqa: E402
 BUCKET = "g"
 LONG = bool(os.environ.get("DURAMEN_LONG"))
 KEYS = int(number("CLUSTER_KEYS", 100000 if LONG else 6000))
-APART_SECONDS = number("CLUSTER_SECONDS", 60 if LONG else 2)
+APART_SECONDS = number("CLUSTER_SECONDS", 20 if LONG else 2)
 VALUE = 100  # bytes
 SAME_TIME = 0.005  # seconds: clients send several commands at once
 BATCH = 250

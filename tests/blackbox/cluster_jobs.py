@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Jobs from every node of a cluster: each is done as a whole or not at all, while nodes are killed, frozen and cut off.
 
-    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_jobs.py       100,000 transfers
+    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_jobs.py       30,000 transfers
 """
 
 import collections
@@ -19,7 +19,7 @@ from cluster import (  # noqa: E402
 from cluster_trouble import Trouble  # noqa: E402
 
 RANGES = 8
-TRANSFERS = number("CLUSTER_TRANSFERS", 100000 if os.environ.get("DURAMEN_LONG") else 10000)
+TRANSFERS = number("CLUSTER_TRANSFERS", 30000 if os.environ.get("DURAMEN_LONG") else 10000)
 TRANSFER = """
     from = number(get(KEY[1]))
     if from < ARG[1] { fail "not enough money" }

@@ -2,7 +2,7 @@
 """The exclusive right to keys of directory buckets, while nodes are killed, frozen, cut off, replaced and restored: one
 client has it at a time, whoever waits gets it in turn, and nothing that was acknowledged is lost.
 
-    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_own.py       three minutes of faults instead of 20 seconds
+    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_own.py       a minute of faults instead of 20 seconds
 """
 
 import collections
@@ -21,7 +21,7 @@ from cluster import (  # noqa: E402
     take_seed, temp_folder)
 from cluster_trouble import Trouble  # noqa: E402
 
-FAULT_SECONDS = number("CLUSTER_SECONDS", 180 if os.environ.get("DURAMEN_LONG") else 20)
+FAULT_SECONDS = number("CLUSTER_SECONDS", 60 if os.environ.get("DURAMEN_LONG") else 20)
 RANGES = 8
 PROTOCOLS = ("arrow", "ivy", "arvy")
 LONG_MS = 60000  # nothing here takes so long

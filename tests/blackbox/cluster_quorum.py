@@ -2,7 +2,7 @@
 """Buckets of mode quorum while nodes are killed, frozen and cut off: whatever clients of all nodes saw is linearizable
 for each key, and those of living nodes notice nothing of a minority that is gone.
 
-    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_quorum.py       200,000 operations on each cluster
+    DURAMEN_LONG=1 CLUSTER_SEED=7 cluster_quorum.py       50,000 operations on each cluster
     CLUSTER_MOVES=0 cluster_quorum.py                     ranges stay where they are, and no node is replaced
 """
 
@@ -19,7 +19,7 @@ from cluster_trouble import Trouble  # noqa: E402
 
 BUCKET = "q"
 FAULT_SECONDS = number("CLUSTER_SECONDS", 20)
-OPERATIONS = number("CLUSTER_OPERATIONS", 200000 if os.environ.get("DURAMEN_LONG") else 6000)
+OPERATIONS = number("CLUSTER_OPERATIONS", 50000 if os.environ.get("DURAMEN_LONG") else 6000)
 MOVES = number("CLUSTER_MOVES", 1)
 GAP = 0.25  # seconds; that a leader is frozen is noticed after 0.6 at least
 

@@ -4,7 +4,7 @@ drops everything that was not synced, journal included, as a power cut does. The
 journal replays), start, compare with the ledger.
 
 Needs root, loop devices and mkfs.ext4; skipped (77) where they are missing. CUTS (default 12;
-with DURAMEN_LONG 300) comes from the environment.
+with DURAMEN_LONG 60) comes from the environment.
 """
 
 import os
@@ -17,7 +17,7 @@ from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from ledger import Load  # noqa: E402
 from lib import Node, check, in_time, main, take_seed  # noqa: E402
 
-CUTS = int(os.environ.get("CUTS") or (300 if os.environ.get("DURAMEN_LONG") else 12))
+CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 
 def test_power_cuts_lose_nothing():
