@@ -1,5 +1,7 @@
 #include "cluster/call/users.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -19,6 +21,7 @@ static struct user *user_new(struct bytes name, const char *rules)
     struct user *user = calloc(1, sizeof *user + name.size + 1);
     if (user == NULL) return NULL;
     if (name.size > 0) memcpy(user->name, name.at, name.size);
+    snprintf(user->owner, sizeof user->owner, "%s", user->name);
     user->holders = 1;
     if (acl_user_load(command_acl_table(), name, bytes_of_text(rules), &user->acl) == OK)
         return user;
@@ -183,6 +186,10 @@ static enum err parse(struct op_host *host, struct user *user, struct bytes byte
     buffer_deinit(&user->record);
     user->record = kept;
     user->unreadable = err != OK;
+    if (err == OK) {
+        snprintf(user->owner, sizeof user->owner, record.id != 0 ? "%s %" PRIx64 : "%s", user->name,
+            record.id);
+    }
     user->takes_node_password =
         err == OK && record.takes_node_password && user == users_default(host);
     give_rules(host, user, err == OK ? acl : acl_user_hold(host->users->nobody));

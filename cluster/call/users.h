@@ -7,6 +7,8 @@
 /* This node's table of users, made from the records of range 0 (cluster/node/users.h). It changes between turns of the
  * node only, never while a command runs. cluster/op/users.h has the way to change a user. */
 
+enum { USER_OWNER_SIZE = ACL_NAME_MAX + 18 };
+
 /* A user for as long as it exists: it stays at its address while its rules change, and after it was deleted for as long
  * as somebody holds it. One that is made anew under the same name is another. */
 struct user {
@@ -18,6 +20,8 @@ struct user {
     bool unreadable;
     bool
         takes_node_password; /* only `default`: the node's own password, if it has one, is one of its passwords */
+    /* Marks the user's jobs and stored replies: the name and, if the user has an id, a space and that in hex. */
+    char owner[USER_OWNER_SIZE];
     /* server/ops/quotas.c's */
     uint32_t connections;
     uint64_t requests_paid_ns, refusals_paid_ns, rests_until_ns;

@@ -10,7 +10,7 @@
  * What a command writes before it waits is kept the first time, and dropped when it is run again and waits on. It may
  * be written more than once, so it must do no harm then. */
 
-enum { WAIT_KEYS_MAX = 16384 };
+enum { WAIT_KEYS_MAX = 16384, WAIT_REPLY_KEY_MAX = 160 };
 
 struct wait_terms {
     uint32_t first, count; /* its keys, among the arguments */
@@ -29,6 +29,9 @@ struct call_wait {
     bool waits; /* it has said call_wait(), with: */
     struct wait_terms terms;
     struct buffer pins; /* {u32 argument, text}, ascending */
+    /* Under DURAMEN.ONCE: the key of the stored replies, where another copy of the command may put this one's. */
+    uint8_t reply_key[WAIT_REPLY_KEY_MAX];
+    size_t reply_key_size;
 };
 
 /* True: the command returns; it waits, or an error is answered. False: it cannot wait, as in EXEC or over HTTP, and

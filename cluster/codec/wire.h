@@ -73,7 +73,7 @@ enum forward_kind {
     FORWARD_SIGNED, /* u64 author of what it writes, then another body */
     FORWARD_USERS, /* cluster/op/users.h */
     FORWARD_QUOTA, /* cluster/op/quota.h */
-    FORWARD_AS_USER, /* name, rules and address of whose request it is, then another body */
+    FORWARD_AS_USER, /* the user's owner text (struct user), rules and address, then another body */
     FORWARD_KIND_LAST = FORWARD_AS_USER,
 };
 

@@ -5,10 +5,13 @@
 
 /* What range 0 stores of a user, under "user/" and its name:
  *
- *   u8 1 | u8 1 if it takes the node's password, else 0 | u64 born | the rules, as ACL LIST shows them */
+ *   u8 format | u8 1 if it takes the node's password, else 0 | u64 born | in format 2: u64 id | the rules
+ *
+ * The rules are as ACL LIST shows them. A user without an id has format 1. */
 
 struct user_record {
     uint64_t born; /* the version of the users at which it was made */
+    uint64_t id; /* differs between users of one name; unlike `born`, a restore keeps it. 0: none */
     bool takes_node_password;
     struct bytes rules;
 };

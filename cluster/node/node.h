@@ -45,13 +45,16 @@ enum { NODE_REQUEST_MAX = 40 << 20 };
 enum {
     NODE_BUCKETS_NUMBERED = 16,
     NODE_BUCKETS_MAX = 1024,
+    ONCE_BUCKET = NODE_BUCKETS_MAX, /* hidden: cluster/op/once.c */
     RECEIPT_BUCKET = NODE_BUCKETS_MAX + 10, /* hidden: cluster/node/receipt.c */
     NUMBERS_BUCKET = NODE_BUCKETS_MAX + 64, /* hidden: cluster/node/numbers.c */
     NODE_PART_BUCKETS = 2048, /* + a bucket: the parts of its large values */
+    NODE_CHARGE_BUCKETS = 3072, /* + a bucket with a quota: sizes of its stored replies and jobs */
     NODE_BUCKETS_DUE = 4096,
     NODE_VERTEX_BUCKETS = NODE_BUCKETS_DUE, /* + a bucket: its directories; cluster/own/record.h */
     NODE_HOME_BUCKETS = NODE_VERTEX_BUCKETS + NODE_BUCKETS_MAX,
     NODE_CHORE_BUCKETS = 7168, /* + a bucket: what is to be done later about its collections */
+    NODE_SIZE_BUCKETS = 8192, /* + a bucket with a quota: sizes of its large collections */
     NODE_BUCKET_NAME_MAX = 64
 };
 
@@ -287,6 +290,7 @@ struct node_stay_terms {
     struct bytes
         group; /* if there is nothing for one of it, there is nothing for the others; empty: none */
     uint64_t arrival; /* those of one key are evaluated in the order of this */
+    struct bytes reply_key; /* in ONCE_BUCKET: a write of this key wakes it too; empty: none */
 };
 /* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again
  * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin
@@ -387,6 +391,8 @@ enum {
     LEVEL_PROGRAMS =
         4, /* scripts, waiting for keys, messages, changes; writes that are sent again */
     LEVEL_USERS = 5, /* users with rights; quotas of buckets */
+    LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
+    LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);

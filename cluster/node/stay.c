@@ -129,15 +129,19 @@ static bool is_in_term(const struct node *node, const struct stay *stay)
 /* NULL: no memory. */
 static struct stay *stay_new(struct node *node, const struct node_stay_terms *terms)
 {
-    struct stay *stay = calloc(1, sizeof *stay + terms->key_count * sizeof(struct queue_place));
+    static const struct node_stay_terms of_reply = {.bucket = ONCE_BUCKET, .type = TYPE_STRING};
+    uint32_t count = terms->key_count + (terms->reply_key.size > 0);
+    struct stay *stay = calloc(1, sizeof *stay + count * sizeof(struct queue_place));
     if (stay == NULL) return NULL;
     stay->bucket = terms->bucket;
     stay->bucket_range = node_bucket_range(node, terms->bucket);
     stay->alone = node_alone(node);
-    stay->place_count = terms->key_count;
-    for (uint32_t i = 0; i < terms->key_count; i++) {
+    stay->place_count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_key = i < terms->key_count;
         stay->places[i] = (struct queue_place){.arrival = terms->arrival, .stay = stay};
-        if (!queue_enter(&node->stays.queues, terms, terms->keys[i], &stay->places[i])) {
+        if (!queue_enter(&node->stays.queues, is_key ? terms : &of_reply,
+                is_key ? terms->keys[i] : terms->reply_key, &stay->places[i])) {
             stay_free(node, stay);
             return NULL;
         }

@@ -492,7 +492,7 @@ static void note_awaited_keys(struct node *node)
         const struct pending_entry *entry = node->txn.effects.at[i].entry;
         if (entry == NULL) {
             queues_note_clear(&node->stays.queues);
-        } else if (entry->effect.bucket < NODE_BUCKETS_MAX) {
+        } else if (entry->effect.bucket < NODE_BUCKETS_MAX || entry->effect.bucket == ONCE_BUCKET) {
             queues_note_key(&node->stays.queues, entry->effect.bucket, entry->effect.key);
         }
     }

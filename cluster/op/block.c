@@ -112,7 +112,8 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
         .type = wait->terms.type,
         .notices_loss = wait->terms.notices_loss,
         .group = wait->terms.group,
-        .arrival = head.arrival};
+        .arrival = head.arrival,
+        .reply_key = bytes_of(wait->reply_key, wait->reply_key_size)};
     if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
     buffer_deinit(reply);
     struct answer answer = {.format = host->format(head.dialect), .out = reply};

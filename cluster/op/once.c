@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/wait.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/rights.h"
 
@@ -117,6 +118,11 @@ static void run_new(struct call *call, const struct command *inner, struct bytes
 {
     size_t mark = answer_size(&call->answer);
     call_run_inner(call, inner);
+    if (call_waits(call)) {
+        ASSERT(key.size <= sizeof call->wait->reply_key);
+        memcpy(call->wait->reply_key, key.at, key.size);
+        call->wait->reply_key_size = key.size;
+    }
     bool failed = answer_size(&call->answer) == mark || call->answer.error != ANSWER_SOUND;
     if (call->abort || failed) return;
     remember(call, key, record, sequence, mark);

@@ -7,8 +7,6 @@
 
 extern const struct command commands_once[];
 
-/* Where clients of exactly-once writes are remembered, hidden from every walk. */
-enum { ONCE_BUCKET = NODE_BUCKETS_MAX };
 /* The key in ONCE_BUCKET under which `range` remembers a client of the front door `front` ('r' or 'h': answers differ;
  * capitals for a user other than `default`); returns its size. */
 enum { ONCE_CLIENT_MAX = 128 };

@@ -294,7 +294,7 @@ bool rights_demand(const struct op_client *client, const struct attempt *attempt
 struct bytes rights_owner(const struct op_client *client)
 {
     bool is_named = client->user != NULL && strcmp(client->user->name, ACL_DEFAULT_NAME) != 0;
-    return bytes_of_text(is_named ? client->user->name : "");
+    return bytes_of_text(is_named ? client->user->owner : "");
 }
 
 /* ---- refusals, in the words of Redis 7.0 as far as it has them ---- */

@@ -13,18 +13,22 @@ void rights_put_user(struct buffer *body, const struct op_client *client)
         node_level(client->host->node) >= LEVEL_USERS;
     if (client_may_all(client) && rights_owner(client).size == 0 && !audited) return;
     forward_put_head(body, FORWARD_AS_USER);
-    forward_put_text(body, bytes_of_text(client->user->name));
+    forward_put_text(body, bytes_of_text(client->user->owner));
     forward_put_text(body, client->user->acl->text);
     forward_put_text(body, bytes_of_text(client->address));
 }
 
 /* Returns it held: that of the table if it has these rules, else one that is in none. */
 static enum err user_with(
-    struct op_host *host, struct bytes name, struct bytes rules, struct user **user_out)
+    struct op_host *host, struct bytes owner, struct bytes rules, struct user **user_out)
 {
+    const uint8_t *space = owner.size == 0 ? NULL : memchr(owner.at, ' ', owner.size);
+    struct bytes name = space == NULL ? owner : bytes_of(owner.at, (size_t)(space - owner.at));
+    if (!user_name_is_legal(name) || owner.size >= USER_OWNER_SIZE) return ERR_INVALID;
     struct user *user = host->users != NULL ? users_find(host, name) : NULL;
     struct acl_user *acl;
-    if (user != NULL && bytes_equal(user->acl->text, rules)) {
+    if (user != NULL && bytes_equal(bytes_of_text(user->owner), owner) &&
+        bytes_equal(user->acl->text, rules)) {
         *user_out = user_hold(user);
         return OK;
     }
@@ -33,6 +37,7 @@ static enum err user_with(
     acl_user_release(user != NULL ? user->acl : acl);
     if (user == NULL) return ERR_NOMEM;
     user->acl = acl;
+    if (owner.size > 0) memcpy(user->owner, owner.at, owner.size);
     *user_out = user;
     return OK;
 }
@@ -40,12 +45,11 @@ static enum err user_with(
 enum err rights_get_user(
     struct forward_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX])
 {
-    struct bytes name = forward_get_text(reader);
+    struct bytes owner = forward_get_text(reader);
     struct bytes rules = forward_get_text(reader);
     struct bytes address = forward_get_text(reader);
-    if (reader->failed || !user_name_is_legal(name) || address.size >= CLIENT_PLACE_MAX)
-        return ERR_INVALID;
-    TRY(user_with(client->host, name, rules, &client->user));
+    if (reader->failed || address.size >= CLIENT_PLACE_MAX) return ERR_INVALID;
+    TRY(user_with(client->host, owner, rules, &client->user));
     snprintf(address_out, CLIENT_PLACE_MAX, "%.*s", (int)address.size, (const char *)address.at);
     client->address = address_out;
     return OK;

@@ -29,6 +29,9 @@ static enum err read_user(struct node *node, struct bytes name, struct user_reco
     if (err != OK && err != ERR_NOT_FOUND) return err;
     if (err == OK && user_record_decode(stored, record_out)) return OK;
     *record_out = (struct user_record){.born = version + 1};
+    /* with the time, because a cluster that is restored into counts its versions anew */
+    if (node_level(node) >= LEVEL_USER_IDS && !is_default(name))
+        record_out->id = (uint64_t)node_now_ms(node) << 20 ^ record_out->born;
     if (err == ERR_NOT_FOUND && is_default(name)) {
         record_out->rules = bytes_of_text(ACL_DEFAULT_TEXT);
         record_out->takes_node_password = true;
@@ -113,6 +116,7 @@ static enum err restore_users(struct work *work, struct bytes records)
         acl_user_release(user);
         TRY(read_user(work->node, name, &here));
         record.born = here.born;
+        if (node_level(work->node) < LEVEL_USER_IDS) record.id = 0;
         TRY(write_user(work->node, name, &record));
     }
     return OK;
