@@ -27,6 +27,7 @@ layer(cluster_acl SOURCES acl/acl.c acl/selector.c acl/match.c acl/describe.c ac
 layer(cluster_script
   SOURCES script/script.c script/meter.c script/sandbox.c script/scratch.c script/shebang.c script/library.c script/sha1.c script/convert.c
     script/redis.c script/base.c script/coroutine.c script/array.c script/pattern.c script/number.c script/cjson.c script/cmsgpack.c script/struct.c
+    script/brackets.c script/intern.c
   USES cluster_codec PkgConfig::LUA)
 layer(cluster_own SOURCES own/own.c own/step.c own/channel.c own/record.c own/near.c own/show.c own/check.c USES cluster_codec cluster_directory cluster_node)
 layer(cluster_quorum SOURCES quorum/quorum.c USES cluster_gossip)

@@ -58,3 +58,12 @@ if(LUA_HEADERS AND NOT LUA_HEADERS STREQUAL "/usr/include/lua5.1")
   file(CREATE_LINK ${LUA_HEADERS} ${PROJECT_BINARY_DIR}/include/lua5.1 SYMBOLIC)
   target_include_directories(PkgConfig::LUA INTERFACE ${PROJECT_BINARY_DIR}/include)
 endif()
+
+# cluster/script/intern.c replaces Lua's hash of long strings, which is possible only in the static library.
+find_library(LUA_ARCHIVE NAMES liblua5.1.a liblua-5.1.a PATHS ${LUA_LIBRARY_DIRS} NO_DEFAULT_PATH)
+if(LUA_ARCHIVE AND LUA_VERSION STREQUAL "5.1.5")
+  set_target_properties(PkgConfig::LUA PROPERTIES INTERFACE_LINK_LIBRARIES "${LUA_ARCHIVE};m"
+    INTERFACE_LINK_OPTIONS "-Wl,--wrap=luaS_newlstr,--undefined=__wrap_luaS_newlstr")
+else()
+  message(WARNING "There is no static library of Lua 5.1.5, so scripts will be slow on many similar long strings.")
+endif()

@@ -40,6 +40,8 @@ add_custom_command(OUTPUT ${changelog} COMMAND sh -c "gzip -9nc '${packaging}/ch
   DEPENDS ${packaging}/changelog VERBATIM)
 add_custom_target(changelog ALL DEPENDS ${changelog})
 install(FILES ${changelog} ${packaging}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
+# Lua is linked statically, so its licence goes with the program.
+install(FILES /usr/share/doc/liblua5.1-0-dev/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR} RENAME lua.copyright OPTIONAL)
 
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)

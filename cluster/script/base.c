@@ -120,12 +120,12 @@ static const char *read_piece(lua_State *lua, void *ctx, size_t *size_out)
 
 int base_load_text(lua_State *lua, struct bytes text, const char *name)
 {
-    struct reading reading = {.rest = text};
     /* the lexer counts the signs of a long bracket in an int (CVE-2025-46819) */
     if (text.size > SCRIPT_TEXT_MAX) {
         lua_pushfstring(lua, "the text is longer than %d bytes", SCRIPT_TEXT_MAX);
         return LUA_ERRSYNTAX;
     }
+    struct reading reading = {.rest = brackets_rewrite(interpreter_of(lua), text)};
     /* the parser does not keep the name from the collector (CVE-2025-49844): we do, and stop that, too */
     lua_pushstring(lua, name);
     (void)lua_gc(lua, LUA_GCSTOP, 0);

@@ -233,6 +233,7 @@ static int describe(lua_State *lua)
     const struct script_run *run = interpreter->run;
     lua_Debug place;
     if (interpreter->meter.end != METER_RUNNING) return 1;
+    interpreter->failed_deep = lua_getstack(lua, LUAI_MAXCALLS / 2, &place) != 0;
     if (lua_istable(lua, 1)) {
         (void)push_raw_field(lua, 1, "err");
         lua_pushstring(lua, lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "ERR unknown error");
@@ -319,6 +320,7 @@ enum script_outcome script_run(
     ASSERT((run->function != NULL) == (compiled->kind == SCRIPT_LIBRARY));
     interpreter->run = run;
     interpreter->resp = 2;
+    interpreter->failed_deep = false;
     interpreter->random = prng_next(&interpreter->prng);
     interpreter->cjson = cjson_defaults;
 
@@ -342,8 +344,9 @@ enum script_outcome script_run(
     } else if (!lua_isnil(lua, -1)) {
         outcome = SCRIPT_FAILED;
         convert_error(answer, bytes_at(lua, -1));
-        /* a limit of Lua's own, which tells it only so */
-        if (strstr(lua_tostring(lua, -1), ": stack overflow script: ") != NULL)
+        /* Lua reports its own limit only in words, which a script could raise as well */
+        if (interpreter->failed_deep &&
+            strstr(lua_tostring(lua, -1), ": stack overflow script: ") != NULL)
             outcome = SCRIPT_EXCEEDED;
     }
     /* Lua 5.1 hides entries of a table whose resize fails halfway, so the library's variables cannot be trusted */

@@ -40,6 +40,8 @@ struct interpreter {
     const struct script_run *run;
     struct compiled *loading;
     int resp; /* redis.setresp() */
+    bool
+        failed_deep; /* the run ended with an error at a call depth where Lua's stack can overflow */
     uint64_t random;
     struct cjson_settings cjson;
     struct buffer scratch; /* for a function that calls no other meanwhile */
@@ -129,6 +131,9 @@ extern const struct cjson_settings cjson_defaults;
 
 /* base.c: pushes the function, or an error and returns its status. Never takes bytecode. */
 int base_load_text(lua_State *lua, struct bytes text, const char *name);
+
+/* brackets.c: returns the text, or a copy in the scratch buffer, in a form that Debian's lexer accepts. May raise. */
+struct bytes brackets_rewrite(struct interpreter *interpreter, struct bytes text);
 
 /* number.c: in place of a function of Lua that takes any count of numbers, as each may be a long string of digits. */
 int number_call_former(lua_State *lua);

@@ -172,8 +172,9 @@ static int struct_unpack(lua_State *lua)
     int base = lua_gettop(lua);
     luaL_argcheck(lua, position != 0, 3, "offset must be 1 or greater");
     size_t offset = (size_t)position - 1;
+    luaL_argcheck(lua, offset <= data.size || *format.rest == 0, 2, "data string too short");
     while (take_item(&format)) {
-        if (offset <= data.size) offset += padding(&format, offset);
+        offset += padding(&format, offset);
         luaL_argcheck(lua, offset <= data.size && format.size <= data.size - offset, 2,
             "data string too short");
         luaL_checkstack(lua, 2, "too many results");

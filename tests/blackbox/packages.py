@@ -128,7 +128,7 @@ def test_the_program_runs_from_its_tarball():
     needed = call("patchelf", "--print-needed", root + "/bin/duramen").split()
     listed = read(root + "/REQUIREMENTS").split()
     check(all(name in listed or found[name].startswith(root) for name in needed), needed, listed, found)
-    check(any(name.startswith("liblua") and path.startswith(root) for name, path in found.items()), found)
+    check(any(name.startswith("liblmdb") and path.startswith(root) for name, path in found.items()), found)
 
 
 def test_the_sources_build_from_their_tarball():

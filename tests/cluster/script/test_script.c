@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "base/thread.h"
 #include "cluster/codec/resp_answer.h"
 #include "cluster/script/script_internal.h"
 
@@ -313,6 +314,55 @@ Test(script_libraries, cmsgpack)
     is("cmsgpack.unpack(('\\145'):rep(1e5))", "Too many nested tables in input.");
 }
 
+Test(script, long_brackets_may_contain_opening_brackets)
+{
+    gives("--[[ [[1, 2], 3] ]] return 1", ":1");
+    gives("return [[a [[ b]] .. [[[[]] .. [=[[[]=]", "$10 a [[ b[[[[");
+    gives("return [[[[ ]=] ]==] ]===]]", "$16 [[ ]=] ]==] ]===");
+    is("loadstring('return [[\\n[[x]]')()", "[[x");
+    /* these brackets open nothing */
+    gives("return '[[ [[' .. \"\\\"[[ [[\" .. ']]' -- [[ [[\n.. [[ [[]]", "$16 [[ [[\"[[ [[]] [[");
+    gives("--[= [[ [[\rreturn [==[ ]] [[ [[ ]==] .. [[[[]]", "$12  ]] [[ [[ [[");
+    gives("local t = {3} return t[t[1] - 2] - -#[[[[]]", ":5");
+    fails("--[[ [[\n\n]] error('x')", "user_script:3: x");
+    fails("return [[ [[ ]", "unfinished long string");
+    fails("--[[ [[", "unfinished long comment");
+    const struct script *library = compile(SCRIPT_LIBRARY,
+        "#!lua name=a\n--[[ [[ ]] redis.register_function('f', function() return [[[[]] end)");
+    cr_assert_str_eq(run(library, "f"), "$2 [[");
+}
+
+/* CPU time to make 10,000 strings of 500 bytes. So many are distinct, in digits `tail` bytes before the end. */
+static uint64_t cost_of_strings(int distinct, int tail)
+{
+    char text[300];
+    (void)snprintf(text, sizeof text,
+        "local t, a, b = {}, ('x'):rep(494 - %d), ('x'):rep(%d) "
+        "for i = 1, 10000 do t[i] = a .. 100000 + i %% %d .. b end",
+        tail, tail, distinct);
+    uint64_t before = thread_processor_ns();
+    gives(text, "$-1");
+    return thread_processor_ns() - before;
+}
+
+/* Lua's own hash sees every 16th byte of these, and needs over 80 times as long for the distinct ones. */
+Test(script, similar_strings_do_not_collide)
+{
+    limits.memory = 64 << 20;
+    limits.steps = UINT64_MAX;
+    for (int tail = 1; tail < 494; tail += 160)
+        cr_assert_lt(cost_of_strings(10000, tail), 25 * cost_of_strings(1, tail), "%d", tail);
+}
+
+Test(script, equal_long_strings_are_one_value_while_the_collector_runs)
+{
+    limits.steps = UINT64_MAX;
+    gives("local t, a = {}, ('x'):rep(28) for i = 1, 1e5 do "
+          "  local key = a .. i % 1500 if t[key] then assert(t[key] == a .. i % 1500) end "
+          "  t[key] = i % 7 == 0 and a .. i % 1500 or nil end return 1",
+        ":1");
+}
+
 Test(script_libraries, struct_bit_and_math)
 {
     is("hex(struct.pack('>!4bi2<I4sc2xf', 1, -2, 3, 'a', 'bcd', 1.5))",
@@ -320,6 +370,9 @@ Test(script_libraries, struct_bit_and_math)
     is("struct.unpack('>hBc0s', '\\255\\254\\2abcd\\0')", "-2,ab,cd,9");
     is("struct.size('!bdi')", "20");
     is("struct.unpack('b', 'a', -1)", "bad argument #2 to 'unpack' (data string too short)");
+    is("struct.unpack('<', 'a', 3)", "bad argument #2 to 'unpack' (data string too short)");
+    is("struct.unpack('<', 'a', 2), struct.unpack('', 'a', 3)", "2,3");
+    is("struct.unpack('i9i9', struct.pack('i9i9', 200, -200))", "200,-200,19");
     is("struct.size('c99999999999')", "integral size overflow");
     is("bit.band(7, 14, -1), bit.arshift(-256, 4), bit.rol(1, 33), bit.tobit(2^32 - 1)",
         "6,-16,2,-1");
@@ -410,6 +463,8 @@ Test(script_sandbox, the_holes_of_lua_are_closed)
     limits.memory = 64 << 20;
     is("loadstring(('='):rep(2^24 + 1), 'x')", "nil,the text is longer than 16777216 bytes");
     exceeds("local function f() return 1 + f() end f()", "stack overflow");
+    fails("error('stack overflow')", "stack overflow");
+    cr_assert_eq(outcome, SCRIPT_FAILED, "only the words of a limit");
     fails("local function f() ('a'):gsub('a', f) end f()", "C stack overflow");
     fails("local function f() coroutine.wrap(f)() end f()", "C stack overflow");
 }
