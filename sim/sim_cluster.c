@@ -115,6 +115,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
     tenants_tend(cluster);
     collectors_tend(cluster);
     workers_tend(cluster);
+    actors_tend(cluster);
     demand_progress(cluster);
 }
 
@@ -397,6 +398,17 @@ static void demand_elements(struct sim_cluster *cluster)
     if (going(cluster)) workers_check(cluster->workers);
 }
 
+static void demand_actors(struct sim_cluster *cluster)
+{
+    if (cluster->actors == NULL) return;
+    uint64_t ticks = 0;
+    workload_pause(cluster->workload, true);
+    while (going(cluster) && !actors_finish(cluster)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > FINISH_MS) stuck(cluster, "the scenario's clients", "they do not finish");
+    }
+}
+
 static void world_open(struct sim_cluster *cluster, const struct sim_cluster_options *options,
     struct sim_cluster_result *result)
 {
@@ -446,6 +458,8 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     if (cluster->nemesis.scenario.tenants) cluster->tenants = tenants_new(cluster);
     if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
     if (cluster->nemesis.scenario.workers) cluster->workers = workers_new(cluster);
+    if (cluster->nemesis.scenario.actors != NULL)
+        cluster->actors = actors_new(cluster, cluster->nemesis.scenario.actors);
     set_now(cluster, cluster->now_ns);
 }
 
@@ -478,6 +492,7 @@ static void world_close(struct sim_cluster *cluster)
     tenants_free(cluster->tenants);
     collectors_free(cluster->collectors);
     workers_free(cluster->workers);
+    actors_free(cluster->actors);
     monitor_deinit(&cluster->monitor);
     sim_kv_world_free(cluster->stores);
     sim_net_destroy(cluster->net);
@@ -551,6 +566,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
     demand_elements(cluster);
+    demand_actors(cluster);
     demand_backup(cluster);
     demand_changes(cluster);
     demand_users(cluster);

@@ -125,6 +125,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(COLLECTED, "commands about collections whose answers were known")                            \
     X(LARGE, "collections that became large")                                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
+    X(SERIALIZED, "list-append transactions that committed")                                       \
+    X(MESSAGES, "messages that subscribers received")                                              \
     X(CHANGES, "changes that watchers were told")                                                  \
     X(RESUMED, "watches that were resumed")                                                        \
     X(RESETS, "watches that were reset")                                                           \

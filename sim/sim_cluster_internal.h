@@ -125,6 +125,8 @@ struct scenario {
     bool lua; /* or scripts, some of which fail half way */
     bool tenants; /* others make and drop buckets */
     bool collectors; /* others use hashes, lists, sets and sorted sets */
+    bool streams; /* the collectors use streams instead */
+    const struct actor_kind *actors; /* further clients (sim/sim_actor.h); NULL: none */
     bool workers; /* others push to a list, and wait for its elements */
     bool brittle; /* connections break when they are used, with requests under way */
     bool watchers; /* others write to a prefix, and watch it */
@@ -175,6 +177,7 @@ struct watchers; /* sim_watcher.c */
 struct collectors; /* sim_collector.c */
 struct operators; /* sim_users.c */
 struct workers; /* sim_worker.c */
+struct actors; /* sim_actor.c */
 
 struct sim_cluster {
     const struct sim_cluster_options *options;
@@ -205,6 +208,7 @@ struct sim_cluster {
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
     struct collectors *collectors; /* NULL: nobody uses collections */
     struct workers *workers; /* NULL: nobody waits for keys */
+    struct actors *actors; /* NULL: the scenario has none */
     struct operators *operators; /* NULL: there are no users; else one allocation */
     /* Some machine has run a command, to this answer. NULL: nobody wants to know. */
     void (*ran)(struct sim_cluster *cluster, const struct call *call, struct bytes answer);
@@ -499,6 +503,19 @@ void workers_enter(struct workers *all, enum workers_stage stage);
 bool workers_done(const struct workers *all);
 /* After the last stage. */
 void workers_check(struct workers *all);
+
+/* ---- sim_actor.c: clients of a kind that the scenario names ---- */
+
+/* Never NULL. */
+struct actors *actors_new(struct sim_cluster *cluster, const struct actor_kind *kind);
+void actors_free(struct actors *all);
+/* As of collectors. */
+void actors_turn(struct machine *machine);
+void actors_turn_end(struct machine *machine);
+void actors_tend(struct sim_cluster *cluster);
+void actors_process_ends(struct machine *machine);
+/* Every tick once the cluster has recovered. True: their work is done and checked. */
+bool actors_finish(struct sim_cluster *cluster);
 
 /* ---- sim_scenario.c ---- */
 

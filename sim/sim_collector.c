@@ -9,9 +9,11 @@
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
 #include "sim/sim_door.h"
+#include "sim/stream_model.h"
 
 /* Collectors: clients that use hashes, lists, sets and sorted sets, each in a bucket of its own, through any machine.
- * Their models (sim/shelf.h) know every answer, since no outcome stays unknown:
+ * In the scenario "streams" each uses one stream instead. Their models (sim/shelf.h, sim/stream_model.h) know every
+ * answer, since no outcome stays unknown:
  *
  * - A single write is numbered (DURAMEN.ONCE), and sent until it is answered.
  * - A transaction watches a guard key and writes its own number there. It is tried until the guard has that number; a
@@ -53,6 +55,8 @@ struct collector {
     uint32_t finished; /* keys that were read for the last time; then buckets that were emptied */
     char guard[SHELF_KEY_BYTES];
     struct shelf shelf;
+    struct stream_model
+        *stream; /* under the first key of the shelf, which stays empty; NULL: none */
     struct shelf_command commands[TRANSACTION_MAX];
     uint32_t command_count;
 };
@@ -102,6 +106,8 @@ struct collectors *collectors_new(struct sim_cluster *cluster)
             if (key == SHELF_KEYS - 1) tag = find_tag(cluster, collector->range, tag + 1);
             snprintf(collector->shelf.keys[key].name, SHELF_KEY_BYTES, "k%u{%u}", key, tag);
         }
+        if (cluster->nemesis.scenario.streams)
+            collector->stream = stream_model_new(collector->shelf.keys[0].name);
     }
     return all;
 }
@@ -111,6 +117,7 @@ void collectors_free(struct collectors *all)
     if (all == NULL) return;
     for (unsigned i = 0; i < COLLECTORS; i++) {
         shelf_deinit(&all->at[i].shelf);
+        free(all->at[i].stream);
         for (unsigned k = 0; k < TRANSACTION_MAX; k++)
             shelf_command_deinit(&all->at[i].commands[k]);
     }
@@ -135,7 +142,27 @@ static void begin_read(struct collector *collector, uint32_t key)
 {
     collector->key = key;
     collector->step = COLLECTOR_READS;
-    shelf_read(&collector->shelf.keys[key], &collector->commands[0]);
+    _Static_assert((int)STREAM_MODEL_READS == SHELF_KEYS, "each key stands for one of the reads");
+    if (collector->stream != NULL) {
+        stream_model_read(collector->stream, key, &collector->commands[0]);
+    } else {
+        shelf_read(&collector->shelf.keys[key], &collector->commands[0]);
+    }
+}
+
+static void draw_command(struct collector *collector, struct shelf_command *command)
+{
+    if (collector->stream != NULL) {
+        stream_model_draw(collector->stream, &collector->all->prng, command);
+    } else {
+        shelf_draw(&collector->shelf, &collector->all->prng, command);
+    }
+}
+
+static void clear_models(struct collector *collector)
+{
+    shelf_clear(&collector->shelf);
+    if (collector->stream != NULL) stream_model_clear(collector->stream);
 }
 
 static void begin_work(struct collector *collector)
@@ -154,7 +181,7 @@ static void begin_work(struct collector *collector)
     bool together = !expects_damage(collector->all) && prng_chance(prng, 1, 6);
     if (together) collector->command_count += (uint32_t)prng_below(prng, TRANSACTION_MAX);
     for (uint32_t i = 0; i < collector->command_count; i++)
-        shelf_draw(&collector->shelf, prng, &collector->commands[i]);
+        draw_command(collector, &collector->commands[i]);
     collector->step = together ? COLLECTOR_WATCHES : COLLECTOR_ASKS;
     collector->transaction += together;
     collector->sequence += !together && collector->commands[0].writes;
@@ -336,8 +363,9 @@ static void judge(
     const struct collector *collector, const struct shelf_command *command, struct bytes answer)
 {
     struct bytes expected = buffer_view(&command->answer);
-    bool right = command->unsure ? !bytes_have_prefix(answer, bytes_of_text("-"))
-                                 : bytes_equal(answer, expected);
+    bool right = command->unsure    ? !bytes_have_prefix(answer, bytes_of_text("-"))
+        : collector->stream != NULL ? stream_model_matches(expected, answer)
+                                    : bytes_equal(answer, expected);
     if (!right) complain(collector, command, answer, excerpt_of(expected).at);
     collector->all->cluster->result->seen[SIM_SEEN_COLLECTED]++;
 }
@@ -397,7 +425,7 @@ static void take_last(struct collector *collector, struct bytes answer)
     if (step == COLLECTOR_READS) take_key(collector, answer);
     if (step == COLLECTOR_WATCHES) next = take_guard(collector, answer);
     if (step == COLLECTOR_COMMITS) next = take_exec(collector, answer);
-    if (step == COLLECTOR_FLUSHES) shelf_clear(&collector->shelf);
+    if (step == COLLECTOR_FLUSHES) clear_models(collector);
     if (step == COLLECTOR_DELETES) collector->finished++;
     collector->step = next;
     if (next != COLLECTOR_RESTS || step == COLLECTOR_DELETES) return;
@@ -411,7 +439,7 @@ static void fail(struct collector *collector)
     if (collector->step == COLLECTOR_COMMITS) collector->step = COLLECTOR_WATCHES;
     if (collector->step == COLLECTOR_FLUSHES) {
         collector->moves++;
-        shelf_clear(&collector->shelf);
+        clear_models(collector);
         collector->step = COLLECTOR_RESTS;
     }
     move_on(collector);

@@ -161,6 +161,23 @@ bool connection_take(struct connection *connection, struct bytes *answer_out)
     return true;
 }
 
+static void on_push(struct op_client *client, struct bytes message)
+{
+    struct connection *connection = connection_of(client);
+    enum err err = buffer_append(&connection->pushes, message.at, message.size);
+    ASSERT(err == OK);
+}
+
+bool connection_take_pushes(struct connection *connection, struct bytes *pushes_out)
+{
+    if (connection->pushes.size == 0 || connection->client.withheld) return false;
+    buffer_deinit(&connection->taken);
+    connection->taken = connection->pushes;
+    connection->pushes = (struct buffer){0};
+    *pushes_out = buffer_view(&connection->taken);
+    return true;
+}
+
 /* ---- commands ---- */
 
 /* Runs what has come in, as far as it goes. */
@@ -240,7 +257,8 @@ struct connection *connection_new(struct machine *machine, uint64_t id)
         .resume = on_resume,
         .give_up = on_give_up,
         .crowded = on_crowded,
-        .waits = on_waits};
+        .waits = on_waits,
+        .push = on_push};
     struct connection *connection = calloc(1, sizeof *connection);
     ASSERT(connection != NULL && machine->op.node != NULL);
     connection->machine = machine;
@@ -272,6 +290,7 @@ void door_sweep(struct machine *machine)
         resp_parser_deinit(&connection->parser);
         buffer_deinit(&connection->in);
         buffer_deinit(&connection->out);
+        buffer_deinit(&connection->pushes);
         buffer_deinit(&connection->taken);
         free(connection->held.at);
         free(connection);

@@ -25,6 +25,7 @@ struct connection {
     struct buffer in, out;
     RING(struct held) held;
     size_t released; /* so many of them may be told */
+    struct buffer pushes; /* not taken yet; their order among the answers is not simulated */
     struct buffer taken; /* the answer that was taken last */
     bool waits_for_room; /* its next command does */
     bool has_waited; /* some command has, for keys */
@@ -50,5 +51,7 @@ void connection_retry(struct connection *connection);
 void connection_release(struct connection *connection);
 /* Takes the next answer, when the machine's turn is over; it borrows until the next call. False: there is none yet. */
 bool connection_take(struct connection *connection, struct bytes *answer_out);
+/* The same for all pushes that may leave. */
+bool connection_take_pushes(struct connection *connection, struct bytes *pushes_out);
 
 #endif

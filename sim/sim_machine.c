@@ -179,6 +179,7 @@ static void process_ends(struct machine *machine, bool silent)
     tenants_process_ends(machine);
     collectors_process_ends(machine);
     workers_process_ends(machine);
+    actors_process_ends(machine);
     workload_process_ends(cluster->workload, machine->index);
     nemesis_process_ends(cluster, machine->index);
     monitor_collect(machine);
@@ -196,7 +197,7 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
         scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
-        scenario->operators || seed % NEVER == 0;
+        scenario->operators || scenario->actors != NULL || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 
@@ -662,6 +663,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     tenants_turn(machine);
     collectors_turn(machine);
     workers_turn(machine);
+    actors_turn(machine);
     if (caller != NULL) workload_begin(machine, caller);
     for (uint64_t steps = prng_below(prng, 3); steps > 0; steps--)
         engine_checkpoint_step(node_engine(node));
@@ -678,6 +680,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
         tenants_turn_end(machine);
         collectors_turn_end(machine);
         workers_turn_end(machine);
+        actors_turn_end(machine);
     }
 }
 

@@ -1,6 +1,6 @@
 #include <string.h>
 
-#include "sim/sim_cluster_internal.h"
+#include "sim/sim_actor.h"
 
 /* Which faults meet, and how often; and what clients do then. */
 
@@ -13,6 +13,16 @@
     [SIM_FAULT_SLOW_DISK] = 700, [SIM_FAULT_SLOW_SYNC] = 500, [SIM_FAULT_FULL] = 500,              \
     [SIM_FAULT_EIO] = 500, [SIM_FAULT_STORE] = 500, [SIM_FAULT_STOP] = 700,                        \
     [SIM_FAULT_TRANSFER] = 1000, [SIM_FAULT_LATE] = 1000, [SIM_FAULT_AHEAD] = 200
+
+/* Networks, processes, disks and members; no stored value is damaged. */
+#define MIXED_RATES \
+    [SIM_FAULT_LOSS] = 1000, [SIM_FAULT_DELAY] = 1000, [SIM_FAULT_DUPLICATE] = 500, \
+    [SIM_FAULT_RESET] = 1500, [SIM_FAULT_ONE_WAY] = 500, [SIM_FAULT_PARTITION] = 700, \
+    [SIM_FAULT_KILL] = 1000, [SIM_FAULT_POWER] = 500, [SIM_FAULT_TORN] = 300, \
+    [SIM_FAULT_ALL_DOWN] = 100, [SIM_FAULT_PAUSE] = 1000, [SIM_FAULT_FREEZE] = 100, \
+    [SIM_FAULT_FREEZE_INSIDE] = 100, [SIM_FAULT_SLOW_DISK] = 500, [SIM_FAULT_FULL] = 300, \
+    [SIM_FAULT_WIPE] = 300, [SIM_FAULT_JOIN] = 700, [SIM_FAULT_REMOVE] = 300, \
+    [SIM_FAULT_STOP] = 500, [SIM_FAULT_TRANSFER] = 3000
 
 static const struct scenario scenarios[] = {
     {.name = "cluster",
@@ -374,6 +384,9 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_FREEZE_INSIDE] = 300,
             [SIM_FAULT_SLOW_DISK] = 3000,
             [SIM_FAULT_TRANSFER] = 5000}},
+    {.name = "transactions", .actors = &appenders_kind, .rates = {MIXED_RATES}},
+    {.name = "streams", .collectors = true, .streams = true, .rates = {MIXED_RATES}},
+    {.name = "pubsub", .actors = &pubsub_kind, .rates = {MIXED_RATES}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };

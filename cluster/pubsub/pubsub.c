@@ -225,3 +225,71 @@ struct pubsub_stats pubsub_stats(const struct pubsub *pubsub)
         stats.queued_bytes += buffer_view(&pubsub->links.at[i]->out).size;
     return stats;
 }
+
+/* ---- invariants ---- */
+
+static const char *check_link(const struct pubsub *pubsub, const struct link *link)
+{
+    size_t queued = buffer_view(&link->out).size;
+    if (link->sent < link->acked || link->sent - link->acked > queued)
+        return "a link has sent bytes that it does not have";
+    if (link->taken > link->received) return "a link has confirmed more than it has received";
+    if (link->confirmed > link->marked || link->marked > pubsub->changes)
+        return "a peer has confirmed changes that it was not sent";
+    if (!link->open && (queued > 0 || link->received > 0)) return "a closed link has bytes";
+    return NULL;
+}
+
+/* Counts a subscriber at the oldest subscription of its first kind. */
+static bool is_first_of_subscriber(const struct subscription *subscription)
+{
+    const struct list *lists = subscription->subscriber->subscriptions;
+    while (lists->count == 0)
+        lists++;
+    return lists->first == &subscription->of_subscriber;
+}
+
+static const char *check_topic(
+    const struct pubsub *pubsub, const struct topic *topic, uint64_t *subscribers)
+{
+    struct bytes name = topic_name(topic);
+    if (topic_find(pubsub, topic->kind, name) != topic) return "a topic is not found by its name";
+    if (topic->subscriptions.count + topic->interests.count == 0) return "a topic is unused";
+    LIST_EACH (&topic->subscriptions, struct subscription, of_topic, each) {
+        if (topics_subscription(pubsub, each->subscriber, topic->kind, name) != each ||
+            each->of_subscriber.list != &each->subscriber->subscriptions[topic->kind])
+            return "a subscription is not found by its subscriber";
+        *subscribers += is_first_of_subscriber(each);
+    }
+    for (size_t i = 0; i < topic->interests.count; i++) {
+        const struct interest *interest = &topic->interests.at[i];
+        if (interest->count == 0 || !interest->link->open)
+            return "a topic has an interest that no peer has stated";
+        for (size_t k = 0; k < i; k++) {
+            if (topic->interests.at[k].link == interest->link) return "a topic has a peer twice";
+        }
+    }
+    return NULL;
+}
+
+const char *pubsub_check(const struct pubsub *pubsub)
+{
+    uint64_t topics = 0, subscriptions = 0, subscribers = 0;
+    const char *broken = NULL;
+    for (size_t i = 0; i < pubsub->links.count && broken == NULL; i++)
+        broken = check_link(pubsub, pubsub->links.at[i]);
+    for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
+        uint64_t subscribed = 0;
+        LIST_EACH (&pubsub->topics[kind], struct topic, of_kind, topic) {
+            if (broken == NULL) broken = check_topic(pubsub, topic, &subscribers);
+            subscribed += topic->subscriptions.count > 0;
+            subscriptions += topic->subscriptions.count;
+            topics++;
+        }
+        if (subscribed != pubsub->stats.topics[kind]) return "the count of topics is wrong";
+    }
+    if (broken != NULL) return broken;
+    if (topics != pubsub->by_name.count || subscriptions != pubsub->by_both.count)
+        return "a table has an entry that is in no list";
+    return subscribers == pubsub->stats.subscribers ? NULL : "the count of subscribers is wrong";
+}

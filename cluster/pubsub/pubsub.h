@@ -113,4 +113,7 @@ struct pubsub_stats {
 };
 struct pubsub_stats pubsub_stats(const struct pubsub *pubsub);
 
+/* Checks the tables, counts and links against each other, for tests. Returns the broken invariant, or NULL. */
+const char *pubsub_check(const struct pubsub *pubsub);
+
 #endif
