@@ -47,7 +47,8 @@ struct worker {
     bool asks; /* it has no answer yet */
     bool unblocked;
     uint64_t next_ns, asked_ns;
-    uint32_t first, count; /* a producer's elements */
+    uint32_t first, count; /* a producer's elements of the command that is answered next */
+    uint32_t pipelined; /* commands behind that one, each with one element */
     uint32_t ask, timeout_ms;
     uint32_t newest[PRODUCERS]; /* acknowledged elements that it was given */
     uint32_t last; /* the element that it was given last; 0: none */
@@ -161,6 +162,15 @@ static void push(struct workers *all, struct worker *worker, uint32_t count)
     send(all, worker, words);
 }
 
+/* Through another machine these are one request, within which the leader serves workers. */
+static void push_pipelined(struct workers *all, struct worker *worker, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        push(all, worker, 1);
+    worker->first -= count - 1;
+    worker->pipelined = count - 1;
+}
+
 static void pop(struct workers *all, struct worker *worker, uint32_t timeout_ms)
 {
     char key[KEY_BYTES], timeout[16];
@@ -184,6 +194,8 @@ static void work(struct workers *all, struct worker *worker)
         pop(all, worker, worker->which % 2 == 0 ? 0 : 1 + (uint32_t)prng_below(prng, most_ms));
     } else if (now_ns >= all->lull_ns && prng_chance(prng, 1, 60)) {
         all->lull_ns = now_ns + prng_below(prng, (uint64_t)LULL_MS * MILLISECOND);
+    } else if (now_ns >= all->lull_ns && prng_chance(prng, 1, 4)) {
+        push_pipelined(all, worker, 4);
     } else if (now_ns >= all->lull_ns) {
         push(all, worker, 1 + (uint32_t)prng_below(prng, 2));
     }
@@ -229,6 +241,7 @@ static void move_on(struct workers *all, struct worker *worker)
     connection_leave(worker->connection);
     worker->connection = NULL;
     worker->asks = false;
+    worker->pipelined = 0;
     worker->machine = (unsigned)prng_below(&all->prng, all->cluster->machine_count);
 }
 
@@ -340,7 +353,12 @@ static void take(struct workers *all, struct worker *worker, struct bytes answer
         sim_cluster_violation(all->cluster, "worker %u at m%u was told '%s': %s", worker->which,
             worker->machine, shown, wrong);
     }
-    if (answer.at[0] == '-' || prng_chance(&all->prng, 1, 20)) move_on(all, worker);
+    if (worker->pipelined > 0) {
+        worker->pipelined--;
+        worker->first++;
+        worker->asks = true;
+    } else if (answer.at[0] == '-' || prng_chance(&all->prng, 1, 20))
+        move_on(all, worker);
 }
 
 /* ---- turns of a machine ---- */
@@ -368,7 +386,8 @@ void workers_turn_end(struct machine *machine)
         struct worker *worker = &all->at[i];
         if (worker->machine != machine->index || !worker->asks) continue;
         connection_release(worker->connection);
-        if (connection_take(worker->connection, &answer)) take(all, worker, answer);
+        while (worker->asks && connection_take(worker->connection, &answer))
+            take(all, worker, answer);
     }
 }
 

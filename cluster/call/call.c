@@ -173,7 +173,7 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
         if (at == NULL) call_refuse_no_room(call, err);
         return at;
     }
-    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags != TYPE_STRING);
+    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags);
     if (err == OK && call->place != 0) return put_owned(call, key, value);
     watch_touch(call->host, call->bucket, key);
     if (err == OK) at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
@@ -224,6 +224,7 @@ bool call_delete(struct call *call, struct bytes key)
 {
     ASSERT(command_has(call->command, COMMAND_WRITE));
     if (call->staged != NULL) return staged_delete(call, key);
+    if (call->host->notifies != 0) outbox_note_delete(call, key);
     bool done = node_delete_in(call->node, call_range_of(call, key), call->bucket, key) &&
         (call->place == 0 || own_deletes(call->host, call->place, call->bucket, key) == OK);
     if (done) return true;

@@ -83,6 +83,13 @@ void count_lookup(struct call *call, struct bytes key, enum err found);
 /* Checks the size of a value that is put together; false: an error is answered. */
 bool value_fits(struct call *call, uint64_t size);
 
+/* ---- cursors of other nodes (cluster/call/cursor.c) ---- */
+
+enum { CURSOR_WORD = 80 }; /* the first byte of the messages between nodes */
+void cursor_told(struct op_host *host, uint16_t from, struct bytes message);
+/* True: the command has a cursor of another node, which is being asked for its position. Try again in a later turn. */
+bool call_awaits_cursor(const struct call *call);
+
 /* ---- keyspace events (cluster/call/outbox.c) ---- */
 
 enum notify_class {

@@ -68,6 +68,7 @@ struct op_client {
     const char *address, *name; /* for people */
     uint16_t bucket;
     uint32_t generation; /* there was when it was selected: node_bucket_state() */
+    bool select_refused; /* commands with keys are refused until a SELECT succeeds */
     struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */
     bool known; /* it has said who it is; before, it may run few commands */
     bool closing; /* nobody waits for answers any more */
@@ -93,6 +94,8 @@ struct op_client {
     uint64_t queue_memory; /* and what is around them */
     struct watched_key *watched;
     uint64_t watched_bytes; /* memory of these */
+    uint64_t last_watch; /* hash of the arguments of the latest WATCH */
+    uint64_t refused_watch; /* the same of a refused WATCH, which makes EXEC fail; 0: none */
     uint32_t listens; /* to so many sources of pushes: it is not idle */
     uint32_t subscriptions; /* to channels and patterns: in RESP 2 it may give few commands then */
     uint64_t last_parcel; /* of what it has published: cluster/call/outbox.c */

@@ -168,6 +168,7 @@ bool call_move(struct call *call, struct bytes from, const struct value *value, 
         struct opened *opened = open_value(call, to, value); /* for fields that expire */
         if (opened == NULL) return false;
         opened->moved = true;
+        (void)outbox_note_hash(call, to);
     }
     if (!call_put_value(call, to, value)) return false;
     if (!large) return call_delete(call, from);
@@ -220,11 +221,23 @@ static bool remove_key(struct call *call, struct bytes key)
     return call_delete(call, key);
 }
 
+/* A write may replace expired fields before their chore runs. The others go now too, or the chore would report them
+ * a second time. */
+static void report_expired_fields(struct call *call, struct opened *opened)
+{
+    enum { REMOVED_MAX = 128 };
+    struct collection *hash = opened->collection;
+    if (collection_type(hash) == TYPE_HASH && collection_exists(hash) &&
+        outbox_note_hash(call, opened->parts.key))
+        collection_expire(hash, REMOVED_MAX);
+}
+
 /* False: the work has ended, or an error is answered. */
 static bool store(struct call *call, struct opened *opened)
 {
     struct part_store *parts = &opened->parts;
     struct value value = {.expires_ms = opened->expires_ms};
+    if (call->host->notifies != 0 && !opened->moved) report_expired_fields(call, opened);
     int64_t due_ms = collection_next_expiry(opened->collection);
     if (due_ms != 0 && !call_allows_expiring_fields(call)) return false;
     if (!opened->moved) {

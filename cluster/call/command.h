@@ -35,7 +35,7 @@ enum command_flags {
     /* transactions */
     COMMAND_NO_MULTI = 1 << 19, /* refused inside MULTI */
     COMMAND_IN_MULTI = 1 << 20, /* runs at once inside MULTI instead of being queued */
-    COMMAND_MULTI = 1 << 21, /* begins a transaction */
+    COMMAND_SETS_STATE = 1 << 21, /* changes only the state of its connection: op_sets_state() */
     COMMAND_EXEC = 1 << 22, /* runs the queued commands */
     COMMAND_SELECTS = 1 << 23, /* changes the bucket of the commands behind it */
 
@@ -47,6 +47,7 @@ enum command_flags {
 
     COMMAND_VERSIONED =
         1 << 28, /* only for nodes and a client_is_versioned(); others do not see the row */
+    COMMAND_CURSOR = 1 << 29, /* takes the cursor of a scan: behind its key, if it has one */
 };
 
 /* Further flags, for which an enum is too narrow. */
@@ -169,5 +170,6 @@ static inline bool argument_is(struct bytes argument, const char *word)
     "this node has just started, and has yet to hear of the others; nothing was changed"
 #define SCRIPTS_NEED_LEADER_TEXT "scripts need a leader: use a bucket of mode leader or directory"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
+#define SELECT_REFUSED_TEXT "the last SELECT was refused; SELECT a bucket again"
 
 #endif

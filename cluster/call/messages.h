@@ -77,8 +77,13 @@ void call_publish(
 /* As call_notify(), in the open transaction of no call. */
 void outbox_notify(
     struct op_host *host, uint32_t class, const char *event, uint16_t bucket, struct bytes key);
-/* A key is about to be written that may be new; a collection was removed because it is empty. */
-void outbox_note_put(struct call *call, struct bytes key, bool is_collection);
+/* Call these before a key is written with a value that has `flags`, or deleted. They stage "new", and the events of an
+ * expiry that the background removal would no longer find. */
+void outbox_note_put(struct call *call, struct bytes key, uint8_t flags);
+void outbox_note_delete(struct call *call, struct bytes key);
+/* A hash needs this in addition, before its parts are written. True: "hexpired" was staged for the old value. */
+bool outbox_note_hash(struct call *call, struct bytes key);
+/* A collection was removed because it is empty. */
 void outbox_note_emptied(struct call *call, struct bytes key);
 /* For call_run(): the call has staged something. Its answer begins at `before`. */
 void outbox_ran(struct call *call, size_t before);

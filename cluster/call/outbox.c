@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/part_store.h"
 #include "cluster/codec/wire.h"
 
 /* What a transaction says leaves when it is committed, and not otherwise.
@@ -286,15 +287,82 @@ static size_t place_of(const struct call *call, struct bytes key, bool first)
     return place;
 }
 
-void outbox_note_put(struct call *call, struct bytes key, bool is_collection)
+/* Where events go that precede what the call does to the key. */
+static size_t place_before(const struct call *call, struct bytes key)
+{
+    return call->collections != NULL ? place_of(call, key, true) : call->host->outbox.size;
+}
+
+/* Stages an event at *place if it is wanted, and moves *place behind it. */
+static void note_at(
+    struct call *call, size_t *place, uint32_t class, const char *event, struct bytes key)
+{
+    size_t size = call->host->outbox.size;
+    if (is_wanted(call->host, class)) stage_event(call->host, *place, event, call->bucket, key);
+    *place += call->host->outbox.size - size;
+}
+
+enum expired_fields { FIELDS_NONE, FIELDS_SOME, FIELDS_ALL };
+
+/* How many fields of the hash that is stored under the key have expired; FIELDS_NONE for other types. */
+static enum expired_fields expired_fields(struct call *call, struct bytes key)
 {
     struct op_host *host = call->host;
     struct value value;
-    if (!is_wanted(host, NOTIFY_NEW) || command_has(call->command, COMMAND_NAMES) ||
-        call_look(call, key, &value) != ERR_NOT_FOUND)
-        return;
-    size_t place = is_collection ? place_of(call, key, true) : host->outbox.size;
-    stage_event(host, place, "new", call->bucket, key);
+    if (!is_wanted(host, NOTIFY_HASH | NOTIFY_GENERIC | NOTIFY_NEW) ||
+        call_look(call, key, &value) != OK || value_type(value.flags) != TYPE_HASH)
+        return FIELDS_NONE;
+    struct part_store parts =
+        part_store_of(host, call->view, call_range_of(call, key), call->bucket, key);
+    struct work *work = work_begin(node_now_ms(host->node), &host->spare_work);
+    if (work == NULL) return FIELDS_NONE;
+    struct collection *hash = collection_open(work, &parts.store, &value);
+    int64_t due_ms = hash == NULL ? 0 : collection_next_expiry(hash);
+    work_end(work, &host->spare_work);
+    if (due_ms == 0 || due_ms > node_now_ms(host->node)) return FIELDS_NONE;
+    return hash_has_expired(&parts, &value) ? FIELDS_ALL : FIELDS_SOME;
+}
+
+bool outbox_note_hash(struct call *call, struct bytes key)
+{
+    enum expired_fields expired = expired_fields(call, key);
+    if (expired == FIELDS_NONE) return false;
+    size_t place = place_before(call, key);
+    note_at(call, &place, NOTIFY_HASH, "hexpired", key);
+    if (expired == FIELDS_SOME) return true;
+    note_at(call, &place, NOTIFY_GENERIC, "del", key);
+    note_at(call, &place, NOTIFY_NEW, "new", key);
+    return true;
+}
+
+static bool has_expired(struct call *call, struct bytes key)
+{
+    return is_wanted(call->host, NOTIFY_EXPIRED) &&
+        node_has_expired(call->node, call_range_of(call, key), call->bucket, key);
+}
+
+void outbox_note_put(struct call *call, struct bytes key, uint8_t flags)
+{
+    struct value value;
+    if (command_has(call->command, COMMAND_NAMES)) return;
+    if (value_type(flags) != TYPE_HASH && outbox_note_hash(call, key)) return;
+    bool expired = has_expired(call, key);
+    bool is_new =
+        is_wanted(call->host, NOTIFY_NEW) && call_look(call, key, &value) == ERR_NOT_FOUND;
+    if (!expired && !is_new) return;
+    size_t place = place_before(call, key);
+    if (expired) note_at(call, &place, NOTIFY_EXPIRED, "expired", key);
+    if (is_new) note_at(call, &place, NOTIFY_NEW, "new", key);
+}
+
+void outbox_note_delete(struct call *call, struct bytes key)
+{
+    if (command_has(call->command, COMMAND_NAMES)) return;
+    bool expired = has_expired(call, key);
+    if (!expired && expired_fields(call, key) == FIELDS_NONE) return;
+    size_t place = place_before(call, key);
+    note_at(call, &place, expired ? NOTIFY_EXPIRED : NOTIFY_HASH, expired ? "expired" : "hexpired",
+        key);
 }
 
 void outbox_note_emptied(struct call *call, struct bytes key)

@@ -239,6 +239,7 @@ void watch_forget(struct op_client *client, uint32_t newest)
 void watch_forget_all(struct op_client *client)
 {
     struct op_host *host = client->host;
+    client->refused_watch = 0;
     if (client->watched == NULL) return;
     watch_forget(client, host->watches != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
     struct watch *rest = watch_of(client->watched);

@@ -8,6 +8,7 @@
 #include "cluster/op/own_view.h"
 #include "cluster/op/quota.h"
 #include "cluster/op/together.h"
+#include "cluster/op/transaction.h"
 
 /* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
 
@@ -351,6 +352,7 @@ static void run_help(struct call *call)
 static void enter(struct call *call, uint16_t bucket)
 {
     call->client->bucket = bucket;
+    if (!call->in_script) call->client->select_refused = false;
     call->client->generation = node_bucket_generation(call->node);
     reply_ok(call);
 }
@@ -369,6 +371,7 @@ static void on_selected(
     if (lost && node_bucket_find(waiter->host->node, bytes_of_text(select->name), &id) == OK)
         failure = NULL;
     if (failure != NULL) {
+        transaction_note_refusal(waiter->client, waiter->client->last_command, failure->error);
         waiter_fail(waiter, failure);
         return;
     }
@@ -394,6 +397,8 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     enum { RECORD_SIZE = 512 };
     enum err err = node_admit(call->node, RECORD_SIZE);
     bool begun = err == OK && !call->in_exec;
+    if (err != OK && !call->in_exec)
+        transaction_note_refusal(call->client, call->command, ANSWER_NO_ROOM);
     if (begun) node_txn_begin(call->node);
     if (err == OK) err = node_bucket_make(call->node, name, bucket_out);
     if (begun && err == OK) {
@@ -407,6 +412,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
         answer_error(&call->answer, ANSWER_WRONG, "no room for another bucket: %d at most",
             NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
+        call->retry = !call->in_exec;
         answer_error(
             &call->answer, ANSWER_AGAIN, "the store is catching up with writes; select again");
     } else if (err == ERR_INVALID) {
@@ -461,8 +467,8 @@ const struct command commands_bucket[] = {
     {"bucket|set", -4, COMMAND_NO_MULTI | COMMAND_BLIND | COMMAND_ALL_KEYS | COMMAND_OF_BUCKET, 0,
         0, 0, run_set, "server", "1.0.0", "O(N) with the ranges",
         "Set the quota of a bucket, or keep its keys in one range", "@admin @slow @dangerous"},
-    {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS, 0, 0, 0, run_select,
-        "connection", "1.0.0", "O(1)",
+    {"select", 2, COMMAND_LOADING | COMMAND_FAST | COMMAND_SELECTS | COMMAND_SETS_STATE, 0, 0, 0,
+        run_select, "connection", "1.0.0", "O(1)",
         "Change the selected database or bucket for the current connection", "@fast @connection"},
     {.name = NULL},
 };

@@ -9,8 +9,8 @@
  *
  * A small collection is answered whole. A large one is walked in the order of its members, so one that is there from
  * the first call to the last is met, whatever is written meanwhile. The cursor stands for a place that the host
- * remembers: the shortest beginning of the next member that is above the last one. A cursor that the host does not
- * know (it was forgotten, or another node led the range) begins anew, since members may be met twice. */
+ * remembers: the shortest beginning of the next member that is above the last one. A cursor that no node
+ * knows any more begins anew, since members may be met twice. */
 
 enum {
     PAGE_COUNT_MAX = 8192, /* whatever COUNT says: that is a hint */
@@ -165,7 +165,7 @@ static void run_zscan(struct call *call)
     scan_collection(call, TYPE_ZSET);
 }
 
-#define READ (COMMAND_READ | COMMAND_KEYS)
+#define READ (COMMAND_READ | COMMAND_KEYS | COMMAND_CURSOR)
 #define PAGE "O(log N + COUNT) for each call"
 
 const struct command commands_collection_scan[] = {

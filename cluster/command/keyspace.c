@@ -361,8 +361,8 @@ const struct command commands_keyspace[] = {
     {"randomkey", 1, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_COUNTS, 0, 0, 0, run_randomkey,
         "generic", "1.0.0", "O(1)", "Return a random key from the keyspace",
         "@keyspace @read @slow"},
-    {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_LISTS, 0, 0, 0, run_scan, "generic",
-        "2.8.0", "O(1) for every call, O(N) for a complete iteration",
+    {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_LISTS | COMMAND_CURSOR, 0, 0, 0,
+        run_scan, "generic", "2.8.0", "O(1) for every call, O(N) for a complete iteration",
         "Incrementally iterate the keys space", "@keyspace @read @slow"},
     {.name = NULL},
 };

@@ -300,6 +300,11 @@ enum err node_stay(struct node *node, struct node_execution *execution,
 /* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around
  * requests; who runs a command by other ways does so before. No done() is called from within. */
 void node_serve_stays(struct node *node);
+/* Some request waits for a key that the open transaction writes, in its effects from `first` on. */
+bool node_txn_wakes(const struct node *node, size_t first);
+/* As node_serve_stays(), during an evaluation that has just committed a transaction with its receipt. True: the
+ * evaluation may go on with another transaction, and must return true. False: it is to end with the reply so far. */
+bool node_serve_stays_within(struct node *node, struct node_execution *execution);
 /* Of a request that has stayed: it is evaluated as `over`, unless it has been answered meanwhile; done() comes within
  * the deadline. */
 void node_request_end(struct node *node, struct node_request *request);
@@ -393,6 +398,7 @@ enum {
     LEVEL_USERS = 5, /* users with rights; quotas of buckets */
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
+    LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);
@@ -566,6 +572,8 @@ enum err node_bucket_open(
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
     struct value *value_out) MUST_CHECK;
 
+/* The pending view still stores the key, although it has expired. */
+bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* What is answered now takes something in the range for expired at that time, as a read of a key would. */
 void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
 

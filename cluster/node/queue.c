@@ -121,6 +121,12 @@ static void make_ready(struct key_queues *queues, struct key_queue *queue)
     if (!list_is_linked(&queue->ready)) list_append(&queues->ready, &queue->ready);
 }
 
+bool queues_have_key(const struct key_queues *queues, uint16_t bucket, struct bytes key)
+{
+    uint64_t hash = hash64(queues->seed + bucket, key);
+    return find_from(table_find(&queues->by_key, hash), bucket, key) != NULL;
+}
+
 void queues_note_key(struct key_queues *queues, uint16_t bucket, struct bytes key)
 {
     uint64_t hash = hash64(queues->seed + bucket, key);

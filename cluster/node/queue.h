@@ -32,6 +32,8 @@ bool queue_enter(struct key_queues *queues, const struct node_stay_terms *terms,
     struct queue_place *place);
 void queue_leave(struct key_queues *queues, struct queue_place *place);
 
+/* Some request waits for the key. */
+bool queues_have_key(const struct key_queues *queues, uint16_t bucket, struct bytes key);
 /* The key was put or deleted; some bucket was cleared. */
 void queues_note_key(struct key_queues *queues, uint16_t bucket, struct bytes key);
 void queues_note_clear(struct key_queues *queues);

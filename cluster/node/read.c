@@ -78,6 +78,13 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     return OK;
 }
 
+bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct value value;
+    return read_with_expired(node, NODE_PENDING, range, bucket, key, &value) == OK &&
+        has_expired(node, range, bucket, &value);
+}
+
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
     struct value *value_out)
 {

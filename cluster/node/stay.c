@@ -237,6 +237,34 @@ void node_serve_stays(struct node *node)
     }
 }
 
+bool node_txn_wakes(const struct node *node, size_t first)
+{
+    for (size_t i = first; node->stays.count > 0 && i < node->txn.effects.count; i++) {
+        const struct pending_entry *entry = node->txn.effects.at[i].entry;
+        if (entry != NULL && !node_is_of_collections(entry->effect.bucket) &&
+            queues_have_key(&node->stays.queues, entry->effect.bucket, entry->effect.key))
+            return true;
+    }
+    return false;
+}
+
+bool node_serve_stays_within(struct node *node, struct node_execution *execution)
+{
+    const struct execution_item *item = node->requests.evaluating;
+    ASSERT(item != NULL && !node->host.drafting && !execution->may_stay);
+    if (!execution->remembered) return false;
+    node->requests.evaluating = NULL;
+    node->requests.vouched = false;
+    node_serve_stays(node);
+    node->requests.evaluating = item;
+    if (node->stays.queues.ready.count > 0 || node->host.failed) return false;
+    node->txn.spare = RECEIPT_ROOM;
+    execution->remembered = false;
+    execution->resent =
+        true; /* so it ends with a receipt, whose ticket covers all that came before */
+    return true;
+}
+
 /* ---- doubts ---- */
 
 /* Its keys are where they were, and can be used. */

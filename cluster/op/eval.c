@@ -176,6 +176,7 @@ static bool admit(struct run *run, struct call *one)
     if (command_has(command, COMMAND_KEYS | COMMAND_KEYSPACE) && !is_in_reach(run, one))
         return false;
     if (command_has(command, COMMAND_COUNTS) && !node_counted(one->node)) return stop_for_now(run);
+    if (call_awaits_cursor(one)) return stop_for_now(run);
     if (!command_has(command, COMMAND_WRITE)) return true;
     enum err err = command_admit(one->node, command, run->written + one->size);
     if (err == OK || err == ERR_AGAIN) return err == OK || stop_for_now(run);

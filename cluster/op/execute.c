@@ -183,6 +183,7 @@ static bool look_at_use(
 
 static enum eval_state prepare(struct call *call, struct answer_failure *failure_out)
 {
+    if (call->command != NULL && call_awaits_cursor(call)) return EVAL_LATER;
     bool concerns = call->command != NULL && eval_concerns(call->command);
     return concerns ? eval_prepare(call, failure_out) : EVAL_READY;
 }
@@ -439,6 +440,8 @@ struct batch {
     enum node_view view;
     uint32_t most; /* bytes of replies */
     uint32_t count; /* of commands */
+    uint32_t answered; /* in transactions that are committed */
+    bool wakes; /* the last command has written a key that a blocked client waits for */
 };
 
 /* What became of a command of a batch. */
@@ -448,7 +451,7 @@ enum batched {
     BATCHED_SPOILS, /* what it wrote must go, and the transaction with it */
 };
 
-static enum batched run_batched(struct context *context, const struct batch *batch)
+static enum batched run_batched(struct context *context, struct batch *batch)
 {
     struct buffer *reply = context->execution->reply;
     uint16_t bucket = forward_get_u16(&context->reader);
@@ -470,6 +473,7 @@ static enum batched run_batched(struct context *context, const struct batch *bat
     run = run && prepare(&call, &failure) == EVAL_READY;
     ASSERT_IF(run && writes, batch->view == NODE_PENDING);
     if (run && writes) call_run(&call);
+    batch->wakes = run && writes && node_txn_wakes(call.node, call.effects_before);
     if (run && !writes) call_run_limited(&call);
     size_t size = reply->size - reply->head - before;
     bool fits = reply->size - reply->head <= batch->most &&
@@ -488,38 +492,52 @@ static void put_answered(struct buffer *reply, uint32_t answered)
     if (!reply->failed) store_u32(reply->at + reply->head + 1, answered);
 }
 
-/* Runs them in one transaction as far as they go together; returns how many are answered. */
-static uint32_t run_batch(struct context *context, struct batch *batch)
+/* Runs the next commands in one transaction as far as they go together. */
+static void run_batch(struct context *context, struct batch *batch)
 {
     struct node_execution *execution = context->execution;
     struct node *node = context->host->node;
     const struct forward_reader start = context->reader;
-    enum batched last = BATCHED_SPOILS;
-    uint32_t answered = 0;
-    while (last == BATCHED_SPOILS && batch->count > 0) {
-        context->reader = start;
-        execution->reply->size = execution->reply->head;
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u32(execution->reply, 0);
+    const size_t reply_size = buffer_view(execution->reply).size;
+    const uint64_t ran_ns = context->client.ran_ns;
+    while (batch->answered < batch->count) {
+        enum batched last = BATCHED_DONE;
+        uint32_t answered = batch->answered;
         if (batch->writes) node_txn_begin(node);
-        last = BATCHED_DONE;
-        context->client.ran_ns = 0;
-        for (answered = 0;
-             answered < batch->count && last == BATCHED_DONE && context->client.ran_ns <= BATCH_NS;)
+        batch->wakes = false;
+        while (answered < batch->count && last == BATCHED_DONE && !batch->wakes &&
+            context->client.ran_ns <= BATCH_NS)
             answered += (last = run_batched(context, batch)) == BATCHED_DONE;
-        if (!batch->writes) break;
         /* no memory for a reply: who asks cannot see what was run, and would ask again */
-        if (execution->reply->failed) answered = 0;
-        if (last == BATCHED_SPOILS || context->reader.failed || answered == 0) {
-            node_txn_abort(node);
-            batch->count = answered; /* once more, without it */
-        } else {
+        if (batch->writes && (execution->reply->failed || context->reader.failed))
+            answered = batch->answered;
+        if (!batch->writes || (last != BATCHED_SPOILS && answered > batch->answered)) {
+            batch->answered = answered;
             put_answered(execution->reply, answered);
-            node_remember(node, execution);
-            execution->ticket = node_txn_commit(node);
+            if (batch->writes) node_remember(node, execution);
+            if (batch->writes) execution->ticket = node_txn_commit(node);
+            return;
         }
+        node_txn_abort(node);
+        batch->count = answered; /* once more, without it */
+        if (context->reader.failed) return;
+        context->reader = start;
+        context->client.ran_ns = ran_ns;
+        execution->reply->size = execution->reply->head + reply_size;
     }
-    return answered;
+}
+
+/* Blocked clients are served right behind the command that writes their key, as on a single node, so a transaction
+ * ends there. Each has a receipt with the replies so far: if the leader is lost, the rest is sent again. */
+static void run_batches(struct context *context, struct batch *batch)
+{
+    enum { RECEIPT_BYTES_MAX = 256 << 10 };
+    size_t receipt_bytes = 0;
+    do {
+        run_batch(context, batch);
+        receipt_bytes += buffer_view(context->execution->reply).size;
+    } while (batch->wakes && batch->answered < batch->count && receipt_bytes < RECEIPT_BYTES_MAX &&
+        node_serve_stays_within(context->host->node, context->execution) && admit(context) == OK);
 }
 
 static bool execute_batch(struct context *context)
@@ -541,19 +559,15 @@ static bool execute_batch(struct context *context)
     enum { USUAL_REPLY = 32, USUAL_COUNT = 64 };
     (void)buffer_reserve(
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
-    uint32_t answered = run_batch(context, &batch);
-    ASSERT_IF(execution->ticket != 0, batch.writes && answered > 0);
+    forward_put_u8(reply, FORWARD_DONE);
+    forward_put_u32(reply, 0);
+    run_batches(context, &batch);
+    ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
     if (context->reader.failed) {
         (void)execution_malformed(context->execution);
         return true;
     }
-    if (answered == 0 && quota_is_awaited(execution)) return false;
-    if (answered == 0) {
-        reply->size = reply->head;
-        forward_put_u8(reply, FORWARD_DONE);
-        forward_put_u32(reply, 0);
-    }
-    put_answered(reply, answered);
+    if (batch.answered == 0 && quota_is_awaited(execution)) return false;
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, batch.view);
     return true;

@@ -69,10 +69,11 @@ static void answer_failure(struct answer *answer, struct forward_reader *reader)
     answer_error(answer, failure.error, "%s", failure.text);
 }
 
-static void forget(struct forwarded *forwarded)
+/* The command has failed with this error. */
+static void forget(struct forwarded *forwarded, enum answer_error error)
 {
     struct op_client *client = forwarded->waiter.client;
-    if (forwarded->kind == FORWARD_EXEC) transaction_discard(client);
+    transaction_note_refusal(client, client->last_command, error);
     if (forwarded->kind == FORWARD_WATCH)
         watch_forget(client, forwarded->watched_before + forwarded->watched);
 }
@@ -139,7 +140,7 @@ static void take_watch(
 {
     if (forward_get_u8(reader) != FORWARD_DONE) {
         answer_failure(answer, reader);
-        forget(forwarded);
+        forget(forwarded, answer->error);
         return;
     }
     take_versions(forwarded, reader);
@@ -251,7 +252,7 @@ static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
     const char *text;
     enum answer_error error = forward_start_error(err, &text);
     struct answer_failure failure = answer_failure_of(error, text);
-    forget(forwarded);
+    forget(forwarded, error);
     waiter_fail(&forwarded->waiter, &failure);
     return true;
 }
@@ -273,7 +274,7 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     } else {
         const char *text;
         enum answer_error error = forward_outcome_error(outcome, forwarded->writes, &text);
-        forget(forwarded);
+        forget(forwarded, error);
         answer_error(&answer, error, "%s", text);
     }
     waiter_finish(&forwarded->waiter);
@@ -323,6 +324,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
     struct forwarded *forwarded = waiter_new(&waits, sizeof *forwarded, call->host, call->client);
     if (forwarded == NULL) {
+        transaction_note_refusal(call->client, call->command, ANSWER_FAILED);
         answer_here(call, ANSWER_FAILED, "out of memory");
         return NULL;
     }
@@ -342,7 +344,7 @@ static void start(struct call *call, struct forwarded *forwarded)
     if (err == OK) return;
     const char *text;
     enum answer_error error = forward_start_error(err, &text);
-    forget(forwarded);
+    forget(forwarded, error);
     waiter_end(&forwarded->waiter);
     answer_here(call, error, text);
 }

@@ -21,6 +21,9 @@
 
 enum { KEYS_PAGE = 10000, SCAN_PAGE_MIN = 2, SCAN_RANGES_MAX = 64, ALL_BUCKETS = 0xffff };
 
+/* Of a long pattern: the command's own, that in its one request, and that where the request is evaluated. */
+enum { PATTERN_COPIES = 3 };
+
 enum work { WORK_COUNT, WORK_KEYS, WORK_SCAN, WORK_RANDOM, WORK_CLEAR };
 
 struct keyspace_command {
@@ -71,7 +74,7 @@ static void command_end(struct waiter *waiter)
 static size_t command_bytes(const struct waiter *waiter)
 {
     const struct keyspace_command *command = (const struct keyspace_command *)waiter;
-    return sizeof *command + command->found.capacity;
+    return sizeof *command + command->found.capacity + PATTERN_COPIES * command->pattern.size;
 }
 
 /* NULL: no memory, the error is answered. */
@@ -79,6 +82,10 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
 {
     static const struct waiter_kind waits = {.end = command_end, .bytes = command_bytes};
     ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
+    if (client_is_greedy(call->client, PATTERN_COPIES * pattern.size)) {
+        answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        return NULL;
+    }
     struct keyspace_command *command =
         waiter_new(&waits, sizeof *command, call->host, call->client);
     if (command == NULL || buffer_append(&command->pattern, pattern.at, pattern.size) != OK) {
@@ -393,6 +400,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .begins = command->work == WORK_CLEAR && leaderless_is_used(command->waiter.host->node),
         .copies = command->work != WORK_CLEAR &&
             leaderless_merges(command->waiter.host->node, command->bucket),
+        .repeated = command->pattern.size,
         .wanted = adds_up(command) ? is_own : NULL,
         .ask = ask,
         .take = take,

@@ -12,8 +12,12 @@
  * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and
  * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
 bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
-/* Answers with an error in the place of the client's next command. */
-void op_refuse(struct op_client *client, const char *error);
+/* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
+void op_refuse(
+    struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error);
+/* The command only changes the state of its connection, as MULTI does, and needs neither data nor other nodes. A door
+ * submits it even while it refuses others for a time: the commands behind it would have another meaning without it. */
+bool op_sets_state(const struct op_client *client, uint32_t argc, const struct bytes *argv);
 /* Sends what op_submit() has left for other nodes: after each delivery of commands, so that those which came together
  * go together. */
 void op_client_flush(struct op_client *client);

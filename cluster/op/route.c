@@ -38,13 +38,13 @@ enum {
     QUEUE_COUNT_MAX = 1 << 20,
 };
 
-/* The error that begins at `before` answers a command that is not run; inside MULTI it spoils the transaction. */
+/* The error that begins at `before` answers a command that is not run. */
 static bool refused(struct call *call, size_t before)
 {
     struct op_client *client = call->client;
     ASSERT(answer_size(&call->answer) > before || call->answer.out->failed);
     call->host->refused(call->host->ctx, client, call->command, call->answer.out, before);
-    if (client->in_multi) client->spoiled = true;
+    transaction_note_refusal(client, call->command, call->answer.error);
     client->door->answered(client, before, 0);
     return true;
 }
@@ -53,6 +53,17 @@ static bool refuse(struct call *call, enum answer_error error, const char *text)
 {
     size_t before = answer_size(&call->answer);
     answer_error(&call->answer, error, "%s", text);
+    return refused(call, before);
+}
+
+/* As refuse(), but for an EXEC the error says that its transaction has ended. */
+static bool refuse_or_abort(struct call *call, enum answer_error error, const char *text)
+{
+    if (call->command == NULL || !command_has(call->command, COMMAND_EXEC))
+        return refuse(call, error, text);
+    size_t before = answer_size(&call->answer);
+    answer_error(
+        &call->answer, ANSWER_DISCARDED, DISCARDED_BECAUSE "%s %s", answer_word(error), text);
     return refused(call, before);
 }
 
@@ -117,6 +128,7 @@ static bool queue(struct call *call)
             "a transaction with ACL SETUSER or ACL DELUSER can have no other commands, and no "
             "WATCH");
     }
+    if (call_awaits_cursor(call)) return false;
     if (begins_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
     if (client->queue_count >= QUEUE_COUNT_MAX ||
         client->queue_bytes + call->size > QUEUE_BYTES_MAX) {
@@ -143,12 +155,7 @@ static bool refuse_write(struct call *call, enum err err)
         call->host->throttled++;
         return false;
     }
-    if (!command_has(call->command, COMMAND_EXEC)) return refuse(call, error, text);
-    size_t before = answer_size(&call->answer);
-    transaction_discard(call->client);
-    answer_error(
-        &call->answer, ANSWER_DISCARDED, DISCARDED_BECAUSE "%s %s", answer_word(error), text);
-    return refused(call, before);
+    return refuse_or_abort(call, error, text);
 }
 
 /* A transaction cannot begin again, so it waits for the quotas of its buckets before it runs. */
@@ -187,6 +194,7 @@ static bool run_other(struct call *call)
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
     bool own = client->awaits_own;
+    if (call_awaits_cursor(call)) return false;
     bool reads = command_has(call->command, COMMAND_READ);
     call->view = own ? NODE_PENDING : NODE_COMMITTED;
     call->read_pending = own && reads;
@@ -214,7 +222,6 @@ static bool has_scripts_ready(struct call *call, bool *done_out)
     bool exec = command_has(call->command, COMMAND_EXEC);
     if (exec ? call->host->scripts == NULL : !eval_concerns(call->command)) return true;
     enum eval_state state = eval_prepare(call, &failure);
-    if (state == EVAL_REFUSED && exec) transaction_discard(call->client);
     *done_out = state == EVAL_REFUSED && refuse(call, failure.error, failure.text);
     return state == EVAL_READY;
 }
@@ -244,6 +251,7 @@ static bool run_stale(struct call *call)
     size_t before = answer_size(&call->answer);
     bool done;
     if (!has_scripts_ready(call, &done)) return done;
+    if (call_awaits_cursor(call)) return false;
     call->view = NODE_COMMITTED;
     call_run_limited(call);
     if (call->retry) answer_back(&call->answer, before);
@@ -270,6 +278,7 @@ static bool run_scattered(struct call *call)
     struct op_client *client = call->client;
     ASSERT(!call->client->in_multi && !call->client->in_flight);
     size_t before = answer_size(&call->answer);
+    if (call_awaits_cursor(call)) return false;
     call->scatters = true;
     call->command->run(call);
     if (client->blocked) return true;
@@ -308,7 +317,6 @@ static bool exec_in_cluster(struct call *call)
     enum transaction_place place = TRANSACTION_SOMEWHERE;
     if (runs) place = transaction_range(call->node, client, &call->range);
     if (place != TRANSACTION_SOMEWHERE && !together_check(call)) return false;
-    if (place != TRANSACTION_SOMEWHERE) transaction_discard(client);
     if (place == TRANSACTION_SPREAD)
         return refuse(call, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     if (place == TRANSACTION_KEYSPACE)
@@ -451,7 +459,6 @@ static bool run_owned(struct call *call, const struct own_use *use)
         is_new = state == OWN_NEW;
         if (state != OWN_AWAY && state != OWN_NEW) {
             if (state == OWN_FENCED) own_note_loss(client, use->epoch);
-            transaction_discard(client);
             enum answer_error error = own_state_error(state, &text);
             return refuse(call, error, text);
         }
@@ -500,7 +507,6 @@ static bool run_in_directory(struct call *call)
     enum answer_error error =
         exec ? own_use_of_transaction(call->client, &use, &text) : own_use_of(call, &use, &text);
     if (error == ANSWER_SOUND) return run_owned(call, &use);
-    if (exec) transaction_discard(call->client);
     return refuse(call, error, text);
 }
 
@@ -515,7 +521,6 @@ static bool run_leaderless(struct call *call, bool *done_out)
     *done_out = true;
     if (command_has(command, COMMAND_EXEC)) {
         if (!transaction_uses(client, leaderless_concerns)) return false;
-        transaction_discard(client);
         return refuse(call, ANSWER_DISCARDED,
             DISCARDED_BECAUSE
             "NOTINMODE "
@@ -541,22 +546,24 @@ static bool run_leaderless(struct call *call, bool *done_out)
 
 /* ---- */
 
-/* The client's bucket was dropped, whatever has its number now. What it writes there would be removed in a moment,
- * although it was answered. */
+/* The client's SELECT was refused. Or its bucket was dropped, whatever has its number now: what it writes there would
+ * be removed in a moment, although it was answered. */
 static bool lacks_bucket(const struct call *call)
 {
     const struct op_client *client = call->client;
-    if (node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_THERE)
+    if (!client->select_refused &&
+        node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_THERE)
         return false;
     return command_is_of_keys(call->command) ||
-        command_has(
-            call->command, COMMAND_KEYS | (client->in_multi ? COMMAND_EXEC : COMMAND_MULTI));
+        command_has(call->command, COMMAND_KEYS | (client->in_multi ? COMMAND_EXEC : 0));
 }
 
 static bool refuse_bucket(struct call *call)
 {
-    if (!call->client->in_multi) return refuse(call, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
-    transaction_discard(call->client);
+    if (call->client->select_refused)
+        return refuse_or_abort(call, ANSWER_WRONG, SELECT_REFUSED_TEXT);
+    if (!command_has(call->command, COMMAND_EXEC))
+        return refuse(call, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
     return refuse(call, ANSWER_DISCARDED, DISCARDED_BECAUSE BUCKET_GONE_TEXT);
 }
 
@@ -575,12 +582,6 @@ static bool uses(const struct call *call, bool (*is)(const struct node *node, ui
 {
     if (command_has(call->command, COMMAND_EXEC)) return transaction_uses(call->client, is);
     return command_has(call->command, COMMAND_KEYS | COMMAND_WRAPS) && is(call->node, call->bucket);
-}
-
-static bool refuse_closed(struct call *call)
-{
-    if (command_has(call->command, COMMAND_EXEC)) transaction_discard(call->client);
-    return refuse(call, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
 }
 
 static void set_command(struct call *call, const struct command *command)
@@ -716,7 +717,7 @@ static bool dispatch(struct call *call)
     struct op_client *client = call->client;
     const struct command *command = call->command;
     struct answer_failure failure;
-    ASSERT(client->known || command_has(command, COMMAND_NO_AUTH));
+    ASSERT(client->known || command_has(command, COMMAND_NO_AUTH | COMMAND_SETS_STATE));
     switch (job_search(call, &failure)) {
     case JOB_SEARCH_DONE:
         break;
@@ -734,12 +735,14 @@ static bool dispatch(struct call *call)
     }
     if (client->in_multi) {
         if (!command_has(command, COMMAND_IN_MULTI)) return queue(call);
+        if (client->refused_watch != 0) return run_here(call); /* an EXEC runs nothing */
         if (execs_users(call)) return exec_users(call);
     }
     if (overtakes(call)) return false;
     if (outruns_channels(call)) return false;
     if (lacks_bucket(call)) return refuse_bucket(call);
-    if (uses(call, is_closed)) return uses(call, is_overdue) && refuse_closed(call);
+    if (uses(call, is_closed))
+        return uses(call, is_overdue) && refuse(call, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     if (job_is_executable(call)) return run_executable(call);
     if (job_is_keyless(call) || miscounts_keys(call)) return run_here(call);
     if (is_owned(call)) return run_in_directory(call);
@@ -782,8 +785,25 @@ static bool refuse_right(struct call *call, const struct refusal *refusal)
             "call; it was discarded: %s",
             failure.text);
     }
-    transaction_discard(call->client);
     return refused(call, before);
+}
+
+bool op_sets_state(const struct op_client *client, uint32_t argc, const struct bytes *argv)
+{
+    const struct command *command = command_resolve(argc, argv, NULL);
+    int64_t number;
+    if (command == NULL || !command_has(command, COMMAND_SETS_STATE)) return false;
+    if (client->in_multi) return command_has(command, COMMAND_IN_MULTI);
+    return !command_has(command, COMMAND_SELECTS) || bytes_integer(argv[1], &number);
+}
+
+/* While the node is not sure of its users, it cannot tell whether a new connection needs a password. */
+static bool needs_login(const struct call *call)
+{
+    const struct op_client *client = call->client;
+    if (client->known || command_has(call->command, COMMAND_NO_AUTH)) return false;
+    return !(call->host->users_unsure || client->in_multi) ||
+        !op_sets_state(client, call->argc, call->argv);
 }
 
 static bool submit(struct call *call)
@@ -803,8 +823,8 @@ static bool submit(struct call *call)
         call->command = command_refuse_unknown(call->argc, call->argv, &call->answer);
         return refused(call, before);
     }
-    if (!client->known && !command_has(command, COMMAND_NO_AUTH))
-        return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
+    if (needs_login(call)) return refuse(call, ANSWER_NOT_KNOWN, "Authentication required.");
+    if (command_is_watch(command)) transaction_note_watch(client, call->argc, call->argv);
     if (!rights_allow(call, &refusal)) return refuse_right(call, &refusal);
     if (client_is_in_subscribed_mode(client) && !command_has(command, COMMAND_SUBSCRIBED))
         return refuse_subscriber(call);
@@ -834,18 +854,21 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     return done;
 }
 
-void op_refuse(struct op_client *client, const char *error)
+void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error)
 {
     struct bytes text;
     enum answer_error code = answer_error_of(bytes_of_text(error), &text);
-    struct call call = client_call(client, NULL, 0, NULL);
+    const struct command *command = argc == 0 ? NULL : command_resolve(argc, argv, NULL);
+    struct call call = client_call(client, command, argc, argv);
+    if (command != NULL && command_is_watch(command)) transaction_note_watch(client, argc, argv);
     job_search_end(client);
     eval_end(client);
     client->comes_again = false;
     if (client->in_flight) {
+        transaction_note_refusal(client, command, code);
         pipeline_add_error(client, code, (const char *)text.at);
     } else {
-        (void)refuse(&call, code, (const char *)text.at);
+        (void)refuse_or_abort(&call, code, (const char *)text.at);
     }
 }
 

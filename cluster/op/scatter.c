@@ -126,6 +126,7 @@ enum err scatter_start(struct scatter *scatter)
     for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
         scatter->slots[i].scatter = scatter;
         if (!ask_next(scatter, &scatter->slots[i])) break;
+        if ((i + 2) * scatter->repeated > SCATTER_REPEATED_MAX) break;
     }
     if (scatter->running > 0) return OK;
     free_slots(scatter);

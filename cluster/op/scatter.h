@@ -8,7 +8,7 @@
  * answers are put together. Nothing is ever answered from a part of them: if one range cannot say, the whole is an
  * error. There is no one moment that all answers hold for. */
 
-enum { SCATTER_SLOTS = 32 };
+enum { SCATTER_SLOTS = 32, SCATTER_REPEATED_MAX = 256 << 10 };
 
 struct scatter;
 
@@ -28,6 +28,8 @@ struct scatter {
     bool once; /* as node_request has it */
     bool begins; /* who has not done it may have done a part */
     bool copies; /* this node's own copies will do, where they are not new */
+    size_t
+        repeated; /* bytes that every request has a copy of: if many, fewer ranges are asked at a time */
     /* Whether a range is asked at all; NULL: each is. One at least. */
     bool (*wanted)(const struct scatter *scatter, uint16_t range);
     /* Appends the request to a range; `slot->place` is empty at its first one. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/slices.h"
 #include "cluster/call/watch.h"
@@ -60,6 +61,36 @@ void transaction_discard(struct op_client *client)
     ASSERT(client->watched_bytes == 0);
 }
 
+void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv)
+{
+    uint64_t hash = client->bucket;
+    for (uint32_t i = 1; i < argc; i++)
+        hash = hash64(hash, argv[i]);
+    client->last_watch = hash | 1;
+    if (client->refused_watch == client->last_watch && !client->in_multi) client->refused_watch = 0;
+}
+
+static bool is_temporary(enum answer_error error)
+{
+    return error == ANSWER_AGAIN || error == ANSWER_UNAVAILABLE || error == ANSWER_UNKNOWN ||
+        error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE;
+}
+
+void transaction_note_refusal(
+    struct op_client *client, const struct command *command, enum answer_error error)
+{
+    enum { SEVERAL = 2 }; /* even, so no repeated WATCH matches it */
+    if (command != NULL && command_has(command, COMMAND_EXEC)) {
+        transaction_discard(client);
+    } else if (client->in_multi) {
+        client->spoiled = true;
+    } else if (command != NULL && is_temporary(error)) {
+        if (command_has(command, COMMAND_SELECTS)) client->select_refused = true;
+        if (command_is_watch(command))
+            client->refused_watch = client->refused_watch == 0 ? client->last_watch : SEVERAL;
+    }
+}
+
 static void run_multi(struct call *call)
 {
     if (call->client->in_multi) {
@@ -95,6 +126,7 @@ static void run_watch(struct call *call)
     if (!watch_keys(call->client, call->argc - 1, call->argv + 1, &watched)) {
         watch_forget(call->client, watched);
         answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        transaction_note_refusal(call->client, call->command, ANSWER_NO_ROOM);
         return;
     }
     /* A version that is only proposed may be lost, and its number used for another value. And the client shall not
@@ -224,9 +256,9 @@ static void run_exec(struct call *call)
             &call->answer, ANSWER_DISCARDED, "Transaction discarded because of previous errors.");
         return;
     }
-    if (client->watched != NULL) {
+    if (client->watched != NULL || client->refused_watch != 0) {
         call->read_pending = true;
-        if (watched_changed(client)) {
+        if (client->refused_watch != 0 || watched_changed(client)) {
             transaction_discard(client);
             answer_null_array(&call->answer);
             return;
@@ -272,19 +304,19 @@ static void run_exec(struct call *call)
 }
 
 #define TRANSACTION "@fast @transaction"
+#define SETS_STATE (COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE)
 
 const struct command commands_transaction[] = {
-    {"discard", 1, COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_LOADING, 0, 0, 0, run_discard,
-        "transactions", "2.0.0", "O(N), when N is the number of queued commands",
-        "Discard all commands issued after MULTI", TRANSACTION},
+    {"discard", 1, SETS_STATE | COMMAND_IN_MULTI, 0, 0, 0, run_discard, "transactions", "2.0.0",
+        "O(N), when N is the number of queued commands", "Discard all commands issued after MULTI",
+        TRANSACTION},
     {"exec", 1, COMMAND_WRITE | COMMAND_EXEC | COMMAND_IN_MULTI | COMMAND_LOADING, 0, 0, 0,
         run_exec, "transactions", "1.2.0", "Depends on commands in the transaction",
         "Execute all commands issued after MULTI", "@slow @transaction"},
-    {"multi", 1, COMMAND_FAST | COMMAND_MULTI | COMMAND_IN_MULTI | COMMAND_LOADING, 0, 0, 0,
-        run_multi, "transactions", "1.2.0", "O(1)", "Mark the start of a transaction block",
-        TRANSACTION},
-    {"unwatch", 1, COMMAND_FAST | COMMAND_LOADING, 0, 0, 0, run_unwatch, "transactions", "2.2.0",
-        "O(1)", "Forget about all watched keys", TRANSACTION},
+    {"multi", 1, SETS_STATE | COMMAND_IN_MULTI, 0, 0, 0, run_multi, "transactions", "1.2.0", "O(1)",
+        "Mark the start of a transaction block", TRANSACTION},
+    {"unwatch", 1, SETS_STATE, 0, 0, 0, run_unwatch, "transactions", "2.2.0", "O(1)",
+        "Forget about all watched keys", TRANSACTION},
     {"watch", -2, COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_KEYS | COMMAND_LOADING | COMMAND_PEEKS,
         1, -1, 1, run_watch, "transactions", "2.2.0", "O(N) where N is the number of keys to watch",
         "Watch the given keys to determine execution of the MULTI/EXEC block", TRANSACTION},

@@ -16,6 +16,13 @@ bool transaction_queue(struct op_client *client, const struct command *command, 
     const struct bytes *argv);
 /* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
 void transaction_discard(struct op_client *client);
+/* Called for each WATCH before it runs or is refused. Repeating a refused WATCH makes up for the refusal. */
+void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv);
+/* Keeps the commands behind a refused one from running with another meaning. A refused EXEC ends its transaction, and
+ * any other command inside MULTI spoils it. After a temporary error, which a client cannot foresee when it pipelines,
+ * a WATCH makes the next EXEC fail, and a SELECT leaves the client without a bucket. `command` may be NULL. */
+void transaction_note_refusal(
+    struct op_client *client, const struct command *command, enum answer_error error);
 /* One of the queued commands has one of the flags. */
 bool transaction_has(const struct op_client *client, uint64_t flags);
 /* A queued command that writes: one that may store, if there is such, else one that removes. NULL: all read. */
@@ -34,5 +41,10 @@ enum answer_error transaction_stopped(const struct call *call, size_t mark, cons
 /* The one range in which a COMMAND_KEYSPACE finds all that it is about; 0: there is none. */
 uint16_t transaction_keyspace_range(
     const struct node *node, uint16_t bucket, const struct command *command);
+
+static inline bool command_is_watch(const struct command *command)
+{
+    return command_has(command, COMMAND_IN_MULTI) && command_has(command, COMMAND_KEYS);
+}
 
 #endif

@@ -57,6 +57,8 @@ void op_told(struct op_host *host, uint16_t from, struct bytes message)
         users_told(host, from, message);
     } else if (message.size > 0 && message.at[0] == QUOTA_WORD) {
         quota_told(host, from, message);
+    } else if (message.size > 0 && message.at[0] == CURSOR_WORD) {
+        cursor_told(host, from, message);
     } else if (op_leaderless(host) != NULL) {
         leaderless_told(host->leaderless, from, message);
     }

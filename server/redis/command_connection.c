@@ -35,6 +35,13 @@ void session_log_in(struct session *session)
     if (user != NULL) (void)seat_take(&session->seat, user);
 }
 
+void session_refuse(
+    struct session *session, uint32_t argc, const struct bytes *argv, const char *error)
+{
+    if (session->tracker != NULL) session->tracker->taken++;
+    op_refuse(&session->client, argc, argv, error);
+}
+
 /* What follows it would mean something else without it: it would run outside its transaction, or in another bucket. */
 static bool is_never_too_many(const struct command *command)
 {
@@ -42,7 +49,7 @@ static bool is_never_too_many(const struct command *command)
         command_has(command, COMMAND_NO_AUTH | COMMAND_IN_MULTI | COMMAND_SELECTS);
 }
 
-bool session_admit(struct session *session, struct bytes name, bool *done_out)
+bool session_admit(struct session *session, uint32_t argc, const struct bytes *argv, bool *done_out)
 {
     struct user *user = session->client.user;
     struct answer_failure failure;
@@ -51,15 +58,15 @@ bool session_admit(struct session *session, struct bytes name, bool *done_out)
     *done_out = verdict != RATE_FAR_OVER;
     if (verdict == RATE_FAR_OVER) return false;
     if (seated && verdict == RATE_WITHIN) return true;
-    const struct command *command = command_find(name);
+    if (op_sets_state(&session->client, argc, argv)) return true;
+    const struct command *command = command_find(argv[0]);
     if (seated ? is_never_too_many(command)
                : command != NULL && command_has(command, COMMAND_NO_AUTH))
         return true;
     failure = seated ? rate_refusal(user) : seat_refusal(user);
     char text[sizeof failure.text + 16];
     snprintf(text, sizeof text, "%s %s", answer_word(failure.error), failure.text);
-    if (session->tracker != NULL) session->tracker->taken++;
-    op_refuse(&session->client, text);
+    session_refuse(session, argc, argv, text);
     return false;
 }
 
@@ -74,6 +81,7 @@ void connection_reset(struct session *session)
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
     session->client.bucket = 0;
+    session->client.select_refused = false;
     session->client.dialect = 2;
     session->name[0] = 0;
     monitor_end(session);
@@ -697,6 +705,7 @@ static void run_client_help(struct call *call)
 }
 
 #define ANY_TIME COMMAND_FAST | COMMAND_LOADING
+#define SETS_STATE (ANY_TIME | COMMAND_SETS_STATE)
 #define CONNECTION_FAST "@fast @connection"
 #define CONNECTION_SLOW "@slow @connection"
 #define CONNECTION_ADMIN "@admin @slow @dangerous @connection"
@@ -726,8 +735,9 @@ const struct command commands_connection[] = {
     {"client|no-touch", 3, COMMAND_LOADING, 0, 0, 0, run_client_switch, "connection", "7.2.0",
         "O(1)", "Controls whether commands alter the access times of keys", CONNECTION_SLOW},
     /* what it does to EXEC's one reply nobody could say */
-    {"client|reply", 3, COMMAND_LOADING | COMMAND_NO_MULTI, 0, 0, 0, run_client_reply, "connection",
-        "3.2.0", "O(1)", "Instruct the server whether to reply to commands", CONNECTION_SLOW},
+    {"client|reply", 3, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_SETS_STATE, 0, 0, 0,
+        run_client_reply, "connection", "3.2.0", "O(1)",
+        "Instruct the server whether to reply to commands", CONNECTION_SLOW},
     {"client|setinfo", 4, COMMAND_LOADING, 0, 0, 0, run_client_setinfo, "connection", "7.2.0",
         "O(1)", "Set client or connection specific info", CONNECTION_SLOW},
     {"client|setname", 3, COMMAND_LOADING, 0, 0, 0, run_client_setname, "connection", "2.6.9",
@@ -741,13 +751,13 @@ const struct command commands_connection[] = {
         "Handshake with the server", CONNECTION_FAST},
     {"ping", -1, ANY_TIME | COMMAND_IN_SCRIPT | COMMAND_SUBSCRIBED, 0, 0, 0, run_ping, "connection",
         "1.0.0", "O(1)", "Ping the server", CONNECTION_FAST},
-    {"quit", -1, ANY_TIME | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
+    {"quit", -1, SETS_STATE | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
         run_quit, "connection", "1.0.0", "O(1)", "Close the connection", CONNECTION_FAST},
-    {"readonly", 1, ANY_TIME, 0, 0, 0, run_readonly, "cluster", "3.0.0", "O(1)",
+    {"readonly", 1, SETS_STATE, 0, 0, 0, run_readonly, "cluster", "3.0.0", "O(1)",
         "Enables read queries for a connection to a replica", CONNECTION_FAST},
-    {"readwrite", 1, ANY_TIME, 0, 0, 0, run_readwrite, "cluster", "3.0.0", "O(1)",
+    {"readwrite", 1, SETS_STATE, 0, 0, 0, run_readwrite, "cluster", "3.0.0", "O(1)",
         "Disables read queries for a connection to a replica", CONNECTION_FAST},
-    {"reset", 1, ANY_TIME | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
+    {"reset", 1, SETS_STATE | COMMAND_SUBSCRIBED | COMMAND_NO_AUTH | COMMAND_IN_MULTI, 0, 0, 0,
         run_reset, "connection", "6.2.0", "O(1)", "Reset the connection", CONNECTION_FAST},
     {.name = NULL},
 };

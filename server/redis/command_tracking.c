@@ -265,8 +265,9 @@ static void run_trackinginfo(struct call *call)
 #define OF_CONNECTION (COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
 const struct command commands_tracking[] = {
-    {"client|caching", 3, OF_CONNECTION, 0, 0, 0, run_caching, "connection", "6.0.0", "O(1)",
-        "Instruct the server about tracking or not keys in the next request", "@slow @connection"},
+    {"client|caching", 3, OF_CONNECTION | COMMAND_SETS_STATE, 0, 0, 0, run_caching, "connection",
+        "6.0.0", "O(1)", "Instruct the server about tracking or not keys in the next request",
+        "@slow @connection"},
     {"client|getredir", 2, OF_CONNECTION, 0, 0, 0, run_getredir, "connection", "6.0.0", "O(1)",
         "Get tracking notifications redirection client ID if any", "@slow @connection"},
     {"client|tracking", -3, OF_CONNECTION, 0, 0, 0, run_tracking, "connection", "6.0.0",

@@ -412,7 +412,7 @@ static void protocol_error(struct session *session, const char *error)
 {
     session->server->counters.protocol_errors++;
     log_info("protocol error", "client=%s error=\"%s\"", session->address, error);
-    op_refuse(&session->client, error);
+    op_refuse(&session->client, 0, NULL, error);
     session->flags |= SESSION_CLOSE_AFTER;
     mark_dirty(session);
 }
@@ -427,15 +427,14 @@ static bool stopped(const struct session *session)
 static bool submit(struct session *session, uint32_t argc, const struct bytes *argv)
 {
     size_t size = session->parser.total;
-    if (session->server->op.users_unsure) {
-        if (session->tracker != NULL) session->tracker->taken++;
-        op_refuse(&session->client, "TRYAGAIN " USERS_UNKNOWN_TEXT);
+    if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
+        session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
         return true;
     }
     const struct user *user = session->client.user;
     bool done;
     if (user != NULL && (user != session->seat.user || user->acl->rate_max != 0) &&
-        !session->client.comes_again && !session_admit(session, argv[0], &done))
+        !session->client.comes_again && !session_admit(session, argc, argv, &done))
         return done;
     return session->tracker == NULL ? op_submit(&session->client, argc, argv, size)
                                     : tracking_submit(session, argc, argv, size);
@@ -484,8 +483,7 @@ static size_t run_commands(
             break;
         case RESP_REFUSED:
             used += consumed;
-            if (session->tracker != NULL) session->tracker->taken++;
-            op_refuse(&session->client, error);
+            session_refuse(session, 0, NULL, error);
             break;
         case RESP_ERROR:
             protocol_error(session, error);

@@ -120,6 +120,10 @@ void sessions_end(struct server *server, bool late);
 void sessions_close_all(struct server *server);
 
 /* Holds a command to the quotas of its user. False: it does not run now, and *done_out is as of op_submit(). */
-bool session_admit(struct session *session, struct bytes name, bool *done_out);
+bool session_admit(
+    struct session *session, uint32_t argc, const struct bytes *argv, bool *done_out);
+/* As op_refuse(). */
+void session_refuse(
+    struct session *session, uint32_t argc, const struct bytes *argv, const char *error);
 
 #endif

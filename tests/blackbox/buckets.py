@@ -37,7 +37,7 @@ def test_a_number_that_is_used_again():
             new.must("SELECT", "new%d" % i)
             check(new.must("GET", "secret") is None, i)
             new.must("SET", "secret", "new")
-            for command in (("GET", "secret"), ("SET", "secret", "overwritten"), ("DBSIZE",), ("MULTI",), ("WATCH", "secret")):
+            for command in (("GET", "secret"), ("SET", "secret", "overwritten"), ("DBSIZE",), ("WATCH", "secret")):
                 answer = inside[i].cmd(*command)
                 check(isinstance(answer, RespError) and GONE in str(answer), command, answer)
             check(new.must("GET", "secret") == b"new", i)

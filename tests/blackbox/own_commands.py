@@ -197,7 +197,7 @@ def test_a_bucket_that_was_dropped():
         client = directory(node)
         client.must("SET", "a", "1")
         client.must("BUCKET", "DROP", "jobs")
-        for command in (("SET", "a", "2"), ("GET", "a"), ("MULTI",)):
+        for command in (("SET", "a", "2"), ("GET", "a")):
             refused(client, "ERR the selected bucket was dropped", *command)
         again = directory(node)
         check(again.must("GET", "a") is None)

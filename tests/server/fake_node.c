@@ -601,6 +601,24 @@ void node_serve_stays(struct node *node)
     (void)node;
 }
 
+bool node_txn_wakes(const struct node *node, size_t first)
+{
+    (void)node, (void)first;
+    return false;
+}
+
+bool node_serve_stays_within(struct node *node, struct node_execution *execution)
+{
+    (void)node, (void)execution;
+    UNREACHABLE();
+}
+
+bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    (void)node, (void)range, (void)bucket, (void)key;
+    return false;
+}
+
 void node_stay_stats(const struct node *node, struct node_stay_stats *out)
 {
     (void)node;

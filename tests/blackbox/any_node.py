@@ -1,0 +1,115 @@
+#!/usr/bin/env python3
+"""What a client sees does not depend on the node that it is connected to, nor on timing in the background."""
+
+import os
+import sys
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import Cluster, check, eventually, main  # noqa: E402
+from lib import Node  # noqa: E402
+
+
+def expect(got, wanted, *details):
+    check(got == wanted, got, "instead of", wanted, *details)
+
+
+def commands(text):
+    return [command.split() for command in text.split(";")]
+
+
+def waiter(node, command):
+    """Returns a client that is blocked in the command."""
+    def blocked():
+        with node.client() as client:
+            return int(client.must("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
+
+    client, before = node.client(), blocked()
+    client.send(*command.split())
+    eventually(lambda: blocked() > before, what="the client blocks")
+    return client
+
+
+def test_a_pipeline_serves_blocked_clients_after_each_command():
+    with Cluster(3, ranges=1) as cluster:
+        eventually(lambda: cluster.client().cmd("BLPOP", "q", 0.001) is None, what="the level rises")
+        for node in cluster:
+            client = node.client()
+            line = [waiter(cluster[i], "BLPOP q 5") for i in range(3)]
+            replies = client.pipeline(commands("LPUSH q a; LLEN q; LPUSH q b; LPUSH q c d; LLEN q; DEL q; EXISTS q"))
+            expect(replies, [1, 0, 1, 2, 1, 1, 0], node.name)
+            expect([each.read()[1] for each in line], [b"a", b"b", b"d"])
+            for wait, write, reply in (("BZPOPMIN q 5", "ZADD q 1 m", [b"q", b"m", b"1"]),
+                                       ("BLMOVE q to LEFT LEFT 5", "RPUSH q x", b"x"),
+                                       ("XREAD BLOCK 5000 STREAMS q $", "XADD q 1-1 f v",
+                                        [[b"q", [[b"1-1", [b"f", b"v"]]]]])):
+                one = waiter(node, wait)
+                client.pipeline(commands(write + "; DEL q"))
+                expect(one.read(), reply, node.name)
+
+
+def scan_in_turn(pool, *command):
+    cursor, found = b"0", []
+    for call in range(200):
+        cursor, page = pool[call % len(pool)](*command, cursor, "COUNT", 40)
+        found += page
+        if cursor == b"0":
+            return found
+    check(False, "the scan does not end", command)
+
+
+def test_a_scan_goes_on_through_any_node():
+    names = [b"m%04d" % i for i in range(600)]
+    with Cluster(3, ranges=4) as cluster:
+        writer = cluster.client()
+        eventually(lambda: writer.cmd("SADD", "s", *names) == 600, what="the level rises")
+        writer.must("HSET", "h", *[word for name in names for word in (name, 1)])
+        writer.must("ZADD", "z", *[word for name in names for word in (1, name)])
+        writer.must("MSET", *[word for name in names for word in (name, 1)])
+        cluster.caught_up()
+        replicas = [node.client() for node in cluster]
+        for client in replicas:
+            client.must("READONLY")
+
+        def in_transaction(*command):
+            return writer.pipeline([("MULTI",), command, ("EXEC",)])[-1][0]
+
+        def in_script(name, key, *rest):
+            return writer.must("EVAL", "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))", 1, key, name, *rest)
+
+        plain = [client.must for client in replicas]
+        mixed = [plain[0], writer.must, plain[1], in_transaction, plain[2], in_script]
+        for pool in (plain, mixed):
+            expect(scan_in_turn(pool, "SSCAN", "s"), names)
+            expect(scan_in_turn(pool, "HSCAN", "h")[::2], names)
+            expect(scan_in_turn(pool, "ZSCAN", "z")[::2], names)
+        expect(sorted(scan_in_turn(plain, "SCAN")), sorted(names + [b"h", b"s", b"z"]))
+        cursor = int(writer.must("SCAN", 0)[0])
+        check("invalid cursor" in str(replicas[1].cmd("SCAN", cursor + 1)), "a cursor that no node has given out")
+
+
+def test_a_write_right_after_an_expiry_does_not_hide_its_event():
+    many = " ".join("f%d v" % i for i in range(200))
+    cases = [("SET k v PX 2", "EXISTS k", write, "expired new " + event) for write, event in (
+        ("SET k w", "set"), ("INCR k", "incrby"), ("RPUSH k w", "rpush"), ("HSET k f w", "hset"),
+        ("XADD k * f w", "xadd"), ("COPY other k", "copy_to"))]
+    for write, event in (("SET k w", "set"), ("HSET k f w", "hset"), ("HSET k g w", "hset")):
+        cases.append(("HSETEX k PX 2 FIELDS 1 f v", "EXISTS k", write, "hexpired del new " + event))
+    for others in ("g v", many):
+        fill = "HSET k %s; HSETEX k PX 2 FIELDS 2 e v f v" % others
+        cases += [(fill, "HEXISTS k f", write, "hexpired " + event) for write, event in (
+            ("HSET k f w", "hset"), ("HINCRBY k f 1", "hincrby"), ("SET k w", "set"), ("DEL k", "del"))]
+    with Node() as node, node.client() as client, node.client() as listener:
+        client.must("SET", "other", 1)
+        client.must("CONFIG", "SET", "notify-keyspace-events", "KAn")
+        listener.must("SUBSCRIBE", "__keyspace@0__:k")
+        for fill, look, write, wanted in cases * 3:
+            client.pipeline(commands("MULTI; DEL k; %s; PUBLISH __keyspace@0__:k begin; EXEC" % fill))
+            while client.must(*look.split()) != 0:
+                pass
+            client.must(*write.split())
+            client.must("PUBLISH", "__keyspace@0__:k", "end")
+            events = b" ".join(iter(lambda: listener.read()[2], b"end")).decode()
+            expect(events.split("begin ")[1], wanted, fill[:40], write)
+
+
+main()
