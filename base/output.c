@@ -11,6 +11,7 @@
 #include <wchar.h>
 
 #include "base/escape.h"
+#include "base/input.h"
 #include "base/text.h"
 
 enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
@@ -156,6 +157,7 @@ void output_vcomplain(const char *command, const char *code, const char *format,
 {
     char sentence[SENTENCE_MAX];
     vsnprintf(sentence, sizeof sentence, format, arguments);
+    input_mask_urls(sentence);
     /* a code may come from the network */
     if (code == NULL || code[strspn(code, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
         code = "";

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/input.h"
 #include "base/output.h"
 #include "base/suggest.h"
 #include "base/text.h"
@@ -177,11 +178,24 @@ static const char *advice_on_habit(const struct subcommand *command, const char 
 }
 
 static _Noreturn void refuse_flag(
-    const struct command_line *line, const char *dashes, const char *name)
+    const struct command_line *line, const char *dashes, const char *typed)
 {
+    /* a value may be in the same argument: "--requirepass SECRET" */
+    char first[SHOWN_MAX];
+    snprintf(first, sizeof first, "%.*s", (int)strcspn(typed, " \t:\n"), typed);
+    const char *name = first;
+    if (strcmp(name, typed) != 0 && row_named(line->command, name) != NULL) {
+        subcommand_refuse(
+            line, "--%s and its value must be two arguments, or be joined by =", name);
+    }
     const char *advice = advice_on_habit(line->command, name);
     if (advice != NULL) subcommand_refuse(line, "there is no flag %s%s; %s", dashes, name, advice);
     const char *meant = flag_meant(line->command, name);
+    /* -aSECRET of redis-cli, -pSECRET of mysql */
+    if (meant == NULL && dashes[1] == '\0' && (name[0] == 'a' || name[0] == 'p')) {
+        name = name[0] == 'a' ? "a" : "p";
+        meant = flag_meant(line->command, name);
+    }
     if (meant != NULL)
         subcommand_refuse(line, "there is no flag %s%s; did you mean --%s?", dashes, name, meant);
     bool free_words = line->command->usage != NULL && line->command->actions == NULL;
@@ -220,7 +234,7 @@ static void take_value(
     }
     if (advice != NULL) {
         subcommand_refuse(line, "%s%s: '%.120s' is not valid; %s", flag ? "--" : "",
-            flag ? spec->name : spec->variable, text, advice);
+            flag ? spec->name : spec->variable, input_quote(text).text, advice);
     }
 }
 
@@ -355,6 +369,8 @@ static const char *flag_for_word(const struct command_line *line, const char *wo
 void subcommand_refuse_word(const struct command_line *line, const char *word)
 {
     const struct subcommand *command = line->command;
+    struct input_quote quote = input_quote(word);
+    word = quote.text;
     const char *advice = advice_on_habit(command, word);
     if (advice != NULL) subcommand_refuse(line, "unexpected argument '%s'; %s", word, advice);
     const char *flag = command->usage == NULL ? flag_for_word(line, word) : NULL;
@@ -389,8 +405,8 @@ static void take_action(struct command_line *line)
         line->words[0] = list;
     line->action = option_word(command->actions, line->words[0]);
     if (line->action < 0) {
-        subcommand_refuse(
-            line, "there is no action '%.*s'; %s", SHOWN_MAX, line->words[0], command->missing);
+        subcommand_refuse(line, "there is no action '%.*s'; %s", SHOWN_MAX,
+            input_quote(line->words[0]).text, command->missing);
     }
 }
 

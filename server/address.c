@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/logger.h"
+#include "server/ops/tls.h"
 #include "server/peer.h"
 #include "storage/folder.h"
 
@@ -202,5 +203,65 @@ int address_check(const char *flag, const char *text, bool *loopback_out, bool *
     *loopback_out = are_loopback(address);
     *wildcard_out = is_wildcard(address);
     freeaddrinfo(address);
+    return 0;
+}
+
+bool address_has_name(const char *text)
+{
+    return text[0] != '[' && text[strspn(text, "0123456789.")] != ':';
+}
+
+/* The system's default, which our sockets keep. */
+static bool ipv6_takes_ipv4(void)
+{
+    int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0), only = 1;
+    socklen_t size = sizeof only;
+    if (fd < 0) return false;
+    (void)getsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &only, &size);
+    close(fd);
+    return only == 0;
+}
+
+/* A socket that listens on `one` takes the connections to `other`, which has the same port. */
+static bool covers(const struct addrinfo *one, const struct addrinfo *other)
+{
+    if (one->ai_family != other->ai_family)
+        return one->ai_family == AF_INET6 && is_wildcard(one) && ipv6_takes_ipv4();
+    return is_wildcard(one) || memcmp(one->ai_addr, other->ai_addr, one->ai_addrlen) == 0;
+}
+
+/* Two sockets with these addresses cannot both listen. Either may be "off". */
+static bool overlap(const char *one, const char *other)
+{
+    struct addrinfo *first, *second;
+    if (address_is_off(one) || address_is_off(other) ||
+        strcmp(strrchr(one, ':'), strrchr(other, ':')) != 0 || resolve("listen", one, &first) != 0)
+        return false;
+    bool overlaps = false;
+    if (resolve("peer", other, &second) == 0) {
+        overlaps = covers(first, second) || covers(second, first);
+        freeaddrinfo(second);
+    }
+    freeaddrinfo(first);
+    return overlaps;
+}
+
+/* Until they are listened on, the system lets sockets share a port. */
+int address_refuse_same(const struct server *server)
+{
+    const struct server_tls *tls = server->tls;
+    const char *const ports[][2] = {
+        {"listen", tls != NULL && tls->resp.shared ? "off" : server->resp_text},
+        {"http", tls != NULL && tls->http.shared ? "off" : server->http_text},
+        {"tls-listen", tls != NULL ? tls->resp.text : "off"},
+        {"tls-http", tls != NULL ? tls->http.text : "off"}, {"peer", server->peer_text}};
+    for (size_t i = 0; i < sizeof ports / sizeof *ports; i++) {
+        for (size_t j = 0; j < i; j++) {
+            if (!overlap(ports[j][1], ports[i][1])) continue;
+            return SERVER_FAIL(EXIT_USAGE,
+                "--%s %s and --%s %s are the same port; give each a port of its own", ports[j][0],
+                ports[j][1], ports[i][0], ports[i][1]);
+        }
+    }
     return 0;
 }

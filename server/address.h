@@ -20,6 +20,10 @@ bool address_may_repick(const struct server *server, const char *flag, const cha
     char any_out[OPTION_ADDRESS_SIZE]);
 /* Whether only this machine reaches it, and whether it stands for all addresses that the machine has. */
 int address_check(const char *flag, const char *text, bool *loopback_out, bool *wildcard_out);
+/* Once all ports are bound: 0 unless two of them are the same. */
+int address_refuse_same(const struct server *server);
+/* Its host is a name, not an IP address. */
+bool address_has_name(const char *text);
 /* The setting of an address is absent, empty or "off". */
 bool address_is_off(const char *text);
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/input.h"
 #include "base/logger.h"
 #include "base/output.h"
 #include "base/text.h"
@@ -16,11 +17,11 @@
 #include "server/address.h"
 #include "server/ops/secret.h"
 #include "server/ops/secret_file.h"
+#include "server/ops/tls.h"
 #include "server/rejoin.h"
 #include "server/seeds.h"
 
 enum {
-    SEEDS_MAX = 16,
     JOIN_POLL_MS = 10,
     JOIN_SAY_MS = 2000, /* a join that works takes less */
     FIRST_NUMBER = 1,
@@ -28,7 +29,8 @@ enum {
 
 struct peers {
     char *text; /* --join, cut at its commas */
-    const char *seeds[SEEDS_MAX + 1];
+    const char *seeds[JOIN_SEEDS_MAX + 1];
+    struct peer_addresses announced;
     struct join_result joined;
 };
 
@@ -37,14 +39,14 @@ static bool is_set(const char *text)
     return text != NULL && text[0] != '\0';
 }
 
-/* The bytes are the key, whatever they are; but those that nobody sees may be missing in the files of other nodes. */
+/* Nodes meet in spite of invisible characters (secrets_second()), but a rotation compares the exact bytes. */
 static void warn_of_unseen(const char *path, struct bytes secret)
 {
     struct bytes text;
     const char *wrong = text_open(secret, &text);
     if (wrong == NULL && bytes_equal(text_trim(secret), secret)) return;
     log_warn("the secret has invisible characters, such as a space at its end or a byte-order "
-             "mark; all nodes need the very same file",
+             "mark; give all nodes the very same file, or `duramen secret rotate` refuses",
         "cluster-secret-file=%s", path);
 }
 
@@ -57,9 +59,9 @@ static int read_secrets(struct server *server, struct net_nng_config *net_config
     if (secrets == NULL || !secret_open(server, secrets))
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     if (!secret_file_read(path, secrets, why))
-        return SERVER_FAIL(EXIT_USAGE, "--cluster-secret-file %s %s", path, why);
+        return SERVER_FAIL(EXIT_USAGE, "--cluster-secret-file %s %s", input_secret_path(path), why);
     net_config->secret = secret_bytes(&secrets->used);
-    net_config->other_secret = secret_bytes(&secrets->other);
+    net_config->other_secret = secrets_second(secrets);
     warn_of_unseen(path, net_config->secret);
     return 0;
 }
@@ -72,8 +74,12 @@ static int cut_seeds(struct server *server)
     if (peers->text == NULL) return EXIT_FAILED;
     char *rest = peers->text;
     size_t count = 0;
-    for (char *seed; count < SEEDS_MAX && (seed = strsep(&rest, ", ")) != NULL;) {
+    for (char *seed; count < JOIN_SEEDS_MAX && (seed = strsep(&rest, ", ")) != NULL;) {
         if (seed[0] != '\0') peers->seeds[count++] = seed;
+    }
+    if (rest != NULL) {
+        log_warn("--join has too many addresses, and the last ones are ignored; a few are enough",
+            "used=%d", JOIN_SEEDS_MAX);
     }
     return 0;
 }
@@ -157,6 +163,58 @@ void peer_close(struct server *server)
     free(server->peers->text);
     free(server->peers);
     server->peers = NULL;
+}
+
+/* `served` with the host name of `setting` in place of its IP address, if a member's record has `room` for that. */
+static void announce(const struct server *server, const char *setting, const char *served,
+    size_t room, char out[MEMBERS_ADDRESS_MAX])
+{
+    const char *port = strrchr(served, ':');
+    snprintf(out, MEMBERS_ADDRESS_MAX, "%s", served);
+    if (port == NULL || address_is_off(setting) || !address_has_name(setting)) return;
+    size_t size = (size_t)(strrchr(setting, ':') - setting);
+    if (size + strlen(port) < room) {
+        snprintf(out, MEMBERS_ADDRESS_MAX, "%.*s%s", (int)size, setting, port);
+    } else if (strncmp(setting, server->peer_text, size + 1) == 0) {
+        /* this stands for the host of the peer address, which has more room */
+        snprintf(out, MEMBERS_ADDRESS_MAX, "0.0.0.0%s", port);
+    } else {
+        log_warn("this address is too long, so clients are told its IP address; use a shorter host "
+                 "name, or that of --peer",
+            "address=%s characters_max=%zu", setting, room - 1);
+    }
+}
+
+static bool is_certified(const struct server_tls *tls, const char *address)
+{
+    size_t bracket = address[0] == '[', size = (size_t)(strrchr(address, ':') - address);
+    return tls_context_has_name(tls->context, bytes_of(address + bracket, size - 2 * bracket));
+}
+
+/* The IP address stays if the certificate is for that and not for the name. */
+static void announce_tls(const struct server *server, const char *setting,
+    const struct tls_port *port, char out[MEMBERS_ADDRESS_MAX])
+{
+    if (port->fd < 0) return;
+    bool by_ip = is_certified(server->tls, port->text) && !is_certified(server->tls, setting);
+    announce(server, by_ip ? NULL : setting, port->text, MEMBERS_TLS_MAX, out);
+}
+
+void peer_name_addresses(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    const struct server_tls *tls = server->tls;
+    struct peer_addresses *out = &server->peers->announced;
+    announce(server, config->listen, server->resp_text, MEMBERS_ADDRESS_MAX, out->resp);
+    announce(server, config->http, server->http_text, MEMBERS_ADDRESS_MAX, out->http);
+    if (tls == NULL) return;
+    announce_tls(server, config->tls_listen, &tls->resp, out->tls_resp);
+    announce_tls(server, config->tls_http, &tls->http, out->tls_http);
+}
+
+const struct peer_addresses *peer_addresses(const struct server *server)
+{
+    return &server->peers->announced;
 }
 
 /* What --join names, NULL-terminated; NULL: nothing. */
@@ -256,8 +314,8 @@ static int join_cluster(struct server *server, struct folder *folder)
         .weight = (uint16_t)config->weight,
         .blank = folder->identity.node_number == 0 && !has_data(folder),
         .peer = server->peer_text,
-        .resp = server->resp_text,
-        .http = server->http_text};
+        .resp = peer_addresses(server)->resp,
+        .http = peer_addresses(server)->http};
     memcpy(request.store_id, folder->identity.node_id, sizeof request.store_id);
     join_start(join, &server->io, &request);
     int code = ask_to_join(server, join);

@@ -158,8 +158,8 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
         .zone = server->config.zone == NULL ? "" : server->config.zone,
         .weight = (uint16_t)server->config.weight,
         .peer = server->peer_text,
-        .resp = server->resp_text,
-        .http = server->http_text,
+        .resp = peer_addresses(server)->resp,
+        .http = peer_addresses(server)->http,
         .rejoin_number = folder->identity.node_number};
     new_store_id(&folder->identity, request.store_id);
     memcpy(request.rejoin_store_id, folder->identity.node_id, 16);

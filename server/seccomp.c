@@ -5,6 +5,7 @@
 #define _GNU_SOURCE
 #include "server/seccomp.h"
 
+#include <asm/termbits.h>
 #include <errno.h>
 #include <sched.h>
 #include <seccomp.h>
@@ -47,7 +48,8 @@ static bool allow_names(scmp_filter_ctx filter)
         snprintf(name, sizeof name, "%.*s", size, at);
         at += size;
         int call = seccomp_syscall_resolve_name(name);
-        added = call < 0 || seccomp_rule_add(filter, SCMP_ACT_ALLOW, call, 0) == 0;
+        /* other negative numbers are calls that this machine multiplexes, as ppc64le does sockets, or lacks */
+        added = call == __NR_SCMP_ERROR || seccomp_rule_add(filter, SCMP_ACT_ALLOW, call, 0) == 0;
     }
     return added;
 }
@@ -65,6 +67,9 @@ static bool allow_some_uses(scmp_filter_ctx filter, bool kills)
             filter, SCMP_SYS(clone), SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, CLONE_THREAD)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FIONREAD)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, TCGETS)) &&
+#ifdef TCGETS2 /* isatty() since glibc 2.42 */
+        allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, TCGETS2)) &&
+#endif
         allow_with(filter, SCMP_SYS(socket), SCMP_A0(SCMP_CMP_EQ, AF_INET)) &&
         allow_with(filter, SCMP_SYS(socket), SCMP_A0(SCMP_CMP_EQ, AF_INET6)) &&
         allow_with(filter, SCMP_SYS(socket), SCMP_A0(SCMP_CMP_EQ, AF_UNIX)) &&

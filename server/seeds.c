@@ -8,10 +8,10 @@
 #include "base/dial.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/join.h"
 #include "server/rejoin.h"
 
 enum {
-    SEEDS_MAX = 64,
     /* whoever is there may be slow to answer; who is alone is the one that may be meant to join others */
     ALONE_WAIT_MS = 3000,
     WAIT_MS = 500,
@@ -67,12 +67,12 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     memcpy(identity.cluster_id, folder->identity.cluster_id, sizeof identity.cluster_id);
     memcpy(identity.store_id, folder->identity.node_id, sizeof identity.store_id);
     net->start(net->ctx, &identity, &asked, on_frame, on_event);
-    for (; count < SEEDS_MAX && *seeds != NULL; seeds++) {
+    for (; count < JOIN_SEEDS_MAX && *seeds != NULL; seeds++) {
         if (strcmp(*seeds, server->peer_text) == 0)
             continue; /* one file for all nodes names each */
         (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + count++), *seeds);
     }
-    uint64_t all = count == SEEDS_MAX ? UINT64_MAX : (UINT64_C(1) << count) - 1;
+    uint64_t all = count == JOIN_SEEDS_MAX ? UINT64_MAX : (UINT64_C(1) << count) - 1;
     bool alone = !rejoin_has_others(folder);
     uint64_t wait_ms = alone ? ALONE_WAIT_MS : WAIT_MS;
     uint64_t until_ns = clock->monotonic_ns(clock->ctx) + wait_ms * 1000000;

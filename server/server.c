@@ -334,13 +334,6 @@ static void on_signal(void *ctx)
 
 /* ---- addresses ---- */
 
-static int refuse_same(const char *flag, const char *address, const char *other, const char *others)
-{
-    if (strchr(address, ':') == NULL || strcmp(address, others) != 0) return 0;
-    return SERVER_FAIL(
-        EXIT_USAGE, "--%s and --%s are both %s; give each a port of its own", flag, other, address);
-}
-
 static int bind_all(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -353,11 +346,8 @@ static int bind_all(struct server *server)
         code = address_bind(server, "http", config->http, true, &server->http_fd,
             &server->http_address, server->http_text, sizeof server->http_text);
     if (code == 0) code = peer_open(server);
-    /* until they are listened on, the system lets them share a port */
-    const char *resp = server->resp_text, *http = server->http_text, *peer = server->peer_text;
-    if (code == 0) code = refuse_same("listen", resp, "http", http);
-    if (code == 0) code = refuse_same("listen", resp, "peer", peer);
-    return code == 0 ? refuse_same("http", http, "peer", peer) : code;
+    if (code == 0) peer_name_addresses(server);
+    return code == 0 ? address_refuse_same(server) : code;
 }
 
 static int start_listening(struct server *server)
@@ -590,12 +580,10 @@ static struct node_config node_config_of(
         .number = folder->identity.node_number,
         .starts = *starts,
         .peer = server->peer_text,
-        .resp = server->resp_text,
-        .http = server->http_text,
-        .tls_resp =
-            server->tls != NULL && server->tls->resp.fd >= 0 ? server->tls->resp.text : NULL,
-        .tls_http =
-            server->tls != NULL && server->tls->http.fd >= 0 ? server->tls->http.text : NULL,
+        .resp = peer_addresses(server)->resp,
+        .http = peer_addresses(server)->http,
+        .tls_resp = peer_addresses(server)->tls_resp,
+        .tls_http = peer_addresses(server)->tls_http,
         .zone = config->zone,
         .weight = (uint16_t)config->weight,
         .replace_after_s = config->replace_after_s,

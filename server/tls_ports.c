@@ -9,6 +9,7 @@
 #include "base/logger.h"
 #include "server/address.h"
 #include "server/http/http.h"
+#include "server/ops/diagnosis.h"
 #include "server/peer.h"
 #include "server/redis/session.h"
 
@@ -21,7 +22,6 @@ enum {
     FEW_PROCESSORS = 2,
     HOUR_S = 60 * 60,
     DAY_S = 24 * HOUR_S,
-    WARN_BEFORE_S = 14 * DAY_S,
 };
 
 static bool is_wanted(const struct server_config *config)
@@ -128,30 +128,47 @@ void tls_ports_poll(struct server *server)
     if (server->tls != NULL && server->tls->gate != NULL) gate_poll(server->tls->gate);
 }
 
-static int64_t seconds_left(const struct server *server)
+static int64_t seconds_left(const struct server *server, enum tls_part part)
 {
     const struct clock *clock = &server->io.clock;
-    return tls_context_expires_s(server->tls->context) - clock->wall_ms(clock->ctx) / 1000;
+    int64_t expires_s = tls_context_expires_s(server->tls->context, part);
+    return expires_s == 0 ? INT64_MAX : expires_s - clock->wall_ms(clock->ctx) / 1000;
+}
+
+static unsigned untimely_parts(const struct server *server, char detail[SERVER_TLS_DETAIL_MAX])
+{
+    return server_tls_untimely(
+        &server->config, &server->io.clock, server->tls->context, TLS_ALL_PARTS, detail);
 }
 
 void tls_ports_tick(struct server *server)
 {
+    static const char *const warnings[] = {
+        [TLS_CHAIN] = "the certificate must be renewed; then run duramen config reload",
+        [TLS_CAS] = "a CA certificate must be renewed or removed; then run duramen config reload",
+        [TLS_CRLS] = "a revocation list must be renewed; then run duramen config reload"};
     struct server_tls *tls = server->tls;
     if (tls == NULL) return;
     char detail[SERVER_TLS_DETAIL_MAX];
-    bool untimely = server_tls_is_untimely(server, tls->context, detail);
-    if (!untimely && seconds_left(server) > WARN_BEFORE_S) return;
+    unsigned untimely = untimely_parts(server, detail);
     uint64_t since_s = (server->now_ns - tls->warned_ns) / 1000000000;
-    if (tls->warned_ns != 0 && since_s < (untimely ? HOUR_S : DAY_S)) return;
-    tls->warned_ns = server->now_ns;
-    if (untimely) {
-        log_error(
-            "clients refuse this node's certificate; replace it, then run duramen config reload",
+    if (tls->warned_ns != 0 && since_s < (untimely != 0 ? HOUR_S : DAY_S)) return;
+    if (untimely != 0) {
+        tls->warned_ns = server->now_ns;
+        log_error((untimely & 1u << TLS_CHAIN) != 0
+                ? "clients refuse this node's certificate; replace it, then run duramen config "
+                  "reload"
+                : "clients' certificates may be refused; update tls-ca, then run duramen config "
+                  "reload",
             "why=\"%s\"", detail);
-    } else {
-        log_warn("the certificate must be renewed; then run duramen config reload",
-            "tls-cert=%s hours_left=%lld", server->config.tls_cert,
-            (long long)(seconds_left(server) / HOUR_S));
+        return;
+    }
+    for (enum tls_part part = 0; part < TLS_PARTS; part++) {
+        if (seconds_left(server, part) > diagnosis_tls_notice_s(part)) continue;
+        tls->warned_ns = server->now_ns;
+        log_warn(warnings[part], "%s=%s hours_left=%lld", part == TLS_CHAIN ? "tls-cert" : "tls-ca",
+            part == TLS_CHAIN ? server->config.tls_cert : server->config.tls_ca,
+            (long long)(seconds_left(server, part) / HOUR_S));
     }
 }
 
@@ -164,11 +181,11 @@ bool tls_ports_reload(struct server *server, struct buffer *said)
         buffer_printf(said, "the old certificate stays in use: %s", detail);
         return false;
     }
-    if (server_tls_is_untimely(server, tls->context, detail)) {
+    if (untimely_parts(server, detail) != 0) {
         buffer_printf(said, "the files of TLS were read again, but %s", detail);
         return false;
     }
-    long long days = seconds_left(server) / DAY_S;
+    long long days = seconds_left(server, TLS_CHAIN) / DAY_S;
     buffer_printf(said, "the certificate was read again, and is valid for %lld more day%s", days,
         days == 1 ? "" : "s");
     return true;

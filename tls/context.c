@@ -1,22 +1,15 @@
 #define _GNU_SOURCE
 #include "tls/openssl_internal.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "base/check.h"
-#include "base/file.h"
-#include "base/output.h"
 
-/* From files to a context. Each file is opened once and judged by its descriptor, so that what is checked is what is
- * read, also behind links that are being replaced. */
+/* From files to a context. */
 
 enum {
-    FILE_MAX = 4 << 20,
     CLOCK_SKEW_S = 300, /* a certificate that was just issued elsewhere may not be valid here yet */
     CHAIN_MAX = 32 << 10, /* bytes of the certificates that a client shows */
     CHAIN_DEPTH_MAX = 8,
@@ -34,7 +27,7 @@ static const char groups[] = "X25519:P-256:P-384:P-521";
 struct loading {
     struct tls_context *context;
     const struct tls_config *config;
-    struct buffer file; /* the one last read */
+    struct input file; /* the one last read */
     char *detail;
     size_t detail_size;
 };
@@ -42,82 +35,23 @@ struct loading {
 #define REFUSE(loading, ...)                                                                       \
     err_explain(ERR_INVALID, (loading)->detail, (loading)->detail_size, __VA_ARGS__)
 
-static void forget_file(struct loading *loading)
-{
-    if (loading->file.at != NULL) explicit_bzero(loading->file.at, loading->file.size);
-    buffer_deinit(&loading->file);
-}
-
 static enum err read_file(struct loading *loading, const char *what, const char *path, bool secret)
 {
-    struct stat status;
-    enum err err = OK;
-    forget_file(loading);
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a pipe would wait for its writer */
-    if (fd < 0 || fstat(fd, &status) != 0) {
-        err = REFUSE(loading, "the %s %s cannot be read: %m; %s", what, path, output_advice(errno));
-    } else if (!S_ISREG(status.st_mode) || status.st_size > FILE_MAX) {
-        err = REFUSE(loading, "the %s %s is not a regular file of at most 4 MiB", what, path);
-    } else if (secret && !file_is_private(&status)) {
-        err = REFUSE(loading, "the %s %s can be read by other users; make it private: chmod 600 %s",
-            what, path, path);
-    } else {
-        size_t size = (size_t)status.st_size;
-        void *at = buffer_reserve(&loading->file, size + 1);
-        if (at == NULL || file_read_all(fd, at, size, &loading->file.size) != OK) {
-            err = REFUSE(
-                loading, "the %s %s cannot be read: %m; %s", what, path, output_advice(errno));
-        }
-    }
-    if (fd >= 0) close(fd);
-    return err;
-}
-
-static BIO *open_text(const struct loading *loading)
-{
-    return BIO_new_mem_buf(loading->file.at, (int)loading->file.size);
-}
-
-/* Without this OpenSSL would ask at the terminal. */
-static int refuse_passphrase(char *at, int capacity, int writing, void *asked)
-{
-    (void)capacity, (void)writing;
-    at[0] = '\0';
-    *(bool *)asked = true;
-    return -1;
-}
-
-/* The certificates and lists of the file last read. NULL: one of them is damaged. */
-static STACK_OF(X509_INFO) * read_items(const struct loading *loading)
-{
-    bool asked = false;
-    BIO *text = open_text(loading);
-    STACK_OF(X509_INFO) *items =
-        text == NULL ? NULL : PEM_X509_INFO_read_bio(text, NULL, refuse_passphrase, &asked);
-    BIO_free(text);
-    ERR_clear_error();
-    return items;
-}
-
-static struct tls_date date_of(const ASN1_TIME *moment, bool own)
-{
-    struct tm parts = {0};
-    ASN1_TIME_to_tm(moment, &parts);
-    return (struct tls_date){timegm(&parts), own};
-}
-
-static void note_dates(struct tls_context *context, const X509 *certificate, bool first)
-{
-    struct tls_date begins = date_of(X509_get0_notBefore(certificate), first);
-    struct tls_date ends = date_of(X509_get0_notAfter(certificate), first);
-    if (first || begins.s > context->begins.s) context->begins = begins;
-    if (first || ends.s < context->ends.s) context->ends = ends;
+    input_deinit(&loading->file);
+    enum err err = pem_read(path, INPUT_REGULAR | (secret ? INPUT_PRIVATE : 0), &loading->file);
+    if (err == OK) return OK;
+    return err_explain(err, loading->detail, loading->detail_size, "the %s %s %s", what,
+        secret ? input_secret_path(path) : path, loading->file.why);
 }
 
 static enum err use_certificate(struct loading *loading, X509 *certificate, bool first)
 {
     SSL_CTX *ssl = loading->context->ssl;
-    note_dates(loading->context, certificate, first);
+    struct tls_period period = tls_period_of(certificate),
+                      *chain = &loading->context->valid[TLS_CHAIN];
+    if (first) loading->context->own = period;
+    *chain = tls_period_overlap(*chain, period);
+    loading->context->expires_s[TLS_CHAIN] = chain->ends_s;
     long used = first ? SSL_CTX_use_certificate(ssl, certificate)
                       : SSL_CTX_add1_chain_cert(ssl, certificate);
     if (used != 1) {
@@ -133,7 +67,7 @@ static enum err load_chain(struct loading *loading)
 {
     const char *path = loading->config->cert;
     TRY(read_file(loading, "certificate", path, false));
-    STACK_OF(X509_INFO) *items = read_items(loading);
+    STACK_OF(X509_INFO) *items = pem_items(&loading->file);
     enum err err = OK;
     int count = 0;
     for (int i = 0; i < sk_X509_INFO_num(items) && err == OK; i++) {
@@ -153,12 +87,9 @@ static enum err load_key(struct loading *loading)
     const char *path = loading->config->key;
     SSL_CTX *ssl = loading->context->ssl;
     TRY(read_file(loading, "key", path, true));
-    bool asked = false;
-    BIO *text = open_text(loading);
-    EVP_PKEY *key =
-        text == NULL ? NULL : PEM_read_bio_PrivateKey(text, NULL, refuse_passphrase, &asked);
-    BIO_free(text);
-    if (key == NULL && asked) {
+    bool encrypted;
+    EVP_PKEY *key = pem_key(&loading->file, &encrypted);
+    if (key == NULL && encrypted) {
         return REFUSE(loading,
             "the key %s is encrypted; write it without a passphrase: openssl pkey -in %s -out FILE",
             path, path);
@@ -182,29 +113,32 @@ static enum err load_key(struct loading *loading)
 static enum err load_authorities(struct loading *loading)
 {
     const char *path = loading->config->ca;
-    SSL_CTX *ssl = loading->context->ssl;
-    X509_STORE *store = SSL_CTX_get_cert_store(ssl);
+    struct tls_context *context = loading->context;
+    X509_STORE *store = SSL_CTX_get_cert_store(context->ssl);
     TRY(read_file(loading, "CA file", path, false));
-    STACK_OF(X509_INFO) *items = read_items(loading);
-    unsigned long flags = X509_V_FLAG_PARTIAL_CHAIN; /* what is named is trusted, root or not */
-    bool added = true;
-    int count = 0;
+    STACK_OF(X509_INFO) *items = pem_items(&loading->file);
+    context->authorities = sk_X509_new_null();
+    context->lists = sk_X509_CRL_new_null();
+    bool added = context->authorities != NULL && context->lists != NULL;
     for (int i = 0; i < sk_X509_INFO_num(items) && added; i++) {
-        const X509_INFO *item = sk_X509_INFO_value(items, i);
+        X509_INFO *item = sk_X509_INFO_value(items, i);
         if (item->crl != NULL) {
-            flags |= X509_V_FLAG_CRL_CHECK;
-            added = X509_STORE_add_crl(store, item->crl) == 1;
+            added = X509_STORE_add_crl(store, item->crl) == 1 &&
+                sk_X509_CRL_push(context->lists, item->crl) > 0;
+            if (added) item->crl = NULL; /* the context owns it now */
         }
         if (item->x509 == NULL) continue;
-        count++;
         added = added && X509_STORE_add_cert(store, item->x509) == 1 &&
-            SSL_CTX_add_client_CA(ssl, item->x509) == 1;
+            SSL_CTX_add_client_CA(context->ssl, item->x509) == 1 &&
+            X509_add_cert(context->authorities, item->x509, X509_ADD_FLAG_UP_REF) == 1;
     }
     sk_X509_INFO_pop_free(items, X509_INFO_free);
-    X509_STORE_set_flags(store, flags);
     if (!added)
         return REFUSE(loading, "the CA file %s cannot be used: %s", path, tls_take_reason());
-    if (count > 0) return OK;
+    if (sk_X509_num(context->authorities) > 0) {
+        if (loading->config->rules.clients != TLS_CLIENTS_UNASKED) tls_trust_clients(context);
+        return OK;
+    }
     return REFUSE(loading,
         "%s holds no certificate in PEM form, or a damaged one; name the right file, or make one "
         "with `duramen cert`",
@@ -260,9 +194,13 @@ enum err tls_context_open(const struct tls_config *config, struct tls_context **
     struct tls_context *context = calloc(1, sizeof *context);
     if (context == NULL) return err_explain(ERR_NOMEM, detail, detail_size, "out of memory");
     atomic_init(&context->references, 1);
+    for (int part = 0; part < TLS_PARTS; part++) {
+        context->valid[part] = (struct tls_period){INT64_MIN, INT64_MAX};
+        context->expires_s[part] = INT64_MAX;
+    }
     struct loading loading = {context, config, .detail = detail, .detail_size = detail_size};
     enum err err = load(&loading);
-    forget_file(&loading);
+    input_deinit(&loading.file);
     ERR_clear_error();
     if (err != OK) {
         tls_context_close(context);
@@ -277,6 +215,8 @@ void tls_context_close(struct tls_context *context)
     if (context == NULL || atomic_fetch_sub(&context->references, 1) > 1) return;
     SSL_CTX_free(context->ssl);
     BIO_meth_free(context->transport);
+    sk_X509_pop_free(context->authorities, X509_free);
+    sk_X509_CRL_pop_free(context->lists, X509_CRL_free);
     free(context);
 }
 
@@ -291,23 +231,28 @@ const char *tls_context_name(const struct tls_context *context)
     return context->name;
 }
 
-int64_t tls_context_expires_s(const struct tls_context *context)
+int64_t tls_context_expires_s(const struct tls_context *context, enum tls_part part)
 {
-    return context->ends.s;
+    return context->expires_s[part] == INT64_MAX ? 0 : context->expires_s[part];
 }
 
-bool tls_context_is_untimely(
-    const struct tls_context *context, int64_t now_s, char why[TLS_UNTIMELY_MAX])
+bool tls_context_is_untimely(const struct tls_context *context, enum tls_part part, int64_t now_s,
+    char why[TLS_UNTIMELY_MAX])
 {
-    bool expired = now_s > context->ends.s;
-    if (!expired && now_s + CLOCK_SKEW_S >= context->begins.s) return false;
-    const struct tls_date *date = expired ? &context->ends : &context->begins;
-    time_t moment = date->s;
+    static const char *const subjects[] = {[TLS_CHAIN] = "has one in its chain that ",
+        [TLS_CAS] = "has a CA certificate that ",
+        [TLS_CRLS] = "has a revocation list that "};
+    const struct tls_period *valid = &context->valid[part];
+    bool expired = now_s > valid->ends_s;
+    if (!expired && now_s + CLOCK_SKEW_S >= valid->begins_s) return false;
+    time_t moment = expired ? valid->ends_s : valid->begins_s;
+    bool own =
+        part == TLS_CHAIN && moment == (expired ? context->own.ends_s : context->own.begins_s);
     struct tm parts = {0};
     char text[32];
     gmtime_r(&moment, &parts);
     strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S UTC", &parts);
-    snprintf(why, TLS_UNTIMELY_MAX, "%s%s %s; %s", date->own ? "" : "has one in its chain that ",
+    snprintf(why, TLS_UNTIMELY_MAX, "%s%s %s; %s", own ? "" : subjects[part],
         expired ? "expired on" : "is not valid before", text,
         expired ? "get a new one" : "is this machine's clock right?");
     return true;

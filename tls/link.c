@@ -157,7 +157,12 @@ const char *tls_peer_name(const struct tls_link *link)
 
 bool tls_has_name(const struct tls_link *link, struct bytes name)
 {
-    X509 *certificate = SSL_get_certificate(link->ssl);
+    return tls_context_has_name(link->context, name);
+}
+
+bool tls_context_has_name(const struct tls_context *context, struct bytes name)
+{
+    X509 *certificate = SSL_CTX_get0_certificate(context->ssl);
     char text[TLS_NAME_MAX];
     /* to OpenSSL a name that begins with a dot stands for all names under it */
     if (certificate == NULL || name.size == 0 || name.size >= sizeof text || name.at[0] == '.')
@@ -168,6 +173,11 @@ bool tls_has_name(const struct tls_link *link, struct bytes name)
         X509_check_host(certificate, text, name.size, 0, NULL) == 1;
     ERR_clear_error();
     return has;
+}
+
+const char *tls_requested_name(const struct tls_link *link)
+{
+    return SSL_get_servername(link->ssl, TLSEXT_NAMETYPE_host_name);
 }
 
 /* ---- life ---- */
@@ -225,16 +235,12 @@ const char *tls_failure(const struct tls_link *link)
     return link->failure != NULL ? link->failure : "none";
 }
 
-/* OpenSSL does not look again at the certificate of a session that is resumed. */
 static void note_peer(struct tls_link *link)
 {
     const X509 *certificate = SSL_get0_peer_certificate(link->ssl);
     char name[TLS_NAME_MAX];
     if (certificate == NULL) return;
-    if (SSL_session_reused(link->ssl) &&
-        X509_cmp_current_time(X509_get0_notAfter(certificate)) <= 0) {
-        link->failure = X509_verify_cert_error_string(X509_V_ERR_CERT_HAS_EXPIRED);
-    } else if (tls_certificate_name(certificate, name)) {
+    if (tls_certificate_name(certificate, name)) {
         link->peer_name = strdup(name);
         if (link->peer_name == NULL) link->failure = err_text(ERR_NOMEM);
     }

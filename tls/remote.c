@@ -1,9 +1,6 @@
 #include "tls/remote.h"
 
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/ssl.h>
-#include <openssl/x509v3.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
@@ -11,6 +8,7 @@
 
 #include "base/dial.h"
 #include "base/text.h"
+#include "tls/openssl_internal.h"
 
 enum { HOST_SIZE = 256, PROBE_S = 2 };
 
@@ -84,17 +82,63 @@ static long control_socket(BIO *bio, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
-static bool complain_of_file(char *sentence, const char *flag, const char *path, const char *wanted)
+/* Each takes what it needs from a file. False: the file does not have that. */
+typedef bool pem_user(SSL_CTX *tls, const struct input *pem);
+
+static bool use_authorities(SSL_CTX *tls, const struct input *pem)
 {
-    unsigned long failure = ERR_get_error();
-    if (ERR_SYSTEM_ERROR(failure)) {
-        say(sentence, "--%s %s cannot be read: %s; check the path and its permissions", flag, path,
-            reason_of(failure));
-    } else {
-        say(sentence, "--%s %s must have %s (%s); name the right file", flag, path, wanted,
-            reason_of(failure));
+    X509_STORE *store = SSL_CTX_get_cert_store(tls);
+    STACK_OF(X509_INFO) *items = pem_items(pem);
+    bool added = false;
+    for (int i = 0; i < sk_X509_INFO_num(items); i++) {
+        X509 *certificate = sk_X509_INFO_value(items, i)->x509;
+        added |= certificate != NULL && X509_STORE_add_cert(store, certificate) == 1;
     }
-    return false;
+    sk_X509_INFO_pop_free(items, X509_INFO_free);
+    return added;
+}
+
+static bool use_chain(SSL_CTX *tls, const struct input *pem)
+{
+    STACK_OF(X509_INFO) *items = pem_items(pem);
+    bool used = true;
+    int count = 0;
+    for (int i = 0; i < sk_X509_INFO_num(items) && used; i++) {
+        X509 *certificate = sk_X509_INFO_value(items, i)->x509;
+        if (certificate == NULL) continue;
+        used = count++ == 0 ? SSL_CTX_use_certificate(tls, certificate) == 1
+                            : SSL_CTX_add1_chain_cert(tls, certificate) == 1;
+    }
+    sk_X509_INFO_pop_free(items, X509_INFO_free);
+    return used && count > 0;
+}
+
+static bool use_key(SSL_CTX *tls, const struct input *pem)
+{
+    bool encrypted;
+    EVP_PKEY *key = pem_key(pem, &encrypted);
+    bool fits =
+        key != NULL && SSL_CTX_use_PrivateKey(tls, key) == 1 && SSL_CTX_check_private_key(tls) == 1;
+    EVP_PKEY_free(key);
+    return fits;
+}
+
+static bool load_file(SSL_CTX *tls, const char *flag, const char *path, pem_user *use,
+    const char *wanted, char *sentence)
+{
+    struct input pem;
+    bool read = pem_read(path, 0, &pem) == OK, used = read && use(tls, &pem);
+    unsigned long failure = ERR_get_error();
+    ERR_clear_error();
+    input_deinit(&pem);
+    if (used) return true;
+    /* the file of a certificate may have its key, too */
+    if (use == use_key || strstr(path, "PRIVATE KEY") != NULL) path = input_secret_path(path);
+    if (!read) return !say(sentence, "--%s %s %s", flag, path, pem.why);
+    if (failure == 0)
+        return !say(sentence, "--%s %s must have %s; name the right file", flag, path, wanted);
+    return !say(sentence, "--%s %s must have %s (%s); name the right file", flag, path, wanted,
+        reason_of(failure));
 }
 
 static bool load_files(SSL_CTX *tls, const struct remote_access *access, char *sentence)
@@ -102,25 +146,29 @@ static bool load_files(SSL_CTX *tls, const struct remote_access *access, char *s
     const char *key = access->key != NULL ? access->key : access->cert;
     if (access->ca == NULL) (void)SSL_CTX_set_default_verify_paths(tls); /* or nobody is trusted */
     ERR_clear_error();
-    if (access->ca != NULL && SSL_CTX_load_verify_file(tls, access->ca) != 1)
-        return complain_of_file(sentence, "ca", access->ca, "certificates in PEM");
+    if (access->ca != NULL &&
+        !load_file(tls, "ca", access->ca, use_authorities, "certificates in PEM", sentence))
+        return false;
     if (key == NULL) return true;
     if (access->cert == NULL) {
         return !say(sentence,
             "--key is the key of a TLS certificate; add --cert, or for the key of a backup write "
             "--key-file");
     }
-    if (SSL_CTX_use_certificate_chain_file(tls, access->cert) != 1)
-        return complain_of_file(sentence, "cert", access->cert, "a certificate in PEM");
-    char no_passphrase[] = ""; /* else OpenSSL asks at the terminal */
-    SSL_CTX_set_default_passwd_cb_userdata(tls, no_passphrase);
-    bool fits = SSL_CTX_use_PrivateKey_file(tls, key, SSL_FILETYPE_PEM) == 1 &&
-        SSL_CTX_check_private_key(tls) == 1;
-    SSL_CTX_set_default_passwd_cb_userdata(tls, NULL);
-    if (fits) return true;
-    if (access->key == NULL) return !say(sentence, "--cert needs --key, the certificate's key");
-    return complain_of_file(
-        sentence, "key", key, "the key of --cert, in PEM and without a passphrase");
+    if (!load_file(tls, "cert", access->cert, use_chain, "a certificate in PEM", sentence))
+        return false;
+    if (load_file(tls, "key", key, use_key, "the key of --cert, in PEM and without a passphrase",
+            sentence))
+        return true;
+    if (access->key == NULL) say(sentence, "--cert needs --key, the certificate's key");
+    return false;
+}
+
+static void verify_servers(SSL_CTX *tls)
+{
+    SSL_CTX_set_verify(tls, SSL_VERIFY_PEER, NULL);
+    /* whatever --ca names is trusted, be it a root or not */
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
 /* Trusts nobody yet. */
@@ -131,9 +179,7 @@ static bool make_context(struct remote_context *context)
     if (context->tls == NULL || context->socket == NULL) return false;
     BIO_meth_set_write(context->socket, write_socket);
     BIO_meth_set_ctrl(context->socket, control_socket);
-    SSL_CTX_set_verify(context->tls, SSL_VERIFY_PEER, NULL);
-    /* as libcurl has it: whatever --ca names is trusted, be it a root or not */
-    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context->tls), X509_V_FLAG_PARTIAL_CHAIN);
+    verify_servers(context->tls);
     /* RESP and HTTP show by themselves whether an answer is whole */
     SSL_CTX_set_options(context->tls, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_RENEGOTIATION);
     SSL_CTX_set_mode(
@@ -258,6 +304,29 @@ static ssize_t result_of(struct remote *remote, int result)
     return -1;
 }
 
+/* The certificate must be for this host. *named_out: the host is a name, not an IP address. */
+static bool expect_host(X509_VERIFY_PARAM *rules, const char *host, bool *named_out)
+{
+    *named_out = X509_VERIFY_PARAM_set1_ip_asc(rules, host) != 1;
+    X509_VERIFY_PARAM_set_hostflags(rules, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    return !*named_out || (host[0] != '\0' && X509_VERIFY_PARAM_set1_host(rules, host, 0) == 1);
+}
+
+bool remote_configure(SSL_CTX *tls, const struct remote_access *access, const char *address)
+{
+    char host[HOST_SIZE], sentence[REMOTE_SENTENCE_SIZE];
+    bool named;
+    X509_STORE *store = X509_STORE_new();
+    if (store == NULL) return false;
+    SSL_CTX_set_cert_store(tls, store);
+    host_of(address, host);
+    verify_servers(tls);
+    /* libcurl may replace the context's store after this call, but not these two */
+    return load_files(tls, access, sentence) && SSL_CTX_set1_verify_cert_store(tls, store) == 1 &&
+        SSL_CTX_set1_chain_cert_store(tls, store) == 1 &&
+        expect_host(SSL_CTX_get0_param(tls), host, &named);
+}
+
 static bool prepare(
     struct remote *remote, const struct remote_context *context, const char *address)
 {
@@ -270,9 +339,9 @@ static bool prepare(
     BIO_set_data(out, (void *)(intptr_t)remote->fd); /* NOLINT(performance-no-int-to-ptr) */
     SSL_set0_wbio(tls, out);
     if (SSL_set_rfd(tls, remote->fd) != 1) return false;
-    if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(tls), host) == 1) return true;
-    SSL_set_hostflags(tls, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    return SSL_set1_host(tls, host) == 1 && SSL_set_tlsext_host_name(tls, host) == 1;
+    bool named;
+    return expect_host(SSL_get0_param(tls), host, &named) &&
+        (!named || SSL_set_tlsext_host_name(tls, host) == 1);
 }
 
 /* Leaves it open whatever happens, to be asked why. */

@@ -62,6 +62,11 @@ bool remote_context_init(struct remote_context *context, const struct remote_acc
     char sentence[REMOTE_SENTENCE_SIZE]) MUST_CHECK;
 void remote_context_deinit(struct remote_context *context);
 
+/* Makes an OpenSSL context of libcurl trust and show the same certificates as remote_open() does for this "host:port".
+ * False: a file is wrong; remote_context_init() says which. */
+bool remote_configure(
+    struct ssl_ctx_st *tls, const struct remote_access *access, const char *address) MUST_CHECK;
+
 struct remote {
     int fd; /* -1: closed. It blocks, until the caller sets it not to. */
     struct ssl_st *tls;

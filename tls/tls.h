@@ -10,14 +10,14 @@
  * were received go in, and bytes to be sent come out, so that it fits under any event loop.
  *
  * A context may be shared by threads. A link belongs to one thread at a time. There is no renegotiation and no early
- * data. A session is resumed only with the context that made it. */
+ * data. A session is resumed only with the context that made it, and only while the client's chain is valid. */
 
 struct tls_context;
 struct tls_link;
 
 enum {
     TLS_NAME_MAX = 256, /* with the final NUL */
-    TLS_UNTIMELY_MAX = 128,
+    TLS_UNTIMELY_MAX = 160,
     TLS_RECORD_MAX = 16 << 10, /* plain bytes */
     TLS_FIRST_BYTE = 0x16, /* of every client */
     TLS_HANDSHAKE_MEMORY = 64 << 10, /* what a link holds until its handshake is done */
@@ -39,21 +39,31 @@ struct tls_config {
     struct tls_rules rules;
 };
 
-/* Reads the files, whatever their dates. ERR_INVALID, ERR_NOMEM: `detail` has one sentence that names the file and says
- * what to do. */
+/* Reads the files, whatever their dates. After an error `detail` has one sentence that names the file and says what to
+ * do. */
 enum err tls_context_open(const struct tls_config *config, struct tls_context **context_out,
     char *detail, size_t detail_size) MUST_CHECK;
 /* Gives up one reference; each link has its own. NULL is allowed. */
 void tls_context_close(struct tls_context *context);
 /* Takes another reference. */
 struct tls_context *tls_context_share(struct tls_context *context);
-/* Of its certificate: the name, as tls_peer_name() finds it, or ""; the end of the chain's validity, in seconds since
- * 1970. */
+/* The name of its certificate, as tls_peer_name() finds it, or "". */
 const char *tls_context_name(const struct tls_context *context);
-int64_t tls_context_expires_s(const struct tls_context *context);
-/* True: the chain is not valid at that time, and `why` has words that follow the name of its file. */
-bool tls_context_is_untimely(
-    const struct tls_context *context, int64_t now_s, char why[TLS_UNTIMELY_MAX]);
+/* Its certificate is for this host name or IP address. */
+bool tls_context_has_name(const struct tls_context *context, struct bytes name);
+
+/* What has dates: the node's certificate with its chain; the clients' CAs; their revocation lists. The last two count
+ * only if clients are asked for certificates. */
+enum tls_part { TLS_CHAIN, TLS_CAS, TLS_CRLS, TLS_PARTS };
+enum { TLS_ALL_PARTS = (1 << TLS_PARTS) - 1 };
+
+/* When the first item of the part expires, in seconds since 1970; 0: there is none. A CA or a list does not count if
+ * the file also has its successor. */
+int64_t tls_context_expires_s(const struct tls_context *context, enum tls_part part);
+/* True: the part is not valid at that time, and `why` has words that follow the name of its file. The CAs are valid
+ * while a root and an intermediate CA are, as far as the file has such: a retired CA may stay beside the new one. */
+bool tls_context_is_untimely(const struct tls_context *context, enum tls_part part, int64_t now_s,
+    char why[TLS_UNTIMELY_MAX]);
 /* No session of before is resumed, and the key of their tickets is gone. Not during a tls_handshake() of its links. */
 void tls_context_forget_sessions(struct tls_context *context);
 
@@ -86,6 +96,8 @@ struct buffer *tls_output(struct tls_link *link);
 const char *tls_peer_name(const struct tls_link *link);
 /* The link's own certificate is for this name or address. */
 bool tls_has_name(const struct tls_link *link, struct bytes name);
+/* The host name that the client has asked for (SNI), unchecked; NULL: none. */
+const char *tls_requested_name(const struct tls_link *link);
 /* It has resumed an earlier session. */
 bool tls_is_resumed(const struct tls_link *link);
 /* Records read so far. */

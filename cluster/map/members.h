@@ -25,7 +25,7 @@ enum {
     MEMBERS_NAME_MAX = 64, /* with the final NUL, like the next two */
     MEMBERS_ADDRESS_MAX = 80,
     MEMBERS_ZONE_MAX = 64,
-    MEMBERS_TLS_MAX = 56, /* an address in numbers */
+    MEMBERS_TLS_MAX = 56, /* older releases refuse a longer address */
     MEMBERS_STORE_ID = 16,
     MEMBERS_REPLICAS_MAX = 7,
     MEMBERS_DETAIL_MAX = 256,

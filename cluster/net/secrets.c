@@ -69,6 +69,13 @@ const char *secret_name(uint64_t fingerprint, char target[SECRET_NAME_SIZE])
     return target;
 }
 
+struct bytes secrets_second(const struct secrets *secrets)
+{
+    struct bytes used = secret_bytes(&secrets->used), visible = text_trim(used);
+    bool differs = visible.size < used.size && visible.size >= SECRET_MIN && text_is_utf8(used);
+    return secrets->stage == SECRETS_ONE && differs ? visible : secret_bytes(&secrets->other);
+}
+
 /* ---- the file ---- */
 
 /* True: *rest_out is what follows the mark. */

@@ -42,6 +42,11 @@ static inline struct bytes secret_bytes(const struct secret *secret)
     return bytes_of(secret->at, secret->size);
 }
 
+/* What a node accepts beside `used`: the other secret during a rotation, else `used` without a byte-order mark and
+ * blanks at its ends, if it has any. So nodes meet whose files differ only in what an editor does not show. Empty:
+ * nothing. */
+struct bytes secrets_second(const struct secrets *secrets);
+
 /* False: too short or too long. */
 bool secret_set(struct secret *secret, struct bytes bytes) MUST_CHECK;
 /* 256 random bits, as a line of text. */

@@ -13,7 +13,6 @@ enum {
     ANSWER_SLOTS = 64,
     ANSWER_NUMBER = 0xff40, /* addresses of nodes that ask to join */
     HINT_NUMBER = 0xff80, /* addresses where members may be */
-    HINTS_MAX = 16,
     ANNOUNCE_REFUSAL = 1, /* message.flags */
 };
 
@@ -113,7 +112,7 @@ static void ask_hints(struct node *node, bool wanted, struct bytes question)
     node->membership.hinted = wanted;
     struct message message = {
         .type = WIRE_ANNOUNCE, .group = node->config.number, .body = question};
-    for (uint16_t i = 0; i < HINTS_MAX && hints[i] != NULL; i++) {
+    for (uint16_t i = 0; i < JOIN_SEEDS_MAX && hints[i] != NULL; i++) {
         uint16_t number = HINT_NUMBER + i;
         if (net->set_peer(net->ctx, number, wanted ? hints[i] : NULL) == OK && wanted)
             message_send(net, number, &message);

@@ -9,6 +9,7 @@
 #include "cluster/node/node_internal.h"
 
 enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00 };
+enum { ROUND_MAX = 16 }; /* attempts after which every seed has been asked */
 
 /* ---- codec: fixed parts, then texts as u8 size | bytes ---- */
 
@@ -286,11 +287,13 @@ static void ask(struct join *join)
     snprintf(question.http, sizeof question.http, "%s", request->http);
     uint8_t bytes[JOIN_MESSAGE_MAX];
     struct bytes body = bytes_of(bytes, join_question_encode(bytes, &question));
-    /* one seed a time; a lost question is asked again */
-    uint16_t count = seed_count(request);
+    /* one seed at a time, more of a long list; a lost question is asked again */
+    uint16_t count = seed_count(request), round = count < ROUND_MAX ? count : ROUND_MAX;
     if (count == 0) return;
-    uint16_t seed = (uint16_t)(SEED_NUMBER + join->attempts++ % count);
-    message_send(&join->io->net, seed, &(struct message){.type = WIRE_JOIN, .body = body});
+    for (uint32_t i = join->attempts++ % round; i < count; i += round) {
+        message_send(&join->io->net, (uint16_t)(SEED_NUMBER + i),
+            &(struct message){.type = WIRE_JOIN, .body = body});
+    }
 }
 
 /* The first question has the new member logged, and the next one is answered when that is committed: mostly soon. */

@@ -10,7 +10,7 @@
 enum { LOAD_SIZE = 40, LOAD_HINTS_SIZE = 8, BUSY_SIZE = 16, LOAD_FRESH_MS = 5000 };
 /* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
  * members pass it on. */
-enum { PROCESS_ENTRY = 0xffff };
+enum { TLS_ENTRY = 0xfffe, PROCESS_ENTRY = 0xffff };
 
 void node_set_load(struct node *node, const struct node_load *load)
 {
@@ -34,9 +34,14 @@ static const struct node_busy *busy_of(
     return own ? node->busy : peer == NULL ? NULL : peer->busy;
 }
 
-static size_t load_size(uint32_t busy)
+static bool has_tls(const struct node_load *load)
 {
-    return LOAD_SIZE + LOAD_HINTS_SIZE + ((size_t)busy + 1) * BUSY_SIZE;
+    return load->tls_expires_s[0] != 0;
+}
+
+static size_t load_size(const struct node_load *load, uint32_t busy)
+{
+    return LOAD_SIZE + LOAD_HINTS_SIZE + ((size_t)busy + 1 + has_tls(load)) * BUSY_SIZE;
 }
 
 static void encode(
@@ -59,12 +64,16 @@ static void encode(
     store_u32(at, PROCESS_ENTRY);
     store_u32(at + 4, load->troubles);
     store_u64(at + 8, load->memory_bytes);
+    if (!has_tls(load)) return;
+    store_u32(at + BUSY_SIZE, TLS_ENTRY);
+    for (size_t i = 0; i < NODE_TLS_PARTS; i++)
+        store_u32(at + BUSY_SIZE + 4 + 4 * i, load->tls_expires_s[i]);
 }
 
 void loads_send(struct node *node)
 {
     if (node->membership.alone || node->load.disk_total == 0) return;
-    size_t size = load_size(node->busy_count);
+    size_t size = load_size(&node->load, node->busy_count);
     for (uint32_t i = 0; i < node->membership.informed_count; i++) {
         uint16_t number = node->membership.informed[i];
         if (number == node->config.number) continue;
@@ -79,7 +88,7 @@ void loads_copy(struct node *node, uint16_t number, struct buffer *out)
     struct node_load load = load_of(node, number);
     const struct node_busy *busy = busy_of(node, number, &count);
     if (load.disk_total == 0) return;
-    uint8_t *at = digest_add(out, MEMBER_ENTRY, number, 0, load_size(count));
+    uint8_t *at = digest_add(out, MEMBER_ENTRY, number, 0, load_size(&load, count));
     if (at != NULL) encode(&load, busy, count, at);
 }
 
@@ -90,6 +99,8 @@ static void take_entry(struct peer *peer, const uint8_t *at)
         peer->load.troubles = load_u32(at + 4);
         peer->load.memory_bytes = load_u64(at + 8);
     }
+    for (size_t i = 0; bucket == TLS_ENTRY && i < NODE_TLS_PARTS; i++)
+        peer->load.tls_expires_s[i] = load_u32(at + 4 + 4 * i);
     if (bucket >= NODE_BUCKETS_MAX || peer->busy_count == NODE_BUSY_MAX) return;
     if (peer->busy == NULL) peer->busy = calloc(NODE_BUSY_MAX, sizeof *peer->busy);
     if (peer->busy == NULL) return;

@@ -316,12 +316,14 @@ void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 
 /* ---- the cluster as this node knows it ---- */
 
-/* What is wrong with a member's storage. */
+/* What is wrong with a member. */
 enum {
     NODE_DAMAGED = 1, /* stored data fails its checksum */
     NODE_WAS_DAMAGED = 2, /* some did, since it started */
     NODE_STALLED = 4, /* a write of its log has waited for longer than a request does */
+    NODE_TLS_UNTIMELY = 8, /* shifted left by an enum tls_part: that part is not valid now */
 };
+enum { NODE_TLS_PARTS = 3 };
 
 /* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
 struct node_load {
@@ -334,6 +336,7 @@ struct node_load {
     uint32_t p50_us, p99_us;
     uint32_t jobs; /* that wait there to be run */
     uint64_t hints; /* records of buckets of mode gossip that other replicas have not confirmed */
+    uint32_t tls_expires_s[NODE_TLS_PARTS]; /* Unix time, by enum tls_part; 0: none */
 };
 
 /* What a member's clients do in a bucket, each second; without those of other members. */

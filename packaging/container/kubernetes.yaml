@@ -176,6 +176,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      # Else one pod that stays pending would stop all later backups. Raise it if a backup takes longer.
+      activeDeadlineSeconds: 10800
       template:
         metadata:
           labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: backup}

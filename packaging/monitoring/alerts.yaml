@@ -117,5 +117,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} ends within two weeks, or has ended.
+          summary: A certificate or client CA of {{ $labels.instance }} ends within two weeks, or has ended.
           description: Renew it, and run `duramen config reload`.
+      - alert: DuramenRevocationListExpires
+        expr: (duramen_tls_cluster_expiry_seconds{kind="crl"} > 0) - time() < 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A revocation list in the cluster of {{ $labels.instance }} ends within a day, or has ended.
+          description: Run `duramen status` to see where. Put a new list into tls-ca, and run `duramen config reload`.

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/input.h"
 #include "server/cli/cli.h"
 
 /* More is no key, but a backup or a device that was named by mistake. */
@@ -18,17 +19,14 @@ enum { KEY_FILE_MAX = 64 << 10 };
 const struct encryption_key *backup_key_read(const char *path, struct encryption_key *room)
 {
     if (path == NULL) return NULL;
-    uint8_t secret[KEY_FILE_MAX + 1];
-    size_t size = 0;
-    int fd = open(path, O_RDONLY | O_NOCTTY | O_CLOEXEC);
-    if (fd < 0 || file_read_all(fd, secret, sizeof secret, &size) != OK) {
-        cli_complain("the key file '%s' cannot be read (%m); check --key-file", path);
+    struct input file;
+    enum err err = input_read(path, KEY_FILE_MAX, 0, &file);
+    if (err != OK && err != ERR_TOO_LARGE) {
+        cli_complain("--key-file %s %s", input_secret_path(path), file.why);
         exit(CLI_FAILED);
     }
-    close(fd);
-    enum err err =
-        size > KEY_FILE_MAX ? ERR_TOO_LARGE : encryption_key_of(bytes_of(secret, size), room);
-    explicit_bzero(secret, size);
+    if (err == OK) err = encryption_key_of(buffer_view(&file.content), room);
+    input_deinit(&file);
     if (err == OK) return room;
     if (err == ERR_TOO_LARGE || err == ERR_INVALID) {
         cli_complain("%s is too %s for a key, which has %d bytes to %d KiB; " MAKE_ONE, path,

@@ -13,6 +13,7 @@
 #include "server/cli/cli.h"
 #include "server/cli/result.h"
 #include "tls/certificate.h"
+#include "tls/pem.h"
 
 /* `duramen cert`: a folder with a CA and the certificates that it has signed, each as NAME.crt and NAME.key.
  *
@@ -20,7 +21,7 @@
  * does not fit is an error until --force is given. A CA is never replaced: everything that trusts it would stop
  * working. */
 
-enum { CLIENTS_MAX = 64, NAME_SIZE = 64, FILE_SIZE_MAX = 64 << 10, CA_DAYS = 3650 };
+enum { CLIENTS_MAX = 64, NAME_SIZE = 64, CA_DAYS = 3650 };
 
 static const char local_hosts[] = "localhost,127.0.0.1,::1";
 
@@ -78,22 +79,15 @@ static const char *take_clients(void *values, const char *text)
 static bool read_file(const struct folder *folder, const char *name, const char *end,
     struct buffer *text, bool *found)
 {
-    char file[NAME_SIZE + 8];
-    size_t size;
-    snprintf(file, sizeof file, "%s.%s", name, end);
-    int fd = openat(folder->fd, file, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0 && errno == ENOENT) return true;
-    void *room = fd < 0 ? NULL : buffer_reserve(text, FILE_SIZE_MAX);
-    bool done = room != NULL && file_read_all(fd, room, FILE_SIZE_MAX, &size) == OK;
-    if (done) {
-        buffer_wrote(text, size);
-    } else {
-        cli_complain(
-            "%s/%s cannot be read: %m; %s", folder->input->dir, file, output_advice(errno));
-    }
-    if (fd >= 0) close(fd);
+    char path[PATH_MAX + NAME_SIZE + 8];
+    struct input pem;
+    snprintf(path, sizeof path, "%s/%s.%s", folder->input->dir, name, end);
+    enum err err = pem_read(path, INPUT_REGULAR, &pem);
+    *text = pem.content;
+    if (err == ERR_NOT_FOUND) return true;
+    if (err != OK) cli_complain("%s %s", path, pem.why);
     *found = true;
-    return done;
+    return err == OK;
 }
 
 /* Whole or not at all, since a node may read it at any time. False after complaining. */

@@ -206,23 +206,37 @@ static enum err judge(struct transfer *transfer, CURLcode code, const char *curl
     return refused ? ERR_PERMISSION : ERR_IO;
 }
 
-static CURLcode set_tls(CURL *curl, const struct remote_access *access)
+static CURLcode configure_openssl(CURL *curl, void *context, void *ctx)
 {
-    /* as OpenSSL does for the other connections of the program */
-    const char *ca = access->ca != NULL ? access->ca : secure_getenv("SSL_CERT_FILE");
+    const struct client_request *request = ctx;
+    (void)curl;
+    bool ready = remote_configure(context, &request->login->access, request->node);
+    return ready ? CURLE_OK : CURLE_SSL_CERTPROBLEM;
+}
+
+static CURLcode set_tls(CURL *curl, struct client_request *request)
+{
+    const struct remote_access *access = &request->login->access;
+    const char *library = curl_version_info(CURLVERSION_NOW)->ssl_version;
     curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 1L);
-    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 2L);
     curl_easy_setopt(curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
     curl_easy_setopt(curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    if (library != NULL && strncmp(library, "OpenSSL/3.", 10) == 0 &&
+        curl_easy_setopt(curl, CURLOPT_SSL_CTX_FUNCTION, configure_openssl) == CURLE_OK) {
+        /* OpenSSL checks chain and host name in the handshake, by the rules of RESP connections */
+        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
+        curl_easy_setopt(curl, CURLOPT_CAINFO, NULL);
+        curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+        return curl_easy_setopt(curl, CURLOPT_SSL_CTX_DATA, request);
+    }
+    /* a libcurl that is built on another library reads the files itself */
+    const char *ca = access->ca != NULL ? access->ca : secure_getenv("SSL_CERT_FILE");
+    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 2L);
     /* else the system's folder of CAs would count beside the file */
     if (access->ca != NULL) curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
     if (access->cert == NULL && access->key != NULL) return CURLE_SSL_CERTPROBLEM;
     curl_easy_setopt(curl, CURLOPT_SSLCERT, access->cert);
     curl_easy_setopt(curl, CURLOPT_SSLKEY, access->key);
-    /* OpenSSL would ask for a passphrase at the terminal; GnuTLS reads no plain key if it is given one */
-    const char *library = curl_version_info(CURLVERSION_NOW)->ssl_version;
-    if (library != NULL && strncmp(library, "OpenSSL", 7) == 0)
-        curl_easy_setopt(curl, CURLOPT_KEYPASSWD, "");
     return ca == NULL ? CURLE_OK : curl_easy_setopt(curl, CURLOPT_CAINFO, ca);
 }
 
@@ -254,7 +268,7 @@ static enum err ask(struct client_request *request, const char *host)
     snprintf(url, sizeof url, "%s://%s%s", scheme, request->node, request->path);
     snprintf(agent, sizeof agent, "duramen/%s", release_own.version);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
-    if (code == CURLE_OK && tls) code = set_tls(curl, &request->login->access);
+    if (code == CURLE_OK && tls) code = set_tls(curl, request);
     set_login(curl, request->login);
     curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, scheme);
     curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L); /* ".." is a key like any other */

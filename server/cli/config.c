@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/input.h"
 #include "base/suggest.h"
 #include "base/text.h"
 #include "cluster/map/map.h"
@@ -261,8 +262,8 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     if (meant.size >= sizeof text || (!unset && !option_parse(setting, wanted, &parsed))) {
         bool named = strncmp(place, "--", 2) == 0; /* by its flag */
         config_say(complain, ctx, "%s: '%.120s' is not valid%s%s; %s", place,
-            setting->kind == OPTION_SECRET ? "(hidden)" : text, named ? "" : " for ",
-            named ? "" : setting->name, parsed.advice);
+            setting->kind == OPTION_SECRET ? "(hidden)" : input_quote(text).text,
+            named ? "" : " for ", named ? "" : setting->name, parsed.advice);
         return ERR_INVALID;
     }
     if (origin < value->origin) return OK;

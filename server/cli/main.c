@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "base/suggest.h"
 #include "bench/bench.h"
 #include "cluster/call/command.h"
@@ -94,7 +95,8 @@ static int refuse_command(const char *name)
         cli_complain(
             "there is no command '%s'; send those of Redis with `duramen cli %s ...`", name, name);
     } else {
-        cli_complain("there is no command '%.80s'; `duramen --help` lists them", name);
+        cli_complain(
+            "there is no command '%.80s'; `duramen --help` lists them", input_quote(name).text);
     }
     return CLI_USAGE;
 }

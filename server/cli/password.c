@@ -1,5 +1,4 @@
 #define _GNU_SOURCE
-#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +6,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "base/text.h"
 #include "server/cli/cli.h"
 #include "server/cli/config.h"
@@ -33,38 +33,33 @@ static const char *take_password(struct bytes file, char target[CLI_PASSWORD_SIZ
     return NULL;
 }
 
-/* The first line only: what writes to a pipe may keep it open. NULL, or why there is no password in it. With `optional`
- * an empty line means none, "". */
-static const char *take_line(FILE *file, bool optional, char target[CLI_PASSWORD_SIZE])
-{
-    uint8_t line[2 * CLI_PASSWORD_SIZE];
-    size_t size = 0;
-    for (int byte; size < sizeof line && (byte = getc(file)) != EOF;) {
-        line[size++] = (uint8_t)byte;
-        if (byte == '\n') break;
-    }
-    target[0] = '\0';
-    bool none = optional && size > 0 && text_without_end(bytes_of(line, size)).size == 0;
-    const char *wrong = none ? NULL : take_password(bytes_of(line, size), target);
-    explicit_bzero(line, sizeof line);
-    return ferror(file) ? "cannot be read" : wrong;
-}
-
-/* Complains and returns false if there is none. */
+/* Reads the first line of the file, or of standard input if `path` is NULL. Returns false after complaining. With
+ * `optional` an empty line means no password, "". */
 static bool read_password(const char *path, bool optional, char target[CLI_PASSWORD_SIZE])
 {
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        cli_complain("the password file %s cannot be opened: %m; %s%s", path, output_advice(errno),
-            optional ? ", or put the password itself into DURAMEN_PASSWORD" : "");
-        return false;
+    struct input file;
+    size_t most = 2 * CLI_PASSWORD_SIZE - 1;
+    enum err err = path != NULL ? input_read(path, most, INPUT_FIRST_LINE, &file)
+                                : input_read_fd(STDIN_FILENO, most, INPUT_FIRST_LINE, &file);
+    bool read = err == OK || err == ERR_TOO_LARGE; /* lines may end in CR */
+    const char *wrong = file.why;
+    target[0] = '\0';
+    if (read) {
+        struct bytes line = buffer_view(&file.content);
+        bool none = optional && line.size > 0 && text_without_end(line).size == 0;
+        wrong = none ? NULL : take_password(line, target);
     }
-    setvbuf(file, NULL, _IONBF, 0); /* no copy stays in memory */
-    const char *wrong = take_line(file, optional, target);
-    fclose(file);
-    if (wrong != NULL)
+    input_deinit(&file);
+    if (wrong == NULL) return true;
+    if (path == NULL) {
+        cli_complain("standard input %s; type a password, or pipe one in", wrong);
+    } else if (read) {
         cli_complain("%s %s; name a file whose first line is the password", path, wrong);
-    return wrong == NULL;
+    } else {
+        cli_complain("the password file %s %s%s", input_secret_path(path), wrong,
+            optional ? ", or put the password itself into DURAMEN_PASSWORD" : "");
+    }
+    return false;
 }
 
 void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE])
@@ -152,8 +147,8 @@ static int run_passwd(const struct command_line *line)
     char secret[CLI_PASSWORD_SIZE] = "", again[CLI_PASSWORD_SIZE] = "", hash[CLI_HASH_SIZE];
     bool terminal = isatty(STDIN_FILENO) != 0;
     int code = CLI_FAILED;
-    const char *wrong =
-        terminal ? ask_password("Password", secret) : take_line(stdin, false, secret);
+    if (!terminal && !read_password(NULL, false, secret)) return CLI_FAILED;
+    const char *wrong = terminal ? ask_password("Password", secret) : NULL;
     if (wrong != NULL) {
         cli_complain("standard input %s; type a password, or pipe one in", wrong);
     } else if (terminal && (ask_password("Again", again) != NULL || strcmp(secret, again) != 0)) {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "base/text.h"
 
 static bool exists(const char *path)
@@ -72,13 +73,21 @@ static const char *flaw_of(const char *path)
     return NULL;
 }
 
+/* The path of the setting `name`, for a message. */
+static const char *shown(const char *name, const char *path)
+{
+    bool secret = option_word("password-file|cluster-secret-file|tls-key", name) >= 0 ||
+        strstr(path, "PRIVATE KEY") != NULL;
+    return secret ? input_secret_path(path) : path;
+}
+
 enum err path_check(
     const char *place, const char *name, const char *path, config_complain complain, void *ctx)
 {
     const char *flaw = exists(path) ? NULL : flaw_of(path);
     if (flaw == NULL) return OK;
-    config_say(complain, ctx, "%s: %s '%s' does not exist, and %s%s", place, name, path, flaw,
-        strchr(flaw, ';') != NULL ? "" : "; correct the path");
+    config_say(complain, ctx, "%s: %s '%s' does not exist, and %s%s", place, name,
+        shown(name, path), flaw, strchr(flaw, ';') != NULL ? "" : "; correct the path");
     return ERR_INVALID;
 }
 
@@ -105,7 +114,7 @@ enum err path_settle(struct config *config, int index, config_complain complain,
         config_say(complain, ctx,
             "%s: %s '%s' has a remark, or a name with a #; write a blank behind the # of a remark, "
             "or the path in quotes",
-            value->place, name, value->older);
+            value->place, name, shown(name, value->older));
         return ERR_INVALID;
     }
     return path_check(value->place, name, value->text, complain, ctx);

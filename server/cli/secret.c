@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
 #include "server/ops/secret_file.h"
@@ -22,7 +23,7 @@ static bool read_file(const char *path, struct secrets *out)
 {
     char why[SECRET_WHY_SIZE];
     bool read = secret_file_read(path, out, why);
-    if (!read) cli_complain("%s %s", path, why);
+    if (!read) cli_complain("%s %s", input_secret_path(path), why);
     return read;
 }
 

@@ -6,15 +6,19 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "base/logger.h"
 #include "base/text.h"
+#include "server/address.h"
 #include "server/cli/cli.h"
 #include "server/cli/config.h"
 #include "server/cli/last_start.h"
 #include "server/cli/machine.h"
 #include "server/cli/paths.h"
 #include "server/cli/result.h"
+#include "server/ops/secret_file.h"
 #include "server/ops/settings.h"
+#include "server/ops/tls.h"
 #include "server/server.h"
 #include "storage/folder.h"
 
@@ -41,28 +45,18 @@ static enum err fit_memory(struct config *config)
     return config_fit_memory(config, most, cli_complain_setting, NULL);
 }
 
-/* Reads the configuration file: of one that is too long, a byte more than is allowed. */
 static enum err read_config_file(struct config *config)
 {
-    FILE *file = fopen(config->file, "re");
-    if (file == NULL) {
-        cli_complain("--config %s cannot be opened: %m; %s", config->file, output_advice(errno));
-        return ERR_IO;
-    }
-    setvbuf(file, NULL, _IONBF, 0); /* no copy of a password stays in memory */
-    enum err err = ERR_NOMEM;
-    char *content = malloc(CONFIG_FILE_MAX + 1);
-    size_t size = content == NULL ? 0 : fread(content, 1, CONFIG_FILE_MAX + 1, file);
-    if (ferror(file)) {
-        cli_complain("--config %s cannot be read: %m; %s", config->file, output_advice(errno));
+    struct input file;
+    enum err err = input_read(config->file, CONFIG_FILE_MAX, 0, &file);
+    if (err == OK || err == ERR_TOO_LARGE) {
+        err = config_read(
+            config, config->file, buffer_view(&file.content), cli_complain_setting, NULL);
+    } else {
+        cli_complain("--config %s %s", config->file, file.why);
         err = ERR_IO;
-    } else if (content != NULL) {
-        err =
-            config_read(config, config->file, bytes_of(content, size), cli_complain_setting, NULL);
-        explicit_bzero(content, size);
     }
-    free(content);
-    fclose(file);
+    input_deinit(&file);
     return err;
 }
 
@@ -314,6 +308,51 @@ static void list_settings(void)
     }
 }
 
+/* A file that only the node's user may read is no fault of the settings. */
+static bool can_check(const char *path)
+{
+    if (path == NULL) return false;
+    if (secret_file_is_pipe(path)) return false; /* it can be read only once */
+    if (access(path, R_OK) == 0 || errno != EACCES) return true;
+    cli_complain("%s is not checked: this user may not read it", input_secret_path(path));
+    return false;
+}
+
+/* Reads the files that the settings name, as a start does. Returns an exit code. */
+static int check_files(const struct config *config)
+{
+    const struct server_config *server = &config->server;
+    char detail[SERVER_TLS_DETAIL_MAX], hash[CLI_HASH_SIZE];
+    int code = can_check(config->password_file) ? cli_hash_password(config, hash) : CLI_DONE;
+    if (!address_is_off(server->peer) && can_check(server->cluster_secret_file)) {
+        struct secrets *secrets = secrets_new();
+        if (secrets == NULL) return CLI_FAILED;
+        if (!secret_file_read(server->cluster_secret_file, secrets, detail)) {
+            cli_complain("cluster-secret-file %s %s",
+                input_secret_path(server->cluster_secret_file), detail);
+            code = CLI_USAGE;
+        }
+        secrets_free(secrets);
+    }
+    if ((address_is_off(server->tls_listen) && address_is_off(server->tls_http)) ||
+        !can_check(server->tls_cert) || !can_check(server->tls_key))
+        return code;
+    struct tls_config files = {server->tls_cert, server->tls_key,
+        can_check(server->tls_ca) ? server->tls_ca : NULL, {TLS_CLIENTS_UNASKED}};
+    if (files.ca != NULL) files.rules.clients = TLS_CLIENTS_OPTIONAL;
+    struct tls_context *context;
+    if (tls_context_open(&files, &context, detail, sizeof detail) != OK) {
+        cli_complain("%s", detail);
+        return CLI_USAGE;
+    }
+    /* only a warning: no date stops a start */
+    struct clock clock = clock_real();
+    if (server_tls_untimely(server, &clock, context, TLS_ALL_PARTS, detail) != 0)
+        cli_complain("%s", detail);
+    tls_context_close(context);
+    return code;
+}
+
 static int run_config(const struct command_line *line)
 {
     enum { CHECK, SHOW, LIST, RELOAD };
@@ -322,6 +361,7 @@ static int run_config(const struct command_line *line)
     if (code == CLI_DONE && line->action == CHECK &&
         config_check_tls(line->values, cli_complain_setting, NULL) != OK)
         code = CLI_USAGE;
+    if (code == CLI_DONE && line->action == CHECK) code = check_files(line->values);
     if (code == CLI_DONE && line->action == CHECK) {
         code = result_done("all settings are valid");
     } else if (code == CLI_DONE && output_json()) {
@@ -342,8 +382,10 @@ const struct subcommand cli_config = {"config",
     .missing = "write check, show, list or reload (a running node's settings: CONFIG GET and "
                "CONFIG SET in `duramen cli`)",
     .take = take_setting,
-    .doc = "Reads flags, environment and configuration file as `duramen serve` does. "
-           "check: says what is wrong (exit code 2) or that all settings are valid. "
-           "show: prints every setting and where it came from. "
-           "list: prints what settings there are, as the manual has them. "
-           "reload: makes a running node read its certificate again; it has flags of its own."};
+    .doc =
+        "Reads flags, environment and configuration file as `duramen serve` does. "
+        "check: also reads the password, secret and TLS files, and says what is wrong (exit code "
+        "2) or that all settings are valid. "
+        "show: prints every setting and where it came from. "
+        "list: prints what settings there are, as the manual has them. "
+        "reload: makes a running node read its certificate again; it has flags of its own."};

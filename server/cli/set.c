@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/input.h"
 #include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
@@ -49,17 +50,17 @@ static enum client_outcome over_http(struct keys_job *job)
     return outcome;
 }
 
-/* Reads all, or a little over `most` bytes. False: errno says why not. */
-static bool read_all(int fd, size_t most, struct buffer *out)
+/* Reads the bytes of the file as they are, or of standard input if `path` is NULL: all, or one more than `most`. */
+static void read_value(
+    const struct command_line *line, const char *path, size_t most, struct buffer *out)
 {
-    enum { PIECE = 256 << 10 };
-    for (ssize_t got = 1; got != 0 && out->size <= most;) {
-        void *room = buffer_reserve(out, PIECE);
-        got = room == NULL ? -1 : read(fd, room, PIECE);
-        if (got < 0 && errno != EINTR) return false;
-        if (got > 0) buffer_wrote(out, (size_t)got);
-    }
-    return true;
+    struct input file;
+    enum err err = path != NULL ? input_read(path, most, 0, &file)
+                                : input_read_fd(STDIN_FILENO, most, 0, &file);
+    *out = file.content;
+    if (err == OK || err == ERR_TOO_LARGE) return;
+    if (path != NULL) subcommand_refuse(line, "--file %.200s %s", path, file.why);
+    subcommand_refuse(line, "standard input %s, or give the value another way", file.why);
 }
 
 /* An empty value is stored only if it is plainly meant: not if `set KEY` has nothing in its pipe, as when the value was
@@ -70,8 +71,7 @@ static void read_standard_input(
     struct stat status;
     const char *name = line->command->name;
     bool open = fstat(STDIN_FILENO, &status) == 0, terminal = isatty(STDIN_FILENO) != 0;
-    if (open && (named || !terminal) && !read_all(STDIN_FILENO, most, out))
-        subcommand_refuse(line, "standard input cannot be read: %m; give the value another way");
+    if (open && (named || !terminal)) read_value(line, NULL, most, out);
     if (out->size > 0 || (open && S_ISREG(status.st_mode))) return;
     if (!named) {
         subcommand_refuse(line,
@@ -97,10 +97,7 @@ static void take_value(const struct command_line *line, struct buffer *value)
     if (word != NULL && strcmp(word, "-") == 0 && !input->raw && line->quoted_count == 0)
         file = word;
     if (file != NULL && strcmp(file, "-") != 0) {
-        int fd = open(file, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-        if (fd < 0 || !read_all(fd, most, &text))
-            subcommand_refuse(line, "--file %.200s cannot be read: %m; check the path", file);
-        close(fd);
+        read_value(line, file, most, &text);
     } else if (file != NULL || word == NULL) {
         read_standard_input(line, file != NULL, most, &text);
     } else {

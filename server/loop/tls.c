@@ -241,6 +241,11 @@ bool loop_has_name(const struct loop_stream *stream, struct bytes name)
     return stream->tls != NULL && tls_has_name(stream->tls->link, name);
 }
 
+const char *loop_requested_name(const struct loop_stream *stream)
+{
+    return stream->tls != NULL ? tls_requested_name(stream->tls->link) : NULL;
+}
+
 size_t loop_tls_bytes(const struct loop_tls *tls)
 {
     return sizeof *tls + tls->sending.capacity + tls_link_bytes(tls->link);

@@ -26,6 +26,8 @@ static inline bool loop_is_encrypted(const struct loop_stream *stream)
 const char *loop_client_name(const struct loop_stream *stream);
 /* The certificate that the client was shown is for this name or address. */
 bool loop_has_name(const struct loop_stream *stream, struct bytes name);
+/* The host name that the client has asked for in its handshake, unchecked; NULL: none. */
+const char *loop_requested_name(const struct loop_stream *stream);
 
 size_t loop_tls_bytes(const struct loop_tls *tls);
 /* Memory that is held for it beside its owner's. */

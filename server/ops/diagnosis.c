@@ -132,6 +132,36 @@ static bool is_leaving(const struct diagnosis_member *member)
     return is_up(member) && member->leaving;
 }
 
+/* Defines the two tests for one part of the TLS files. */
+#define TLS_TESTS(name, part)                                                                      \
+    static bool has_untimely_##name(const struct diagnosis_member *member)                         \
+    {                                                                                              \
+        return is_up(member) && (member->tls_untimely >> (part)&1) != 0;                           \
+    }                                                                                              \
+    static bool has_ending_##name(const struct diagnosis_member *member)                           \
+    {                                                                                              \
+        return is_up(member) && ((member->tls_ending & ~member->tls_untimely) >> (part)&1) != 0;   \
+    }
+TLS_TESTS(chain, 0)
+TLS_TESTS(ca, 1)
+TLS_TESTS(crl, 2)
+
+/* Revocation lists are often valid for only a week. */
+static const struct {
+    member_test *untimely, *ending;
+    const char *what, *setting;
+    int notice_days;
+} tls_parts[DIAGNOSIS_TLS_PARTS] = {
+    {has_untimely_chain, has_ending_chain, "the TLS certificate", "tls-cert", 14},
+    {has_untimely_ca, has_ending_ca, "a CA certificate for clients", "tls-ca", 14},
+    {has_untimely_crl, has_ending_crl, "a certificate revocation list", "tls-ca", 3}};
+
+int64_t diagnosis_tls_notice_s(unsigned part)
+{
+    ASSERT(part < DIAGNOSIS_TLS_PARTS);
+    return tls_parts[part].notice_days * INT64_C(86400);
+}
+
 static uint32_t count_of(const struct diagnosis *diagnosis, member_test *test)
 {
     uint32_t count = 0;
@@ -394,6 +424,18 @@ static void say_damage(const struct diagnosis *diagnosis, struct verdict *verdic
     }
 }
 
+static void say_certificates(const struct diagnosis *diagnosis, struct verdict *verdict)
+{
+    for (unsigned part = 0; part < DIAGNOSIS_TLS_PARTS; part++) {
+        struct names names = names_of(diagnosis, tls_parts[part].untimely);
+        if (names.count == 0) continue;
+        SAY(verdict->why, "%s on %s has expired or is not valid yet", tls_parts[part].what,
+            names.text);
+        SAY(verdict->advice, "renew it in %s on %s, and run `duramen config reload` there",
+            tls_parts[part].setting, names.text);
+    }
+}
+
 static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
     struct names awaited = names_of(diagnosis, is_awaited);
@@ -511,6 +553,15 @@ static void add_notes(const struct diagnosis *diagnosis, struct verdict *verdict
     names = names_of(diagnosis, is_mended);
     if (names.count > 0)
         NOTE(verdict, "damaged data was found on %s and is repaired: check the disk", names.text);
+    for (unsigned part = 0; part < DIAGNOSIS_TLS_PARTS; part++) {
+        names = names_of(diagnosis, tls_parts[part].ending);
+        if (names.count == 0) continue;
+        NOTE(verdict,
+            "%s on %s has less than %d days left%s: update %s, and run `duramen config reload`",
+            tls_parts[part].what, names.text, tls_parts[part].notice_days,
+            tls_parts[part].ending == has_ending_ca ? ", or has expired" : "",
+            tls_parts[part].setting);
+    }
 }
 
 void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdict_out)
@@ -548,6 +599,7 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     say_disks(diagnosis, verdict);
     say_damage(diagnosis, verdict);
     if (lacks && !early) say_missing(diagnosis, verdict);
+    say_certificates(diagnosis, verdict);
     if (verdict->why[0] == '\0') {
         say_well(diagnosis, verdict);
     } else {

@@ -12,7 +12,7 @@
  * several times a second. */
 
 enum verdict_state { VERDICT_OK, VERDICT_DEGRADED, VERDICT_NO_WRITES };
-enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 6 };
+enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 9 };
 
 /* Its sentences have no capital of their own and no full stop. `why` has no times in it, and is the same on all nodes
  * that know the same. */
@@ -36,6 +36,11 @@ enum presence {
     PRESENCE_DEAD,
 };
 
+/* A member's files of TLS, in the order of enum tls_part: its certificate, its clients' CAs, their revocation lists. */
+enum { DIAGNOSIS_TLS_PARTS = 3 };
+/* How long before the part expires the operator is told. */
+int64_t diagnosis_tls_notice_s(unsigned part);
+
 struct diagnosis_member {
     const char *name;
     enum presence presence;
@@ -47,6 +52,7 @@ struct diagnosis_member {
     bool damaged, was_damaged; /* stored data fails its checksum; some did since it started */
     uint64_t disk_free, disk_total; /* 0 in all: not known */
     uint64_t store_bytes; /* that its data takes */
+    unsigned tls_untimely, tls_ending; /* a bit for each part: not valid now; expires soon */
     /* Counted by diagnosis_add(), of data ranges: */
     uint32_t leads, whole, missing;
     bool awaited; /* it is up, and a range is short of its copy */

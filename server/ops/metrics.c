@@ -140,12 +140,38 @@ static void script_metrics(struct buffer *out, const struct op_host *host)
         figures.memory + figures.copy.script_bytes);
 }
 
+static uint64_t earlier(uint64_t one_s, uint64_t other_s)
+{
+    return one_s == 0 || (other_s != 0 && other_s < one_s) ? other_s : one_s;
+}
+
+static void metrics_expiries(struct buffer *out, const struct server *server)
+{
+    uint64_t first_s[TLS_PARTS] = {0};
+    for (enum tls_part part = 0; part < TLS_PARTS && server->tls != NULL; part++)
+        first_s[part] = (uint64_t)tls_context_expires_s(server->tls->context, part);
+    gauge(out, "tls_certificate_expiry_seconds",
+        "When this node's certificate, one in its chain or a CA of its clients expires first, as "
+        "Unix time; 0 without TLS.",
+        earlier(first_s[TLS_CHAIN], first_s[TLS_CAS]));
+    for (uint32_t number = 1; number <= node_joined(server->node); number++) {
+        struct node_load load;
+        if (number == node_number(server->node)) continue;
+        (void)node_member_state(server->node, (uint16_t)number, &load);
+        for (enum tls_part part = 0; part < TLS_PARTS; part++)
+            first_s[part] = earlier(first_s[part], load.tls_expires_s[part]);
+    }
+    about(out, "tls_cluster_expiry_seconds", "gauge",
+        "When the first node certificate, client CA or revocation list of any running member "
+        "expires, as Unix time; 0 if there is none.");
+    for (enum tls_part part = 0; part < TLS_PARTS; part++)
+        sample_of(out, "tls_cluster_expiry_seconds", "kind", server_tls_label(part), first_s[part]);
+}
+
 static void metrics_tls(struct buffer *out, const struct server *server)
 {
     struct gate_stats stats = server_gate_stats(server);
-    gauge(out, "tls_certificate_expiry_seconds",
-        "When the certificate expires, as Unix time; 0 without TLS.",
-        server->tls == NULL ? 0 : (uint64_t)tls_context_expires_s(server->tls->context));
+    metrics_expiries(out, server);
     about(out, "tls_handshakes_total", "counter", "TLS handshakes that were completed.");
     sample_of(out, "tls_handshakes_total", "kind", "full", stats.full);
     sample_of(out, "tls_handshakes_total", "kind", "resumed", stats.resumed);

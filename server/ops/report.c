@@ -106,6 +106,7 @@ static void tell_load(struct server *server)
         load.disk_free = engine.full ? 0 : left + (left == 0);
         load.disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
     }
+    server_tls_tell(server, &load);
     node_set_load(server->node, &load);
     if (cache->answers_ns.count > 0) histogram_reset(&cache->answers_ns);
 }

@@ -98,8 +98,7 @@ static void take(struct server *server, struct secrets *secrets)
     secrets_free(state->secrets);
     state->secrets = secrets;
     state->trouble[0] = '\0';
-    net_nng_set_secrets(
-        &server->io.net, secret_bytes(&secrets->used), secret_bytes(&secrets->other));
+    net_nng_set_secrets(&server->io.net, secret_bytes(&secrets->used), secrets_second(secrets));
     log_info("the cluster's secret has changed here", "uses=%s %s=%s",
         secret_name(secrets->used.fingerprint, used), other_word(secrets->stage),
         secrets->stage == SECRETS_ONE ? "none" : secret_name(secrets->other.fingerprint, other));

@@ -11,27 +11,20 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/input.h"
 #include "base/output.h"
 
 bool secret_file_read(const char *path, struct secrets *out, char why[SECRET_WHY_SIZE])
 {
-    uint8_t text[SECRETS_TEXT_MAX];
-    struct stat status;
-    size_t size = 0;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    why[0] = '\0';
-    if (fd < 0 || fstat(fd, &status) != 0 || file_read_all(fd, text, sizeof text, &size) != OK) {
-        snprintf(why, SECRET_WHY_SIZE, "cannot be read: %m; %s", output_advice(errno));
-    } else if (!file_is_private(&status)) {
-        snprintf(why, SECRET_WHY_SIZE, "can be read by other users; make it private: chmod 600 %s",
-            path);
-    } else {
-        const char *wrong = secrets_parse(bytes_of(text, size), out);
-        if (wrong != NULL) snprintf(why, SECRET_WHY_SIZE, "%s", wrong);
-    }
-    if (fd >= 0) close(fd);
-    explicit_bzero(text, sizeof text);
-    return why[0] == '\0';
+    struct input file;
+    enum err err = input_read(path, SECRETS_TEXT_MAX - 1, INPUT_PRIVATE, &file);
+    /* of a long file of random bytes, the start is the secret */
+    const char *wrong = err == OK || err == ERR_TOO_LARGE
+        ? secrets_parse(buffer_view(&file.content), out)
+        : file.why;
+    snprintf(why, SECRET_WHY_SIZE, "%.*s", SECRET_WHY_SIZE - 1, wrong != NULL ? wrong : "");
+    input_deinit(&file);
+    return wrong == NULL;
 }
 
 static bool fill(int fd, const char *replaced, const struct secrets *secrets)

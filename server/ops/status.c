@@ -95,6 +95,13 @@ static void status_load(struct buffer *out, const struct node_load *load)
         U(load->disk_total), BOOL(load->disk_free == 0), U(load->store_bytes));
     number_or_null(out, "memory_bytes", load->memory_bytes != 0, load->memory_bytes);
     buffer_printf(out, "}");
+    if (load->tls_expires_s[TLS_CHAIN] == 0) return;
+    buffer_printf(out, ",\"tls_expires\":{");
+    for (enum tls_part part = 0; part < TLS_PARTS; part++) {
+        uint32_t expires_s = load->tls_expires_s[part];
+        number_or_null(out, server_tls_label(part), expires_s != 0, expires_s);
+    }
+    buffer_printf(out, "}");
 }
 
 static void status_standing(struct buffer *out, const struct verdict_member *member)
@@ -298,7 +305,7 @@ static void status_tls(struct buffer *out, const struct server *server)
     buffer_printf(out,
         ",\"expires\":%lld,\"handshakes\":%llu,\"resumed\":%llu,\"failures\":%llu,\"under_way\":%"
         "u}",
-        (long long)tls_context_expires_s(tls->context), U(stats.full + stats.resumed),
+        (long long)tls_context_expires_s(tls->context, TLS_CHAIN), U(stats.full + stats.resumed),
         U(stats.resumed), U(stats.failed + stats.timed_out + stats.pushed_out), stats.visitors);
 }
 

@@ -24,14 +24,19 @@ struct server_tls {
 enum { SERVER_TLS_DETAIL_MAX = 768 };
 
 /* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has
- * changed, and `detail` says why. A certificate that is not valid now is refused only if the one in use is valid:
- * no date may keep a replica from starting. */
+ * changed, and `detail` says why. A certificate, CA or revocation list that is not valid now is refused only if the one
+ * in use is valid: no date may keep a replica from starting. */
 bool server_tls_load(
     struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX]);
 
-/* True: its certificate is not valid now, and `detail` has a sentence. */
-bool server_tls_is_untimely(const struct server *server, const struct tls_context *context,
-    char detail[SERVER_TLS_DETAIL_MAX]);
+/* Which of `parts`, a bit for each enum tls_part, are not valid now. `detail` describes the first of them. */
+unsigned server_tls_untimely(const struct server_config *config, const struct clock *clock,
+    const struct tls_context *context, unsigned parts, char detail[SERVER_TLS_DETAIL_MAX]);
+
+/* Adds the dates of this node's files to what it tells the other members. */
+void server_tls_tell(const struct server *server, struct node_load *load);
+/* The name of a part in /status and the metrics: "certificate", "ca", "crl". */
+const char *server_tls_label(enum tls_part part);
 
 /* All zero if there is no gate. */
 static inline struct gate_stats server_gate_stats(const struct server *server)

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "cluster/node/survey.h"
 #include "server/ops/report_internal.h"
+#include "server/ops/tls.h"
 
 enum {
     RANGES_PER_MS = 4, /* the more ranges there are, the less often they are looked at unasked */
@@ -146,6 +147,27 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
     }
 }
 
+_Static_assert((int)DIAGNOSIS_TLS_PARTS == NODE_TLS_PARTS, "the verdict knows each part");
+
+static void describe_certificates(struct verdict_watch *watch, const struct server *server)
+{
+    const struct clock *clock = &server->io.clock;
+    int64_t now_s = clock->wall_ms(clock->ctx) / 1000;
+    for (uint32_t i = 0; i < watch->count; i++) {
+        struct node_load load = watch->surveyed[i].load;
+        if (watch->known[i].number == node_number(server->node)) {
+            load = (struct node_load){0}; /* its load is a second old, and may predate a reload */
+            server_tls_tell(server, &load);
+        }
+        watch->members[i].tls_untimely = load.troubles / NODE_TLS_UNTIMELY & TLS_ALL_PARTS;
+        for (unsigned part = 0; part < TLS_PARTS; part++) {
+            int64_t expires_s = load.tls_expires_s[part];
+            if (expires_s != 0 && expires_s - now_s < diagnosis_tls_notice_s(part))
+                watch->members[i].tls_ending |= 1u << part;
+        }
+    }
+}
+
 /* As range 0's leader decides it (cluster/node/duties.c), if that has the same --replace-after. */
 static void foresee_repairs(struct verdict_watch *watch, const struct server *server)
 {
@@ -267,6 +289,7 @@ static struct verdict_watch *look(struct server *server)
     for (uint32_t i = 0; i < watch->count; i++)
         describe_member(watch, i, now_ms);
     watch->members[self].full = engine_is_full(node_engine(node)); /* its load is a second old */
+    describe_certificates(watch, server);
     if (!server->op.users_unsure) {
         watch->unsure_ms = 0;
     } else if (watch->unsure_ms == 0) {

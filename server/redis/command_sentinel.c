@@ -62,15 +62,17 @@ static struct instances *instances_take(struct call *call)
         reply_no_memory(call);
         return NULL;
     }
-    /* wherever this node listens, the client has reached it there */
     instances->at[0] = (struct instance){.number = node_number(call->node), .reached = true};
     (void)endpoint_split(session->local_address, &instances->at[0].endpoint);
     instances->count = instances->members = instances->reached = 1;
     uint32_t count = node_members(call->node, members, room);
     ASSERT(count < room);
     for (uint32_t i = 0; i < count; i++) {
-        if (members[i].number != node_number(call->node) && members[i].state != NODE_STATE_LEFT)
+        if (members[i].number == node_number(call->node)) {
+            endpoint_of_self(session, &members[i], &instances->at[0].endpoint);
+        } else if (members[i].state != NODE_STATE_LEFT) {
             add_other(instances, session, &members[i]);
+        }
     }
     free(members);
     /* members that are dead and replaced still count, and during an election nobody leads: so both */

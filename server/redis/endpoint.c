@@ -17,6 +17,37 @@ bool endpoint_split(const char *address, struct endpoint *out)
     return true;
 }
 
+static bool is_name(const char *host)
+{
+    return strchr(host, ':') == NULL && host[strspn(host, "0123456789.")] != '\0';
+}
+
+static bool is_certified(const struct session *session, const char *host)
+{
+    return host != NULL && strlen(host) < MEMBERS_ADDRESS_MAX &&
+        loop_has_name(&session->stream, bytes_of_text(host));
+}
+
+/* Where the connection has arrived. If the certificate is not for that IP address, a name that the certificate has: the
+ * one that the client has asked for, or the host of `peer`. */
+static bool find_arrival(const struct session *session, const char *peer, struct endpoint *out)
+{
+    struct endpoint other;
+    if (!endpoint_split(session->local_address, out)) return false;
+    if (!loop_is_encrypted(&session->stream) || is_certified(session, out->host)) return true;
+    const char *name = loop_requested_name(&session->stream);
+    if (!is_certified(session, name) && endpoint_split(peer, &other)) name = other.host;
+    if (is_certified(session, name)) snprintf(out->host, sizeof out->host, "%s", name);
+    return true;
+}
+
+void endpoint_of_self(
+    const struct session *session, const struct node_member *self, struct endpoint *out)
+{
+    if (!endpoint_split(endpoint_address(session, self), out) || !is_name(out->host))
+        (void)find_arrival(session, self->peer, out);
+}
+
 bool endpoint_find(
     const struct session *session, const char *resp, const char *peer, struct endpoint *out)
 {
@@ -25,7 +56,7 @@ bool endpoint_find(
     if (strcmp(out->host, "0.0.0.0") != 0 && strcmp(out->host, "::") != 0) return true;
     bool local = !endpoint_split(peer, &other) || strcmp(other.host, "::1") == 0 ||
         strncmp(other.host, "127.", 4) == 0;
-    if (local && !endpoint_split(session->local_address, &other)) return false;
+    if (local && !find_arrival(session, "", &other)) return false;
     memcpy(out->host, other.host, sizeof out->host);
     return true;
 }

@@ -26,6 +26,10 @@ static inline const char *endpoint_address(
  * addresses is found where its peers find it; if that is this machine alone, where the client has found this node. */
 bool endpoint_find(
     const struct session *session, const char *resp, const char *peer, struct endpoint *out);
+/* How this node names itself as a Sentinel: by the host name that it listens on, else by where the client has reached
+ * it. */
+void endpoint_of_self(
+    const struct session *session, const struct node_member *self, struct endpoint *out);
 /* A member's number is never given to another, so this names it for ever. */
 void endpoint_id(const struct node *node, uint16_t number, char id_out[NODE_ID_SIZE + 1]);
 

@@ -45,12 +45,32 @@ struct encryption {
     char damage[160];
 };
 
+static void add_variant(
+    struct encryption_key *key, const char *before, struct bytes text, const char *after)
+{
+    const struct bytes parts[] = {bytes_of_text(before), text, bytes_of_text(after)};
+    crypto_generichash_state state;
+    ASSERT(key->variant_count < sizeof key->variants / sizeof *key->variants);
+    crypto_generichash_init(&state, NULL, 0, sizeof key->bytes);
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+        crypto_generichash_update(&state, parts[i].at, parts[i].size);
+    uint8_t *variant = key->variants[key->variant_count];
+    crypto_generichash_final(&state, variant, sizeof key->bytes);
+    sodium_memzero(&state, sizeof state);
+    key->variant_count += sodium_memcmp(variant, key->bytes, sizeof key->bytes) != 0;
+}
+
 enum err encryption_key_of(struct bytes secret, struct encryption_key *key_out)
 {
     if (text_is_utf8(secret)) secret = text_without_end(secret);
     if (secret.size < ENCRYPTION_SECRET_MIN) return ERR_INVALID;
     if (sodium_init() < 0) return ERR_IO;
     crypto_generichash(key_out->bytes, sizeof key_out->bytes, secret.at, secret.size, NULL, 0);
+    key_out->variant_count = 0;
+    if (!text_is_utf8(secret)) return OK;
+    add_variant(key_out, "", text_trim(secret), "");
+    add_variant(key_out, "\ufeff", text_trim(secret), "");
+    add_variant(key_out, "", text_trim(secret), " ");
     return OK;
 }
 
@@ -78,14 +98,11 @@ struct file_key {
     uint8_t check[CHECK_SIZE];
 };
 
-/* Makes the stream, and the key for the header's salt. */
-static struct encryption *derive(
-    const struct encryption_key *key, const uint8_t *header, struct file_key *derived_out)
+/* Makes the key for the header's salt. False: no memory. */
+static bool derive(const uint8_t key[32], const uint8_t *header, struct file_key *derived_out)
 {
-    if (crypto_pwhash((uint8_t *)derived_out, sizeof *derived_out, (const char *)key->bytes,
-            sizeof key->bytes, header + SALT_AT, PASSES, MEMORY, crypto_pwhash_ALG_ARGON2ID13) != 0)
-        return NULL;
-    return calloc(1, sizeof(struct encryption));
+    return crypto_pwhash((uint8_t *)derived_out, sizeof *derived_out, (const char *)key, 32,
+               header + SALT_AT, PASSES, MEMORY, crypto_pwhash_ALG_ARGON2ID13) == 0;
 }
 
 static size_t about_size(const struct encryption *stream)
@@ -104,7 +121,8 @@ enum err encryption_open_writer(
     store_u32(header + FORMAT_AT, FORMAT);
     store_u32(header + SIZE_AT, BACKUP_HEADER_SIZE);
     randombytes_buf(header + SALT_AT, CHECK_AT - SALT_AT);
-    struct encryption *stream = derive(key, header, &derived);
+    struct encryption *stream =
+        derive(key->bytes, header, &derived) ? calloc(1, sizeof *stream) : NULL;
     enum err err = ERR_NOMEM;
     if (stream != NULL) {
         memcpy(header + CHECK_AT, derived.check, CHECK_SIZE);
@@ -162,10 +180,15 @@ enum err encryption_open_reader(const struct encryption_key *key,
     struct encryption **stream_out)
 {
     struct file_key derived;
-    struct encryption *stream = derive(key, header, &derived);
-    enum err err = stream == NULL ? ERR_NOMEM : OK;
-    if (err == OK && sodium_memcmp(derived.check, header + CHECK_AT, CHECK_SIZE) != 0)
-        err = ERR_PERMISSION;
+    struct encryption *stream = calloc(1, sizeof *stream);
+    enum err err = stream == NULL ? ERR_NOMEM : ERR_PERMISSION;
+    for (uint32_t i = 0; i <= key->variant_count && err == ERR_PERMISSION; i++) {
+        if (!derive(i == 0 ? key->bytes : key->variants[i - 1], header, &derived)) {
+            err = ERR_NOMEM;
+        } else if (sodium_memcmp(derived.check, header + CHECK_AT, CHECK_SIZE) == 0) {
+            err = OK;
+        }
+    }
     if (err == OK) {
         int result = STREAM(init_pull)(&stream->state, header + NONCE_AT, derived.key);
         ASSERT(result == 0);

@@ -18,7 +18,10 @@ enum {
 
 /* What a key file stands for. Each backup has a key of its own, made of this and a salt. */
 struct encryption_key {
-    uint8_t bytes[32];
+    uint8_t bytes[32]; /* new backups are encrypted with this */
+    /* A reader tries these as well: the same text as an editor may have saved it in another copy of the file. */
+    uint8_t variants[3][32];
+    uint32_t variant_count;
 };
 
 /* Of the content of a key file; line ends at the end of a text do not count. ERR_INVALID: it is too short. */

@@ -54,6 +54,7 @@ script_test(tls.py ARGS test_both_doors_work_as_without_tls test_versions_and_cl
   test_an_expired_certificate_stops_no_start_and_replaces_no_valid_one
   test_one_port_for_both_and_none_without_tls test_clients_with_tls_are_told_addresses_with_tls LABELS "cluster;once")
 script_test(tls.py NAME tls_all LABELS "cluster;long")
+script_test(tls_chains.py LABELS "cluster;once")
 script_test(tls_flood.py SERIAL LABELS long)
 script_test(redis_suite_tls.py LABELS long)
 script_test(acl.py LABELS quick)

@@ -342,6 +342,7 @@ def test_what_only_kubernetes_would_notice():
     check(budget["maxUnavailable"] == 1)
     apart = nodes["template"]["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0]
     job = objects["CronJob", "duramen-backup"]["jobTemplate"]["spec"]["template"]
+    check("activeDeadlineSeconds" in objects["CronJob", "duramen-backup"]["jobTemplate"]["spec"], "a pending pod stops no later backup")
     for selector in (headless["selector"], objects["Service", "duramen"]["selector"], budget["selector"]["matchLabels"],
                      apart["labelSelector"]["matchLabels"]):
         check(selector.items() <= nodes["template"]["metadata"]["labels"].items(), "it means the nodes", selector)

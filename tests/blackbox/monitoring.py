@@ -64,6 +64,8 @@ CASES = [
     ("DuramenSlowDisk", slow("duramen_log_sync_seconds", "0.1"), 30, 50, NODE),
     ("DuramenSlowCommands", slow("duramen_command_seconds", "0.025"), 30, 50, NODE),
     ("DuramenCertificateExpires", {"duramen_tls_certificate_expiry_seconds": "0x10 2000000x10 1000000x10"}, 20, 30, NODE),
+    ("DuramenRevocationListExpires", {'duramen_tls_cluster_expiry_seconds{kind="crl"}': "0x10 200000x10 80000x10"}, 20, 30,
+     dict(NODE, kind="crl")),
 ]
 
 

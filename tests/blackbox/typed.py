@@ -259,5 +259,57 @@ def test_a_secret_may_be_mounted_as_kubernetes_does():
         refused_to_start(None, args, "can be read by other users")
 
 
+def test_a_file_of_redis_is_called_so():
+    folder = temp_folder()
+    for text in ("# comment\nbind 127.0.0.1 -::1\nport 6379\nrequirepass aHVudGVyMg==\n", "\ufeffREQUIREPASS\taHVudGVyMg==\r\n",
+                 "sentinel auth-pass mymaster aHVudGVyMg==\n", "user default on >aHVudGVyMg== ~* +@all\n"):
+        result = run("config", "check", "--config", write(folder, "file", text))
+        check(result.code == 2 and "file of Redis" in result.err and result.err.count("\n") == 1, text, result)
+        check("aHVudGVyMg" not in result.err, result)
+
+
+def test_no_error_repeats_a_secret():
+    folder, secret = temp_folder(), "Xq7zzTop"
+    key = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----" % secret
+    uses = [(["config", "check", "--config", write(folder, "file%d" % i, "name = a\nzone = b\n" + line % secret)], {})
+            for i, line in enumerate(("requirepass %s==", "requirpass %s:x", "%s=", "join = redis://:%s@db", "http = 1 requirepass = %s"))]
+    for url in ("redis://ann:%s@db:1", "rediss://:%s/ ,@x@db", "ann:%s@db", "redis://db?auth=%s", "db:1,password=%s",
+                "redis://ann:%s" + "x" * 200 + "@db"):
+        uses += [(["get", "k", "--node", url % secret], {}), (["status"], {"DURAMEN_NODE": url % secret}),
+                 (["config", "check", "--join", url % secret], {}), (["status", url % secret], {}), ([url % secret], {})]
+    uses += [(words, {}) for words in (
+        ["bench", "--node", "redis://:%s@db" % secret], ["verify", "https://ann:%s@db/backup" % secret], ["get", "k", "-a" + secret],
+        ["get", "k", "--password", secret], ["config", "check", "--password", "$" + secret], ["serve", "--requirepass " + secret],
+        ["serve", "requirepass=" + secret], ["config", "check", "--cluster-secret", secret], ["secret", "show", secret],
+        ["verify", write(folder, "backup", "x"), "--key-file", secret])]
+    uses += [(["config", "check"], {"DURAMEN_TLS_KEY": key}), (["status"], {"DURAMEN_CERT_FILE": key})]
+    for words, env in uses:
+        result = run(*words, env=env)
+        check(result.code != 0 and result.err and secret not in result.out + result.err, words, env, result)
+    for path in (os.path.join(folder, "absent"), "absent.txt"):
+        check(path in run("get", "k", "--password-file", path).err, "a path is named", path)
+
+
+def test_invisible_characters_part_no_nodes_and_lose_no_backup():
+    folder, text = temp_folder(), b"0123456789abcdef0123456789abcdef"
+    plain, marked, blank = (write(folder, name, content) for name, content in
+                            (("plain", text + b"\n"), ("marked", MARK + text + b"\r\n"), ("blank", text + b" \n")))
+    with Node(args=["--ranges", "2", "--cluster-secret-file", marked]) as first, \
+            Node(args=["--cluster-secret-file", plain, "--join", first.ready["peer"], "--join-timeout", "30"]) as second:
+        eventually(lambda: second.client().cmd("SET", "k", "v") == "OK", what="a write through the second node")
+        for made_with, opened_with in ((plain, marked), (marked, blank), (blank, plain)):
+            out = os.path.join(temp_folder(), "backup")
+            check(run("backup", "--node", first.http_address, "--out", out, "--key-file", made_with).code == 0)
+            check(run("verify", out, "--key-file", opened_with).code == 0, made_with, opened_with)
+        check(run("verify", out, "--key-file", write(folder, "other", text + b"0")).code == 1)
+
+
+def test_every_address_of_a_long_join_list_is_asked():
+    with Node(args=["--ranges", "2"]) as first:
+        seeds = [unused_address() for _ in range(17)] + [first.ready["peer"]]
+        with Node(args=["--join", ",".join(seeds), "--join-timeout", "30"]) as second:
+            check(second.client().cmd("PING") == "PONG")
+
+
 if __name__ == "__main__":
     main()

@@ -330,6 +330,8 @@ Test(diagnosis, everything_at_once_fits)
             .full = i % 8 == 3,
             .damaged = i % 8 == 4,
             .was_damaged = true,
+            .tls_untimely = i % 8 == 6 ? 7 : 0,
+            .tls_ending = 7,
             .disk_free = i % 8 == 5 ? 1 : 6 * GIB,
             .disk_total = 100 * GIB};
     }
