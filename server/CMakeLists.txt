@@ -72,6 +72,7 @@ add_executable(duramen
   cli/status_details.c
   cli/status_older.c
   cli/status_text.c
+  cli/layout.c
   cli/watch.c
   cli/top.c
   cli/top_ask.c

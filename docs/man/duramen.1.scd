@@ -46,9 +46,13 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	Prints _put KEY VALUE_, _delete KEY_ or _clear_ for each change, and _reset_ if changes were missed. If its node dies it goes
 	on through another, and gives up after *--wait* (20s) without any. *--positions* and *--json* print positions for *--from*.
 
+*cli* --eval _FILE_ [KEY...] [, ARGUMENT...]
+	Runs the Lua script in _FILE_, or on standard input for *-*, with these keys and arguments.
+
 *cli* [COMMAND [ARGUMENT...]] [--raw | --no-raw | --hex | --json] [--history _FILE_|off]
 	Sends any command as redis-cli does: the one that is given, or one for each line of standard input; the exit status is 1 if
-	one has failed. On a terminal it shows a prompt with line editing, Tab completion, *help*, and a history without passwords in
+	one has failed, and a failed SELECT, AUTH, HELLO, RESET, MULTI or WATCH stops the input.
+	On a terminal it shows a prompt with line editing, Tab completion, *help*, and a history without passwords in
 	_~/.duramen_history_, or where DURAMEN_HISTORY says. If the connection is lost, the next node of *--node* takes over; a write
 	whose outcome is not known is not sent again.
 

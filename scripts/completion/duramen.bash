@@ -14,7 +14,7 @@ _duramen()
         del) words=' --node --password-file --user --tls --ca --cert --key --bucket --hex-key --json --help' ;;
         scan) words=' --node --password-file --user --tls --ca --cert --key --bucket --values --limit --raw --hex --hex-key --json --help' ;;
         watch) words=' --node --password-file --user --tls --ca --cert --key --bucket --from --positions --limit --wait --raw --hex --hex-key --json --help' ;;
-        cli) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --no-raw --hex --history --json --help' ;;
+        cli) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --no-raw --hex --eval --history --json --help' ;;
         status) words=' --node --password-file --user --tls --ca --cert --key --json --watch --wait --details --help' ;;
         top) words=' --node --password-file --user --tls --ca --cert --key --interval --count --once --json --help' ;;
         member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;

@@ -161,6 +161,7 @@ complete -c duramen -n '__fish_seen_subcommand_from cli' -l bucket -d 'the bucke
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l raw -d 'a line for each value, with its bytes as they are; the default unless the output is a terminal'
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l no-raw -d 'types, quotes and escapes as on a terminal, wherever the output goes'
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l hex -d 'as --raw, with strings in hexadecimal'
+complete -c duramen -n '__fish_seen_subcommand_from cli' -l eval -d 'run the Lua script in this file, or - for standard input; the words are its keys, a comma, and its arguments'
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l history -d 'where the prompt keeps its history, or off; also DURAMEN_HISTORY (default ~/.duramen_history)'
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l json -d 'print the result, or the error, as JSON'
 complete -c duramen -n '__fish_seen_subcommand_from cli' -l help -d 'show this help'

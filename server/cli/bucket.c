@@ -58,27 +58,31 @@ static void print_quota(const json_t *bucket)
     printf(" %s\n", text_of(bucket, "eviction"));
 }
 
-static void print_bucket(const json_t *bucket)
+static void print_bucket(const json_t *bucket, bool with_layout)
 {
-    json_int_t range = json_integer_value(json_object_get(bucket, "range"));
-    printf("%-24s %-10s ", text_of(bucket, "name"), text_of(bucket, "mode"));
+    json_int_t range = number_of(bucket, "range");
+    printf("%-24s %-10s %-10s %-14s %-*s", cell_of(bucket, "name"), cell_of(bucket, "mode"),
+        cell_of(bucket, "protocol"), cell_of(bucket, "policy"), with_layout ? 10 : 0,
+        cell_of(bucket, "tree"));
     if (range != 0)
-        printf("together in range %lld\n", (long long)range);
+        printf(" together in range %lld\n", (long long)range);
     else
-        printf("%-10s %-14s %s\n", text_of(bucket, "protocol"), text_of(bucket, "policy"),
-            text_of(bucket, "tree"));
+        puts(with_layout ? " -" : "");
     print_quota(bucket);
 }
 
-/* Prints a list of buckets, or one. */
+/* Prints a list of buckets, or one. The last column is there only if some bucket is together. */
 static void print_buckets(const json_t *answer, const char *node)
 {
     (void)node;
     size_t index;
     const json_t *each, *buckets = json_object_get(answer, "buckets");
-    printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY", "TREE");
-    if (buckets == NULL) print_bucket(answer);
-    json_array_foreach(buckets, index, each) print_bucket(each);
+    bool with_layout = number_of(answer, "range") != 0;
+    json_array_foreach(buckets, index, each) with_layout |= number_of(each, "range") != 0;
+    printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY",
+        with_layout ? "TREE       LAYOUT" : "TREE");
+    if (buckets == NULL) print_bucket(answer, with_layout);
+    json_array_foreach(buckets, index, each) print_bucket(each, with_layout);
 }
 
 /* Gives the bucket these settings, or drops it if they are NULL. */

@@ -32,7 +32,7 @@ static void print_vertex(const struct tree *tree, const json_t *vertex, int dept
     json_int_t waiting = number_of(vertex, "waiting");
     char label[WIDTH + 1];
     int indent = 2 * (depth < DEEPEST ? depth : DEEPEST);
-    snprintf(label, sizeof label, "%*s%s", indent, "", text_of(vertex, "machine"));
+    snprintf(label, sizeof label, "%*s%s", indent, "", cell_of(vertex, "machine"));
     colour(tree, owns ? "32" : waiting > 0 ? "33" : "0");
     printf("%-*s %-6" JSON_INTEGER_FORMAT " ", WIDTH, label, number_of(vertex, "group"));
     if (!json_is_true(json_object_get(vertex, "answered")))
@@ -41,6 +41,8 @@ static void print_vertex(const struct tree *tree, const json_t *vertex, int dept
         printf("has it, %.1f s left", (double)number_of(tree->view, "ttl_ms") / 1000);
     else if (owns)
         fputs("has it, free", stdout);
+    else if (waiting == 0)
+        putchar('-');
     if (waiting > 0)
         printf("%s%" JSON_INTEGER_FORMAT " wait%s", owns ? "; " : "", waiting,
             waiting == 1 ? "s" : "");

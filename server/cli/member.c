@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/cli/layout.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
 
@@ -21,23 +22,35 @@ static bool has_tls(const json_t *member)
     return text_of(member, "tls_resp")[0] != '\0' || text_of(member, "tls_http")[0] != '\0';
 }
 
+/* Each member has two rows; the second has its addresses with TLS, if there are any. */
+static bool describe_member(const void *members, size_t index, struct layout_row *row)
+{
+    static const char *const names[] = {"name", "state", "resp", "http", "peer", "zone"};
+    enum { NAME, RESP = 2, HTTP, VERSION = sizeof names / sizeof *names };
+    const json_t *member = json_array_get(members, index / 2);
+    row->continues = index % 2 == 1;
+    if (row->continues) {
+        LAYOUT_CELL(row, NAME, "  with TLS");
+        LAYOUT_CELL(row, RESP, "%s", cell_of(member, "tls_resp"));
+        LAYOUT_CELL(row, HTTP, "%s", cell_of(member, "tls_http"));
+        return has_tls(member);
+    }
+    for (int i = 0; i < VERSION; i++)
+        LAYOUT_CELL(row, i, "%s", text_of(member, names[i]));
+    LAYOUT_CELL(row, VERSION, "%s", version_of(member));
+    return true;
+}
+
 void member_print_table(const json_t *status, const char *node)
 {
+    static const struct layout_column columns[] = {{"MEMBER", .least = 19}, {"STATE", .least = 7},
+        {"RESP", .least = 21}, {"HTTP", .least = 21}, {"PEER", .least = 21}, {"ZONE", .least = 11},
+        {.title = "VERSION"}};
+    const json_t *members = json_object_get(status, "members");
     (void)node;
-    size_t index;
-    const json_t *member, *members = json_object_get(status, "members");
-    printf("\n%-20s %-8s %-22s %-22s %-22s %-12s %s\n", "MEMBER", "STATE", "RESP", "HTTP", "PEER",
-        "ZONE", "VERSION");
-    json_array_foreach(members, index, member)
-    {
-        printf("%-20s %-8s %-22s %-22s %-22s %-12s %s\n", text_of(member, "name"),
-            text_of(member, "state"), text_of(member, "resp"), text_of(member, "http"),
-            text_of(member, "peer"), text_of(member, "zone"), version_of(member));
-        if (has_tls(member)) {
-            printf("%-29s %-22s %s\n", "  with TLS", text_of(member, "tls_resp"),
-                text_of(member, "tls_http"));
-        }
-    }
+    putchar('\n');
+    layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
+        2 * json_array_size(members), describe_member, .ctx = members});
 }
 
 /* Sends a change to the member that the second word names, or to its ranges. `more`: further parameters. */

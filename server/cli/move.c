@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/map/move_settings.h"
+#include "server/cli/layout.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
 
@@ -17,20 +18,24 @@ static double number_in(const json_t *object, const char *name)
     return json_number_value(json_object_get(object, name));
 }
 
-static void print_move(const json_t *move)
+static bool describe_move(const void *moves, size_t index, struct layout_row *row)
 {
-    char done[32], left[32], rate[32], eta[32] = "-";
+    enum { RANGE, FROM, TO, DONE, LEFT, RATE, ETA, WHY };
+    const json_t *move = json_array_get(moves, index);
     double seconds = number_in(move, "eta_seconds");
-    bool paused = json_is_true(json_object_get(move, "paused"));
+    LAYOUT_CELL(row, RANGE, "%.0f", number_in(move, "range"));
+    LAYOUT_CELL(row, FROM, "%s", text_of(move, "from"));
+    LAYOUT_CELL(row, TO, "%s", text_of(move, "to"));
+    cli_bytes(number_in(move, "bytes_done"), row->cells[DONE], LAYOUT_CELL_SIZE);
+    cli_bytes(number_in(move, "bytes_left"), row->cells[LEFT], LAYOUT_CELL_SIZE);
+    cli_bytes(number_in(move, "rate"), row->cells[RATE], LAYOUT_CELL_SIZE);
+    if (json_is_true(json_object_get(move, "paused"))) LAYOUT_CELL(row, RATE, "paused");
     if (json_is_number(json_object_get(move, "eta_seconds")))
-        snprintf(eta, sizeof eta, seconds < 600 ? "%.0f s" : "%.0f min",
+        LAYOUT_CELL(row, ETA, seconds < 600 ? "%.0f s" : "%.0f min",
             seconds < 600 ? seconds : seconds / 60);
-    printf("%-6.0f %-16s %-16s %-10s %-10s %-10s %-8s %s\n", number_in(move, "range"),
-        text_of(move, "from"), text_of(move, "to"),
-        cli_bytes(number_in(move, "bytes_done"), done, sizeof done),
-        cli_bytes(number_in(move, "bytes_left"), left, sizeof left),
-        paused ? "paused" : cli_bytes(number_in(move, "rate"), rate, sizeof rate), eta,
-        json_is_true(json_object_get(move, "repair")) ? "lacks a copy" : "moves");
+    LAYOUT_CELL(
+        row, WHY, "%s", json_is_true(json_object_get(move, "repair")) ? "lacks a copy" : "moves");
+    return true;
 }
 
 /* `all`: what is still to be moved, with what has not begun; NULL of an older node. */
@@ -51,12 +56,15 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
         puts("nothing is being moved");
         return;
     }
-    printf("\n%-6s %-16s %-16s %-10s %-10s %-10s %-8s %s\n", "RANGE", "FROM", "TO", "DONE", "LEFT",
-        "RATE/s", "ETA", "WHY");
+    static const struct layout_column columns[] = {{"RANGE", .least = 5}, {"FROM", .least = 15},
+        {"TO", .least = 15}, {"DONE", .least = 9}, {"LEFT", .least = 9}, {"RATE/s", .least = 9},
+        {"ETA", .least = 7}, {.title = "WHY"}};
+    putchar('\n');
+    layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
+        json_array_size(moves), describe_move, .ctx = moves});
     double left = 0, sent = 0;
     json_array_foreach(moves, index, move)
     {
-        print_move(move);
         left += number_in(move, "bytes_left");
         sent += number_in(move, "rate");
     }

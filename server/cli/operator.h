@@ -132,6 +132,13 @@ static inline const char *text_of(const json_t *object, const char *name)
     return text != NULL ? text : "-";
 }
 
+/* For a cell of a table: "-" also if the text is empty. */
+static inline const char *cell_of(const json_t *object, const char *name)
+{
+    const char *text = text_of(object, name);
+    return text[0] != '\0' ? text : "-";
+}
+
 static inline json_int_t number_of(const json_t *object, const char *name)
 {
     return json_integer_value(json_object_get(object, name));

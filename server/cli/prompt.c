@@ -1,10 +1,15 @@
 #define _GNU_SOURCE
+#include <ctype.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/file.h"
+#include "base/suggest.h"
+#include "base/text.h"
 #include "cluster/codec/resp.h"
 #include "server/cli/prompt_editor.h"
 #include "server/cli/prompt_help.h"
@@ -19,7 +24,7 @@ enum { LINE_SIZE_MAX = 128 << 20 };
 struct prompt_flags {
     struct operator_input input;
     bool raw, no_raw, hex;
-    const char *history;
+    const char *history, *eval;
 };
 
 struct prompt {
@@ -131,6 +136,9 @@ static void remember(struct prompt *prompt, struct bytes line, bool whole)
 
 static enum session_result run_line(struct prompt *prompt, struct bytes line)
 {
+    /* also a byte-order mark, which is at the start of any line where files were joined */
+    for (size_t size; (size = text_blank(line)) > 0;)
+        line = bytes_skip(line, size);
     const char *wrong = split(prompt, line);
     if (prompt->editor != NULL) remember(prompt, line, wrong == NULL);
     if (wrong != NULL) return prompt_session_refuse(&prompt->session, wrong);
@@ -189,6 +197,27 @@ static bool read_line(struct buffer *line)
     return byte != EOF || (line->size > 0 && !ferror(stdin));
 }
 
+/* Whether the line is, or looks like a misspelling of, a command that decides where, as whom or under which condition
+ * the following lines run. The line may be one that cannot be split into words. */
+static bool sets_context(const struct prompt_session *session, struct bytes line)
+{
+    static const char *const names[] = {"select", "auth", "hello", "reset", "multi", "watch"};
+    char word[SUGGEST_WORD_MAX] = "";
+    size_t i = 0;
+    while (i < line.size && line.at[i] != '#' && !isalnum(line.at[i]))
+        i++;
+    for (size_t size = 0; i < line.size && isalpha(line.at[i]) && size + 1 < sizeof word; i++)
+        word[size++] = (char)tolower(line.at[i]);
+    /* the commands of a lost transaction are refused up to its end */
+    if (session->lost && session->in_multi && strcmp(word, "multi") == 0) return false;
+    struct suggest suggest;
+    suggest_begin(&suggest, word);
+    for (size_t j = 0; j < sizeof names / sizeof *names; j++)
+        suggest_offer(&suggest, names[j]);
+    return suggest_best(&suggest) != NULL &&
+        (suggest.distance == 0 || command_find(bytes_of_text(word)) == NULL);
+}
+
 static int run_lines(struct prompt *prompt)
 {
     struct prompt_session *session = &prompt->session;
@@ -196,8 +225,10 @@ static int run_lines(struct prompt *prompt)
     char first[sizeof session->error + 32] = "";
     size_t number = 0, failures = 0;
     enum session_result result = SESSION_DONE;
-    while (result != SESSION_OVER && !prompt->left && !interrupted && read_line(&line)) {
+    while (result < SESSION_DERAILED && !prompt->left && !interrupted && read_line(&line)) {
         result = run_line(prompt, buffer_view(&line));
+        if (result == SESSION_FAILED && sets_context(session, buffer_view(&line)))
+            result = SESSION_DERAILED;
         number++;
         if (result != SESSION_DONE && failures++ == 0)
             snprintf(first, sizeof first, "line %zu: %s", number, session->error);
@@ -206,6 +237,9 @@ static int run_lines(struct prompt *prompt)
     buffer_deinit(&line);
     if (result == SESSION_OVER) {
         cli_fail(session->code, "stopped at line %zu: %s", number, session->error);
+    } else if (result == SESSION_DERAILED) {
+        cli_fail(session->code, "stopped at line %zu, because the lines after it depend on it: %s",
+            number, session->error);
     } else if (unread) {
         cli_complain("standard input cannot be read behind line %zu: %m", number);
     } else if (failures > 0) {
@@ -225,13 +259,49 @@ static int run_lines(struct prompt *prompt)
 
 /* ---- one command ---- */
 
-static int run_one(struct prompt *prompt, const struct command_line *line)
+/* Reads the file of --eval into `file`, and returns its text. Ends the process if it cannot. */
+static struct bytes read_script(const struct command_line *line, struct buffer *file)
 {
-    struct bytes *words = calloc(line->word_count, sizeof *words);
+    enum { PART = 1 << 16 };
+    const char *path = ((const struct prompt_flags *)line->values)->eval;
+    int fd = strcmp(path, "-") == 0 ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
+    for (size_t size = PART; size == PART; buffer_wrote(file, size)) {
+        void *room = fd < 0 ? NULL : buffer_reserve(file, PART);
+        if (room == NULL || file_read_all(fd, room, PART, &size) != OK) {
+            subcommand_refuse(
+                line, "--eval: %s cannot be read: %m; %s", path, output_advice(errno));
+        }
+        if (file->size > VALUE_SIZE_MAX)
+            subcommand_refuse(line, "--eval: %s has over 16 MiB; name a Lua script", path);
+    }
+    if (fd != STDIN_FILENO) close(fd);
+    struct bytes text;
+    const char *wrong = text_open(buffer_view(file), &text);
+    if (wrong != NULL) subcommand_refuse(line, "--eval: %s %s", path, wrong);
+    return text;
+}
+
+/* With a script, the words are its keys, a comma, and its arguments. */
+static int run_one(
+    struct prompt *prompt, const struct command_line *line, const struct bytes *script)
+{
+    enum { EVAL_WORDS = 3 };
+    struct bytes *words = calloc(EVAL_WORDS + line->word_count, sizeof *words);
     if (words == NULL) return CLI_FAILED;
-    for (size_t i = 0; i < line->word_count; i++)
-        words[i] = bytes_of_text(line->words[i]);
-    enum session_result result = run_words(prompt, words, line->word_count);
+    size_t count = script != NULL ? EVAL_WORDS : 0, keys = 0;
+    char key_count[24];
+    while (keys < line->word_count && strcmp(line->words[keys], ",") != 0)
+        keys++;
+    for (size_t i = 0; i < line->word_count; i++) {
+        if (script == NULL || i != keys) words[count++] = bytes_of_text(line->words[i]);
+    }
+    if (script != NULL) {
+        snprintf(key_count, sizeof key_count, "%zu", keys);
+        words[0] = bytes_of_text("EVAL");
+        words[1] = *script;
+        words[2] = bytes_of_text(key_count);
+    }
+    enum session_result result = run_words(prompt, words, count);
     free(words);
     if (result != SESSION_DONE) cli_fail(prompt->session.code, "%s", prompt->session.error);
     return result == SESSION_DONE ? CLI_DONE : CLI_FAILED;
@@ -250,7 +320,9 @@ static enum show_style style_of(const struct command_line *line)
 static int run_cli(const struct command_line *line)
 {
     struct prompt_flags *flags = line->values;
-    bool one = line->word_count > 0;
+    bool evals = subcommand_given(line, "eval"), one = evals || line->word_count > 0;
+    struct buffer file = {0};
+    struct bytes script = evals ? read_script(line, &file) : (struct bytes){0};
     struct prompt prompt = {.session = {.input = &flags->input,
                                 .interrupted = &interrupted,
                                 .style = style_of(line),
@@ -263,9 +335,9 @@ static int run_cli(const struct command_line *line)
     int code = CLI_FAILED;
     /* help needs no node */
     if (prompt_session_open(session) ||
-        (one && bytes_is_word(bytes_of_text(line->words[0]), "help"))) {
+        (one && !evals && bytes_is_word(bytes_of_text(line->words[0]), "help"))) {
         sigaction(SIGINT, &(struct sigaction){.sa_handler = on_interrupt}, NULL);
-        code = one                 ? run_one(&prompt, line)
+        code = one                 ? run_one(&prompt, line, evals ? &script : NULL)
             : session->interactive ? converse(&prompt, flags->history)
                                    : run_lines(&prompt);
     } else {
@@ -275,6 +347,7 @@ static int run_cli(const struct command_line *line)
     catalog_deinit(&prompt.catalog);
     resp_parser_deinit(&prompt.parser);
     buffer_deinit(&prompt.line);
+    buffer_deinit(&file);
     return code;
 }
 
@@ -287,6 +360,9 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
     {"no-raw", NULL, OPTION_SWITCH, FLAG(no_raw), "",
         "types, quotes and escapes as on a terminal, wherever the output goes"},
     {"hex", NULL, OPTION_SWITCH, FLAG(hex), "", "as --raw, with strings in hexadecimal"},
+    {"eval", "FILE", OPTION_PATH, FLAG(eval), "",
+        "run the Lua script in this file, or - for standard input; the words are its keys, a "
+        "comma, and its arguments"},
     {"history", "FILE", OPTION_PATH, FLAG(history), "",
         "where the prompt keeps its history, or off; also DURAMEN_HISTORY (default "
         "~/.duramen_history)",
@@ -299,15 +375,17 @@ static const char *const habits[][2] = {{"n", "choose the bucket with -b"},
 
 const struct subcommand cli_prompt = {"cli",
     "give any command: at a prompt, from a pipe, or just one", run_cli, options,
-    sizeof(struct prompt_flags), "\nCOMMAND [ARGUMENT...]", 0, SIZE_MAX, .dashed_words = true,
-    .habits = habits,
+    sizeof(struct prompt_flags), "\nCOMMAND [ARGUMENT...]\n--eval FILE [KEY...] [, ARGUMENT...]", 0,
+    SIZE_MAX, .dashed_words = true, .habits = habits,
     .doc = "Sends commands as redis-cli does. On a terminal it shows a prompt with history, Tab "
            "completion and `help`. "
-           "From a pipe it reads a command a line, and the exit code is 1 if one has failed.\v"
+           "From a pipe it reads a command a line, and the exit code is 1 if one has failed. "
+           "It stops at a failed SELECT, AUTH, HELLO, RESET, MULTI or WATCH.\v"
            "If the connection is lost, the next node of --node takes over. A write whose outcome "
            "is not known is never sent again.\n\n"
            "Examples:\n"
            "  duramen cli\n"
            "  duramen cli HSET user:1 name Ada\n"
            "  duramen cli --json HGETALL user:1\n"
+           "  duramen cli --eval limit.lua user:1 , 100 60\n"
            "  duramen cli --node 7379,7389,7399 < commands.txt"};

@@ -216,6 +216,11 @@ static int read_key(EditLine *line, wchar_t *key_out)
         } else if (ready[1].revents != 0) {
             if (read(STDIN_FILENO, &byte, 1) != 1) return 0;
             size_t size = mbrtowc(key_out, &byte, 1, &state);
+            if (size ==
+                (size_t)-1) { /* the byte that breaks a sequence may begin the next character */
+                state = (mbstate_t){0};
+                size = mbrtowc(key_out, &byte, 1, &state);
+            }
             if (size <= 1) return 1;
             if (size == (size_t)-1) state = (mbstate_t){0};
         }

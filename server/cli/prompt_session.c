@@ -480,6 +480,17 @@ static enum session_result run(struct prompt_session *session, const struct erra
     return refuse_as_lost(session, errand);
 }
 
+/* The bucket of the last SELECT in the open transaction; "": it has none. */
+static const char *last_select(const struct prompt_session *session)
+{
+    const char *last = "";
+    for (struct bytes rest = buffer_view(&session->selects); rest.size > 0;
+         rest = bytes_skip(rest, strlen((const char *)rest.at) + 1)) {
+        if (rest.at[0] != '\0') last = (const char *)rest.at;
+    }
+    return last;
+}
+
 enum session_result prompt_session_run(
     struct prompt_session *session, const struct bytes *words, size_t count)
 {
@@ -489,9 +500,20 @@ enum session_result prompt_session_run(
         return prompt_session_fail(
             session, "", "duramen cli waits for every reply, so it cannot switch them off");
     }
-    if (session->spoilt && is_among(&errand, "exec")) return discard_spoilt(session);
+    bool execs = is_among(&errand, "exec");
+    char bucket[sizeof session->standing.bucket];
+    snprintf(bucket, sizeof bucket, "%s", execs ? last_select(session) : "");
     errand.after = standing_after(session, &errand);
-    enum session_result result = run(session, &errand);
+    enum session_result result =
+        session->spoilt && execs ? discard_spoilt(session) : run(session, &errand);
     explicit_bzero(&errand.after, sizeof errand.after);
-    return result;
+    if (result == SESSION_OVER || bucket[0] == '\0' ||
+        strcmp(bucket, session->standing.bucket) == 0)
+        return result;
+    if (result == SESSION_DONE) {
+        session->code[0] = '\0';
+        snprintf(session->error, sizeof session->error,
+            "a watched key has changed, so the transaction and its SELECT did not run");
+    }
+    return SESSION_DERAILED;
 }

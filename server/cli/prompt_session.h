@@ -39,6 +39,7 @@ struct prompt_session {
 enum session_result {
     SESSION_DONE,
     SESSION_FAILED,
+    SESSION_DERAILED, /* failed, and what a script sends next would run in the wrong bucket or context */
     SESSION_OVER, /* failed, and no node can be reached, or nothing can be printed */
 };
 

@@ -102,8 +102,8 @@ static void print_members(const json_t *answer, const char *node)
     printf("%-20s %-17s %-17s %-17s %s\n", "MEMBER", "USES", "NEW", "OLD", "STATE");
     json_array_foreach(json_object_get(answer, "members"), index, member)
     {
-        printf("%-20s %-17s %-17s %-17s ", text_of(member, "name"), text_of(member, "uses"),
-            text_of(member, "new"), text_of(member, "old"));
+        printf("%-20s %-17s %-17s %-17s ", cell_of(member, "name"), cell_of(member, "uses"),
+            cell_of(member, "new"), cell_of(member, "old"));
         if (is_true(member, "away")) {
             puts("away");
         } else if (text_of(member, "trouble")[0] != '\0') {

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "server/cli/layout.h"
 #include "server/cli/operator.h"
 
 /* duramen status: once, until the cluster is well, or again and again. */
@@ -128,6 +129,8 @@ static void show(const struct status_input *input, struct look *look)
         putchar('\n');
         return;
     }
+    struct layout_wrap wrap;
+    layout_wrap_begin(&wrap);
     status_make_printable(look->status);
     if (input->details) {
         status_print_details(look->status, operator_node(&input->nodes));
@@ -136,6 +139,7 @@ static void show(const struct status_input *input, struct look *look)
     } else {
         status_print(look->status, operator_node(&input->nodes), in_colour());
     }
+    layout_wrap_end(&wrap);
 }
 
 /* In the place of a status, while --watch goes on. */
@@ -148,11 +152,14 @@ static void show_silence(const struct look *look)
             look->code[0] != '\0' ? look->code : "failed", "message", sentence);
         result_dump(error, 0, stdout);
         json_decref(error);
+        putchar('\n');
     } else {
+        struct layout_wrap wrap;
+        layout_wrap_begin(&wrap);
         status_make_printable(sentence);
-        printf("NO ANSWER - %s.", json_string_value(sentence));
+        printf("NO ANSWER - %s.\n", json_string_value(sentence));
+        layout_wrap_end(&wrap);
     }
-    putchar('\n');
     json_decref(sentence);
 }
 

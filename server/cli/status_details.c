@@ -2,21 +2,24 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/cli/layout.h"
 #include "server/cli/member.h"
 #include "server/cli/operator.h"
 #include "server/cli/status.h"
 
 /* duramen status --details. Scripts read it: lines may be added, and none changed. */
 
-/* One line a leader: how many ranges it leads, and how far the slowest voter of any of them is behind. */
-static void print_leader(const json_t *ranges, const char *leader)
+/* One row a leader, at its first range: how many it leads, and how far their slowest voter is behind. */
+static bool describe_leader(const void *ranges, size_t first, struct layout_row *row)
 {
+    const char *leader = text_of(json_array_get(ranges, first), "leader");
     size_t index, place, led = 0;
     json_int_t lag = 0, unapplied = 0;
     const json_t *range, *replica;
     json_array_foreach(ranges, index, range)
     {
         if (strcmp(text_of(range, "leader"), leader) != 0) continue;
+        if (index < first) return false;
         led++;
         json_int_t committed = number_of(range, "committed");
         if (committed - number_of(range, "applied") > unapplied)
@@ -27,23 +30,20 @@ static void print_leader(const json_t *ranges, const char *leader)
             if (behind > lag) lag = behind;
         }
     }
-    printf("%-20s %-8zu %-12" JSON_INTEGER_FORMAT " %" JSON_INTEGER_FORMAT "\n",
-        strcmp(leader, "-") == 0 ? "(none)" : leader, led, lag, unapplied);
+    LAYOUT_CELL(row, 0, "%s", strcmp(leader, "-") == 0 ? "(none)" : leader);
+    LAYOUT_CELL(row, 1, "%zu", led);
+    LAYOUT_CELL(row, 2, "%" JSON_INTEGER_FORMAT, lag);
+    LAYOUT_CELL(row, 3, "%" JSON_INTEGER_FORMAT, unapplied);
+    return true;
 }
 
 static void print_ranges(const json_t *ranges)
 {
-    printf("\n%-20s %-8s %-12s %s\n", "LEADER", "RANGES", "LAG", "UNAPPLIED");
-    size_t index;
-    const json_t *range;
-    json_array_foreach(ranges, index, range)
-    {
-        const char *leader = text_of(range, "leader");
-        bool first = true;
-        for (size_t i = 0; i < index && first; i++)
-            first = strcmp(text_of(json_array_get(ranges, i), "leader"), leader) != 0;
-        if (first) print_leader(ranges, leader);
-    }
+    static const struct layout_column columns[] = {{"LEADER", .least = 19}, {"RANGES", .least = 7},
+        {"LAG", .least = 11}, {.title = "UNAPPLIED"}};
+    putchar('\n');
+    layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
+        json_array_size(ranges), describe_leader, .ctx = ranges});
 }
 
 /* "12.5 MiB" for what counts bytes, else the value as JSON has it, without quotes. */

@@ -6,6 +6,7 @@
 
 #include "base/escape.h"
 #include "base/io.h"
+#include "server/cli/layout.h"
 #include "server/cli/operator.h"
 #include "server/cli/status.h"
 
@@ -87,30 +88,44 @@ void status_print_verdict(const json_t *status, bool colour)
 /* ---- members ---- */
 
 enum { NODE, STATE, LEADS, COPIES, MISSING, DISK, MEMORY, VERSION, REPAIR, COLUMNS };
-enum { CELL_SIZE = 68 };
 
-struct row {
-    char cells[COLUMNS][CELL_SIZE];
-    const char *tints[COLUMNS];
+struct member_table {
+    const json_t *status;
+    bool compact; /* for a terminal that is too narrow */
 };
 
-#define CELL(row, column, ...) snprintf((row)->cells[column], CELL_SIZE, __VA_ARGS__)
+#define CELL LAYOUT_CELL
 
-static void describe_absence(const json_t *status, const json_t *member, struct row *row)
+/* "dead since 11:03:46 (45 s)"; `compact`: the first word. Returns target. */
+static const char *absence_of(const json_t *member, bool compact, char *target, size_t capacity)
 {
     char moment[16], duration[32];
     const char *state = text_of(member, "state");
-    bool dead = strcmp(state, "dead") == 0;
-    const char *word = dead ? "dead" : strcmp(state, "left") == 0 ? "left" : "silent";
+    const char *word = option_word("dead|left", state) >= 0 ? state : "silent";
     json_int_t ago_s = number_of(member, "state_seconds");
-    json_int_t repair_s = number_of(member, "repair_in_seconds");
-    row->tints[STATE] = RED;
-    if (json_is_integer(json_object_get(member, "state_seconds"))) {
-        CELL(row, STATE, "%s since %s (%s)", word, moment_of(ago_s, moment, sizeof moment),
-            duration_of(ago_s, duration, sizeof duration));
+    if (!compact && json_is_integer(json_object_get(member, "state_seconds"))) {
+        snprintf(target, capacity, "%s since %s (%s)", word,
+            moment_of(ago_s, moment, sizeof moment), duration_of(ago_s, duration, sizeof duration));
     } else {
-        CELL(row, STATE, "%s", word);
+        snprintf(target, capacity, "%s", word);
     }
+    return target;
+}
+
+/* "12.3 GiB"; `compact`: "12G". Returns target. */
+static const char *size_of(double bytes, bool compact, char *target, size_t capacity)
+{
+    char *unit;
+    double number = strtod(cli_bytes(bytes, target, capacity), &unit);
+    if (compact) snprintf(target, capacity, "%.*f%c", number < 10 ? 1 : 0, number, unit[1]);
+    return target;
+}
+
+static void describe_repair(const json_t *status, const json_t *member, struct layout_row *row)
+{
+    char duration[32];
+    bool dead = strcmp(text_of(member, "state"), "dead") == 0;
+    json_int_t repair_s = number_of(member, "repair_in_seconds");
     if (json_object_get(status, "moves_total") == NULL) return; /* an older node does not say */
     if (repair_s > 0) {
         CELL(row, REPAIR, "in %s", duration_of(repair_s, duration, sizeof duration));
@@ -123,7 +138,7 @@ static void describe_absence(const json_t *status, const json_t *member, struct 
     }
 }
 
-static void describe_load(const json_t *load, struct row *row)
+static void describe_load(const json_t *load, bool compact, struct layout_row *row)
 {
     char size[32];
     double free = (double)number_of(load, "disk_free"),
@@ -132,17 +147,20 @@ static void describe_load(const json_t *load, struct row *row)
         CELL(row, DISK, "full");
         row->tints[DISK] = RED;
     } else if (total > 0) {
-        CELL(row, DISK, "%s (%.0f%%)", cli_bytes(free, size, sizeof size), 100 * free / total);
+        CELL(row, DISK, "%s (%.0f%%)", size_of(free, compact, size, sizeof size),
+            100 * free / total);
     }
     if (number_of(load, "memory_bytes") > 0)
-        cli_bytes((double)number_of(load, "memory_bytes"), row->cells[MEMORY], CELL_SIZE);
+        size_of((double)number_of(load, "memory_bytes"), compact, row->cells[MEMORY], sizeof size);
 }
 
-static void describe_member(const json_t *status, const json_t *member, struct row *row)
+static bool describe_member(const void *ctx, size_t index, struct layout_row *row)
 {
+    const struct member_table *table = ctx;
+    const json_t *status = table->status;
+    const json_t *member = json_array_get(json_object_get(status, "members"), index);
     const json_t *copies = json_object_get(member, "copies");
     const char *version = text_of(member, "version");
-    *row = (struct row){.cells = {[DISK] = "-", [MEMORY] = "-", [REPAIR] = "-"}};
     CELL(row, NODE, "%s", text_of(member, "name"));
     CELL(row, LEADS, "%" JSON_INTEGER_FORMAT, number_of(member, "leads"));
     CELL(row, COPIES, "%" JSON_INTEGER_FORMAT, number_of(copies, "whole"));
@@ -150,55 +168,47 @@ static void describe_member(const json_t *status, const json_t *member, struct r
     CELL(row, VERSION, "%s", version[0] == '\0' ? "older" : version);
     if (number_of(copies, "missing") > 0) row->tints[MISSING] = YELLOW;
     if (!json_is_true(json_object_get(member, "reachable"))) {
-        describe_absence(status, member, row);
-        return;
+        absence_of(member, table->compact, row->cells[STATE], LAYOUT_CELL_SIZE);
+        row->tints[STATE] = RED;
+        describe_repair(status, member, row);
+        return true;
     }
-    CELL(row, STATE, "up%s", json_is_true(json_object_get(member, "leaving")) ? ", leaving" : "");
-    describe_load(json_object_get(member, "load"), row);
+    const char *leaving = table->compact ? "leaving" : "up, leaving";
+    CELL(row, STATE, "%s", json_is_true(json_object_get(member, "leaving")) ? leaving : "up");
+    describe_load(json_object_get(member, "load"), table->compact, row);
     /* an older node says this of itself only */
     json_int_t own = number_of(json_object_get(status, "memory"), "rss");
-    if (strcmp(row->cells[MEMORY], "-") == 0 && own > 0 &&
+    if (row->cells[MEMORY][0] == '\0' && own > 0 &&
         strcmp(text_of(member, "name"), text_of(status, "node")) == 0)
-        cli_bytes((double)own, row->cells[MEMORY], CELL_SIZE);
+        size_of((double)own, table->compact, row->cells[MEMORY], LAYOUT_CELL_SIZE);
+    return true;
 }
 
-static void print_row(const struct row *row, const int *widths, int columns, bool colour)
-{
-    for (int i = 0; i < columns; i++) {
-        bool tinted = colour && row->tints[i] != NULL;
-        int pad = widths[i] - (int)strlen(row->cells[i]);
-        bool number = i == LEADS || i == COPIES || i == MISSING;
-        printf("%*s%s%s%s", number ? pad : 0, "", tinted ? row->tints[i] : "", row->cells[i],
-            tinted ? PLAIN : "");
-        if (i + 1 < columns) printf("%*s", number ? 2 : pad + 2, "");
-    }
-    putchar('\n');
-}
-
-/* The last column is there only while somebody is dead. */
+/* The last column is there only while somebody is dead. The times that a compact table lacks follow it. */
 static void print_members(const json_t *status, bool colour)
 {
-    static const struct row head = {.cells = {"NODE", "STATE", "LEADS", "COPIES", "MISSING",
-                                        "DISK FREE", "MEMORY", "VERSION", "REPAIR"}};
+    static const struct layout_column columns[COLUMNS] = {{.title = "NODE"}, {.title = "STATE"},
+        {"LEADS", .right = true}, {"COPIES", .right = true}, {"MISSING", .right = true},
+        {.title = "DISK FREE"}, {.title = "MEMORY"}, {.title = "VERSION"}, {.title = "REPAIR"}};
     const json_t *member, *members = json_object_get(status, "members");
-    int widths[COLUMNS], columns = REPAIR;
+    struct member_table rows = {.status = status};
+    struct layout_table table = {
+        columns, REPAIR, json_array_size(members), describe_member, &rows, colour};
     size_t index;
-    struct row row;
-    for (int i = 0; i < COLUMNS; i++)
-        widths[i] = (int)strlen(head.cells[i]);
-    json_array_foreach(members, index, member)
-    {
-        describe_member(status, member, &row);
-        if (strcmp(row.cells[REPAIR], "-") != 0) columns = COLUMNS;
-        for (int i = 0; i < COLUMNS; i++) {
-            if ((int)strlen(row.cells[i]) > widths[i]) widths[i] = (int)strlen(row.cells[i]);
-        }
+    for (index = 0; index < table.row_count; index++) {
+        struct layout_row row = {0};
+        if (describe_member(&rows, index, &row) && row.cells[REPAIR][0] != '\0')
+            table.column_count = COLUMNS;
     }
-    print_row(&head, widths, columns, false);
+    rows.compact = !layout_fits(&table);
+    layout_print(&table);
+    putchar('\n');
     json_array_foreach(members, index, member)
     {
-        describe_member(status, member, &row);
-        print_row(&row, widths, columns, colour);
+        char absence[LAYOUT_CELL_SIZE];
+        if (!rows.compact || json_is_true(json_object_get(member, "reachable"))) continue;
+        printf("down    %s is %s\n", text_of(member, "name"),
+            absence_of(member, false, absence, sizeof absence));
     }
 }
 
@@ -272,7 +282,6 @@ void status_print(const json_t *status, const char *node, bool colour)
     status_print_verdict(status, colour);
     putchar('\n');
     print_members(status, colour);
-    putchar('\n');
     print_keys(status);
     print_moves(json_object_get(status, "moves_total"));
     print_backup(json_object_get(status, "last_backup_ms"));

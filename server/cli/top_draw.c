@@ -128,7 +128,8 @@ static void end_sentence(struct drawing *drawing, const char *style, unsigned mo
 /* Appends a text in `width` columns, and a gap. A long one loses its middle: names tend to differ at their end. */
 static void put_cell(struct drawing *drawing, struct bytes text, int width)
 {
-    const char *at = text.size > 0 ? (const char *)text.at : "";
+    if (text.size == 0) text = bytes_of_text("-");
+    const char *at = (const char *)text.at;
     if (width < CELL_LEAST) width = CELL_LEAST;
     int tail = (width - 3) / 2, head = width - 3 - tail;
     if (text.size <= (size_t)width) {

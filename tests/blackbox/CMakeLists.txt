@@ -19,7 +19,8 @@ script_test(typed.py LABELS quick)
 script_test(collection_doors.py LABELS "cluster;once")
 script_test(http_table.py LABELS "quick;epoll")
 script_test(http_api.py LABELS quick)
-script_test(status.py ARGS test_one_node test_three_nodes_die_one_by_one test_a_removal_that_leaves_two_warns
+script_test(status.py ARGS test_it_fits_a_terminal
+  test_one_node test_three_nodes_die_one_by_one test_a_removal_that_leaves_two_warns
   LABELS "cluster;once")
 script_test(status.py NAME status_all LABELS "cluster;long")
 script_test(status_stream.py LABELS quick)
@@ -30,7 +31,8 @@ script_test(ownership.py LABELS "cluster;once;long")
 script_test(dashboard_buckets.py LABELS "cluster;once;long")
 script_test(config_set.py ARGS test_each_setting_changes_or_names_its_flag test_changes_take_effect LABELS once)
 script_test(config_set.py NAME config_set_cluster ARGS test_deadline_and_replacement_in_a_cluster LABELS "cluster;long")
-script_test(prompt.py ARGS test_one_command_and_a_pipe test_a_lost_connection_repeats_no_write test_a_person_at_a_terminal
+script_test(prompt.py ARGS test_input_stops_where_its_context_is_wrong test_scripts_and_values_that_begin_with_dashes
+  test_one_command_and_a_pipe test_a_lost_connection_repeats_no_write test_a_person_at_a_terminal
   test_help_has_the_arguments_of_every_command LABELS once)
 script_test(prompt.py NAME prompt_faults ARGS test_nodes_die_hang_and_want_a_password
   test_a_subscription_goes_on_at_the_next_node LABELS long)

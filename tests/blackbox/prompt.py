@@ -81,6 +81,38 @@ def test_one_command_and_a_pipe():
         check(node.client().must("EXISTS", "t") == 0)
 
 
+def test_input_stops_where_its_context_is_wrong():
+    with Node(args=SMALL) as node, node.client() as client:
+        at = node.resp_port
+        client.must("SET", "k", "v")
+        for lines in (["SELECT 99"], ["SELECT '5"], ["SELCT 5"], ["SELECT\u00a05"], ["AUTH a b"], ["HELLO 3 AUTH a b"], ["MULTI now"],
+                      ["WATCH"], ["RESET all"], ["MULTI", "SELECT 99", "EXEC"], ["MULTI", "SELECT 5", "NOSUCH", "EXEC"],
+                      ["MULTI", "SELECT 5", "SET u '", "EXEC"], ["WATCH w", "INCR w", "MULTI", "SELECT 5", "EXEC"]):
+            stopped = cli(at, lines=[*lines, "FLUSHDB"])
+            check(stopped.code == EXIT_FAILED and "stopped at line %d" % len(lines) in stopped.err, lines, stopped)
+        check(cli(at, lines=["\ufeffSELECT 4\r", "\ufeff SELECT 5\r", "FLUSHDB\r"]).out == "OK\nOK\nOK\n")
+        check(cli(at, lines=["# select nothing", "SET", "NOSUCH", "GET k"]).out.endswith("\nv\n"))
+
+
+def test_scripts_and_values_that_begin_with_dashes():
+    path = os.path.join(temp_folder(), "script.lua")
+    with open(path, "w", encoding="utf-8-sig") as file:
+        file.write("-- shows its input\r\nreturn {KEYS, ARGV}")
+    with Node(args=SMALL) as node, node.client() as client:
+        at = node.resp_port
+        for script in ("-- a\nreturn 7", "--[[a]] return 7", "--json\nreturn 7", "--a=1\nreturn 7", "---\nreturn 7"):
+            check(cli(at, "EVAL", script, 0).out == "7\n", script)
+        for value in ("-----BEGIN X-----", "-- a", "--a b", "- a"):
+            check(run("set", "k", value, "--node", at).code == 0 and client.must("GET", "k") == value.encode(), value)
+        check(cli(at, "ECHO", "--verbose").out == "--verbose\n" and cli(at, "ECHO", "a", "--hex").out == "61\n")
+        check(all(cli(at, "DEL", "k", *flag).code == EXIT_USAGE for flag in (["--ndoe", 1], ["--port", 1], ["--node 1"])))
+        for words, seen in (([], [[], []]), (["a", "b"], [["a", "b"], []]), ([",", "-x", ","], [[], ["-x", ","]]),
+                            (["help", ",", "1"], [["help"], ["1"]])):
+            check(json.loads(cli(at, "--json", "--eval", path, *words).out) == seen, words)
+        check(cli(at, "--eval", "-", lines=["return 7"]).out == "7\n" and cli(at, "--eval", "-", lines=["("]).code == EXIT_FAILED)
+        check(all(cli(at, "--eval", bad).code == EXIT_USAGE for bad in (path + "x", os.path.dirname(path), "/dev/zero")))
+
+
 def test_a_lost_connection_repeats_no_write():
     with Node(args=SMALL) as node:
         client = node.client()
@@ -107,6 +139,8 @@ def test_a_person_at_a_terminal():
         with Prompt(node.resp_port, home) as prompt:
             prompt.say("ET k grün" + CTRL_A + "S", "OK")
             prompt.say("GETk" + LEFT + " ", r'"gr\\xc3\\xbcn"')
+            prompt.type(b"ECHO \xe9t\xe9a")  # Latin-1
+            prompt.say("", '"ta"')
             prompt.say("strl\tk", r"\(integer\) 5")
             prompt.type("CLIENT GET\t")
             prompt.wait_for("GETNAME +GETREDIR")

@@ -15,6 +15,7 @@ from threading import Thread
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, can_cut, check, eventually, in_time, key_of_range, main, private, temp_folder  # noqa: E402
 from lib import DURAMEN, Node, own_environment, run  # noqa: E402
+from terminal import Terminal  # noqa: E402
 
 LABELS = {"OK": "ok", "DEGRADED": "degraded", "NO WRITES": "no_writes"}
 
@@ -43,6 +44,41 @@ def comes(node, state, words="", seconds=30):
 
 def row(text, name):
     return next(line for line in text.split("\n") if line.startswith(name + " "))
+
+
+def test_it_fits_a_terminal():
+    """A stand-in answers with a real status whose members are changed."""
+    class Answers(BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = json.dumps(status).encode()
+            self.send_response(200)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    with Node() as node:
+        status = json.loads(node.http("GET", "/status")[2])
+    own = status["members"][0]
+    status["verdict"].update(state="DEGRADED", why="a long reason " * 9, notes=["a long note " * 9])
+    server = HTTPServer(("127.0.0.1", 0), Answers)
+    Thread(target=server.serve_forever, daemon=True).start()
+    address = "127.0.0.1:%d" % server.server_port
+    for name, parts in (("n", 1), ("duramen-eu-west-1a-", 2), ("n" * 62, 7)):
+        status["members"] = [
+            {**own, "name": name + "1", "zone": "", "resp": "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:7379"},
+            {**own, "name": name + "2", "state": "dead", "reachable": False, "state_seconds": 6, "repair_in_seconds": 590}]
+        for flags in ([], ["--details"]) if len(name) < 30 else ([],):
+            with Terminal(["status", "--node", address, *flags], rows=100) as terminal:
+                terminal.wait()
+                text = terminal.text()
+                check(terminal.screen.overflows == 0 and name + "2" in text, text)
+            check(flags or ("in 10 min" in text and "since" in text and text.count("\nNODE ") <= parts), text)
+    check(len(row(run("member", "list", "--node", address).out, name + "1").split()) == 7, "an empty cell is not -")
+    check(re.search(r"dead since .* in 10 min", row(run("status", "--node", address).out, name + "2")), "a pipe has whole rows")
+    server.shutdown()
 
 
 def refused(node, ranges):
