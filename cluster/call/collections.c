@@ -12,6 +12,7 @@ struct opened {
     struct collection *collection;
     int64_t expires_ms; /* of the key */
     bool replaces; /* the key loses what it has, even if nothing takes its place */
+    bool had_expiries; /* of fields, when a write opened it */
     bool moved; /* its value is stored already, under a new name */
     struct opened *next;
 };
@@ -79,6 +80,8 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
     if (opened == NULL) return NULL;
     /* a hash whose last field has expired is gone, and so is the expiry of its key */
     if (opened->expires_ms != 0 && !collection_exists(opened->collection)) opened->expires_ms = 0;
+    opened->had_expiries = command_has(call->command, COMMAND_WRITE) &&
+        collection_next_expiry(opened->collection) != 0;
     return opened->collection;
 }
 
@@ -246,7 +249,9 @@ static bool store(struct call *call, struct opened *opened)
         if (!has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
             return false;
     }
-    if (due_ms == 0 || chore_expire_fields(parts, due_ms)) return true;
+    bool may_have_chore = collection_type(opened->collection) == TYPE_HASH && call->place == 0 &&
+        (opened->had_expiries || opened->replaces || opened->moved);
+    if ((due_ms == 0 && !may_have_chore) || chore_expire_fields(parts, due_ms)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
 }

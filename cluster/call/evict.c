@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
 #include "cluster/node/quota.h"
 
@@ -23,7 +22,6 @@ enum {
     SEARCH_MAX = 256, /* keys that one search looks at */
     SEARCHES_IN_VAIN = 8,
     FRUITLESS_MAX = 1 << 16, /* keys without an expiry, one after the other: then none has one */
-    CHORE_KEY_SIZE = VALUE_ID_SIZE + 8,
     NEWS_MAX = 64 << 10, /* bytes; further ones are not told */
 };
 
@@ -46,8 +44,6 @@ struct evictor {
     uint64_t usual; /* rank of what was evicted lately */
     uint32_t in_vain;
     uint64_t seen, fruitless; /* keys: in this search; since one could be evicted */
-    uint16_t sweeps; /* the range that has this chore; 0: none */
-    uint8_t chore[CHORE_KEY_SIZE];
     struct node_position hand;
 };
 
@@ -303,7 +299,7 @@ static void get_used_to(struct evictor *evictor, const struct candidate *victim)
     evictor->in_vain = 0;
 }
 
-bool evictor_evict(struct evictor *evictor)
+bool evictor_evict(struct evictor *evictor, struct eviction *eviction_out)
 {
     enum { ROOM = 4 * KEY_SIZE_MAX };
     struct op_host *host = evictor->host;
@@ -312,10 +308,9 @@ bool evictor_evict(struct evictor *evictor)
     if (victim == NULL || node_admit_removal(host->node, ROOM) != OK) return false;
     struct bytes key = buffer_view(&victim->key);
     if (!look(evictor, victim->range, key, &value)) return false;
-    if ((value.flags & VALUE_LARGE) != 0 && value.bytes.size >= VALUE_ID_SIZE) {
-        memcpy(evictor->chore, value.bytes.at, VALUE_ID_SIZE);
-        evictor->sweeps = victim->range;
-    }
+    *eviction_out = (struct eviction){.range = victim->range,
+        .large = (value.flags & VALUE_LARGE) != 0 && value.bytes.size >= VALUE_ID_SIZE};
+    if (eviction_out->large) (void)chore_deleted_key(value.bytes.at, eviction_out->chore);
     get_used_to(evictor, victim);
     node_txn_begin(host->node);
     if (!node_delete_in(host->node, victim->range, evictor->bucket, key)) {
@@ -327,26 +322,4 @@ bool evictor_evict(struct evictor *evictor)
     drop(victim);
     evictor->chosen = NULL;
     return true;
-}
-
-/* 0: it is done. */
-static uint64_t chore_version(const struct evictor *evictor, uint16_t bucket, struct bytes key)
-{
-    struct node *node = evictor->host->node;
-    struct value chore;
-    bool found = node_serves(node, evictor->sweeps) &&
-        node_get_in(node, NODE_PENDING, evictor->sweeps, bucket, key, &chore) == OK;
-    return found ? chore.version : 0;
-}
-
-/* One that does not get on is left to its time, as any other. */
-bool evictor_sweep(struct evictor *evictor)
-{
-    uint16_t bucket = NODE_CHORE_BUCKETS + evictor->bucket;
-    struct bytes key = bytes_of(evictor->chore, sizeof evictor->chore);
-    uint64_t before = evictor->sweeps == 0 ? 0 : chore_version(evictor, bucket, key);
-    if (before != 0) chore_due(evictor->host, evictor->sweeps, bucket, key);
-    if (before != 0 && chore_version(evictor, bucket, key) != before) return true;
-    evictor->sweeps = 0;
-    return false;
 }

@@ -2,6 +2,7 @@
 #define CLUSTER_CALL_EVICT_H
 
 #include "cluster/call/host.h"
+#include "cluster/node/chore.h"
 #include "cluster/quota/heat.h"
 #include "cluster/quota/ledger.h"
 
@@ -23,11 +24,13 @@ struct buffer *evictor_news(struct evictor *evictor);
 void evictor_learn(struct evictor *evictor, struct forward_reader *news);
 /* Looks at some more keys, and returns the rank of the coldest (cluster/quota/heat.h); 0: none may be evicted. */
 uint64_t evictor_search(struct evictor *evictor);
+struct eviction {
+    uint16_t range;
+    bool large; /* the key had a large collection, whose parts this chore removes: */
+    uint8_t chore[DELETED_KEY_SIZE];
+};
 /* Evicts the key that the last search has found, in a transaction of its own. False: not now. */
-bool evictor_evict(struct evictor *evictor);
-/* Removes some of what is left of a large collection that was evicted, before anything else has to go for its bytes.
- * False: there is nothing. */
-bool evictor_sweep(struct evictor *evictor);
+bool evictor_evict(struct evictor *evictor, struct eviction *eviction_out);
 
 static inline bool policy_counts_uses(uint8_t policy)
 {

@@ -73,7 +73,8 @@ bool leaderless_merges(const struct node *node, uint16_t bucket)
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket)
 {
     return node_count(node, NODE_PENDING, only_range, bucket) > 0 ||
-        node_count(node, NODE_PENDING, only_range, NODE_PART_BUCKETS + bucket) > 0;
+        node_count(node, NODE_PENDING, only_range, NODE_PART_BUCKETS + bucket) > 0 ||
+        node_count(node, NODE_PENDING, only_range, NODE_CHORE_BUCKETS + bucket) > 0;
 }
 
 uint64_t op_count_keys(struct op_host *host, uint16_t bucket)

@@ -1,8 +1,9 @@
 #include "cluster/call/part_store.h"
 
-#include "base/hash.h"
 #include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/quota_book.h"
+#include "cluster/node/chore.h"
 
 /* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
  * transaction of its own. So every replica loses the same parts at the same place of the log.
@@ -10,17 +11,16 @@
  *   sweeping          key as a part's              value: what collection_sweep() takes
  *   expiring fields   slot | hash of the user's key    value: that key
  *
- * A chore may have lost its reason, as when a hash was deleted or renamed: then it only removes itself. */
+ * The chore of a hash goes with its key, or with its last expiry. One that 0.7.0 has left only removes itself. */
 
 enum {
-    FIELDS_KEY_SIZE = 2 + 16,
     /* Parts, or fields, for each time a chore is due; fewer when the turn has no time left. */
     SLICE = 128,
     SLICE_LATE = 2,
     SLICE_BYTES = 256 << 10,
 };
 _Static_assert(
-    (int)FIELDS_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
+    (int)FIELD_EXPIRY_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
 
 static uint16_t part_bucket(const struct part_store *parts)
 {
@@ -66,6 +66,7 @@ static bool remove_part(struct collection_store *store, struct bytes key)
 static bool sweep_later(struct collection_store *store, struct bytes key, struct bytes chore)
 {
     const struct part_store *parts = (struct part_store *)store;
+    book_note_garbage(book_of(parts->host, parts->bucket), parts->range, key);
     return put_chore(parts, key, chore, node_now_ms(parts->host->node));
 }
 
@@ -111,13 +112,12 @@ bool hash_has_expired(struct part_store *parts, const struct value *value)
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
 {
     struct node *node = parts->host->node;
-    uint8_t at[FIELDS_KEY_SIZE] = {0};
-    struct bytes key = bytes_of(at, sizeof at);
+    uint8_t at[FIELD_EXPIRY_KEY_SIZE];
+    struct bytes key = chore_field_expiry_key(node, parts->bucket, parts->key, at);
     struct value chore;
-    store_u16_be(at, node_slot_of(node, parts->bucket, parts->key));
-    store_u64(at + 2, hash64(0, parts->key));
-    store_u64(at + 10, hash64(1, parts->key));
     enum err err = node_get_in(node, NODE_PENDING, parts->range, chore_bucket(parts), key, &chore);
+    if (due_ms == 0)
+        return err == ERR_NOT_FOUND || node_delete_in(node, parts->range, chore_bucket(parts), key);
     return (err == OK && chore.expires_ms <= due_ms) || put_chore(parts, key, parts->key, due_ms);
 }
 
@@ -171,8 +171,8 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
         host, NODE_PENDING, range, (uint16_t)(bucket - NODE_CHORE_BUCKETS), chore.bytes);
     uint32_t most = op_in_time(host) ? SLICE : SLICE_LATE;
     node_txn_begin(node);
-    int64_t due_ms = key.size == FIELDS_KEY_SIZE ? expire_fields(&parts, work, most)
-                                                 : sweep(&parts, work, key, &chore, most);
+    int64_t due_ms = key.size == FIELD_EXPIRY_KEY_SIZE ? expire_fields(&parts, work, most)
+                                                       : sweep(&parts, work, key, &chore, most);
     bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms)
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
     if (done) {

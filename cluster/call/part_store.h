@@ -20,7 +20,7 @@ struct part_store part_store_of(
     struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key);
 /* All fields of the hash have expired, so its key counts as absent. False also if they cannot be read. */
 bool hash_has_expired(struct part_store *parts, const struct value *value);
-/* Sees to it that the key's fields are looked at no later than `due_ms`. False: no room. */
+/* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. False: no room. */
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms);
 
 #endif

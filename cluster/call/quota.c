@@ -3,15 +3,11 @@
 #include <stdio.h>
 
 #include "cluster/call/quota_book.h"
+#include "cluster/call/wait.h"
 #include "cluster/node/quota.h"
 
 /* What a command adds is known only when it has run: an overwrite adds no key, RENAME takes one away, a collection
  * grows by pages. So nothing is guessed from arguments, and no command knows of quotas. */
-
-static struct book *book_of(const struct op_host *host, uint16_t bucket)
-{
-    return host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
-}
 
 /* Who removes may make a collection longer by a page, and who reads a
  * stream in a group notes what is pending: without either a full bucket could not be emptied. */
@@ -25,8 +21,9 @@ bool quota_concerns(const struct command *command)
 void quota_before(struct call *call, struct quota_mark *mark_out)
 {
     struct op_host *host = call->host;
-    const uint64_t runs_others =
-        COMMAND_EXEC | COMMAND_SCRIPT | COMMAND_WRAPS; /* those are judged */
+    /* the commands that these run are judged; a wrapper is judged as well, with the reply that it stores */
+    const uint64_t runs_others = COMMAND_EXEC | COMMAND_SCRIPT | COMMAND_FENCES;
+    uint32_t skipped;
     if (host->depth == 0 && call->scripts_ns == NULL) host->quotas->write++;
     host->quotas->peeks = false;
     mark_out->outbox = host->outbox.size;
@@ -34,6 +31,10 @@ void quota_before(struct call *call, struct quota_mark *mark_out)
     mark_out->keys_found = host->keys_found;
     mark_out->judged = call->staged == NULL && quota_concerns(call->command) &&
         !command_has(call->command, runs_others) && node_txn_mark(call->node, &mark_out->node);
+    const struct command *inner = mark_out->judged && command_has(call->command, COMMAND_WRAPS)
+        ? command_inner(call->command, call->argc, call->argv, &skipped)
+        : NULL;
+    mark_out->frees = inner != NULL && !quota_concerns(inner);
 }
 
 static void touch_keys(struct call *call, struct evictor *evictor, const struct quota_mark *mark)
@@ -76,19 +77,24 @@ static bool makes_room(struct book *book, const struct node_growth *growth, int 
     const struct bucket_quota *quota = &book->ledger.quota;
     uint64_t rank;
     if (book->evictor == NULL || growth->all.of[measure] > quota->most.of[measure]) return false;
+    /* without keys, stored replies and jobs fill the bucket, and those are never evicted */
+    if (ledger_total(&book->ledger).of[QUOTA_KEYS] <= growth->drift.of[QUOTA_KEYS] &&
+        node_level(book->host->node) >= LEVEL_USAGE)
+        return false;
     return !policy_is_volatile(quota->policy) || ledger_coldest(&book->ledger, &rank) != 0 ||
         evictor_search(book->evictor) != 0;
 }
 
-/* Returns the measure of which there is too much; QUOTA_MEASURES: none. */
-static int find_excess(struct book *book, const struct node_growth *growth)
+/* Returns the measure of which there is too much; QUOTA_MEASURES: none. The stored replies of commands that `free` room
+ * may take the bucket to twice its quota: a full one can be emptied, and they still have a bound. */
+static int find_excess(struct book *book, const struct node_growth *growth, bool frees)
 {
     struct quota_amount total = ledger_total(&book->ledger);
     quota_add(&total, growth->drift, -1);
     quota_add(&total, growth->all, 1);
     for (int i = 0; i < QUOTA_MEASURES; i++) {
         int64_t most = book->ledger.quota.most.of[i];
-        if (most != 0 && growth->all.of[i] > 0 && total.of[i] > most &&
+        if (most != 0 && growth->all.of[i] > 0 && total.of[i] - (frees ? most : 0) > most &&
             !makes_room(book, growth, i))
             return i;
     }
@@ -131,7 +137,7 @@ static void judge(struct call *call, const struct quota_mark *mark)
             if (call->execution != NULL) call->execution->awaits = book_line_up(book);
             return;
         }
-        int measure = find_excess(book, growth);
+        int measure = find_excess(book, growth, mark->frees);
         if (measure == QUOTA_MEASURES) continue;
         take_back(call, mark);
         refuse(call, book, measure);
@@ -145,7 +151,7 @@ void quota_after(struct call *call, const struct quota_mark *mark)
     if (call->abort || call->answer.error != ANSWER_SOUND) return;
     /* others hear of room at once */
     if (book != NULL && command_has(call->command, COMMAND_WRITE)) book_open(book);
-    if (mark->judged) judge(call, mark);
+    if (mark->judged && !call_waits(call)) judge(call, mark);
     if (book != NULL && book->evictor != NULL && call->answer.error == ANSWER_SOUND)
         touch_keys(call, book->evictor, mark);
 }

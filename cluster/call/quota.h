@@ -18,6 +18,7 @@ struct quota_mark {
     size_t outbox, answer;
     uint64_t keys_found;
     bool judged;
+    bool frees; /* it wraps a command that is never refused */
 };
 
 /* It may be refused, or have to wait. */
@@ -45,6 +46,9 @@ static inline void quota_tend(struct op_host *host)
 void quota_turn(struct op_host *host);
 void quota_told(struct op_host *host, uint16_t from, struct bytes message);
 void quota_close(struct op_host *host);
+
+/* For tests; any host, between transactions. Returns how the bucket's ledger is wrong; NULL: it is not. */
+const char *quota_check(struct op_host *host, uint16_t bucket);
 
 struct quota_figures {
     struct bucket_quota quota;

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/call/collections.h"
 #include "cluster/node/quota.h"
 
 /* The driver of the ledgers: it gives them the figures of this node's ranges, carries their messages, and evicts.
@@ -86,10 +87,20 @@ void book_open(struct book *book)
     put_in(&book->host->quotas->due, book);
 }
 
+/* An earlier write has left garbage, and this one might be refused for it. */
+static bool waits_for_garbage(const struct book *book, struct quota_amount growth)
+{
+    if (book->garbage_count == 0 || book->garbage[0].write == book->host->quotas->write ||
+        book->evictor != NULL)
+        return false;
+    int64_t used = ledger_total(&book->ledger).of[QUOTA_BYTES] - growth.of[QUOTA_BYTES];
+    return book->ledger.quota.most.of[QUOTA_BYTES] - used < NODE_REQUEST_MAX;
+}
+
 bool book_admits(const struct book *book, struct quota_amount growth)
 {
     uint64_t rank;
-    if (!ledger_is_open(&book->ledger, growth)) return false;
+    if (!ledger_is_open(&book->ledger, growth) || waits_for_garbage(book, growth)) return false;
     if (book->evictor == NULL || ledger_keeps_up(&book->ledger, growth)) return true;
     return book->coldest == 0 &&
         ledger_coldest(&book->ledger, &rank) == 0; /* to wait is of no use */
@@ -131,19 +142,59 @@ static bool has_time(struct book *book)
     return false;
 }
 
+/* 0: it is done. */
+static uint64_t chore_version(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct value chore;
+    bool found = node_serves(node, range) &&
+        node_get_in(node, NODE_PENDING, range, bucket, key, &chore) == OK;
+    return found ? chore.version : 0;
+}
+
+/* Removes garbage ahead of its time. A chore that does not get on is left to its time, as any other. */
+static void collect_garbage(struct book *book)
+{
+    struct node *node = book->host->node;
+    uint16_t bucket = NODE_CHORE_BUCKETS + book->bucket;
+    while (book->garbage_count > 0 && has_time(book)) {
+        uint16_t range = book->garbage[0].range;
+        struct bytes key = bytes_of(book->garbage[0].chore, sizeof book->garbage[0].chore);
+        uint64_t before = chore_version(node, range, bucket, key);
+        if (before != 0) chore_due(book->host, range, bucket, key);
+        uint64_t after = chore_version(node, range, bucket, key);
+        if (after == 0 || after == before)
+            memmove(
+                book->garbage, book->garbage + 1, --book->garbage_count * sizeof *book->garbage);
+    }
+    follow(book);
+}
+
+/* Garbage is colder than any key, so other leaders evict nothing for it. */
+static void rank(struct book *book)
+{
+    book->coldest = 0;
+    if (book->evictor == NULL) return;
+    book->coldest = book->garbage_count > 0 ? UINT64_MAX : evictor_search(book->evictor);
+}
+
 /* A step towards less, if this node has a key that is so many quarters as cold as `rival`. False: there was none. */
 static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
 {
-    if (!evictor_sweep(book->evictor)) {
-        book->coldest = evictor_search(book->evictor);
-        if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, quarters)) return false;
-        if (!evictor_evict(book->evictor)) {
-            put_in(&book->host->quotas->later, book);
-            return false;
-        }
-        book->evictions++;
-        book->host->keys_evicted++;
+    struct eviction eviction;
+    rank(book);
+    if (book->garbage_count > 0) {
+        collect_garbage(book);
+        return true;
     }
+    if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, quarters)) return false;
+    if (!evictor_evict(book->evictor, &eviction)) {
+        put_in(&book->host->quotas->later, book);
+        return false;
+    }
+    book->evictions++;
+    book->host->keys_evicted++;
+    if (eviction.large && node_level(book->host->node) < LEVEL_USAGE)
+        book_note_garbage(book, eviction.range, bytes_of(eviction.chore, sizeof eviction.chore));
     follow(book);
     return true;
 }
@@ -177,10 +228,22 @@ static uint16_t evict(struct book *book)
     return 0;
 }
 
+/* More than other leaders can have added unheard is free: the one that asks has not heard of a deletion yet. */
+static bool has_clear_room(const struct ledger *ledger)
+{
+    enum { PART = 20 };
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        int64_t most = ledger->quota.most.of[i];
+        if (most != 0 && ledger_total(ledger).of[i] + ledger->leaders >= most - most / PART)
+            return false;
+    }
+    return ledger->introduced;
+}
+
 static void evict_for_other(struct book *book, const struct ledger_note *note)
 {
     struct quota_amount left = note->evict;
-    while (is_positive(left) && has_time(book)) {
+    while (is_positive(left) && !has_clear_room(&book->ledger) && has_time(book)) {
         quota_add(&left, book->ledger.own, -1);
         if (!shrink(book, note->coldest, AS_COLD)) return;
         quota_add(&left, book->ledger.own, 1);
@@ -205,11 +268,6 @@ static void tell(struct book *book, uint16_t to, struct ledger_note note)
     ledger_write(&book->ledger, &note, &message);
     if (!message.failed) node_tell(book->host->node, to, buffer_view(&message), bytes_of("", 0));
     buffer_deinit(&message);
-}
-
-static void rank(struct book *book)
-{
-    book->coldest = book->evictor == NULL ? 0 : evictor_search(book->evictor);
 }
 
 struct addressees {
@@ -319,6 +377,7 @@ static void tend(struct book *book)
     follow(book);
     if (book->counts) count(book);
     if (book->counts) put_in(&host->quotas->later, book);
+    if (book->garbage_count > 0) collect_garbage(book);
     ledger_settle(ledger, now_ns(host));
     uint16_t evictor = book->evictor == NULL ? 0 : evict(book);
     if (!ledger->asking) {
@@ -502,6 +561,24 @@ void quota_close(struct op_host *host)
     heat_deinit(&host->quotas->heat);
     free(host->quotas);
     host->quotas = NULL;
+}
+
+const char *quota_check(struct op_host *host, uint16_t bucket)
+{
+    struct book *book = book_of(host, bucket);
+    struct quota_amount own = {0};
+    if (book == NULL || !leads_the_same(book)) return NULL;
+    for (uint32_t range = book->ledger.first; range <= book->ledger.last; range++) {
+        struct quota_amount use;
+        if (term_of(host->node, range) == 0) continue;
+        if (!node_use(host->node, (uint16_t)range, bucket, &use)) return NULL;
+        quota_add(&own, use, 1);
+    }
+    quota_add(&own, node_use_drift(host->node, bucket), -1);
+    quota_add(&own, book->drift, 1);
+    return memcmp(&own, &book->ledger.own, sizeof own) == 0
+        ? NULL
+        : "the ledger differs from the counts of the ranges that the node leads";
 }
 
 struct quota_figures quota_figures(struct op_host *host, uint16_t bucket)

@@ -1,14 +1,25 @@
 #ifndef CLUSTER_CALL_QUOTA_BOOK_H
 #define CLUSTER_CALL_QUOTA_BOOK_H
 
+#include "base/check.h"
 #include "cluster/call/evict.h"
 #include "cluster/call/quota.h"
+#include "cluster/node/chore.h"
 
-/* What a node keeps of buckets whose quotas limit; for quota.c and quota_book.c. */
+/* What a node keeps of buckets whose quotas limit; for quota.c, quota_book.c and part_store.c. */
 
 /* What requests await (node_wake()) has this upper part, and their bucket and their place in its line below. */
 #define QUOTA_AWAITS UINT64_C(0x7175000000000000)
 enum { QUOTA_AWAITS_BITS = 48 };
+
+/* A chore that removes parts which still count: those that LTRIM or XTRIM has cut off, and below LEVEL_USAGE those of
+ * an evicted collection. */
+struct garbage {
+    uint64_t write; /* that left it */
+    uint16_t range;
+    uint8_t chore[DELETED_KEY_SIZE];
+};
+enum { GARBAGE_MAX = 64 }; /* further chores are left to their time */
 
 struct book {
     struct op_host *host;
@@ -31,6 +42,8 @@ struct book {
     bool stale; /* a round would be good */
     struct list_link link; /* it is to be tended */
     uint64_t refusals, evictions;
+    uint32_t garbage_count;
+    struct garbage garbage[GARBAGE_MAX]; /* the oldest first */
 };
 
 struct quotas {
@@ -43,6 +56,25 @@ struct quotas {
     bool peeks; /* the command at hand does not use its key */
     char refusal[sizeof((struct answer_failure *)NULL)->text];
 };
+
+/* NULL: the bucket has no quota. */
+static inline struct book *book_of(const struct op_host *host, uint16_t bucket)
+{
+    return host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
+}
+
+/* The open transaction, or the last, has written such a chore. `book` may be NULL. */
+static inline void book_note_garbage(struct book *book, uint16_t range, struct bytes chore)
+{
+    if (book == NULL || book->ledger.quota.most.of[QUOTA_BYTES] == 0 ||
+        book->garbage_count == GARBAGE_MAX)
+        return;
+    struct garbage *garbage = &book->garbage[book->garbage_count++];
+    ASSERT(chore.size == sizeof garbage->chore);
+    *garbage = (struct garbage){.write = book->host->quotas->write, .range = range};
+    memcpy(garbage->chore, chore.at, chore.size);
+    book->stale = true; /* other leaders must hear of it before they evict */
+}
 
 /* What a request awaits that takes the next place. */
 uint64_t book_line_up(struct book *book);

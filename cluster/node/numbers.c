@@ -19,7 +19,9 @@ static const char range_key[] = NUMBERS_GENERATION_KEY;
  * that have names. */
 static uint16_t owner_of(uint16_t bucket)
 {
-    if (node_is_of_collections(bucket)) {
+    bool of_quota =
+        bucket >= NODE_SIZE_BUCKETS || (bucket >= NODE_CHARGE_BUCKETS && bucket < NODE_BUCKETS_DUE);
+    if (node_is_of_collections(bucket) || of_quota) {
         bucket %= NODE_BUCKETS_MAX;
     } else if (bucket >= NODE_HOME_BUCKETS) {
         bucket -= NODE_HOME_BUCKETS;
@@ -30,8 +32,8 @@ static uint16_t owner_of(uint16_t bucket)
 }
 
 /* The numbers under which bucket 0 has keys; those of others follow. */
-static const uint16_t firsts[] = {
-    0, NODE_VERTEX_BUCKETS, NODE_HOME_BUCKETS, NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
+static const uint16_t firsts[] = {0, NODE_VERTEX_BUCKETS, NODE_HOME_BUCKETS, NODE_PART_BUCKETS,
+    NODE_CHORE_BUCKETS, NODE_CHARGE_BUCKETS, NODE_SIZE_BUCKETS};
 enum { FIRSTS = sizeof firsts / sizeof *firsts };
 
 static bool is_there(const struct named_bucket *bucket)

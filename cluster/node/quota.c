@@ -1,5 +1,7 @@
 #include "cluster/node/quota.h"
 
+#include <stdlib.h>
+
 #include "cluster/node/use.h"
 
 enum { RECORD_ROOM = 2 * KEY_SIZE_MAX };
@@ -15,34 +17,75 @@ enum err node_quota_change(
 
 /* ---- what buckets use ---- */
 
+static bool find_record(
+    struct node *node, const struct group *group, uint16_t bucket, struct use_record *record_out)
+{
+    return use_concerns(node, group, bucket) &&
+        use_read(node, group, NODE_PENDING, bucket, record_out) == OK;
+}
+
+static bool is_outdated(const struct node *node, const struct use_record *record)
+{
+    return record->legacy && node_level(node) >= LEVEL_USAGE;
+}
+
 bool node_use(struct node *node, uint16_t range, uint16_t bucket, struct quota_amount *use_out)
 {
-    const struct group *group = group_of(&node->host, range);
     struct use_record record = {0};
-    bool found = use_concerns(node, group, bucket) && use_read(node, group, bucket, &record) == OK;
+    bool found = find_record(node, group_of(&node->host, range), bucket, &record);
     *use_out = use_amount(&record);
-    return found && record.stage == USE_COUNTED;
+    return found && record.stage == USE_KINDS && !is_outdated(node, &record);
+}
+
+/* Keys stay counted. Parts are counted again, which can only give less, and the field expiries that are found are
+ * exempt: so the upgrade evicts nothing. */
+static void upgrade(struct use_record *record)
+{
+    record->legacy = false;
+    record->upgrading = true;
+    record->bytes[USE_PARTS] = 0;
+    if (record->stage == USE_KEYS) return;
+    record->stage = USE_PARTS;
+    record->next = bytes_of(NULL, 0);
+}
+
+static bool clear_sizes(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint16_t sizes = NODE_SIZE_BUCKETS + bucket;
+    return node_count(node, NODE_PENDING, range, sizes) == 0 || node_clear(node, sizes, range);
+}
+
+static bool put_counted(struct node *node, uint16_t range, uint16_t bucket,
+    const struct use_record *record, const struct use_sizes *sizes)
+{
+    uint8_t key[USE_KEY_SIZE];
+    for (size_t i = 0; i < sizes->all.count; i++) {
+        if (!txn_put_size(node, range, bucket, &sizes->all.at[i])) return false;
+    }
+    store_u16_be(key, bucket);
+    uint8_t *at = node_put_in(
+        node, range, USE_BUCKET, bytes_of(key, sizeof key), use_encoded_size(record), 0);
+    if (at != NULL) use_encode(record, at);
+    return at != NULL;
 }
 
 static bool count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit)
 {
-    uint8_t key[USE_KEY_SIZE], room[KEY_SIZE_MAX_STORED];
-    struct use_record record = {0};
+    uint8_t room[KEY_SIZE_MAX_STORED];
+    struct use_record record = {.legacy = node_level(node) < LEVEL_USAGE};
+    struct use_sizes sizes = {0};
     if (!numbers_enter(node, group->id, bucket)) return false;
-    bool found = use_concerns(node, group, bucket) && use_read(node, group, bucket, &record) == OK;
+    bool found = find_record(node, group, bucket, &record);
+    if (!found && !clear_sizes(node, group->id, bucket)) return false;
+    if (is_outdated(node, &record)) upgrade(&record);
     struct use_record further = record;
-    if (use_count(node, group, bucket, limit, &further, room) == OK) {
-        record = further;
-    } else if (found) {
-        return false;
-    }
-    store_u16_be(key, bucket);
-    uint8_t *at = node_put_in(node, group->id, USE_BUCKET, bytes_of(key, sizeof key),
-        USE_RECORD_HEAD + record.next.size, 0);
-    if (at == NULL) return false;
-    use_encode(&record, at);
-    use_set_counts(lead_of(group), bucket, true);
-    return true;
+    bool advanced = use_count(node, group, bucket, limit, &further, &sizes, room) == OK;
+    if (!advanced) sizes.all.count = 0;
+    bool done = (advanced || !found) &&
+        put_counted(node, group->id, bucket, advanced ? &further : &record, &sizes);
+    free(sizes.all.at);
+    if (done) use_set_counts(lead_of(group), bucket, true);
+    return done;
 }
 
 bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t limit)
@@ -57,12 +100,12 @@ static void forget(struct node *node, const struct group *group, uint16_t bucket
     uint8_t key[USE_KEY_SIZE];
     struct use_record record;
     store_u16_be(key, bucket);
-    if (use_read(node, group, bucket, &record) != ERR_NOT_FOUND) {
+    if (use_read(node, group, NODE_PENDING, bucket, &record) != ERR_NOT_FOUND) {
         if (node_admit_removal(node, RECORD_ROOM) != OK) return;
         node_txn_begin(node);
-        if (txn_end(node, node_delete_in(node, group->id, USE_BUCKET, bytes_of(key, sizeof key))) ==
-            0)
-            return;
+        bool done = node_delete_in(node, group->id, USE_BUCKET, bytes_of(key, sizeof key)) &&
+            clear_sizes(node, group->id, bucket);
+        if (txn_end(node, done) == 0) return;
     }
     use_set_counts(lead_of(group), bucket, false);
 }
@@ -84,6 +127,18 @@ void node_use_tidy(struct node *node)
 struct quota_amount node_use_drift(const struct node *node, uint16_t bucket)
 {
     return node->use.drift[bucket];
+}
+
+bool node_charge(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, int64_t expires_ms)
+{
+    uint8_t size[sizeof(uint64_t)];
+    if (bucket >= NODE_BUCKETS_MAX || node_level(node) < LEVEL_USAGE ||
+        !use_concerns(node, group_of(&node->host, range), bucket))
+        return true;
+    store_u64(size, key.size + value_size);
+    return node_put_value(node, range, NODE_CHARGE_BUCKETS + bucket, key,
+        &(struct value){.bytes = bytes_of(size, sizeof size), .expires_ms = expires_ms});
 }
 
 /* ---- what a command has added ---- */

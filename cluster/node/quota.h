@@ -4,8 +4,9 @@
 #include "cluster/node/node.h"
 
 /* Quotas of buckets in range 0, and what a bucket uses in each other range: its keys, and their bytes with those of
- * their values and parts. A range that counts a bucket has the figures among its data, and every transaction there
- * keeps them exact (cluster/node/use.c). Figures are those of the pending view, for ranges that this node serves. */
+ * their values, parts, field expiries, stored replies and jobs. A range that counts a bucket has the figures among its
+ * data, and every transaction there keeps them exact (cluster/node/use.c). Figures are those of the pending view, for
+ * ranges that this node serves. */
 
 /* Within a txn, of range 0. node_bucket_settings() shows it when it is committed. ERR_NOT_FOUND; ERR_MISMATCH: the
  * bucket is not of mode leader. */
@@ -20,6 +21,14 @@ bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t
 void node_use_tidy(struct node *node);
 /* What transactions of this process have added to the bucket's figures, the open one included. */
 struct quota_amount node_use_drift(const struct node *node, uint16_t bucket);
+
+/* Within a txn that has stored a reply or a job under `key`, in a hidden bucket: counts it for `bucket`, if that has
+ * a quota, until it expires or the key is charged again. False: no room. */
+bool node_charge(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, int64_t expires_ms);
+/* For tests, on any replica that is whole: adds up the bucket's committed data in the range, and compares that with
+ * what the range has counted. Returns what differs; NULL: nothing, or the bucket is not counted or cannot be read. */
+const char *node_use_check(struct node *node, uint16_t range, uint16_t bucket);
 
 /* False: no transaction is open. */
 bool node_txn_mark(const struct node *node, struct node_savepoint *savepoint_out);

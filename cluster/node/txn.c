@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/chore.h"
 #include "cluster/node/use.h"
 
 /* Transactions: effects collect side by side and become one entry of their range at commit. While this node is alone
@@ -175,38 +176,64 @@ static uint8_t *append(
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
         if (node_is_of_collections(effect->bucket) || effect->bucket == USE_BUCKET ||
-            type_is_collection(value_type(effect->flags)))
+            effect->bucket >= NODE_SIZE_BUCKETS || type_is_collection(value_type(effect->flags)))
             supersede(node, entry);
     }
     node->txn.bytes += size;
     return value;
 }
 
-/* With the record that counts the bucket: both or neither. One that cannot be kept up goes, and is made anew. */
+bool txn_put_size(struct node *node, uint16_t range, uint16_t bucket, const struct use_size *size)
+{
+    bool stays = size->bytes != 0;
+    struct effect effect = {.kind = stays ? EFFECT_PUT : EFFECT_DELETE,
+        .flags = stays ? TYPE_STRING : DELETE_BRIEF,
+        .range = range,
+        .bucket = NODE_SIZE_BUCKETS + bucket,
+        .key = bytes_of(size->id, sizeof size->id)};
+    uint8_t *at = append(node, group_of(&node->host, range), &effect, stays ? sizeof(uint64_t) : 0);
+    if (at != NULL && stays) store_u64(at, (uint64_t)size->bytes);
+    return at != NULL;
+}
+
+/* `change` NULL: deletes the bucket's record. False: no room. */
+static bool append_change(
+    struct node *node, struct group *group, uint16_t bucket, const struct use_change *change)
+{
+    uint8_t key[USE_KEY_SIZE];
+    store_u16_be(key, bucket);
+    struct effect count = {.kind = change != NULL ? EFFECT_PUT : EFFECT_DELETE,
+        .range = group->id,
+        .bucket = USE_BUCKET,
+        .key = bytes_of(key, sizeof key)};
+    struct effect clear = {
+        .kind = EFFECT_CLEAR_BUCKET, .range = group->id, .bucket = NODE_SIZE_BUCKETS + bucket};
+    if (change == NULL) return append(node, group, &count, 0) != NULL;
+    if (change->clears_sizes && append(node, group, &clear, 0) == NULL) return false;
+    if (change->resizes && !txn_put_size(node, group->id, bucket, &change->size)) return false;
+    if (!change->rewrites) return true;
+    uint8_t *at = append(node, group, &count, use_encoded_size(&change->record));
+    if (at != NULL) use_encode(&change->record, at);
+    return at != NULL;
+}
+
+/* With the records that count the bucket: all or none. One that cannot be kept up goes, and is made anew. */
 static uint8_t *append_counted(
     struct node *node, struct group *group, struct effect *effect, size_t value_size)
 {
-    struct use_record record = {0};
-    struct use_note note;
-    uint8_t key[USE_KEY_SIZE];
-    enum err err = use_follow(node, group, effect, value_size, &record, &note);
-    bool same = err == OK && note.growth.of[QUOTA_KEYS] == 0 && note.growth.of[QUOTA_BYTES] == 0;
-    if (same || err == ERR_NOT_FOUND) return append(node, group, effect, value_size);
+    struct use_change change;
+    effect->value.size = value_size;
+    enum err err = use_follow(node, group, effect, &change);
+    if (err == ERR_NOT_FOUND) return append(node, group, effect, value_size);
     struct node_savepoint before = node_txn_savepoint(node);
-    store_u16_be(key, effect->bucket % NODE_BUCKETS_MAX);
-    struct effect count = {.kind = err == OK ? EFFECT_PUT : EFFECT_DELETE,
-        .range = effect->range,
-        .bucket = USE_BUCKET,
-        .key = bytes_of(key, sizeof key)};
     uint8_t *at = ARRAY_ROOM(&node->use.notes, 1) ? append(node, group, effect, value_size) : NULL;
-    size_t size = err == OK ? USE_RECORD_HEAD + record.next.size : 0;
-    uint8_t *room = at == NULL ? NULL : append(node, group, &count, size);
-    if (room == NULL) {
+    if (at == NULL ||
+        !append_change(
+            node, group, effect->bucket % NODE_BUCKETS_MAX, err == OK ? &change : NULL)) {
         node_txn_rollback(node, &before);
         return NULL;
     }
-    if (err == OK) use_encode(&record, room);
-    if (err == OK) use_note(node, &note);
+    if (err == OK) use_note(node, &change.note);
     return at;
 }
 
@@ -237,27 +264,47 @@ static bool has_hidden(const struct node *node, uint16_t range, uint16_t bucket,
         engine_count_range(node->host.engine, range, (uint16_t)(first + bucket)) > 0;
 }
 
+/* Removes the chore for the expiring fields of a hash that has lost its key. False: no room. */
+static bool remove_field_expiry(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    uint8_t at[FIELD_EXPIRY_KEY_SIZE];
+    struct value value;
+    struct effect effect = {.kind = EFFECT_DELETE,
+        .flags = DELETE_BRIEF,
+        .range = range,
+        .bucket = (uint16_t)(NODE_CHORE_BUCKETS + bucket),
+        .key = chore_field_expiry_key(node, bucket, key, at)};
+    return node_get_in(node, NODE_PENDING, range, effect.bucket, effect.key, &value) ==
+        ERR_NOT_FOUND ||
+        txn_add_effect(node, &effect, 0) != NULL;
+}
+
 /* Adds an effect on a key, and a chore for the large value that the key loses by it, expired or not. The parts of one
- * that is damaged stay until the bucket is cleared. */
+ * that is damaged stay until the bucket is cleared. The caller sets the field expiry of a new hash. */
 static uint8_t *replace(struct node *node, struct effect *effect, struct bytes bytes)
 {
     struct value old;
     uint16_t range = effect->range, bucket = effect->bucket;
-    bool lost = has_hidden(node, range, bucket, NODE_PART_BUCKETS) &&
-        read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK &&
-        (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
+    bool found = (has_hidden(node, range, bucket, NODE_PART_BUCKETS) ||
+                     has_hidden(node, range, bucket, NODE_CHORE_BUCKETS)) &&
+        read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK;
+    bool lost = found && (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
     if (lost && (effect->flags & VALUE_LARGE) != 0)
         lost = !bytes_have_prefix(bytes, bytes_of(old.bytes.at, VALUE_ID_SIZE));
     uint8_t *at = txn_add_effect(node, effect, bytes.size);
+    if (at != NULL && found && value_type(old.flags) == TYPE_HASH &&
+        (effect->kind == EFFECT_DELETE || value_type(effect->flags) != TYPE_HASH) &&
+        !remove_field_expiry(node, range, bucket, effect->key))
+        return NULL;
     if (at == NULL || !lost) return at;
-    uint8_t key[VALUE_ID_SIZE + 8] = {0};
-    memcpy(key, old.bytes.at, VALUE_ID_SIZE);
+    uint8_t key[DELETED_KEY_SIZE];
     struct effect chore = {.kind = EFFECT_PUT,
         .flags = old.flags,
         .range = range,
         .bucket = (uint16_t)(NODE_CHORE_BUCKETS + bucket),
         .expires_ms = node->now_ms,
-        .key = bytes_of(key, sizeof key)};
+        .key = chore_deleted_key(old.bytes.at, key)};
     uint8_t *room = txn_add_effect(node, &chore, old.bytes.size);
     if (room == NULL) return NULL;
     memcpy(room, old.bytes.at, old.bytes.size);
@@ -288,6 +335,7 @@ uint8_t *node_put_as(
         .bucket = bucket,
         .expires_ms = value->expires_ms,
         .key = key,
+        .value = value->bytes,
     };
     size_t front = range == node_local_range(node) ? EFFECT_KEY_MAX - KEY_SIZE_MAX : 0;
     bool is_new = value->flags != TYPE_STRING || key.size > front + KEY_SIZE_SHORT;
@@ -330,7 +378,9 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
 {
     struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
-    return txn_add_effect(node, &effect, 0) != NULL;
+    return txn_add_effect(node, &effect, 0) != NULL &&
+        (!has_hidden(node, range, bucket, NODE_CHORE_BUCKETS) ||
+            remove_field_expiry(node, range, bucket, key));
 }
 
 size_t node_txn_effects(const struct node *node)

@@ -1,5 +1,7 @@
 #include "cluster/node/use.h"
 
+#include "cluster/node/chore.h"
+
 /* What a bucket uses in a range is a record of that range, written with each effect on the bucket. So it is replicated,
  * rolled back, moved and backed up with the keys, and a new leader has nothing to find out. The engine could not say it
  * instead: it has no bytes, and learns late whether a key is new, as that takes a search which only buckets with a
@@ -8,9 +10,21 @@
  * A leader keeps up whatever record its range has, whether or not it has heard of the quota. A record begins with
  * nothing, and a walk adds what was there before; until that has ended, effects count only behind it.
  *
- *   u8 stage | u64 keys | u64 bytes | u64 bytes of parts | the next key of the walk
+ * Keys count as they are stored: also those that have expired, or are of an older bucket of this number.
  *
- * Keys count as they are stored: also those that have expired, or are of an older bucket of this number. */
+ * The parts of a deleted collection are removed later, and must stop counting at once. So each large collection has a
+ * size record with the bytes of its parts. The chore that its deletion leaves takes that away, and parts without a size
+ * record do not count. The size is not in the header, because buckets without a quota would pay for keeping it there.
+ *
+ * Stored replies and jobs are in buckets that all buckets share. Each counts through a charge: a record in a hidden
+ * bucket of the one that it is charged to, which has its size and expires with it.
+ *
+ * docs/formats/store.md has the bytes. */
+
+/* The first byte of a record is its stage and these flags. A legacy record has none, and ends at stage 2. */
+enum { STAGE_MASK = 0x0f, FLAG_CURRENT = 0x10, FLAG_UPGRADING = 0x20, LEGACY_COUNTED = 2 };
+/* How many u64 follow that byte. */
+enum { LEGACY_FIGURES = 3, FIGURES = 2 + USE_KINDS };
 
 static enum err get(struct node *node, const struct group *group, enum node_view view,
     uint16_t bucket, struct bytes key, struct bytes *value_out)
@@ -32,34 +46,92 @@ static enum err get(struct node *node, const struct group *group, enum node_view
 
 /* ---- records ---- */
 
-enum err use_read(
-    struct node *node, const struct group *group, uint16_t bucket, struct use_record *record_out)
+static size_t head_size(bool legacy)
+{
+    return 1 + sizeof(uint64_t) * (legacy ? LEGACY_FIGURES : FIGURES);
+}
+
+enum err use_read(struct node *node, const struct group *group, enum node_view view,
+    uint16_t bucket, struct use_record *record_out)
 {
     uint8_t key[USE_KEY_SIZE];
+    int64_t figures[FIGURES] = {0};
     struct bytes value;
     store_u16_be(key, bucket);
-    TRY(get(node, group, NODE_PENDING, USE_BUCKET, bytes_of(key, sizeof key), &value));
-    if (value.size < USE_RECORD_HEAD || value.size > USE_RECORD_HEAD + KEY_SIZE_MAX ||
-        value.at[0] > USE_COUNTED)
+    TRY(get(node, group, view, USE_BUCKET, bytes_of(key, sizeof key), &value));
+    if (value.size == 0) return ERR_CORRUPT;
+    bool legacy = value.at[0] <= LEGACY_COUNTED;
+    size_t head = head_size(legacy);
+    int stage = value.at[0] == LEGACY_COUNTED ? USE_KINDS : value.at[0] & STAGE_MASK;
+    if (value.size < head || value.size > head + KEY_SIZE_MAX || stage > USE_KINDS ||
+        (!legacy && (value.at[0] & ~(STAGE_MASK | FLAG_UPGRADING)) != FLAG_CURRENT))
         return ERR_CORRUPT;
-    for (size_t at = 1; at < USE_RECORD_HEAD; at += 8) {
-        if (load_u64(value.at + at) > QUOTA_MAX) return ERR_CORRUPT;
+    for (size_t i = 0; 1 + 8 * i < head; i++) {
+        if (load_u64(value.at + 1 + 8 * i) > QUOTA_MAX) return ERR_CORRUPT;
+        figures[i] = (int64_t)load_u64(value.at + 1 + 8 * i);
     }
-    *record_out = (struct use_record){.stage = value.at[0],
-        .keys = (int64_t)load_u64(value.at + 1),
-        .bytes = (int64_t)load_u64(value.at + 9),
-        .part_bytes = (int64_t)load_u64(value.at + 17),
-        .next = bytes_skip(value, USE_RECORD_HEAD)};
+    *record_out = (struct use_record){.legacy = legacy,
+        .upgrading = (value.at[0] & FLAG_UPGRADING) != 0,
+        .stage = (enum use_kind)stage,
+        .keys = figures[0],
+        .exempt = figures[FIGURES - 1],
+        .next = bytes_skip(value, head)};
+    memcpy(record_out->bytes, figures + 1, sizeof record_out->bytes);
     return OK;
+}
+
+size_t use_encoded_size(const struct use_record *record)
+{
+    return head_size(record->legacy) + record->next.size;
 }
 
 void use_encode(const struct use_record *record, uint8_t *at)
 {
-    at[0] = (uint8_t)record->stage;
-    store_u64(at + 1, (uint64_t)record->keys);
-    store_u64(at + 9, (uint64_t)record->bytes);
-    store_u64(at + 17, (uint64_t)record->part_bytes);
-    if (record->next.size > 0) memcpy(at + USE_RECORD_HEAD, record->next.at, record->next.size);
+    int64_t figures[FIGURES] = {record->keys, [FIGURES - 1] = record->exempt};
+    size_t head = head_size(record->legacy);
+    memcpy(figures + 1, record->bytes, sizeof record->bytes);
+    if (record->legacy) {
+        at[0] = record->stage == USE_KINDS ? LEGACY_COUNTED : (uint8_t)record->stage;
+    } else {
+        at[0] = (uint8_t)(record->stage | FLAG_CURRENT | (record->upgrading ? FLAG_UPGRADING : 0));
+    }
+    for (size_t i = 0; 1 + 8 * i < head; i++)
+        store_u64(at + 1 + 8 * i, (uint64_t)figures[i]);
+    if (record->next.size > 0) memcpy(at + head, record->next.at, record->next.size);
+}
+
+struct quota_amount use_amount(const struct use_record *record)
+{
+    int64_t bytes = -record->exempt;
+    for (int kind = 0; kind < USE_KINDS; kind++)
+        bytes += record->bytes[kind];
+    return (struct quota_amount){{record->keys, bytes}};
+}
+
+/* The value of a charge or a size record. */
+static enum err decode_size(struct bytes value, int64_t *bytes_out)
+{
+    if (value.size != sizeof(uint64_t) || value.at == NULL || load_u64(value.at) > QUOTA_MAX)
+        return ERR_CORRUPT;
+    *bytes_out = (int64_t)load_u64(value.at);
+    return OK;
+}
+
+enum err use_weigh(enum use_kind kind, struct bytes key, struct bytes value, int64_t *bytes_out)
+{
+    if (kind == USE_CHARGES) return decode_size(value, bytes_out);
+    if (kind == USE_PARTS && key.size < VALUE_ID_SIZE) return ERR_CORRUPT;
+    bool is_sweep = kind == USE_FIELD_EXPIRIES && key.size != FIELD_EXPIRY_KEY_SIZE;
+    *bytes_out = is_sweep ? 0 : (int64_t)(key.size + value.size);
+    return OK;
+}
+
+enum err use_read_size(struct node *node, const struct group *group, enum node_view view,
+    uint16_t bucket, const uint8_t id[VALUE_ID_SIZE], int64_t *bytes_out)
+{
+    struct bytes value;
+    TRY(get(node, group, view, NODE_SIZE_BUCKETS + bucket, bytes_of(id, VALUE_ID_SIZE), &value));
+    return decode_size(value, bytes_out);
 }
 
 static bool note_record(void *ctx, struct bytes stored, const struct value *value)
@@ -90,51 +162,115 @@ void use_look(struct node *node, const struct group *group)
 
 /* ---- effects ---- */
 
-static void add(struct use_record *record, bool is_part, int64_t keys, int64_t bytes)
+static void add(struct use_record *record, enum use_kind kind, struct quota_amount growth)
 {
-    record->keys += is_part ? 0 : keys;
-    *(is_part ? &record->part_bytes : &record->bytes) += bytes;
+    int64_t bytes = growth.of[QUOTA_BYTES];
+    record->keys += kind == USE_KEYS ? growth.of[QUOTA_KEYS] : 0;
+    record->bytes[kind] += bytes;
+    /* the exemption ends as field expiries go, so it never makes the usage rise */
+    if (kind == USE_FIELD_EXPIRIES && bytes < 0)
+        record->exempt = record->exempt + bytes > 0 ? record->exempt + bytes : 0;
 }
 
-static bool has_counted(const struct use_record *record, bool is_part, struct bytes key)
+static bool has_counted(const struct use_record *record, enum use_kind kind, struct bytes key)
 {
-    enum use_stage stage = is_part ? USE_COUNTS_PARTS : USE_COUNTS_KEYS;
-    return record->stage > stage ||
-        (record->stage == stage && bytes_compare(key, record->next) < 0);
+    return record->stage > kind || (record->stage == kind && bytes_compare(key, record->next) < 0);
 }
 
-/* Adds what a key has after the effect, less what it has in the view. */
-static enum err add_change(struct node *node, const struct group *group, enum node_view view,
-    const struct effect *effect, size_t value_size, struct use_record *record)
+/* What a key has after the effect, less what it has in the view. */
+static enum err growth_by(struct node *node, const struct group *group, enum node_view view,
+    const struct effect *effect, struct quota_amount *growth_out)
 {
-    bool is_part = effect->bucket >= NODE_BUCKETS_MAX;
+    enum use_kind kind = use_kind_of(effect->bucket);
+    bool puts = effect->kind == EFFECT_PUT;
+    int64_t before = 0, after = 0;
     struct bytes old;
-    enum err err = get(node, group, view, effect->bucket, effect->key, &old);
-    if (err == OK) add(record, is_part, -1, -(int64_t)(effect->key.size + old.size));
-    if (effect->kind == EFFECT_PUT)
-        add(record, is_part, 1, (int64_t)(effect->key.size + value_size));
+    enum err found = get(node, group, view, effect->bucket, effect->key, &old);
+    if (found != OK && found != ERR_NOT_FOUND) return found;
+    if (found == OK) TRY(use_weigh(kind, effect->key, old, &before));
+    if (puts) TRY(use_weigh(kind, effect->key, effect->value, &after));
+    *growth_out = (struct quota_amount){{puts - (found == OK), after - before}};
+    return OK;
+}
+
+/* Adds parts to their collection's size, in *size. ERR_NOT_FOUND: they do not count, because the collection is
+ * deleted. */
+static enum err resize(
+    struct node *node, const struct group *group, uint16_t bucket, struct use_size *size)
+{
+    uint8_t key[DELETED_KEY_SIZE];
+    struct bytes chore;
+    int64_t before = 0;
+    enum err err = use_read_size(node, group, NODE_PENDING, bucket, size->id, &before);
+    if (err == ERR_NOT_FOUND && size->bytes > 0) {
+        err = get(node, group, NODE_PENDING, NODE_CHORE_BUCKETS + bucket,
+            chore_deleted_key(size->id, key), &chore);
+        if (err == OK) return ERR_NOT_FOUND;
+        if (err == ERR_NOT_FOUND) err = OK;
+    }
+    TRY(err);
+    size->bytes += before;
+    return size->bytes < 0 ? ERR_CORRUPT : OK;
+}
+
+static bool deletes_collection(const struct effect *effect)
+{
+    uint8_t key[DELETED_KEY_SIZE];
+    return use_kind_of(effect->bucket) == USE_FIELD_EXPIRIES && effect->kind == EFFECT_PUT &&
+        effect->key.size == sizeof key &&
+        bytes_equal(effect->key, chore_deleted_key(effect->key.at, key));
+}
+
+/* Of an effect on one key: adds to *after, and fills in the change of a size record. */
+static enum err follow_key(struct node *node, const struct group *group,
+    const struct effect *effect, struct use_record *after, struct use_change *change)
+{
+    uint16_t bucket = change->note.bucket;
+    enum use_kind kind = use_kind_of(effect->bucket);
+    struct quota_amount growth = {0};
+    enum err err = OK;
+    if (deletes_collection(effect)) {
+        int64_t bytes = 0;
+        err = use_read_size(node, group, NODE_PENDING, bucket, effect->key.at, &bytes);
+        kind = USE_PARTS;
+        growth.of[QUOTA_BYTES] = -bytes;
+        change->resizes = err == OK;
+    } else {
+        TRY(growth_by(node, group, NODE_PENDING, effect, &growth));
+        change->note.counted = has_counted(after, kind, effect->key);
+        change->resizes = kind == USE_PARTS && !after->legacy && change->note.counted &&
+            growth.of[QUOTA_BYTES] != 0;
+        change->size.bytes = growth.of[QUOTA_BYTES];
+    }
+    if (change->resizes) memcpy(change->size.id, effect->key.at, VALUE_ID_SIZE);
+    if (change->resizes && change->size.bytes != 0)
+        err = resize(node, group, bucket, &change->size);
+    if (err == OK) add(after, kind, growth);
+    change->resizes = change->resizes && err == OK;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
 enum err use_follow(struct node *node, const struct group *group, const struct effect *effect,
-    size_t value_size, struct use_record *record_out, struct use_note *note_out)
+    struct use_change *change_out)
 {
     uint16_t bucket = effect->bucket % NODE_BUCKETS_MAX;
-    bool is_part = effect->bucket != bucket, clears = effect->kind == EFFECT_CLEAR_BUCKET;
-    struct use_record before;
-    TRY(use_read(node, group, bucket, &before));
-    struct use_record after = before;
-    if (clears) {
-        add(&after, is_part, -after.keys, is_part ? -after.part_bytes : -after.bytes);
-    } else {
-        TRY(add_change(node, group, NODE_PENDING, effect, value_size, &after));
+    enum use_kind kind = use_kind_of(effect->bucket);
+    struct use_change change = {
+        .note = {.effects = node->txn.effects.count, .bucket = bucket, .counted = true}};
+    TRY(use_read(node, group, NODE_PENDING, bucket, &change.record));
+    struct use_record before = change.record, after = before;
+    if (effect->kind == EFFECT_CLEAR_BUCKET) {
+        add(&after, kind, (struct quota_amount){{-after.keys, -after.bytes[kind]}});
+        change.clears_sizes = kind == USE_PARTS && !after.legacy;
+    } else if (!before.legacy || kind <= USE_PARTS) {
+        TRY(follow_key(node, group, effect, &after, &change));
     }
-    *note_out = (struct use_note){.effects = node->txn.effects.count,
-        .bucket = bucket,
-        .counted = clears || has_counted(&before, is_part, effect->key),
-        .growth = use_amount(&after)};
-    quota_add(&note_out->growth, use_amount(&before), -1);
-    *record_out = note_out->counted ? after : before;
+    change.note.growth = use_amount(&after);
+    quota_add(&change.note.growth, use_amount(&before), -1);
+    if (change.note.counted) change.record = after;
+    change.rewrites = change.note.counted &&
+        (after.keys != before.keys || memcmp(after.bytes, before.bytes, sizeof after.bytes) != 0);
+    *change_out = change;
     return OK;
 }
 
@@ -165,62 +301,115 @@ struct slice {
     struct bytes from, until;
     bool ends;
     struct use_record *record;
+    struct use_sizes *sizes; /* not NULL: the keys are parts, and are summed by collection here */
     enum err err;
 };
+
+static enum err add_found(struct slice *slice, struct bytes key, struct quota_amount amount)
+{
+    struct use_record *record = slice->record;
+    if (slice->sizes == NULL) {
+        record->keys += record->stage == USE_KEYS ? amount.of[QUOTA_KEYS] : 0;
+        record->bytes[record->stage] += amount.of[QUOTA_BYTES];
+        if (record->stage == USE_FIELD_EXPIRIES && record->upgrading)
+            record->exempt += amount.of[QUOTA_BYTES];
+        return OK;
+    }
+    size_t i = slice->sizes->all.count;
+    while (
+        i > 0 && !bytes_have_prefix(key, bytes_of(slice->sizes->all.at[i - 1].id, VALUE_ID_SIZE)))
+        i--;
+    if (i == 0) {
+        if (key.size < VALUE_ID_SIZE) return OK;
+        if (!ARRAY_ROOM(&slice->sizes->all, 1)) return ERR_NOMEM;
+        i = ++slice->sizes->all.count;
+        slice->sizes->all.at[i - 1].bytes = 0;
+        memcpy(slice->sizes->all.at[i - 1].id, key.at, VALUE_ID_SIZE);
+    }
+    slice->sizes->all.at[i - 1].bytes += amount.of[QUOTA_BYTES];
+    return OK;
+}
 
 /* A damaged value has no size that anybody knows. Whatever replaces it has the bucket counted anew. */
 static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room)
 {
-    enum { SLICE_BYTES = 4 << 20 };
+    enum { SLICE_BYTES = 4 << 20, SLICE_SIZES = 64 };
     struct engine_cursor *cursor;
     struct bytes from = effect_stored_key(room, slice->bucket, slice->from), stored;
     enum err err;
     TRY(engine_cursor_open(slice->node->host.engine, slice->group->id, from, false, &cursor));
-    for (size_t bytes = 0;; limit--) {
+    for (size_t bytes = 0; slice->err == OK; limit--) {
         struct value value = {0};
         err = engine_cursor_next(cursor, &stored, &value);
+        if (err != OK && err != ERR_CORRUPT && err != ERR_NOT_FOUND) slice->err = err;
         if ((err != OK && err != ERR_CORRUPT) || load_u16_be(stored.at) != slice->bucket) break;
         struct bytes key = bytes_skip(stored, 2);
-        if (limit == 0 || bytes > SLICE_BYTES) {
+        if (limit == 0 || bytes > SLICE_BYTES ||
+            (slice->sizes != NULL && slice->sizes->all.count == SLICE_SIZES)) {
             slice->until = bytes_of(memcpy(room, key.at, key.size), key.size);
             slice->ends = false;
             break;
         }
-        size_t size = key.size + (err == OK ? value.bytes.size : 0);
-        add(slice->record, slice->bucket >= NODE_BUCKETS_MAX, 1, (int64_t)size);
-        bytes += size;
+        struct quota_amount amount = {{1, 0}};
+        if (err != OK) value.bytes.size = 0;
+        (void)!use_weigh(slice->record->stage, key, value.bytes, &amount.of[QUOTA_BYTES]);
+        slice->err = add_found(slice, key, amount);
+        bytes += key.size + value.bytes.size;
     }
     engine_cursor_close(cursor);
-    return err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : err;
+    return slice->err;
 }
 
 static void add_pending(void *ctx, const struct pending_entry *entry)
 {
     struct slice *slice = ctx;
     const struct effect *effect = &entry->effect;
+    struct quota_amount growth;
     if (bytes_compare(effect->key, slice->from) < 0 ||
         (!slice->ends && bytes_compare(effect->key, slice->until) >= 0) || slice->err != OK)
         return;
-    slice->err = add_change(
-        slice->node, slice->group, NODE_COMMITTED, effect, effect->value.size, slice->record);
+    slice->err = growth_by(slice->node, slice->group, NODE_COMMITTED, effect, &growth);
+    if (slice->err == OK) slice->err = add_found(slice, effect->key, growth);
+}
+
+/* Turns the sums of a slice into size records, and leaves out deleted collections. */
+static enum err add_sizes(const struct slice *slice, uint16_t bucket)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < slice->sizes->all.count; i++) {
+        struct use_size size = slice->sizes->all.at[i];
+        int64_t found = size.bytes;
+        enum err err = resize(slice->node, slice->group, bucket, &size);
+        if (err == ERR_NOT_FOUND) continue;
+        TRY(err);
+        slice->record->bytes[USE_PARTS] += found;
+        slice->sizes->all.at[kept++] = size;
+    }
+    slice->sizes->all.count = kept;
+    return OK;
 }
 
 enum err use_count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit,
-    struct use_record *record, uint8_t room[KEY_SIZE_MAX_STORED])
+    struct use_record *record, struct use_sizes *sizes, uint8_t room[KEY_SIZE_MAX_STORED])
 {
-    while (record->stage != USE_COUNTED) {
+    while (record->stage != USE_KINDS) {
+        bool of_parts = record->stage == USE_PARTS;
         struct slice slice = {.node = node,
             .group = group,
-            .bucket = record->stage == USE_COUNTS_KEYS ? bucket : NODE_PART_BUCKETS + bucket,
+            .bucket = use_bucket_of(record->stage, bucket),
             .from = record->next,
             .ends = true,
-            .record = record};
+            .record = record,
+            .sizes = of_parts && !record->legacy ? sizes : NULL};
         if (pending_cleared(&group->pending, slice.bucket)) return ERR_AGAIN;
         TRY(add_committed(&slice, limit, room));
         pending_each(&group->pending, slice.bucket, add_pending, &slice);
+        TRY(slice.err);
+        if (slice.sizes != NULL) TRY(add_sizes(&slice, bucket));
         record->next = slice.until;
-        if (slice.err != OK || !slice.ends) return slice.err;
-        record->stage++;
+        if (!slice.ends) return OK;
+        record->stage = of_parts && record->legacy ? USE_KINDS : record->stage + 1;
     }
+    record->upgrading = false;
     return OK;
 }

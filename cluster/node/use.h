@@ -3,44 +3,78 @@
 
 #include "cluster/node/node_internal.h"
 
-/* The records in which ranges count what buckets use; for txn.c and quota.c. Nothing here writes an effect. */
+/* The records in which ranges count what buckets use; for txn.c, quota.c and use_check.c. Nothing here writes an
+ * effect. */
 
 /* Hidden. A key is a bucket's id, big-endian. */
-enum { USE_BUCKET = NODE_BUCKETS_MAX + 65, USE_KEY_SIZE = 2, USE_RECORD_HEAD = 25 };
+enum { USE_BUCKET = NODE_BUCKETS_MAX + 65, USE_KEY_SIZE = 2 };
 
-enum use_stage { USE_COUNTS_KEYS, USE_COUNTS_PARTS, USE_COUNTED };
+/* What counts, in the order in which a walk counts it. Each kind has a bucket of its own: use_bucket_of(). */
+enum use_kind { USE_KEYS, USE_PARTS, USE_FIELD_EXPIRIES, USE_CHARGES, USE_KINDS };
 
 struct use_record {
-    enum use_stage stage;
-    int64_t keys, bytes, part_bytes;
+    bool legacy; /* written below LEVEL_USAGE: counts only keys, and all parts that are stored */
+    bool upgrading; /* was legacy, and the walk has not ended */
+    enum use_kind stage; /* the kind that the walk is at; USE_KINDS: all is counted */
+    int64_t keys, bytes[USE_KINDS];
+    int64_t exempt; /* bytes of field expiries from before the upgrade, which the quota ignores */
     struct bytes next; /* in its stage the keys before this one are counted; borrows */
 };
 
-static inline struct quota_amount use_amount(const struct use_record *record)
+static inline uint16_t use_bucket_of(enum use_kind kind, uint16_t bucket)
 {
-    return (struct quota_amount){{record->keys, record->bytes + record->part_bytes}};
+    static const uint16_t firsts[USE_KINDS] = {
+        0, NODE_PART_BUCKETS, NODE_CHORE_BUCKETS, NODE_CHARGE_BUCKETS};
+    return (uint16_t)(firsts[kind] + bucket);
 }
 
+/* Of the entries in a visible or hidden bucket. USE_KINDS: they do not count. */
+static inline enum use_kind use_kind_of(uint16_t bucket)
+{
+    enum use_kind kind = USE_KEYS;
+    while (kind < USE_KINDS && use_bucket_of(kind, bucket % NODE_BUCKETS_MAX) != bucket)
+        kind++;
+    return kind;
+}
+
+struct quota_amount use_amount(const struct use_record *record);
+/* The bytes that an entry of this kind counts for. ERR_CORRUPT. */
+enum err use_weigh(
+    enum use_kind kind, struct bytes key, struct bytes value, int64_t *bytes_out) MUST_CHECK;
+
 /* ERR_NOT_FOUND: the range does not count the bucket. Others: the record cannot be read. */
-enum err use_read(struct node *node, const struct group *group, uint16_t bucket,
-    struct use_record *record_out) MUST_CHECK;
-/* Writes USE_RECORD_HEAD bytes, and those of `next`. */
+enum err use_read(struct node *node, const struct group *group, enum node_view view,
+    uint16_t bucket, struct use_record *record_out) MUST_CHECK;
+size_t use_encoded_size(const struct use_record *record);
 void use_encode(const struct use_record *record, uint8_t *at);
-/* Counts further keys; their last one is kept in `room`. */
+/* Reads the size record of the large collection with this id. ERR_NOT_FOUND: none of its parts count. */
+enum err use_read_size(struct node *node, const struct group *group, enum node_view view,
+    uint16_t bucket, const uint8_t id[VALUE_ID_SIZE], int64_t *bytes_out) MUST_CHECK;
+
+/* The size record of a large collection as it is to be written; with 0 bytes, deleted. */
+struct use_size {
+    uint8_t id[VALUE_ID_SIZE];
+    int64_t bytes;
+};
+struct use_sizes {
+    ARRAY(struct use_size) all;
+};
+/* Counts up to `limit` further entries of each kind; the next key is kept in `room`. The caller writes the size
+ * records that are appended to `sizes` together with the record, and frees them. */
 enum err use_count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit,
-    struct use_record *record, uint8_t room[KEY_SIZE_MAX_STORED]) MUST_CHECK;
+    struct use_record *record, struct use_sizes *sizes,
+    uint8_t room[KEY_SIZE_MAX_STORED]) MUST_CHECK;
 
 /* Finds out which buckets the range counts, once in a term. */
 void use_look(struct node *node, const struct group *group);
 
-/* The range may count the bucket, or the one whose parts it has. Cheap: all writes ask. */
+/* The range may count the bucket, or the one that this hidden bucket belongs to. Cheap: all writes ask. */
 static inline bool use_concerns(struct node *node, const struct group *group, uint16_t bucket)
 {
     const struct lead *lead = &node->leads[group->id];
     if (lead->use_term != group->raft.term) use_look(node, group);
     uint32_t id = bucket % NODE_BUCKETS_MAX;
-    return (lead->counts[id / 64] >> id % 64 & 1) != 0 &&
-        (bucket == id || bucket == NODE_PART_BUCKETS + id);
+    return (lead->counts[id / 64] >> id % 64 & 1) != 0 && use_kind_of(bucket) != USE_KINDS;
 }
 
 static inline void use_set_counts(struct lead *lead, uint16_t bucket, bool counts)
@@ -49,13 +83,26 @@ static inline void use_set_counts(struct lead *lead, uint16_t bucket, bool count
     *word = counts ? *word | bit : *word & ~bit;
 }
 
-/* What becomes of the record by an effect that is not in the transaction yet, and what that adds. ERR_NOT_FOUND: there
- * is no record. Others: nobody can say, and the record is to go. */
+/* What has to be written together with an effect. */
+struct use_change {
+    struct use_record record;
+    struct use_note note;
+    bool rewrites; /* the record */
+    bool resizes, clears_sizes; /* `size`; all size records of the bucket */
+    struct use_size size;
+};
+/* For an effect that is not in the transaction yet. Its value need only have a size, unless it is a charge.
+ * ERR_NOT_FOUND: there is no record. Others: nobody can say, and the record is to go. */
 enum err use_follow(struct node *node, const struct group *group, const struct effect *effect,
-    size_t value_size, struct use_record *record_out, struct use_note *note_out) MUST_CHECK;
+    struct use_change *change_out) MUST_CHECK;
 /* The open transaction has it now; there is room in use.notes. */
 void use_note(struct node *node, const struct use_note *note);
 /* It has lost its effects from this one on. */
 void use_undo(struct node *node, size_t effects);
+
+/* ---- txn.c ---- */
+
+/* In the open transaction. False: no room. */
+bool txn_put_size(struct node *node, uint16_t range, uint16_t bucket, const struct use_size *size);
 
 #endif

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/call/quota.h"
+#include "cluster/node/quota.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 #include "cluster/op/own.h"
@@ -98,6 +99,29 @@ uint64_t job_awaits(struct bytes id)
     return hash64(JOB_WAITING_BUCKET, id);
 }
 
+/* The bucket of a job that waits; NODE_SPREAD: it was dropped, or the record cannot be read. */
+static uint16_t bucket_of(struct node *node, struct bytes id)
+{
+    struct waiting waiting = {0};
+    struct value value;
+    bool there = node_get(node, NODE_PENDING, JOB_WAITING_BUCKET, id, &value) == OK &&
+        read_waiting(value.bytes, &waiting) &&
+        node_bucket_state(node, waiting.bucket, waiting.generation) == NODE_BUCKET_THERE;
+    forward_arguments_deinit(&waiting.arguments);
+    return there ? waiting.bucket : NODE_SPREAD;
+}
+
+/* Counts the job's record for the quota of its bucket, in the place of an earlier one. False: no room, which is
+ * answered. */
+static bool charge(struct call *call, uint16_t bucket, struct bytes id, size_t size)
+{
+    struct node *node = call->node;
+    uint16_t range = node_range_of(node, JOB_WAITING_BUCKET, id);
+    if (node_charge(node, range, bucket, id, size, node_now_ms(node) + JOB_KEPT_MS)) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
 /* In the open transaction: the job does not wait any more. False: no room, which is answered. */
 static bool put_end(struct call *call, struct bytes id, const struct job_record *ended)
 {
@@ -107,7 +131,7 @@ static bool put_end(struct call *call, struct bytes id, const struct job_record 
     forward_put_u8(&record, (uint8_t)ended->state);
     forward_put_text(&record, ended->name);
     forward_put_text(&record, ended->result);
-    bool done = !record.failed &&
+    bool done = !record.failed && charge(call, bucket_of(call->node, id), id, record.size) &&
         call_put_hidden(call, JOB_ENDED_BUCKET, id, buffer_view(&record),
             node_now_ms(call->node) + JOB_KEPT_MS) &&
         call_delete_hidden(call, JOB_WAITING_BUCKET, id);
@@ -128,18 +152,24 @@ static struct bytes error_text(const struct answer *answer)
     return piece.text;
 }
 
-static bool run_within_quota(struct call *call, const struct job_work *work, struct buffer *result)
+/* The quota applies to what the job writes and to its result, together. */
+static bool finish(struct call *call, struct bytes id, const struct job_work *work)
 {
     struct quota_mark mark;
-    if (call->host->quotas == NULL) return job_perform(call, work, result);
-    quota_before(call, &mark);
-    if (job_perform(call, work, result)) quota_after(call, &mark);
-    return call->answer.error == ANSWER_SOUND;
+    struct buffer result = {0};
+    bool limited = call->host->quotas != NULL;
+    if (limited) quota_before(call, &mark);
+    bool done = job_perform(call, work, &result);
+    struct job_record ended = {
+        .state = JOB_STATE_FINISHED, .name = work->name, .result = buffer_view(&result)};
+    if (done && put_end(call, id, &ended) && limited) quota_after(call, &mark);
+    buffer_deinit(&result);
+    return done && call->answer.error == ANSWER_SOUND;
 }
 
 /* Runs it in the open transaction; false: an error is answered. */
-static bool run(struct call *call, bool sound, enum node_bucket_state state, struct job_work *work,
-    struct buffer *result)
+static bool run(struct call *call, struct bytes id, bool sound, enum node_bucket_state state,
+    struct job_work *work)
 {
     uint16_t range;
     if (!sound)
@@ -152,7 +182,7 @@ static bool run(struct call *call, bool sound, enum node_bucket_state state, str
             call->range) /* it is from a cluster with fewer ranges, or the keys are together now */
         answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     else
-        return job_work_of(call, work) && run_within_quota(call, work, result);
+        return job_work_of(call, work) && finish(call, id, work);
     return false;
 }
 
@@ -160,24 +190,19 @@ static bool run(struct call *call, bool sound, enum node_bucket_state state, str
 static bool perform(struct call *call, struct bytes id, bool sound, enum node_bucket_state state)
 {
     struct job_work work = {0};
-    struct buffer result = {0};
     /* also one that does not get to run is somebody's */
     if (sound && call->argc > JOB_NAME)
         (void)job_get_text(call->argv[JOB_NAME], &work.name, &work.text);
-    bool done = run(call, sound, state, &work, &result);
-    struct job_record ended = {
-        .state = JOB_STATE_FINISHED, .name = work.name, .result = buffer_view(&result)};
-    done = done && put_end(call, id, &ended);
+    bool done = run(call, id, sound, state, &work);
     ASSERT_IF(!done, call->answer.error != ANSWER_SOUND);
     if (!done && !call->retry) {
         /* only why it has failed is kept: also if there can be no room for what it writes */
         node_txn_abort(call->node);
         node_txn_begin(call->node);
-        ended.state = JOB_STATE_FAILED;
-        ended.result = error_text(&call->answer);
+        struct job_record ended = {
+            .state = JOB_STATE_FAILED, .name = work.name, .result = error_text(&call->answer)};
         done = put_end(call, id, &ended);
     }
-    buffer_deinit(&result);
     return done;
 }
 
@@ -287,7 +312,8 @@ void job_run_submit(struct call *call)
     if (record.failed || id.size == 0) {
         reply_no_memory(call);
     } else if (call_put_hidden(
-                   call, JOB_WAITING_BUCKET, id, buffer_view(&record), now_ms + DUE_MS)) {
+                   call, JOB_WAITING_BUCKET, id, buffer_view(&record), now_ms + DUE_MS) &&
+        charge(call, call->bucket, id, record.size)) {
         answer_bytes(&call->answer, id);
     }
     buffer_deinit(&record);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "cluster/call/wait.h"
 #include "cluster/codec/versioned_v1.h"
+#include "cluster/node/quota.h"
 #include "cluster/op/rights.h"
 
 /* Exactly-once writes: DURAMEN.ONCE client sequence command ...
@@ -90,12 +91,12 @@ static void remember(
         reply = buffer_view(&packed);
     }
     once_remember(&next, record, (uint64_t)sequence, reply);
-    uint8_t *at = packed.failed || next.failed ? NULL
-                                               : node_put(call->node, ONCE_BUCKET, key, next.size,
-                                                     node_now_ms(call->node) + ONCE_EXPIRY_MS);
-    if (at != NULL) {
-        memcpy(at, next.at, next.size);
-    } else {
+    uint16_t range = node_range_of(call->node, ONCE_BUCKET, key);
+    struct value value = {
+        .bytes = buffer_view(&next), .expires_ms = node_now_ms(call->node) + ONCE_EXPIRY_MS};
+    if (packed.failed || next.failed ||
+        !node_put_value(call->node, range, ONCE_BUCKET, key, &value) ||
+        !node_charge(call->node, range, call->bucket, key, next.size, value.expires_ms)) {
         answer_back(&call->answer, mark);
         reply_no_room(call);
     }

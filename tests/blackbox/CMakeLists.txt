@@ -204,6 +204,7 @@ script_test(edges.py LABELS "cluster;long")
 script_test(quotas.py ARGS test_keys_and_bytes_on_one_node test_eviction_on_one_node test_rate_and_connections_of_a_user
   LABELS quick)
 script_test(stored_replies.py LABELS "cluster;once")
+script_test(quota_usage.py LABELS "cluster;once")
 script_test(quotas.py NAME quotas_three ARGS test_the_bound_through_three_nodes LABELS "cluster;once")
 script_test(quotas.py NAME quotas_all ARGS test_all_ways_of_writing_through_three_nodes
   test_hot_keys_survive_a_writer_through_another_node test_the_bound_through_failovers_restarts_and_moves

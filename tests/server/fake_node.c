@@ -1126,6 +1126,13 @@ bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t
     return false;
 }
 
+bool node_charge(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, int64_t expires_ms)
+{
+    (void)node, (void)range, (void)bucket, (void)key, (void)value_size, (void)expires_ms;
+    return true;
+}
+
 void node_use_tidy(struct node *node)
 {
     (void)node;

@@ -24,7 +24,7 @@ CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/quota cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
                        "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/acl/acl.h cluster/node "
 CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
-               "cluster/node/quota.h cluster/quota " \
+               "cluster/node/quota.h cluster/node/chore.h cluster/quota " \
                "cluster/node/users.h cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h cluster/acl/acl.h "
 SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop tls "
 FOLDERS = {

@@ -1,0 +1,30 @@
+#ifndef CLUSTER_NODE_CHORE_H
+#define CLUSTER_NODE_CHORE_H
+
+#include "base/hash.h"
+#include "cluster/node/node.h"
+
+/* The keys of chores, in NODE_CHORE_BUCKETS (docs/formats/collections.md). The results borrow from `at`. */
+
+enum { DELETED_KEY_SIZE = VALUE_ID_SIZE + 8, FIELD_EXPIRY_KEY_SIZE = 2 + 16 };
+
+/* Of the chore that removes the parts of a deleted collection. */
+static inline struct bytes chore_deleted_key(
+    const uint8_t id[VALUE_ID_SIZE], uint8_t at[DELETED_KEY_SIZE])
+{
+    memcpy(at, id, VALUE_ID_SIZE);
+    store_u64(at + VALUE_ID_SIZE, 0);
+    return bytes_of(at, DELETED_KEY_SIZE);
+}
+
+/* Of the chore that removes the expired fields of the hash under `key`. */
+static inline struct bytes chore_field_expiry_key(
+    const struct node *node, uint16_t bucket, struct bytes key, uint8_t at[FIELD_EXPIRY_KEY_SIZE])
+{
+    store_u16_be(at, node_slot_of(node, bucket, key));
+    store_u64(at + 2, hash64(0, key));
+    store_u64(at + 10, hash64(1, key));
+    return bytes_of(at, FIELD_EXPIRY_KEY_SIZE);
+}
+
+#endif
