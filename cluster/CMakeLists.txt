@@ -8,7 +8,7 @@ layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_directory SOURCES directory/vertex.c directory/home.c USES base)
 layer(cluster_gossip SOURCES gossip/record.c gossip/items.c gossip/counter.c gossip/set.c USES base)
 layer(cluster_jobs SOURCES jobs/compile.c jobs/lexer.c jobs/plain.c jobs/run.c jobs/value.c jobs/schedule.c USES base)
-layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c
+layer(cluster_collection SOURCES collection/work.c collection/page.c collection/parts.c collection/tree.c collection/collection.c collection/sweep.c collection/check.c
   collection/stream_form.c collection/stream.c collection/stream_group.c USES base m)
 layer(cluster_rdb SOURCES rdb/crc64.c rdb/reader.c rdb/packed.c rdb/read.c rdb/writer.c rdb/write.c
   rdb/stream_read.c rdb/stream_write.c USES cluster_collection)
@@ -43,7 +43,7 @@ layer(cluster_call
   USES cluster_quota cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/watch_slices.c op/once.c op/execution.c
-    op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/clear.c
+    op/execute.c op/execute_range.c op/route.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/structure.c op/clear.c
     op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c

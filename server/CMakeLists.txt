@@ -28,7 +28,9 @@ add_executable(duramen
   cli/backup_finish.c
   cli/backup_folder.c
   cli/backup_key.c
+  cli/backup_drop.c
   cli/backup_series.c
+  cli/backup_structure.c
   cli/backup_stop.c
   cli/bench_nodes.c
   cli/bucket.c

@@ -22,6 +22,7 @@
 #include "cluster/call/messages.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
+#include "cluster/op/structure.h"
 #include "cluster/op/users_news.h"
 #include "server/address.h"
 #include "server/http/http.h"
@@ -595,6 +596,7 @@ static struct node_config node_config_of(
         .joined = folder->identity.node_number != 1,
         .background = true,
         .scrub = config->scrub,
+        .checker = &structure_checker,
         .ctx = server,
         .on_tickets = on_tickets,
         .execute = on_execute,

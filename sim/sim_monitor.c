@@ -4,6 +4,7 @@
 
 #include "base/buffer.h"
 #include "cluster/leaderless/leaderless.h"
+#include "cluster/op/structure.h"
 #include "cluster/own/own.h"
 #include "sim/sim_cluster_internal.h"
 
@@ -12,9 +13,49 @@
 enum {
     CLOSE_BEHIND = 64,
     SHOWN_KEY = 40,
+    STRUCTURE_ENTRIES = 64, /* between two checks of the collections of a range, on its leader */
     META_VOTERS = 3, /* of the meta group in clusters of any size; everybody else is a learner */
     PROGRESS_MS = 5000, /* a range has taken a write within this while a majority is well */
 };
+
+/* ---- the structure of collections ---- */
+
+struct structure {
+    struct range_check check;
+    const struct machine *machine;
+    uint16_t range;
+};
+
+static void on_broken(void *ctx, const struct range_finding *finding)
+{
+    const struct structure *structure = ctx;
+    char text[RANGE_FINDING_TEXT_SIZE];
+    sim_cluster_violation(structure->machine->cluster, "on m%u, %s", structure->machine->index,
+        range_finding_text(finding, structure->range, text));
+}
+
+static bool add_to_structure(void *ctx, struct bytes key, const struct value *value)
+{
+    structure_checker.add(ctx, key, value);
+    return true;
+}
+
+/* The replica has applied a state of the range, not a mixture from a snapshot. Once a store has rotted nothing is
+ * checked: a page that cannot be read orphans those below it, and reading it here would find it before the node. */
+static void check_structure(const struct machine *machine, uint16_t range)
+{
+    size_t memory = RANGE_CHECK_MEMORY;
+    struct structure structure = {.machine = machine, .range = range};
+    struct engine *engine = node_engine(machine->node);
+    if (range == 0 || machine->cluster->result->faults[SIM_FAULT_ROT_STORE] > 0) return;
+    structure.check =
+        (struct range_check){.memory = &memory, .ctx = &structure, .found = on_broken};
+    enum err err =
+        engine_scan(engine, range, bytes_of(NULL, 0), false, add_to_structure, &structure.check);
+    engine_read_done(engine);
+    bool checked = structure_checker.end(&structure.check, err == OK);
+    ASSERT(checked && memory == RANGE_CHECK_MEMORY);
+}
 
 /* ---- one leader a term ---- */
 
@@ -85,6 +126,9 @@ static void check_group(struct machine *machine, uint16_t group)
         sim_cluster_violation(machine->cluster, "range %u on m%u applied %llu of %llu committed",
             group, machine->index, (unsigned long long)range.applied,
             (unsigned long long)range.committed);
+    if (applied / STRUCTURE_ENTRIES != watched->applied / STRUCTURE_ENTRIES &&
+        node_serves(machine->node, group))
+        check_structure(machine, group);
     uint64_t serves_ns = 0;
     if (node_serves(machine->node, group))
         serves_ns = watched->serves_ns != 0 && range.term == watched->term
@@ -433,6 +477,7 @@ static void compare_group(struct sim_cluster *cluster, uint16_t group)
         if (err != OK)
             sim_cluster_violation(cluster, "range %u cannot be read on m%u: %s", group,
                 machine->index, err_name(err));
+        check_structure(machine, group);
         if (reference == NULL)
             reference = machine;
         else

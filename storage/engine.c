@@ -611,6 +611,8 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out)
         .given_bytes = atomic_load(&engine->compaction.given_bytes),
         .scrubbed = atomic_load(&engine->scrub.values),
         .scrub_rounds = atomic_load(&engine->scrub.rounds),
+        .broken = atomic_load(&engine->scrub.broken),
+        .orphans = atomic_load(&engine->scrub.orphans),
         .expires = engine->active.expiry.count + engine->sealed.expiry.count,
     };
     wal_stats(engine->wal, &stats_out->wal);

@@ -6,6 +6,7 @@
 #include "storage/effect.h"
 #include "storage/kv.h"
 #include "storage/memtable.h"
+#include "storage/range_check.h"
 #include "storage/range_meta.h"
 #include "wal/wal.h"
 
@@ -46,6 +47,7 @@ struct engine_config {
         create; /* nothing was ever served from here; if not set, a missing store or log is damage */
     bool turns; /* engine_flush() ends every turn in which engine_poll() ran */
     bool scrub; /* visit every stored value in the background */
+    const struct range_checker *checker; /* for the scrub; may be NULL */
     void *ctx;
     /* Records up to lsn are durable. From engine_poll() and engine_flush(). */
     void (*on_durable)(void *ctx, lsn_t lsn);
@@ -249,6 +251,7 @@ struct engine_stats {
     uint64_t given_bytes; /* disk space that they gave back */
     uint64_t scrubbed; /* values checked by the scrub */
     uint64_t scrub_rounds;
+    uint64_t broken, orphans; /* collections and pages, by the scrub's last pass over each range */
     uint64_t expires; /* keys with an expiry (an estimate) */
 };
 /* Counters are since engine_open(). */

@@ -307,6 +307,8 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     TRY(checkpoint_init(&engine->checkpoint, &checkpoint_config));
     compaction_init(&engine->compaction, ops, engine->kv);
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
+    if (config->checker != NULL)
+        TRY(scrub_set_checker(&engine->scrub, config->checker, config->ranges - config->local));
     TRY(open_streams(engine));
     TRY(open_log(engine, report, fresh));
     return config->scrub && config->background ? scrub_start(&engine->scrub) : OK;
@@ -379,6 +381,6 @@ void engine_close(struct engine *engine, bool checkpoint)
 
 enum err engine_set_scrub(struct engine *engine, bool on)
 {
-    scrub_deinit(&engine->scrub);
+    scrub_stop(&engine->scrub);
     return on ? scrub_start(&engine->scrub) : OK;
 }

@@ -47,18 +47,13 @@ __attribute__((format(printf, 3, 4))) static void found(
 /* bucket and key as a person reads them */
 static const char *show_key(struct bytes key, char at[SHOWN_SIZE])
 {
-    enum { SHOWN = 100 };
+    char text[RANGE_KEY_TEXT_SIZE];
     if (key.size < 2) {
         snprintf(at, SHOWN_SIZE, "a key of %zu bytes", key.size);
         return at;
     }
-    size_t used = (size_t)snprintf(at, SHOWN_SIZE, "bucket %u, key \"", load_u16_be(key.at));
-    for (size_t i = 2; i < key.size && i < SHOWN; i++) {
-        uint8_t c = key.at[i];
-        bool plain = c >= ' ' && c < 127 && c != '"' && c != '\\';
-        used += (size_t)snprintf(at + used, SHOWN_SIZE - used, plain ? "%c" : "\\x%02x", c);
-    }
-    snprintf(at + used, SHOWN_SIZE - used, "%s", key.size > SHOWN ? "...\"" : "\"");
+    snprintf(at, SHOWN_SIZE, "bucket %u, key %s", load_u16_be(key.at),
+        range_key_text(bytes_skip(key, 2), text));
     return at;
 }
 
@@ -170,6 +165,7 @@ static void walk_range(struct walk *walk, uint16_t range)
                 show_key(key, shown));
         } else {
             if (value.expires_ms != 0) walk->expiring++;
+            if (check->visit != NULL) check->visit(check->ctx, range, key, &value);
             if (check->versions != NULL && value.version > check->versions[range])
                 check->versions[range] = value.version;
         }
@@ -193,6 +189,7 @@ static void walk_range(struct walk *walk, uint16_t range)
     check_count(walk);
     check_counts(walk);
     check_sum(walk, sum);
+    if (check->visited != NULL) check->visited(check->ctx, range);
 }
 
 static bool check_expiry(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)

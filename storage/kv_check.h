@@ -2,6 +2,7 @@
 #define STORAGE_KV_CHECK_H
 
 #include "storage/kv.h"
+#include "storage/range_check.h"
 
 /* Is everything that was stored still there, and can it be found? Walks a single snapshot of a store and checks the
  * order of keys, the checksums of values, the sum of each range, the count of each bucket, and that a search finds the
@@ -21,6 +22,9 @@ struct kv_check {
     void (*found)(void *ctx, bool missing, const char *sentence);
     /* The key of a damaged value; before found(). May be NULL. */
     void (*unreadable_value)(void *ctx, uint16_t range, struct bytes key);
+    /* Each sound value, in order; and the end of a range that could be walked. Both may be NULL. */
+    void (*visit)(void *ctx, uint16_t range, struct bytes key, const struct value *value);
+    void (*visited)(void *ctx, uint16_t range);
     /* Called every 4096 values or 1 MiB; false stops the walk. May be NULL. */
     bool (*go_on)(void *ctx, uint16_t range, uint64_t values);
 

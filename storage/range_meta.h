@@ -33,6 +33,12 @@ struct range_meta {
     uint8_t config[RANGE_META_CONFIG_MAX];
 };
 
+/* The data is exactly the state after entry `index`: no checkpoint or snapshot has written only a part of it. */
+static inline bool range_meta_is_exact(const struct range_meta *meta)
+{
+    return (meta->flags & RANGE_META_INSTALLING) == 0 && meta->whole_from <= meta->index;
+}
+
 /* Returns the size; `at` has room for RANGE_META_BYTES_MAX. */
 size_t range_meta_encode(uint8_t *at, const struct range_meta *meta);
 /* ERR_CORRUPT if it is not well-formed. */

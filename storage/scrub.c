@@ -1,6 +1,17 @@
 #include "storage/scrub.h"
 
+#include <stdlib.h>
+
 #include "base/check.h"
+#include "base/logger.h"
+#include "storage/engine_meta.h"
+
+/* The scrub holds a snapshot of the store for one step only, since the file grows while one is held. So a checker sees
+ * a range as a mixture of states, and its findings are filtered:
+ *
+ * - A collection's key is written with every change of the collection. If the key is older than the pass and still has
+ *   its version, the checker has seen one state of that collection.
+ * - Orphans have no key that could vouch for them. They count only if the whole range has not changed in the pass. */
 
 enum {
     STEPS_PER_S = 10,
@@ -14,6 +25,98 @@ void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, ui
 {
     *scrub = (struct scrub){.ops = ops, .kv = kv, .ranges = ranges, .damage = damage};
 }
+
+/* ---- the checker ---- */
+
+static bool is_checked(const struct scrub *scrub)
+{
+    return scrub->checker != NULL && scrub->range >= 1 && scrub->range <= scrub->data_ranges;
+}
+
+/* At the start of each step in a range. */
+static void follow_range(struct scrub *scrub, struct kv_read *read)
+{
+    struct scrub_pass *pass = &scrub->pass;
+    struct range_meta meta = {0};
+    if (!is_checked(scrub)) return;
+    bool known = meta_get_range(scrub->ops, read, scrub->range, &meta) == OK;
+    if (!pass->begun) {
+        *pass = (struct scrub_pass){
+            .check = pass->check, .index = meta.index, .begun = true, .quiet = true};
+    }
+    pass->read = read;
+    pass->spoiled = pass->spoiled || !known || (meta.flags & RANGE_META_INSTALLING) != 0;
+    pass->quiet = pass->quiet && range_meta_is_exact(&meta) && meta.index == pass->index;
+}
+
+static bool is_unchanged(struct scrub *scrub, const struct range_finding *finding)
+{
+    struct scrub_pass *pass = &scrub->pass;
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    struct range_meta meta;
+    struct value value;
+    if (finding->version > pass->index) return false;
+    if (meta_get_range(scrub->ops, pass->read, scrub->range, &meta) != OK ||
+        !range_meta_is_exact(&meta)) {
+        pass->spoiled = true;
+        return false;
+    }
+    struct bytes key = effect_stored_key(at, finding->bucket, finding->key);
+    return scrub->ops->get(pass->read, (uint16_t)scrub->range, key, &value) == OK &&
+        value.version == finding->version;
+}
+
+/* Only what exceeds the last pass is logged, or each round would repeat it. */
+static void on_found(void *ctx, const struct range_finding *finding)
+{
+    struct scrub *scrub = ctx;
+    struct scrub_pass *pass = &scrub->pass;
+    const struct scrub_findings *before = &scrub->findings[scrub->range];
+    char key[RANGE_KEY_TEXT_SIZE];
+    if (pass->spoiled) return;
+    if (finding->orphans > 0) {
+        pass->found.orphans += finding->orphans;
+        if (pass->quiet && pass->found.orphans > before->orphans)
+            log_warn("a bucket has orphaned pages, which belong to no collection and only take "
+                     "space; they stay until the bucket is flushed",
+                "range=%u bucket=%u pages=%llu", scrub->range, finding->bucket,
+                (unsigned long long)finding->orphans);
+    } else if (is_unchanged(scrub, finding) && ++pass->found.broken > before->broken) {
+        log_error("a collection is broken and cannot be read whole; delete the key and write it "
+                  "again, or restore a backup",
+            "range=%u bucket=%u key=%s problem=\"%s\"", scrub->range, finding->bucket,
+            range_key_text(finding->key, key), finding->problem);
+    }
+}
+
+static void end_pass(struct scrub *scrub)
+{
+    struct scrub_pass *pass = &scrub->pass;
+    if (!is_checked(scrub)) return;
+    struct scrub_findings *kept = &scrub->findings[scrub->range];
+    (void)scrub->checker->end(&pass->check, !pass->spoiled);
+    pass->begun = false;
+    if (pass->spoiled && pass->found.broken <= kept->broken) return;
+    if (pass->spoiled || !pass->quiet) pass->found.orphans = kept->orphans;
+    atomic_fetch_add(&scrub->broken, pass->found.broken - kept->broken);
+    atomic_fetch_add(&scrub->orphans, pass->found.orphans - kept->orphans);
+    *kept = pass->found;
+}
+
+enum err scrub_set_checker(
+    struct scrub *scrub, const struct range_checker *checker, uint32_t data_ranges)
+{
+    scrub->findings = calloc((size_t)data_ranges + 1, sizeof *scrub->findings);
+    if (scrub->findings == NULL) return ERR_NOMEM;
+    scrub->checker = checker;
+    scrub->data_ranges = data_ranges;
+    scrub->memory = SCRUB_CHECK_MEMORY;
+    scrub->pass.check =
+        (struct range_check){.memory = &scrub->memory, .ctx = scrub, .found = on_found};
+    return OK;
+}
+
+/* ---- reading ---- */
 
 /* Past a page that cannot be read. false: nothing is left of the range. */
 static bool skip_page(struct scrub *scrub, struct kv_read *read)
@@ -38,9 +141,12 @@ static bool visit_range(struct scrub *scrub, struct kv_read *read, void *cursor,
     if ((err == OK || err == ERR_CORRUPT) && scrub->visited && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
     while (err == OK || err == ERR_CORRUPT) {
+        if (key.size > sizeof scrub->key || err == ERR_CORRUPT) scrub->pass.spoiled = true;
         if (key.size > sizeof scrub->key)
             return false; /* not one of ours; a check at the start says so */
         if (err == ERR_CORRUPT) damage_note(scrub->damage, (uint16_t)scrub->range, key);
+        if (is_checked(scrub) && !scrub->pass.spoiled)
+            scrub->checker->add(&scrub->pass.check, key, &value);
         memcpy(scrub->key, key.at, key.size);
         scrub->key_size = (uint16_t)key.size;
         scrub->visited = true;
@@ -50,11 +156,13 @@ static bool visit_range(struct scrub *scrub, struct kv_read *read, void *cursor,
         value = (struct value){0};
         err = ops->cursor_next(cursor, &key, &value);
     }
+    if (err != ERR_NOT_FOUND) scrub->pass.spoiled = true;
     return err == ERR_UNREADABLE && skip_page(scrub, read);
 }
 
 static void next_range(struct scrub *scrub)
 {
+    end_pass(scrub);
     scrub->key_size = 0;
     scrub->visited = false;
     if (++scrub->range < scrub->ranges) return;
@@ -71,9 +179,12 @@ size_t scrub_step(struct scrub *scrub)
         void *cursor;
         bytes += RANGE_BYTES;
         bool more = false;
+        follow_range(scrub, read);
         if (scrub->ops->cursor_open(read, (uint16_t)scrub->range, &cursor) == OK) {
             more = visit_range(scrub, read, cursor, &bytes);
             scrub->ops->cursor_close(cursor);
+        } else {
+            scrub->pass.spoiled = true;
         }
         if (!more) next_range(scrub);
     }
@@ -99,7 +210,16 @@ enum err scrub_start(struct scrub *scrub)
         (struct thread_config){.name = "scrub", .step = work, .ctx = scrub, .nice = 19});
 }
 
-void scrub_deinit(struct scrub *scrub)
+void scrub_stop(struct scrub *scrub)
 {
     thread_stop(&scrub->thread);
+}
+
+void scrub_deinit(struct scrub *scrub)
+{
+    scrub_stop(scrub);
+    if (scrub->checker != NULL) (void)scrub->checker->end(&scrub->pass.check, false);
+    free(scrub->findings);
+    scrub->findings = NULL;
+    scrub->checker = NULL;
 }

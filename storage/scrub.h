@@ -7,12 +7,28 @@
 #include "storage/damage.h"
 #include "storage/effect.h"
 #include "storage/kv.h"
+#include "storage/range_check.h"
 
 /* Reads every stored value in the background, one round after the other, so that a damaged one is found before it is
  * needed. It has a thread with the lowest priority and reads at most SCRUB_BYTES_PER_S, and nobody waits for
- * it, however large or cold a value is. */
+ * it, however large or cold a value is. With a checker it also checks how the keys of each data range fit together. */
 
-enum { SCRUB_BYTES_PER_S = 4 << 20 };
+enum { SCRUB_BYTES_PER_S = 4 << 20, SCRUB_CHECK_MEMORY = 32 << 20 };
+
+struct scrub_findings {
+    uint64_t broken, orphans;
+};
+
+/* The check of the range that the scrub is in. */
+struct scrub_pass {
+    struct range_check check;
+    struct kv_read *read; /* of the current step */
+    uint64_t index; /* of the range when the pass began */
+    bool begun;
+    bool spoiled; /* it has missed entries */
+    bool quiet; /* the range has not changed since */
+    struct scrub_findings found;
+};
 
 struct scrub {
     const struct kv_ops *ops;
@@ -21,8 +37,15 @@ struct scrub {
     struct thread thread;
     _Atomic uint64_t values; /* visited */
     _Atomic uint64_t rounds; /* done */
+    _Atomic uint64_t broken, orphans; /* the sums of `findings` */
     struct damage *damage;
-    /* the thread's own: where it is */
+    const struct range_checker *checker; /* NULL: none */
+    uint32_t data_ranges;
+    /* the thread's own */
+    struct scrub_findings *findings; /* by range, as of its last pass */
+    struct scrub_pass pass;
+    size_t memory; /* left to the checker */
+    /* where it is: */
     uint32_t range;
     uint16_t key_size;
     bool visited; /* that key; else a page before it was skipped */
@@ -33,9 +56,14 @@ struct scrub {
  * and skipped. */
 void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, uint32_t ranges,
     struct damage *damage);
+/* Has ranges 1 to `data_ranges` checked by `checker`. Before the thread starts. ERR_NOMEM. */
+enum err scrub_set_checker(
+    struct scrub *scrub, const struct range_checker *checker, uint32_t data_ranges) MUST_CHECK;
 /* Starts the thread. ERR_NOMEM. */
 enum err scrub_start(struct scrub *scrub) MUST_CHECK;
-/* Ends the thread after the value it is reading. */
+/* Ends the thread after the value it is reading. It may be started again. */
+void scrub_stop(struct scrub *scrub);
+/* Stops it, and frees its memory. */
 void scrub_deinit(struct scrub *scrub);
 /* Checks some values (the thread does this); returns how many bytes it read. */
 size_t scrub_step(struct scrub *scrub);

@@ -85,6 +85,13 @@ void outbox_note_delete(struct call *call, struct bytes key);
 bool outbox_note_hash(struct call *call, struct bytes key);
 /* A collection was removed because it is empty. */
 void outbox_note_emptied(struct call *call, struct bytes key);
+/* Logs a flush of a bucket, or of all if that is NODE_BUCKETS_MAX or more: now; when the call's transaction commits. */
+void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete);
+void outbox_note_flush(struct call *call, uint16_t bucket);
+static inline struct bytes client_address(const struct op_client *client)
+{
+    return bytes_of_text(client->address != NULL ? client->address : "-");
+}
 /* For call_run(): the call has staged something. Its answer begins at `before`. */
 void outbox_ran(struct call *call, size_t before);
 /* Publishes what comes with an answer from another node, and returns the answer itself. */

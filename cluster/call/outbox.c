@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/logger.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/part_store.h"
 #include "cluster/codec/wire.h"
@@ -18,9 +19,11 @@
  * So they are in order with all else that this client publishes. And they are remembered with the reply: if the leader
  * dies when the transaction is committed, they come from the next one, once.
  *
- * A record is: u8 enum topic_kind, or EVENT | u16 bucket | text channel, or key | text payload, or event */
+ * A record is: u8 enum topic_kind, or EVENT | u16 bucket | text channel, or key | text payload, or event
+ *
+ * A FLUSH record is a line for the log, with the client's address as its name. */
 
-enum { EVENT = TOPIC_KINDS, CARRIES = '@' };
+enum { EVENT = TOPIC_KINDS, FLUSH, CARRIES = '@' };
 enum { STAGED_MAX = 32 << 20, OUTBOX_KEEP = 16 << 10 };
 
 struct record {
@@ -49,6 +52,14 @@ static bool next_record(struct forward_reader *reader, struct record *record_out
     record_out->name = forward_get_text(reader);
     record_out->text = forward_get_text(reader);
     return !reader->failed;
+}
+
+void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete)
+{
+    const char *name = bucket < NODE_BUCKETS_MAX ? node_bucket_name(node, bucket) : "*";
+    log_info(complete ? "keys were flushed" : "a flush was not confirmed; it may have removed keys",
+        "command=%s bucket=%s client=%.*s", bucket < NODE_BUCKETS_MAX ? "FLUSHDB" : "FLUSHALL",
+        name != NULL ? name : "-", (int)client.size, (const char *)client.at);
 }
 
 /* ---- publishing ---- */
@@ -80,6 +91,7 @@ static void publish_records(struct op_host *host, struct bytes records)
     struct forward_reader reader = {.rest = records};
     for (struct record record; next_record(&reader, &record);) {
         if (record.what == EVENT) publish_event(host, &record);
+        if (record.what == FLUSH) flush_log(host->node, record.bucket, record.name, true);
         if (record.what == TOPIC_CHANNEL || record.what == TOPIC_SHARD)
             (void)pubsub_publish(host->messages->pubsub, record.what, record.name, record.text);
     }
@@ -198,6 +210,13 @@ void call_publish(
     } else {
         answer_integer(&call->answer, (int64_t)pubsub_audience(messages->pubsub, kind, channel));
     }
+}
+
+void outbox_note_flush(struct call *call, uint16_t bucket)
+{
+    struct op_host *host = call->host;
+    struct record record = {.what = FLUSH, .bucket = bucket, .name = client_address(call->client)};
+    if (op_messages(host) != NULL) (void)stage(host, host->outbox.size, &record);
 }
 
 /* Moves the call's messages in front of its answer. Its events stay. */

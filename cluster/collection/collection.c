@@ -83,6 +83,16 @@ bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TR
     return sound;
 }
 
+bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE])
+{
+    struct parts parts = {0};
+    struct tree trees[TREES] = {0};
+    if (!header_decode(&header, &parts, trees)) return false;
+    uint64_t root = trees[trees[BY_MEMBER].root_part != 0 ? BY_MEMBER : BY_RANK].root_part;
+    if (root != 0) (void)parts_key(&parts, root, key_out);
+    return root != 0;
+}
+
 static size_t header_encode(const struct collection *collection, uint8_t at[HEADER_MAX])
 {
     memcpy(at, collection->parts.id, VALUE_ID_SIZE);

@@ -142,6 +142,8 @@ uint64_t collection_rank_of_score(struct collection *collection, double score, b
 int64_t collection_next_expiry(struct collection *collection);
 /* Removes up to `most` fields that have expired. */
 void collection_expire(struct collection *collection, uint32_t most);
+/* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
+bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
 /* Removes about `most` of the parts that nobody needs any more. `chore` is a large value that was replaced or deleted,
  * what sweep_later() was given, or what the call before has returned; `key` begins with the id. Returns what is left
  * to do: no bytes if nothing. What cannot be read is removed, but not what only it knows of. */

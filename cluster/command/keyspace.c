@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/call/messages.h"
 #include "cluster/call/sight.h"
 #include "cluster/codec/glob.h"
 #include "cluster/command/families.h"
@@ -314,7 +315,9 @@ static bool clear(struct call *call, uint16_t bucket)
 static void run_flushdb(struct call *call)
 {
     if (!flushes_here(call)) return;
-    if (clear(call, call->bucket)) reply_ok(call);
+    if (!clear(call, call->bucket)) return;
+    outbox_note_flush(call, call->bucket);
+    reply_ok(call);
 }
 
 static void run_flushall(struct call *call)
@@ -341,6 +344,7 @@ static void run_flushall(struct call *call)
         reply_no_room(call);
         return;
     }
+    outbox_note_flush(call, NODE_BUCKETS_MAX);
     reply_ok(call);
 }
 

@@ -106,6 +106,7 @@ static enum err open_engine(struct node *node, struct engine_report *report)
         .create = config->create,
         .turns = true,
         .scrub = config->scrub,
+        .checker = config->checker,
         .ctx = &node->host,
         .on_durable = on_durable,
         .on_range = recovery_on_range,

@@ -97,6 +97,7 @@ struct node_config {
     bool joined; /* with create: member of a cluster that exists (join.h), not its founder */
     bool background;
     bool scrub;
+    const struct range_checker *checker; /* as in engine_config */
     bool leases; /* answer reads by lease */
     bool chord; /* asks its way to a range's leader, instead of listening to all leaders */
     /* Where others were when last heard of, until the member table says; may be NULL. */
@@ -322,6 +323,7 @@ enum {
     NODE_WAS_DAMAGED = 2, /* some did, since it started */
     NODE_STALLED = 4, /* a write of its log has waited for longer than a request does */
     NODE_TLS_UNTIMELY = 8, /* shifted left by an enum tls_part: that part is not valid now */
+    NODE_BROKEN = 64, /* the scrub has found a broken collection */
 };
 enum { NODE_TLS_PARTS = 3 };
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/logger.h"
 #include "cluster/op/own.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/quota.h"
@@ -193,12 +194,21 @@ static struct bucket_change *change_of_request(struct bucket_request *request)
     return CONTAINER_OF(request, struct bucket_change, request);
 }
 
+static void log_drop(const struct bucket_change *change, bool complete)
+{
+    if (change->request.what != BUCKET_DROP) return;
+    log_info(complete ? "a bucket was dropped with all its keys"
+                      : "a bucket drop was not confirmed; it may have removed the bucket",
+        "bucket=%s", change->request.name);
+}
+
 static void on_changed(
     struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
 {
     struct bucket_change *change = change_of_request(request);
     (void)id;
     ASSERT(!request->asking && change->scatter.running == 0);
+    if (failure == NULL || failure->error != ANSWER_WRONG) log_drop(change, failure == NULL);
     change->done(change->ctx, failure);
 }
 
@@ -373,6 +383,7 @@ void bucket_change_free(struct bucket_change *change)
     if (change == NULL) return;
     if (change->searching) scatter_cancel(&change->scatter);
     if (change->together.step != 0) scatter_cancel(&change->together.scatter);
+    if (change->request.asking) log_drop(change, false);
     bucket_request_cancel(&change->request);
     buffer_deinit(&change->held);
     free(change);

@@ -7,7 +7,7 @@
 
 enum fill_fate {
     FILL_ELSEWHERE = 1, /* the right to the key of a directory bucket is not where it hashes to */
-    FILL_EXPIRED, /* and not put */
+    FILL_EXPIRED, /* or evicted, or a large collection that was deleted: absent, and no error */
     FILL_MISSING,
     FILL_DIFFERENT,
 };

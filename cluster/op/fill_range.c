@@ -1,5 +1,7 @@
 #include "base/check.h"
+#include "cluster/call/evict.h"
 #include "cluster/call/watch.h"
+#include "cluster/collection/collection.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/fill_found.h"
@@ -10,7 +12,15 @@
 /* The side of a range: what it remembers of a filling, and whether it takes part.
  *
  * The record is u8 1 | u8 ended | u64 done | id, in the hidden bucket, under a key of the range itself. Whether there
- * are keys, whose filling it is, and the puts are one transaction, so no other write comes in between. */
+ * are keys, whose filling it is, and the puts are one transaction, so no other write comes in between.
+ *
+ * Any entry may arrive again at any time, and meanwhile eviction, expiry and garbage collection go on. Two rules keep
+ * a repeated entry from bringing back half of a large collection:
+ *
+ * - Headers and chores are sent only when all parts are stored, and they may cause parts to be changed or removed. So
+ *   the first of them *seals* the range, which then ignores parts. The seal is a second record, with the id as its
+ *   value, because older versions would misread a longer first one.
+ * - A header is not put if the removal of its parts has begun. */
 
 enum { RECORD_VERSION = 1, RECORD_HEAD = 10, ENDED_EXPIRY_MS = 3600 * 1000 };
 /* A filling that was given up long ago must not be taken up again over what clients have written since. */
@@ -30,6 +40,8 @@ struct filling {
     bool own; /* the record is of this filling */
     bool ended;
     uint64_t known; /* done, by the record */
+    bool sealed; /* before this request */
+    bool seals; /* this request has a header or a chore */
 };
 
 static struct bytes record_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
@@ -37,13 +49,32 @@ static struct bytes record_key(struct op_host *host, uint16_t range, uint8_t at[
     return bytes_of(at, once_key(host, range, 'f', bytes_of_text("fill"), at));
 }
 
+static struct bytes seal_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
+{
+    return bytes_of(at, once_key(host, range, 'f', bytes_of_text("seal"), at));
+}
+
+static bool delete_if_there(struct node *node, struct bytes key)
+{
+    struct value value;
+    enum err err = node_get(node, NODE_PENDING, ONCE_BUCKET, key, &value);
+    return err == ERR_NOT_FOUND || node_delete(node, ONCE_BUCKET, key);
+}
+
 bool fill_forget(struct op_host *host, uint16_t range)
 {
     uint8_t at[KEY_SIZE_MAX];
-    struct value value;
-    struct bytes key = record_key(host, range, at);
-    enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, key, &value);
-    return err == ERR_NOT_FOUND || node_delete(host->node, ONCE_BUCKET, key);
+    return delete_if_there(host->node, record_key(host, range, at)) &&
+        delete_if_there(host->node, seal_key(host, range, at));
+}
+
+bool fill_is_unfinished(struct bytes key, struct bytes record)
+{
+    static const char end[] = "}ffill";
+    const uint8_t *close = key.size == 0 ? NULL : memchr(key.at, '}', key.size);
+    return close != NULL &&
+        bytes_equal(bytes_skip(key, (size_t)(close - key.at)), bytes_of_text(end)) &&
+        record.size > RECORD_HEAD && record.at[1] == 0;
 }
 
 static enum err read_record(struct filling *filling)
@@ -60,7 +91,11 @@ static enum err read_record(struct filling *filling)
     filling->own = bytes_equal(id, filling->id);
     filling->ended = filling->own && record.at[1] != 0;
     filling->known = filling->own ? load_u64(record.at + 2) : 0;
-    return OK;
+    uint8_t at[KEY_SIZE_MAX];
+    struct bytes seal = seal_key(host, filling->execution->range, at);
+    err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, seal, &value);
+    filling->sealed = err == OK && filling->own && bytes_equal(value.bytes, filling->id);
+    return err == ERR_NOT_FOUND ? OK : err;
 }
 
 /* In the open transaction; false: no room. */
@@ -77,7 +112,11 @@ static bool write_record(struct filling *filling, bool ended, uint64_t done)
     at[1] = ended;
     store_u64(at + 2, done);
     memcpy(at + RECORD_HEAD, filling->id.at, filling->id.size);
-    return true;
+    uint8_t key_at[KEY_SIZE_MAX];
+    struct bytes key = seal_key(filling->host, filling->execution->range, key_at);
+    if (ended || !(filling->sealed || filling->seals)) return delete_if_there(node, key);
+    struct value seal = {.bytes = filling->id, .expires_ms = node_now_ms(node) + left_ms};
+    return node_put_value(node, filling->execution->range, ONCE_BUCKET, key, &seal);
 }
 
 static bool has_keys(const struct filling *filling)
@@ -181,6 +220,35 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
 }
 
+/* OK: the entry is the header of a large collection that was put before and has been removed since, so that its parts
+ * are gone or going. ERR_NOT_FOUND: it is not. Other errors: that cannot be read. */
+static enum err find_removal(
+    const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    struct node *node = filling->host->node;
+    uint16_t range = filling->execution->range;
+    uint8_t at[PART_KEY_SIZE] = {0};
+    struct bytes key = bytes_of(at, sizeof at);
+    struct value value;
+    if (bucket >= NODE_BUCKETS_MAX || (entry->version & VALUE_LARGE) == 0 ||
+        is_known(filling->host, bucket, entry, &value))
+        return ERR_NOT_FOUND;
+    memcpy(at, entry->value.at, VALUE_ID_SIZE);
+    enum err err = node_get_in(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket, key, &value);
+    if (err != ERR_NOT_FOUND || !collection_root_key(entry->value, at)) return err;
+    err = node_get_in(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket, key, &value);
+    return err == OK ? ERR_NOT_FOUND : err == ERR_NOT_FOUND ? OK : err;
+}
+
+static bool may_be_evicted(
+    const struct node *node, uint16_t bucket, const struct forward_entry *entry)
+{
+    const struct bucket_settings *settings =
+        bucket < NODE_BUCKETS_MAX ? node_bucket_settings(node, bucket) : NULL;
+    return settings != NULL && quota_evicts(&settings->quota) &&
+        (entry->expires_ms != 0 || !policy_is_volatile(settings->quota.policy));
+}
+
 /* False: the value cannot be read. */
 static bool check_entry(struct filling *filling, uint16_t bucket, const struct forward_entry *entry,
     uint32_t index, struct fates *fates)
@@ -192,7 +260,7 @@ static bool check_entry(struct filling *filling, uint16_t bucket, const struct f
     if (err != OK && err != ERR_NOT_FOUND) return false;
     if (is_known(host, bucket, entry, &value)) return true;
     if (err == ERR_NOT_FOUND)
-        say(fates, index, FILL_MISSING);
+        say(fates, index, may_be_evicted(host->node, bucket, entry) ? FILL_EXPIRED : FILL_MISSING);
     else if (!bytes_equal(value.bytes, entry->value) || value.expires_ms != entry->expires_ms ||
         value.flags != entry->version)
         say(fates, index, FILL_DIFFERENT);
@@ -222,11 +290,17 @@ static enum taken take_entries(
         uint16_t bucket = forward_get_u16(reader);
         forward_get_entry(reader, &entry);
         if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
+        if (filling->sealed && node_is_of_collections(bucket) && bucket < NODE_CHORE_BUCKETS)
+            continue;
+        if ((entry.version & VALUE_LARGE) != 0 || bucket >= NODE_CHORE_BUCKETS)
+            filling->seals = true;
+        enum err removal = find_removal(filling, bucket, &entry);
+        if (removal != OK && removal != ERR_NOT_FOUND) return TAKEN_DAMAGED;
         /* The time of a job or a chore is when the node looks at it. A large value is put whatever its time: its
          * parts go when the node removes it. */
         bool stays = (entry.version & VALUE_LARGE) != 0 && filling->step == FILL_PUT;
         bool expires = entry.expires_ms != 0 && bucket < NODE_BUCKETS_DUE && !stays;
-        if (expires && entry.expires_ms <= node_now_ms(host->node)) {
+        if (removal == OK || (expires && entry.expires_ms <= node_now_ms(host->node))) {
             say(fates, i, FILL_EXPIRED);
         } else if (own_concerns(host->node, bucket) && is_used(host, bucket, entry.key)) {
             say(fates, i, FILL_ELSEWHERE);
@@ -338,6 +412,8 @@ static bool write(struct filling *filling, struct forward_reader *reader)
     bool begin = filling->step == FILL_BEGIN;
     uint64_t done = filling->done > filling->known || begin ? filling->done : filling->known;
     ASSERT_IF(!begin, filling->own && done >= filling->known);
+    /* a restore that starts over in an empty range needs its parts again */
+    if (begin && done == 0 && !has_parts(filling)) filling->sealed = false;
     struct fates fates = {0};
     node_hear_time(node, filling->time_ms);
     node_txn_begin(node);

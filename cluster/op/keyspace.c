@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/sight.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/bucket_request.h"
@@ -33,6 +34,7 @@ struct keyspace_command {
     struct range_run ranges; /* that may have its keys */
     uint64_t id; /* WORK_CLEAR */
     uint64_t made; /* WORK_CLEAR: buckets_made() when it began */
+    bool cleared; /* WORK_CLEAR: all ranges have confirmed it */
     struct scatter scatter;
     struct bucket_request buckets; /* FLUSHALL: which there are */
     struct buffer pattern;
@@ -63,6 +65,10 @@ static struct keyspace_command *command_of(struct scatter *scatter)
 static void command_end(struct waiter *waiter)
 {
     struct keyspace_command *command = (struct keyspace_command *)waiter;
+    /* also if it has failed, or its client has gone: some ranges may be empty by now */
+    if (command->scatter.writes)
+        flush_log(
+            waiter->host->node, command->bucket, client_address(waiter->client), command->cleared);
     scatter_cancel(&command->scatter);
     bucket_request_cancel(&command->buckets);
     buffer_deinit(&command->pattern);
@@ -361,6 +367,7 @@ static void answer_done(struct keyspace_command *command, struct call *call)
         }
         break;
     case WORK_CLEAR:
+        command->cleared = true;
         answer_status(answer, "OK");
         break;
     }

@@ -134,8 +134,8 @@ static int backup_to_file(struct backup_input *input, const char *path)
     free(temporary);
     if (!made) return CLI_FAILED;
     char *absolute = realpath(path, NULL);
-    int code =
-        backup_finish(input, absolute != NULL ? absolute : path, input->operator.out, &info, NULL);
+    int code = backup_finish(
+        input, absolute != NULL ? absolute : path, input->operator.out, &info, NULL, NULL);
     free(absolute);
     return code;
 }
@@ -234,8 +234,8 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"dir", "DIR", OPTION_TEXT, BACKUP(dir), "",
         "instead of --out: a new file in this folder, named by the time"},
     {"keep", "N", OPTION_NUMBER, BACKUP(keep), "",
-        "keep the newest N good backups of this cluster in --dir, and remove older ones; else all "
-        "stay",
+        "keep the newest N good backups of this cluster in --dir, and the last one from before a "
+        "sharp drop in size; remove older ones; else all stay",
         .least = 1, .most = 1000000},
     {"every", "TIME", OPTION_MILLIS, BACKUP(every_ms), "",
         "back up now, and then so often until stopped: 15m, 1h, 1d", .least = 100,

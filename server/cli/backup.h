@@ -1,6 +1,7 @@
 #ifndef SERVER_CLI_BACKUP_H
 #define SERVER_CLI_BACKUP_H
 
+#include "server/cli/backup_drop.h"
 #include "server/cli/backup_key.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
@@ -43,16 +44,19 @@ enum fetched partial_fill(struct partial *partial, struct operator_input *input,
 bool partial_rename(struct partial *partial, const char *path);
 void partial_close(struct partial *partial);
 
-/* As backup_verify(), but from the disk, and without leaving the file in the system's memory. */
+/* As backup_verify(), but from the disk, and without leaving the file in the system's memory. `drops` (may be
+ * NULL) gets its entries. */
 enum err backup_read_back(const char *path, const struct encryption_key *key,
-    struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
+    struct backup_drops *drops, struct backup_info *info_out, char *detail,
+    size_t detail_size) MUST_CHECK;
 
 /* ---- backup_finish.c: what follows a verified file ---- */
 
 /* Runs --after; if that succeeds, tells the cluster of the success. Prints the result, which calls the file `name`.
- * `removed`: the paths of old backups that went, or NULL. Returns the exit code. */
+ * `removed`: the paths of old backups that went; `kept`: of those that stay because of a drop in size; both may be
+ * NULL. Returns the exit code. */
 int backup_finish(struct backup_input *input, const char *path, const char *name,
-    const struct backup_info *info, json_t *removed);
+    const struct backup_info *info, json_t *removed, json_t *kept);
 
 /* ---- backup_series.c: --dir ---- */
 

@@ -126,18 +126,19 @@ static void print_text(const char *name, const struct backup_info *info, const j
 }
 
 static int print_json(
-    const char *name, const struct backup_info *info, json_t *removed, bool recorded)
+    const char *name, const struct backup_info *info, json_t *removed, json_t *kept, bool recorded)
 {
-    json_t *result = json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b}", "file",
+    json_t *result = json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b,s:o}", "file",
         result_text(name), "cluster_id", info->cluster_id, "started_ms", (json_int_t)info->wall_ms,
         "keys", (json_int_t)info->keys, "entries", (json_int_t)info->entries, "lsn",
         (json_int_t)info->end_lsn, "bytes", (json_int_t)info->bytes, "encrypted", info->encrypted,
-        "removed", removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded);
+        "removed", removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded,
+        "kept", kept != NULL ? json_incref(kept) : json_array());
     return result_print(result);
 }
 
 int backup_finish(struct backup_input *input, const char *path, const char *name,
-    const struct backup_info *info, json_t *removed)
+    const struct backup_info *info, json_t *removed, json_t *kept)
 {
     char how[128];
     if (!output_json()) print_text(name, info, removed);
@@ -150,7 +151,7 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     }
     /* what one node has by itself may be old */
     bool recorded = !input->operator.local && record_success(&input->operator, info);
-    int code = output_json() ? print_json(name, info, removed, recorded) : CLI_DONE;
+    int code = output_json() ? print_json(name, info, removed, kept, recorded) : CLI_DONE;
     fflush(stdout);
     return code;
 }

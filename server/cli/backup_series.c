@@ -19,8 +19,9 @@
  *
  *     fetch, sync, verify, rename, sync the folder; remove old ones; run --after; tell the cluster
  *
- * Nothing is remembered beside the files, so a round may be cut off anywhere. A file is removed only if it, and --keep
- * newer ones, were read whole in this very round and are of the cluster that has just been backed up. */
+ * Nothing is remembered outside the folder, so a round may be cut off anywhere. A file is removed only if it, and
+ * --keep newer ones, were read whole in this very round and are of the cluster that has just been backed up, and if it
+ * is not the last one from before a sharp drop in size (backup_drop.h). */
 
 #define PARTIAL_NAME "duramen-next.partial"
 
@@ -40,7 +41,8 @@ struct round {
     struct backup_folder older;
     struct backup_info info;
     char *path; /* of the new backup, once it has one */
-    json_t *removed;
+    json_t *removed, *kept;
+    struct backup_drops *drops;
 };
 
 /* NULL after complaining. */
@@ -155,7 +157,8 @@ static bool is_good(const struct round *round, const char *path)
 {
     struct backup_info info;
     char detail[512] = "";
-    enum err err = backup_read_back(path, round->input->key, &info, detail, sizeof detail);
+    enum err err =
+        backup_read_back(path, round->input->key, round->drops, &info, detail, sizeof detail);
     if (err != OK && err != ERR_NOT_FOUND) {
         cli_complain("an older file does not count as a backup, and stays until you remove it: %s",
             detail[0] != '\0' ? detail : err_text(err));
@@ -163,23 +166,35 @@ static bool is_good(const struct round *round, const char *path)
     return err == OK && strcmp(info.cluster_id, round->info.cluster_id) == 0;
 }
 
+static bool remove_if_due(struct round *round, const char *path, bool due)
+{
+    if (backup_drops_judge(round->drops, path, due)) {
+        json_array_append_new(round->kept, result_text(path));
+    } else if (due) {
+        if (unlink(path) != 0 && errno != ENOENT) {
+            cli_complain("the old backup %s cannot be removed: %m", path);
+            return false;
+        }
+        backup_drops_forget(path);
+        json_array_append_new(round->removed, result_text(path));
+    }
+    return true;
+}
+
 static bool remove_old(struct round *round)
 {
     const char *cluster_id = round->info.cluster_id;
-    size_t keep = round->input->keep, kept = 1, named = 1; /* the new one */
-    bool done = true;
-    for (size_t i = 0; i < round->older.count; i++)
-        named += backup_name_is_of(&round->older.names[i], cluster_id);
-    if (keep == 0 || named <= keep) return true;
+    size_t keep = round->input->keep, good = 1; /* the new one */
+    if (keep == 0 || round->older.count == 0) return true;
+    round->drops = backup_drops_new(round->info.time_ms);
+    if (round->drops == NULL) cli_complain("%s", err_text(ERR_NOMEM));
+    bool done = round->drops != NULL && is_good(round, round->path) &&
+        remove_if_due(round, round->path, false);
     for (size_t i = 0; i < round->older.count && done; i++) {
         if (!backup_name_is_of(&round->older.names[i], cluster_id)) continue;
         char *path = path_in(round->dir, round->older.names[i].text);
         done = path != NULL;
-        if (done && is_good(round, path) && ++kept > keep) {
-            done = unlink(path) == 0 || errno == ENOENT;
-            if (done) json_array_append_new(round->removed, result_text(path));
-            if (!done) cli_complain("the old backup %s cannot be removed: %m", path);
-        }
+        if (done && is_good(round, path)) done = remove_if_due(round, path, ++good > keep);
         free(path);
     }
     return done;
@@ -190,19 +205,23 @@ static bool remove_old(struct round *round)
 /* *made_out: there is a new file, whatever came after it. */
 static int run_round(struct series *series, bool *made_out)
 {
-    struct round round = {.input = series->input, .fd = -1, .removed = json_array()};
+    struct round round = {
+        .input = series->input, .fd = -1, .removed = json_array(), .kept = json_array()};
     int code = CLI_FAILED;
     round.dir = make_folder(round.input->dir);
     *made_out = round.dir != NULL && lock_folder(&round) && make_backup(&round);
     if (*made_out) {
         memcpy(series->cluster_id, round.info.cluster_id, sizeof series->cluster_id);
         bool removed = remove_old(&round);
-        code = backup_finish(round.input, round.path, round.path, &round.info, round.removed);
+        code = backup_finish(
+            round.input, round.path, round.path, &round.info, round.removed, round.kept);
         if (!removed) code = CLI_FAILED;
     }
     if (round.fd >= 0) close(round.fd);
     backup_folder_deinit(&round.older);
     json_decref(round.removed);
+    json_decref(round.kept);
+    free(round.drops);
     free(round.path);
     free(round.dir);
     return code;

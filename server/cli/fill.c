@@ -8,6 +8,7 @@
 #include "base/thread.h"
 #include "cluster/op/fill_source.h"
 #include "server/cli/backup_key.h"
+#include "server/cli/backup_structure.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
 
@@ -50,6 +51,7 @@ struct fill_run {
     char id[64];
     struct source source;
     struct source_room room;
+    struct backup_structure structure;
     uint64_t entries, bytes; /* of the whole file */
     enum pass pass;
     uint64_t read; /* entries read in this pass */
@@ -260,6 +262,7 @@ static enum err look(void *ctx, struct bytes raw)
     char size[32];
     if (run->terminal && cli_progress_due(&run->shown))
         fprintf(stderr, "\rchecked %s\033[K", cli_bytes((double)run->bytes, size, sizeof size));
+    TRY(backup_structure_add(&run->structure, raw));
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
@@ -347,15 +350,18 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
     return true;
 }
 
-/* Last, so that nothing is evicted before all is compared. */
-static bool set_quotas(struct fill_run *run, char *detail, size_t detail_size)
+/* The backup's quotas are set last, so that they evict nothing before all is compared. The quotas that they will
+ * replace are lifted first, for the same reason. */
+static bool set_quotas(struct fill_run *run, bool lift, char *detail, size_t detail_size)
 {
+    static const struct bucket_quota none = {.policy = QUOTA_NOEVICTION};
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         const struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_quota *quota = &bucket->quota;
         char number[12], parameters[200];
         uint64_t done;
         if (!quota_is_set(quota)) continue;
+        if (lift) quota = &none;
         snprintf(number, sizeof number, "%u", id);
         snprintf(parameters, sizeof parameters,
             "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
@@ -378,7 +384,8 @@ static bool begin(struct fill_run *run, char *detail, size_t detail_size)
         run->source.users.size > 0 ? "&users=yes" : "");
     if (find_buckets(run, false, detail, detail_size) &&
         ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
-        return find_buckets(run, true, detail, detail_size);
+        return find_buckets(run, true, detail, detail_size) &&
+            set_quotas(run, true, detail, detail_size);
     /* what older versions say of parameters that they do not know */
     if (strstr(detail, "a restore takes ?step=") != NULL)
         snprintf(detail, detail_size, "%s runs an older version, which cannot %s: upgrade it first",
@@ -459,7 +466,7 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
         if (run->source.parts[part_of(pass)] > 0 && begun < entries)
             err = send_pass(run, pass, begun, file, checked, detail, sizeof detail);
     }
-    if (err == OK && !set_quotas(run, detail, sizeof detail)) err = ERR_CLOSED;
+    if (err == OK && !set_quotas(run, false, detail, sizeof detail)) err = ERR_CLOSED;
     snprintf(parameters, sizeof parameters, "step=end&done=%llu",
         SOURCE_PARTS * (unsigned long long)entries);
     /* with the last request, for they may not allow another */
@@ -474,9 +481,12 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
         fprintf(stderr,
             "the backup's %llu users are restored, and replace those of the same names\n",
             (unsigned long long)checked->users);
+    if (run->structure.broken > 0) return backup_structure_complain(&run->structure, true);
     if (from > entries) run->keys = checked->keys; /* they were compared before */
     if (checked->keys > run->keys)
-        fprintf(stderr, "%llu keys of the backup have expired since\n",
+        fprintf(stderr,
+            "%llu keys of the backup have expired since, or were evicted by the quota of their "
+            "bucket\n",
             (unsigned long long)(checked->keys - run->keys));
     if (output_json()) {
         struct backup_info restored = *checked;
@@ -517,6 +527,7 @@ int cli_fill(struct operator_input *input, const struct encryption_key *key)
     enum err err = backup_read(file, key, look, run, &info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
+    backup_structure_end(&run->structure, err == OK);
     if (err == OK) {
         backup_key_note_unused(key, &info);
         run->entries = info.entries;

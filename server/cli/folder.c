@@ -7,7 +7,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster/op/structure.h"
 #include "server/cli/backup_key.h"
+#include "server/cli/backup_structure.h"
 #include "server/cli/operator.h"
 #include "server/cli/paths.h"
 #include "server/cli/result.h"
@@ -23,9 +25,15 @@ static int exit_code_of(enum err err)
     return damaged ? CLI_DAMAGED : CLI_FAILED;
 }
 
+struct restoring {
+    struct backup_structure structure; /* first: backup_structure_add() gets the same pointer */
+    double shown_s;
+};
+
 static void show_restore(void *ctx, uint64_t done, uint64_t total)
 {
-    if (!cli_progress_due(ctx)) return;
+    struct restoring *restoring = ctx;
+    if (!cli_progress_due(&restoring->shown_s)) return;
     if (total > 0)
         fprintf(stderr, "\r%llu of %llu, %.0f%%\033[K", (unsigned long long)done,
             (unsigned long long)total, 100.0 * (double)done / (double)total);
@@ -88,21 +96,23 @@ static int run_restore(const struct command_line *line)
     if (running && !input->dry_run) return cli_fill(input, key);
     struct backup_info info = {0};
     char detail[512] = "";
-    double shown = 0;
     bool terminal = isatty(STDERR_FILENO) != 0;
-    enum err err;
-    if (input->data == NULL)
-        err = backup_verify(input->in, key, &info, detail, sizeof detail);
-    else
-        err = backup_restore(input->in, key, input->data, input->dry_run,
-            terminal ? show_restore : NULL, &shown, &info, detail, sizeof detail);
+    struct restoring restoring = {0};
+    struct backup_observer observer = {.ctx = &restoring,
+        .progress = terminal ? show_restore : NULL,
+        .entries = backup_structure_add};
+    enum err err = backup_restore(
+        input->in, key, input->data, input->dry_run, &observer, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
+    backup_structure_end(&restoring.structure, err == OK);
     if (err != OK) {
         cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
     backup_key_note_unused(key, &info);
     cli_note_time(info.time_ms);
+    if (restoring.structure.broken > 0)
+        return backup_structure_complain(&restoring.structure, !input->dry_run);
     return print_backup(input->dry_run ? input->in : input->data, &info,
         input->dry_run ? "can be restored" : "restored");
 }
@@ -137,8 +147,8 @@ static int verify_folder(const char *path)
 {
     uint64_t damages = 0, values = 0, records = 0;
     char detail[512];
-    enum err err =
-        folder_verify(path, print_damage, &damages, &values, &records, detail, sizeof detail);
+    enum err err = folder_verify(
+        path, &structure_checker, print_damage, &damages, &values, &records, detail, sizeof detail);
     if (err != OK) {
         if (err == ERR_CORRUPT && damages > 0)
             cli_complain(
@@ -152,6 +162,7 @@ static int verify_folder(const char *path)
             cli_complain("%s cannot be verified: %s; check the disk", path, err_text(err));
         return exit_code_of(err);
     }
+    if (detail[0] != '\0') fprintf(stderr, "%s\n", detail);
     if (output_json()) {
         return result_print(
             json_pack("{ss so s{sI sI}}", "result", "sound", "place", result_text(path), "folder",
@@ -178,12 +189,17 @@ static int run_verify(const struct command_line *line)
     const struct operator_input *input = line->values;
     struct encryption_key room;
     const struct encryption_key *key = backup_key_read(input->key_file, &room);
-    enum err err = backup_verify(path, key, &info, detail, sizeof detail);
+    struct backup_structure structure = {0};
+    enum err err =
+        backup_read(path, key, backup_structure_add, &structure, &info, detail, sizeof detail);
+    backup_structure_end(&structure, err == OK);
     if (err != OK) {
         cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
         return exit_code_of(err);
     }
     backup_key_note_unused(key, &info);
+    if (structure.broken > 0 || structure.orphans > 0)
+        return backup_structure_complain(&structure, false);
     return print_backup(path, &info, "sound");
 }
 
@@ -195,5 +211,5 @@ const struct subcommand cli_verify = {"verify",
     OPERATOR(verify_options), .usage = "DIR|FILE", 1, 1,
     .missing = "write what to verify: a data folder or a backup file",
     .doc = "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
-           "input). If there is damage, each place is a line on standard error, and the exit code "
-           "is 3."};
+           "input), and the structure of collections. If there is damage, each place is a line on "
+           "standard error, and the exit code is 3."};

@@ -117,6 +117,11 @@ static bool is_damaged(const struct diagnosis_member *member)
     return is_up(member) && member->damaged;
 }
 
+static bool has_broken(const struct diagnosis_member *member)
+{
+    return is_up(member) && member->broken;
+}
+
 static bool is_mended(const struct diagnosis_member *member)
 {
     return is_up(member) && member->was_damaged && !member->damaged;
@@ -436,6 +441,16 @@ static void say_certificates(const struct diagnosis *diagnosis, struct verdict *
     }
 }
 
+/* All replicas have the same structure, so none can repair it. */
+static void say_broken(const struct diagnosis *diagnosis, struct verdict *verdict)
+{
+    struct names names = names_of(diagnosis, has_broken);
+    if (names.count == 0) return;
+    SAY(verdict->why, "broken collections were found on %s", names.text);
+    SAY(verdict->advice, "delete the keys that the log of %s names, and write them again",
+        names.text);
+}
+
 static void say_missing(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
     struct names awaited = names_of(diagnosis, is_awaited);
@@ -598,6 +613,7 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     }
     say_disks(diagnosis, verdict);
     say_damage(diagnosis, verdict);
+    say_broken(diagnosis, verdict);
     if (lacks && !early) say_missing(diagnosis, verdict);
     say_certificates(diagnosis, verdict);
     if (verdict->why[0] == '\0') {

@@ -50,6 +50,7 @@ struct diagnosis_member {
     /* Of one that is up: */
     bool full, stalled; /* its disk takes no writes: for want of room; it does not finish them */
     bool damaged, was_damaged; /* stored data fails its checksum; some did since it started */
+    bool broken; /* its scrub has found a broken collection */
     uint64_t disk_free, disk_total; /* 0 in all: not known */
     uint64_t store_bytes; /* that its data takes */
     unsigned tls_untimely, tls_ending; /* a bit for each part: not valid now; expires soon */

@@ -346,6 +346,9 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     counter(out, "scrub_rounds_total", "Completed background checks of all values.",
         engine->scrub_rounds);
     counter(out, "damaged_values_total", "Values that failed their checksum.", engine->damaged);
+    gauge(out, "broken_collections", "Collections with missing pages or wrong counts.",
+        engine->broken);
+    gauge(out, "orphaned_pages", "Pages that belong to no collection.", engine->orphans);
 }
 
 static void metrics_verdict(struct buffer *out, struct server *server)

@@ -81,6 +81,7 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
     uint32_t troubles = engine->damaged > 0 ? NODE_WAS_DAMAGED : 0;
     if (engine->kv.unreadable > 0 || engine_damaged(node_engine(server->node), 0, &place))
         troubles |= NODE_DAMAGED;
+    if (engine->broken > 0) troubles |= NODE_BROKEN;
     if (survey_stalled_ms(server->node) > NODE_DEADLINE_MS) troubles |= NODE_STALLED;
     return troubles;
 }

@@ -131,6 +131,7 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
         .full = load->disk_total != 0 && load->disk_free == 0,
         .stalled = (load->troubles & NODE_STALLED) != 0,
         .damaged = (load->troubles & NODE_DAMAGED) != 0,
+        .broken = (load->troubles & NODE_BROKEN) != 0,
         .was_damaged = (load->troubles & NODE_WAS_DAMAGED) != 0,
         .disk_free = load->disk_free,
         .disk_total = load->disk_total,

@@ -3,6 +3,7 @@
 
 #include "base/buffer.h"
 #include "storage/archive/backup_format.h"
+#include "storage/range_check.h"
 
 /* Backup, restore and verification. The file is our own format (docs/formats/backup.md): a header with the store's
  * identity, where each range was at its moment, zstd-compressed blocks of entries, each with its CRC32C, and a footer
@@ -80,20 +81,27 @@ enum err backup_verify(const char *file, const struct encryption_key *key,
 enum err backup_read(const char *file, const struct encryption_key *key,
     enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
     char *detail, size_t detail_size) MUST_CHECK;
+/* What a reader of a backup tells its caller. Both functions may be NULL. */
+struct backup_observer {
+    void *ctx;
+    void (*progress)(void *ctx, uint64_t done, uint64_t total);
+    enum err (*entries)(void *ctx, struct bytes raw); /* as for backup_read() */
+};
 /* Restores into `folder`, which must be absent or empty (ERR_EXISTS): builds a temporary folder
- * beside it, syncs, renames. dry_run: only reads and checks. progress may be NULL. `detail` as above.
+ * beside it, syncs, renames. dry_run: only reads and checks. `observer` may be NULL. `detail` as above.
  * Every range of the restored store has RANGE_META_GENESIS: a node that starts on it is a new cluster. Of range
  * 0 only buckets and users are restored. */
 enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
-    bool dry_run, void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
-    struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
+    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
+    char *detail, size_t detail_size) MUST_CHECK;
 
 /* Verifies a stopped node's folder: identity, log, every stored value. found() gets a sentence
  * for each damage (which file, range, key, LSN). ERR_CORRUPT if there was any; ERR_BUSY if a node
  * runs on it. Other errors say in `detail` why it could not be verified, if there is more to say: ERR_MISMATCH, it is
- * of a newer version. Changes nothing. */
-enum err folder_verify(const char *folder, void (*found)(void *ctx, const char *sentence),
-    void *ctx, uint64_t *values_out, uint64_t *records_out, char *detail,
-    size_t detail_size) MUST_CHECK;
+ * of a newer version. `checker` (may be NULL) gets the data ranges as of their last checkpoint; with OK, `detail` may
+ * say that it could not check all of them. Changes nothing. */
+enum err folder_verify(const char *folder, const struct range_checker *checker,
+    void (*found)(void *ctx, const char *sentence), void *ctx, uint64_t *values_out,
+    uint64_t *records_out, char *detail, size_t detail_size) MUST_CHECK;
 
 #endif

@@ -64,8 +64,7 @@ struct reader {
 struct sink {
     void *ctx;
     enum err (*batch)(void *ctx, struct bytes raw);
-    void (*progress)(void *ctx, uint64_t done, uint64_t total);
-    void *progress_ctx;
+    struct backup_observer observer;
 };
 
 __attribute__((format(printf, 3, 4))) static enum err explain(
@@ -255,13 +254,16 @@ static enum err read_block(struct reader *reader, const struct sink *sink, bool 
     if (err == ERR_CORRUPT) return damaged(reader, offset, "has malformed content");
     if (err != OK) return explain(reader, err, "%s.", err_text(err));
     if (!*end_out) reader->footer.blocks++;
-    if (sink->batch != NULL && block.kind == BACKUP_ENTRIES) {
-        err = sink->batch(sink->ctx, buffer_view(&reader->raw));
+    const struct backup_observer *observer = &sink->observer;
+    if (block.kind == BACKUP_ENTRIES) {
+        struct bytes raw = buffer_view(&reader->raw);
+        if (observer->entries != NULL) err = observer->entries(observer->ctx, raw);
+        if (err == OK && sink->batch != NULL) err = sink->batch(sink->ctx, raw);
         if (err != OK && reader->detail[0] == 0)
             return explain(reader, err, "restoring stopped: %s.", err_text(err));
         TRY(err);
     }
-    if (sink->progress != NULL) sink->progress(sink->progress_ctx, reader->taken, reader->size);
+    if (observer->progress != NULL) observer->progress(observer->ctx, reader->taken, reader->size);
     return OK;
 }
 
@@ -736,15 +738,16 @@ enum err backup_read(const char *file, const struct encryption_key *key,
     enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
     char *detail, size_t detail_size)
 {
-    struct sink sink = {.ctx = ctx, .batch = entries};
+    struct sink sink = {.observer = {.ctx = ctx, .entries = entries}};
     return read_file(file, key, sink, NULL, info_out, detail, detail_size);
 }
 
 enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
-    bool dry_run, void (*progress)(void *ctx, uint64_t done, uint64_t total), void *ctx,
-    struct backup_info *info_out, char *detail, size_t detail_size)
+    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
+    char *detail, size_t detail_size)
 {
     ASSERT(detail_size > 0);
-    struct sink sink = {.progress = progress, .progress_ctx = ctx};
+    struct sink sink = {0};
+    if (observer != NULL) sink.observer = *observer;
     return read_file(file, key, sink, dry_run ? NULL : folder, info_out, detail, detail_size);
 }

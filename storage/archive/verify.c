@@ -31,6 +31,7 @@
  *   P range values                            it is alive, and where
  *   F sentence                                a damage
  *   N                                         it is of a newer version
+ *   U sentence                                something could not be checked, which is no damage
  *   D values                                  it came to the end
  *
  * A child that ends without D met a page that LMDB cannot read: that is a finding as well, and so is one
@@ -46,6 +47,12 @@ struct walk {
     uint32_t ranges; /* highest id */
     bool grown; /* the last is the node's own: the identity does not count it */
     uint64_t values;
+    const struct range_checker *checker;
+    struct range_check structure;
+    uint32_t data_ranges;
+    uint16_t range; /* that `structure` is of; 0: none yet */
+    bool checks; /* `structure` has got all of that range so far */
+    uint32_t broken;
 };
 
 /* ---- in the child */
@@ -112,8 +119,53 @@ static void check_range_meta(struct walk *walk, uint32_t range, uint64_t version
 
 static void on_finding(void *ctx, bool missing, const char *sentence)
 {
+    struct walk *walk = ctx;
     (void)missing;
-    say(ctx, "F db/data.mdb: %s", sentence);
+    walk->checks = false; /* what cannot be read would be reported again, as missing */
+    say(walk, "F db/data.mdb: %s", sentence);
+}
+
+static void on_broken(void *ctx, const struct range_finding *finding)
+{
+    struct walk *walk = ctx;
+    char text[RANGE_FINDING_TEXT_SIZE];
+    if (walk->broken++ < KV_CHECK_FINDINGS_MAX)
+        say(walk, "F db/data.mdb: %s", range_finding_text(finding, walk->range, text));
+}
+
+static void begin_structure(struct walk *walk, uint16_t range)
+{
+    struct range_meta meta;
+    (void)walk->checker->end(&walk->structure, false);
+    walk->range = range;
+    walk->checks = meta_get_range(walk->ops, walk->read, range, &meta) == OK;
+    if (!walk->checks || range_meta_is_exact(&meta)) return;
+    walk->checks = false;
+    say(walk,
+        "U note: the node was stopped during a checkpoint or a snapshot, so the structure of "
+        "collections was not checked in all ranges");
+}
+
+static void on_damaged_value(void *ctx, uint16_t range, struct bytes key)
+{
+    struct walk *walk = ctx;
+    (void)key;
+    walk->range = range; /* it may be the first of its range */
+}
+
+static void on_value(void *ctx, uint16_t range, struct bytes key, const struct value *value)
+{
+    struct walk *walk = ctx;
+    if (walk->checker == NULL || range == 0 || range > walk->data_ranges) return;
+    if (range != walk->range) begin_structure(walk, range);
+    if (walk->checks) walk->checker->add(&walk->structure, key, value);
+}
+
+static void on_range(void *ctx, uint16_t range)
+{
+    struct walk *walk = ctx;
+    if (range == walk->range && walk->checks && !walk->checker->end(&walk->structure, true))
+        say(walk, "U " RANGE_CHECK_INCOMPLETE);
 }
 
 static bool on_progress(void *ctx, uint16_t range, uint64_t values)
@@ -150,6 +202,9 @@ static void walk_store(struct walk *walk, const char *folder)
         .expiry = true,
         .ctx = walk,
         .found = on_finding,
+        .unreadable_value = on_damaged_value,
+        .visit = on_value,
+        .visited = on_range,
         .go_on = on_progress,
     };
     err = kv_check(&check);
@@ -160,7 +215,8 @@ static void walk_store(struct walk *walk, const char *folder)
     /* Nothing is closed or freed: the process ends here, and damaged structures are best left alone. */
 }
 
-_Noreturn static void child(int out, const char *folder, uint32_t ranges)
+_Noreturn static void child(
+    int out, const char *folder, uint32_t ranges, const struct range_checker *checker)
 {
     /* What LMDB prints when it aborts is said better by the parent; no core file of user data. */
     static const int fatal[] = {SIGSEGV, SIGBUS, SIGABRT, SIGFPE, SIGILL, SIGPIPE};
@@ -170,7 +226,10 @@ _Noreturn static void child(int out, const char *folder, uint32_t ranges)
     setrlimit(RLIMIT_CORE, &none);
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     if (null >= 0) dup2(null, STDERR_FILENO);
-    struct walk walk = {.out = out, .ops = &kv_lmdb, .ranges = ranges};
+    size_t memory = RANGE_CHECK_MEMORY;
+    struct walk walk = {
+        .out = out, .ops = &kv_lmdb, .ranges = ranges, .checker = checker, .data_ranges = ranges};
+    walk.structure = (struct range_check){.memory = &memory, .ctx = &walk, .found = on_broken};
     walk_store(&walk, folder);
     say(&walk, "D %" PRIu64, walk.values);
     _exit(0);
@@ -181,6 +240,8 @@ _Noreturn static void child(int out, const char *folder, uint32_t ranges)
 struct inspection {
     void (*found)(void *ctx, const char *sentence);
     void *ctx;
+    const struct range_checker *checker;
+    char note[200];
     uint64_t findings;
     uint64_t values;
     uint64_t range;
@@ -223,6 +284,9 @@ static void take_line(struct inspection *inspection, const char *line)
         break;
     case 'N':
         inspection->newer = true;
+        break;
+    case 'U':
+        snprintf(inspection->note, sizeof inspection->note, "%.190s", line + 2);
         break;
     case 'F':
         on_found(inspection, line + 2);
@@ -271,7 +335,7 @@ static enum err inspect_store(struct inspection *inspection, const struct folder
     }
     if (pid == 0) {
         close(ends[0]);
-        child(ends[1], folder->db, folder->identity.ranges);
+        child(ends[1], folder->db, folder->identity.ranges, inspection->checker);
     }
     close(ends[1]);
     bool heard = listen_to(inspection, ends[0]);
@@ -389,10 +453,11 @@ static enum err inspect_starts(
     return OK;
 }
 
-enum err folder_verify(const char *path, void (*found)(void *ctx, const char *sentence), void *ctx,
-    uint64_t *values_out, uint64_t *records_out, char *detail, size_t detail_size)
+enum err folder_verify(const char *path, const struct range_checker *checker,
+    void (*found)(void *ctx, const char *sentence), void *ctx, uint64_t *values_out,
+    uint64_t *records_out, char *detail, size_t detail_size)
 {
-    struct inspection inspection = {.found = found, .ctx = ctx};
+    struct inspection inspection = {.found = found, .ctx = ctx, .checker = checker};
     detail[0] = '\0';
     *values_out = *records_out = 0;
     struct folder folder;
@@ -423,5 +488,6 @@ enum err folder_verify(const char *path, void (*found)(void *ctx, const char *se
     }
     if (folder.lock_fd >= 0) close(folder.lock_fd);
     *values_out = inspection.values;
+    if (err == OK && inspection.findings == 0) snprintf(detail, detail_size, "%s", inspection.note);
     return err == OK && inspection.findings > 0 ? ERR_CORRUPT : err;
 }

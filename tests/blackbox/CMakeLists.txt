@@ -102,6 +102,8 @@ script_test(clients.sh LABELS long)
 script_test(backup.py LABELS quick)
 script_test(backup_series.py ARGS test_only_old_good_backups_of_this_cluster_go test_the_command_after_and_the_last_success
   test_encrypted_backups test_two_loops_outlive_their_node_and_end_on_a_signal LABELS once)
+script_test(backup_series.py NAME backup_series_drops ARGS test_the_last_backup_before_a_sharp_drop_stays
+  test_a_drop_in_one_bucket_counts_and_expiry_does_not test_each_flush_is_one_line_of_the_log LABELS "cluster;once")
 script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follows_its_cluster
   test_a_signal_at_any_moment_leaves_whole_backups test_a_full_disk_removes_nothing LABELS "cluster;once;long")
 script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
@@ -188,6 +190,10 @@ script_test(cluster_fill.py ARGS test_steps_are_refused_out_of_turn test_what_wa
 script_test(cluster_fill.py NAME cluster_fill_all LABELS "cluster;once;long")
 script_test(restore_collections.py ARGS test_into_a_folder_and_into_other_ranges test_what_expires_meanwhile_leaves_nothing
   test_only_a_backup_that_older_programs_would_misread_has_the_new_format LABELS once)
+script_test(collection_structure.py ARGS test_requests_that_come_again_bring_back_no_part_of_a_removed_collection
+  test_a_restore_that_starts_over_after_all_was_removed_is_whole test_a_restore_into_a_bucket_that_evicts
+  test_a_missing_page_is_found_everywhere test_orphaned_pages_are_found LABELS once)
+script_test(collection_structure.py NAME collection_structure_busy ARGS test_no_alarm_while_collections_change LABELS "once;long")
 script_test(restore_collections.py NAME restore_collections_all LABELS "cluster;once;long")
 script_test(cluster_moment.py ARGS test_five_nodes_under_load_become_one_and_three LABELS "cluster;once")
 script_test(cluster_moment.py NAME cluster_moment_all LABELS "cluster;once;long")

@@ -124,6 +124,106 @@ def test_only_old_good_backups_of_this_cluster_go():
         check(backups(folder) == left and len(os.listdir(folder)) == len(left), os.listdir(folder))
 
 
+def put(node, bucket, numbers, *options):
+    node.client().pipeline([("SELECT", bucket)] + [("SET", "key:%d" % i, "value", *options) for i in numbers])
+
+
+def test_the_last_backup_before_a_sharp_drop_stays():
+    folder, key = temp_folder(), write(os.path.join(temp_folder(), "key"), os.urandom(32))
+    os.chmod(key, 0o600)
+    keep = ("--dir", folder, "--keep", 1, "--key-file", key)
+    with Node(args=ARGS) as node:
+        put(node, 0, range(1000))
+        back_up(node, *keep)
+        node.client().must("DEL", *["key:%d" % i for i in range(400)])
+        full = back_up(node, *keep)
+        check(full["said"] == "" and backups(folder) == [full["file"]], "a moderate drop", full)
+
+        node.client().must("FLUSHALL")
+        for count in (0, 10, 400, 900):  # other keys take the place of the lost ones
+            put(node, 0, range(2000, 2000 + count))
+            made = back_up(node, *keep)
+            check(backups(folder) == [full["file"], made["file"]], count, backups(folder))
+            check(made["kept"] == [full["file"]] and full["file"] in made["said"] and "600 keys" in made["said"], made)
+        os.unlink(full["file"])
+        made = back_up(node, *keep)
+        check(made["said"] == "" and backups(folder) == [made["file"]], made)
+
+        # a bucket that fills and drains keeps its largest backup and its last one, not one for each time
+        largest = made
+        for _ in range(3):
+            node.client().must("FLUSHALL")
+            back_up(node, *keep)
+            put(node, 0, range(50))
+            last = back_up(node, *keep)
+        node.client().must("FLUSHALL")
+        made = back_up(node, *keep)
+        check(backups(folder) == [largest["file"], last["file"], made["file"]], backups(folder))
+        check(len(glob.glob(os.path.join(folder, "*.keep"))) == 3, "those of the kept ones, and of the deleted one")
+
+
+def test_a_drop_in_one_bucket_counts_and_expiry_does_not():
+    with Node(args=ARGS) as node:
+        client = node.client()
+        client.must("BUCKET", "CREATE", "orders", "MODE", "quorum")
+        put(node, 0, range(3000))
+        put(node, "orders", range(20))
+        put(node, 1, range(20))
+        client.pipeline([("SELECT", 2), ("SET", "small", 1), ("RPUSH", "large", *range(5000))])
+        for name, commands in (("1", [("SELECT", 1), ("FLUSHDB",), ("SET", "heartbeat", 1)]),
+                               ("2", [("SELECT", 2), ("DEL", "large")]), ("orders", [("BUCKET", "DROP", "orders")])):
+            keep = ("--dir", temp_folder(), "--keep", 3)
+            full = back_up(node, *keep)["file"]
+            client.pipeline(commands)
+            eventually(lambda: name != "2" or back_up(node, "--dir", temp_folder())["entries"] < 3080, what="no pages")
+            made = [back_up(node, *keep) for _ in range(4)]
+            check("bucket %s shrank" % name in made[0]["said"] and made[1]["said"] == "", made)
+            check(backups(keep[1]) == [full] + [each["file"] for each in made[1:]], name, backups(keep[1]))
+
+        keep = ("--dir", temp_folder(), "--keep", 1)
+        put(node, 3, range(100), "PX", 1000)
+        back_up(node, *keep)
+        client.must("SELECT", 3)
+        eventually(lambda: client.must("DBSIZE") == 0, what="expiry")
+        check(back_up(node, *keep)["said"] == "" and len(os.listdir(keep[1])) == 1)
+
+
+def test_each_flush_is_one_line_of_the_log():
+    def logged(nodes):
+        return [line for node in nodes for line in node.stderr().splitlines() if "flush" in line or "dropped" in line]
+
+    def expect(nodes, words, act):
+        before = len(logged(nodes))
+        act()
+        eventually(lambda: len(logged(nodes)) > before, what="a line with " + words)
+        check(len(logged(nodes)) == before + 1 and words in "".join(logged(nodes)), words, logged(nodes))
+
+    def flush_over_http(node):
+        check(node.http("POST", "/txn", json.dumps({"then": [["FLUSHDB"]]}))[0] == 200)
+
+    with Node(args=ARGS) as node:
+        client = node.client()
+        client.must("SET", "k", "v")
+        client.pipeline([("MULTI",), ("FLUSHALL",), ("DISCARD",), ("WATCH", "k"), ("SET", "k", 1), ("MULTI",), ("FLUSHALL",),
+                         ("EXEC",), ("FLUSHALL", "nonsense"), ("BUCKET", "DROP", "absent")])
+        expect([node], "command=FLUSHALL bucket=* client=127.0.0.1:", lambda: client.must("FLUSHALL"))
+        expect([node], "FLUSHDB bucket=3", lambda: client.pipeline([("MULTI",), ("SELECT", 3), ("FLUSHDB",), ("EXEC",)]))
+        expect([node], "FLUSHDB bucket=4", lambda: client.must("EVAL", "redis.call('SELECT', 4) redis.call('FLUSHDB')", 0))
+        expect([node], "FLUSHDB bucket=0", lambda: flush_over_http(node))
+        client.must("BUCKET", "CREATE", "orders", "MODE", "leader")
+        expect([node], "bucket=orders", lambda: node.http("DELETE", "/buckets/orders"))
+    with Cluster(3, ranges=4) as cluster:
+        nodes, client = [cluster[i] for i in range(3)], cluster.client(2)
+        client.must("BUCKET", "CREATE", "votes", "MODE", "quorum")
+        expect(nodes, "FLUSHALL", lambda: client.must("FLUSHALL"))
+        expect(nodes, "FLUSHDB bucket=votes", lambda: client.pipeline([("SELECT", "votes"), ("FLUSHDB",), ("SELECT", 0)]))
+        expect(nodes, "with all its keys\" bucket=votes", lambda: client.must("BUCKET", "DROP", "votes"))
+        with nodes[2].client() as hasty:
+            hasty.send("SELECT", 5)
+            hasty.read()
+            expect(nodes, "FLUSHDB bucket=5", lambda: (hasty.send("FLUSHDB"), hasty.close()))
+
+
 def test_the_command_after_and_the_last_success():
     root = temp_folder()
     folder, told = os.path.join(root, "x';exit 9;\"`exit 9` y"), os.path.join(root, "told")

@@ -60,7 +60,8 @@ static void expect_refusal(const char *what)
     uint64_t values, records;
     int found = 0;
     char detail[512];
-    cr_assert_eq(folder_verify(path, count_found, &found, &values, &records, detail, sizeof detail),
+    cr_assert_eq(
+        folder_verify(path, NULL, count_found, &found, &values, &records, detail, sizeof detail),
         ERR_CORRUPT, "%s: verify calls it sound", what);
     cr_assert_gt(found, 0);
     struct engine_report report;

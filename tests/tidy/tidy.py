@@ -54,7 +54,7 @@ FOLDERS = {
     "cluster/own": STORE + "cluster/codec cluster/directory cluster/node/node.h",
     "cluster/leaderless": STORE + "cluster/codec cluster/gossip cluster/quorum cluster/node/node.h",
     "cluster/call": CALL,
-    "cluster/op": CALL + "cluster/call cluster/jobs cluster/script/script.h cluster/own/record.h",
+    "cluster/op": CALL + "cluster/call cluster/collection/check.h cluster/jobs cluster/script/script.h cluster/own/record.h",
     "cluster/command": CALL + "cluster/rdb/rdb.h cluster/call cluster/op",
     "web": "",
     "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command",

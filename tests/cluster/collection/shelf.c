@@ -7,11 +7,6 @@
 
 /* An id is the place in `parts` behind which its own begin: only the newest collection gets further ones. */
 
-struct shelf_chore {
-    uint8_t key[PART_KEY_SIZE];
-    struct value value;
-};
-
 static struct bytes copy_of(struct bytes bytes)
 {
     return bytes_of(memcpy(malloc(bytes.size), bytes.at, bytes.size), bytes.size);

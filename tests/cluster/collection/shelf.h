@@ -7,6 +7,11 @@
 
 /* A store in memory with one key, which is treated as a node treats it: a large value that is lost is swept. */
 
+struct shelf_chore {
+    uint8_t key[PART_KEY_SIZE];
+    struct value value;
+};
+
 struct shelf {
     struct collection_store store; /* first */
     struct value value; /* no bytes: the key is absent */

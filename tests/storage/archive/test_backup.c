@@ -85,7 +85,7 @@ static void take_backup(struct harness *store, const char *file, struct buffer *
 
 static void restore_and_compare(struct scene *scene)
 {
-    enum err err = backup_restore(scene->file, NULL, scene->target, false, NULL, NULL, &scene->info,
+    enum err err = backup_restore(scene->file, NULL, scene->target, false, NULL, &scene->info,
         scene->detail, sizeof scene->detail);
     cr_assert_eq(err, OK, "%s", scene->detail);
     harness_open(&scene->restored, scene->target);
@@ -321,7 +321,7 @@ Test(backup, a_damaged_backup_restores_nothing_and_leaves_nothing)
     whole.at[whole.size / 2] ^= 0x10;
     harness_write_file(scene.file, buffer_view(&whole));
     int before = harness_entries(scene.store.root);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, NULL, &scene.info,
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
                      scene.detail, sizeof scene.detail),
         ERR_CORRUPT);
     cr_assert_not_null(strstr(scene.detail, "block"), "%s", scene.detail);
@@ -340,7 +340,7 @@ Test(backup, nothing_is_restored_over_data)
     cr_assert_eq(mkdir(scene.target, 0700), 0);
     snprintf(inside, sizeof inside, "%s/precious", scene.target);
     harness_write_file(inside, bytes_of_text("x"));
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, NULL, &scene.info,
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
                      scene.detail, sizeof scene.detail),
         ERR_EXISTS);
     cr_assert_eq(access(inside, F_OK), 0);
@@ -369,7 +369,7 @@ Test(backup, a_dry_run_changes_nothing)
     harness_put(&scene.store, 0, "a", bytes_of_text("b"), 0);
     take_backup(&scene.store, scene.file, NULL, NULL, NULL);
     int before = harness_entries(scene.store.root);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, true, NULL, NULL, &scene.info,
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, true, NULL, &scene.info,
                      scene.detail, sizeof scene.detail),
         OK);
     cr_assert_eq(scene.info.entries, 1);
@@ -509,7 +509,7 @@ Test(backup, a_replicated_node_comes_back_as_a_genesis_with_its_indexes)
         source.ranges[0].meta, source.ranges[1].meta, source.ranges[2].meta};
     uint64_t hashes[] = {0, replica_hash(&source, 1), replica_hash(&source, 2)};
     cr_assert_eq(replica_backup(&source, scene.file), ERR_NOT_FOUND);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, NULL, &scene.info,
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
                      scene.detail, sizeof scene.detail),
         OK, "%s", scene.detail);
 
@@ -711,7 +711,7 @@ Test(backup, format_2_is_still_restored)
     scene_open(&scene, 1);
     struct bytes old = bytes_of_text(GOLDEN "/format2.backup");
     snprintf(scene.file, sizeof scene.file, "%.*s", (int)old.size, (const char *)old.at);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, NULL, &scene.info,
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
                      scene.detail, sizeof scene.detail),
         OK, "%s", scene.detail);
     cr_assert_eq(scene.info.entries, 47);

@@ -31,7 +31,7 @@ static enum err verify(const char *path, struct findings *findings)
 {
     uint64_t values, records;
     *findings = (struct findings){0};
-    return folder_verify(path, on_found, findings, &values, &records, why, sizeof why);
+    return folder_verify(path, NULL, on_found, findings, &values, &records, why, sizeof why);
 }
 
 static void fill(struct harness *store, int count)
@@ -66,14 +66,14 @@ Test(verify, a_sound_folder_is_sound)
     harness_close(&store, false);
     uint64_t values, records;
     findings = (struct findings){0};
-    cr_assert_eq(folder_verify(path, on_found, &findings, &values, &records, why, sizeof why), OK,
-        "%s", findings.text);
+    cr_assert_eq(folder_verify(path, NULL, on_found, &findings, &values, &records, why, sizeof why),
+        OK, "%s", findings.text);
     cr_assert_eq(values, 300);
     cr_assert_gt(records, 50);
     harness_open(&store, path);
     harness_close(&store, true);
-    cr_assert_eq(folder_verify(path, on_found, &findings, &values, &records, why, sizeof why), OK,
-        "%s", findings.text);
+    cr_assert_eq(folder_verify(path, NULL, on_found, &findings, &values, &records, why, sizeof why),
+        OK, "%s", findings.text);
     cr_assert_eq(values, 175);
     harness_destroy(&store);
 }
@@ -108,9 +108,8 @@ Test(verify, a_fresh_and_a_restored_folder_are_sound)
     harness_write_file(file, buffer_view(&taking.out));
     taking_end(&taking);
     struct backup_info info;
-    cr_assert_eq(
-        backup_restore(file, NULL, restored, false, NULL, NULL, &info, detail, sizeof detail), OK,
-        "%s", detail);
+    cr_assert_eq(backup_restore(file, NULL, restored, false, NULL, &info, detail, sizeof detail),
+        OK, "%s", detail);
     cr_assert_eq(verify(restored, &findings), OK, "%s", findings.text);
 
     char fresh[160];

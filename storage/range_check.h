@@ -1,0 +1,49 @@
+#ifndef STORAGE_RANGE_CHECK_H
+#define STORAGE_RANGE_CHECK_H
+
+#include "storage/memtable.h"
+
+/* A check of how the keys of one range fit together. Storage does not know what keys mean, so the layer that does
+ * supplies a checker (cluster/op/structure.h), and the scrub and `duramen verify` pass it what they read anyway. */
+
+struct range_finding {
+    uint16_t bucket;
+    /* Either a key whose content is broken: */
+    struct bytes key; /* without its bucket */
+    uint64_t version;
+    const char *problem; /* for people */
+    /* or, if this is not 0, so many records in the bucket that belong to no key. */
+    uint64_t orphans;
+};
+
+/* The caller sets the first three fields and zeroes the rest. It may be used again after end(). */
+struct range_check {
+    size_t *memory; /* bytes that the checker may still take; several checks may share them */
+    void *ctx;
+    void (*found)(void *ctx, const struct range_finding *finding);
+    /* the checker's own */
+    void *state;
+    bool failed, allows_orphans;
+};
+
+struct range_checker {
+    /* Takes each entry of a data range in order, with the key as it is stored. */
+    void (*add)(struct range_check *check, struct bytes key, const struct value *value);
+    /* Frees the check's memory. If all entries were added (`whole`), it first reports what only the end shows. False:
+     * memory was short, so not everything was checked. */
+    bool (*end)(struct range_check *check, bool whole);
+};
+
+/* What `duramen verify` allows its checks. */
+enum { RANGE_CHECK_MEMORY = 256 << 20 };
+#define RANGE_CHECK_INCOMPLETE                                                                     \
+    "note: the structure of some collections was not checked, as that would take too much memory"
+
+enum { RANGE_KEY_TEXT_SIZE = 420, RANGE_FINDING_TEXT_SIZE = 600 };
+/* Writes the start of a client's key in quotes, as printable ASCII, and returns `at`. */
+const char *range_key_text(struct bytes key, char at[RANGE_KEY_TEXT_SIZE]);
+/* Writes the finding as a sentence without a full stop, and returns `at`. */
+const char *range_finding_text(
+    const struct range_finding *finding, uint16_t range, char at[RANGE_FINDING_TEXT_SIZE]);
+
+#endif
