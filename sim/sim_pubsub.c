@@ -49,6 +49,7 @@ struct sent {
 struct listening {
     bool active;
     size_t first; /* messages from this one on were sent after the confirmation */
+    uint64_t known_ns; /* all linked nodes had heard of it by then; UINT64_MAX: not yet */
     ARRAY(uint32_t) received;
 };
 
@@ -134,6 +135,16 @@ static void change_subscription(struct actor *actor)
         actor, (const char *[]){active ? text->unsubscribe : text->subscribe, text->name, NULL});
 }
 
+/* A confirmation does not wait for a node that is slow or unreachable. An empty queue shows that all have caught up. */
+static void note_known(struct actor *actor)
+{
+    struct listening *own = ((struct pubsub_actors *)actor->state)->subscriptions[actor->which];
+    if (messages_stats(&actor->cluster->machines[actor->machine].op).queued_bytes > 0) return;
+    for (int i = 0; i < TOPICS; i++) {
+        if (own[i].known_ns == UINT64_MAX) own[i].known_ns = actor->cluster->now_ns;
+    }
+}
+
 static void act(struct actor *actor)
 {
     struct pubsub_actors *all = actor->state;
@@ -149,6 +160,7 @@ static void act(struct actor *actor)
         actor_send(actor, (const char *[]){"EXISTS", key, NULL});
     } else if (actor->which >= FIRST_SUBSCRIBER && !all->changing[actor->which] &&
         !in_stage(all, now_ns, FIXED_MS)) {
+        note_known(actor);
         change_subscription(actor);
     }
 }
@@ -219,8 +231,9 @@ static bool has_gap(const struct actor *actor, unsigned topic, const struct sent
     const struct sent *before)
 {
     const struct pubsub_actors *all = actor->state;
-    const struct sent *first = all->messages.at + all->subscriptions[actor->which][topic].first;
-    bool linked = before != NULL &&
+    const struct listening *subscription = &all->subscriptions[actor->which][topic];
+    const struct sent *first = all->messages.at + subscription->first;
+    bool linked = before != NULL && before->sent_ns > subscription->known_ns &&
         actor->cluster->now_ns - before->sent_ns < (uint64_t)KEPT_MS * MILLISECOND;
     for (const struct sent *other = before != NULL && before >= first ? before + 1 : first;
          other < message; other++) {
@@ -286,6 +299,7 @@ static const char *take_push(struct actor *actor, struct bytes *pushes)
         all->changing[actor->which] = false;
         subscription->active = !subscription->active;
         subscription->first = all->messages.count;
+        subscription->known_ns = UINT64_MAX;
         subscription->received.count = 0;
         return command_take(pushes, ANSWER_INTEGER, &piece) ? NULL : "a malformed confirmation";
     }
