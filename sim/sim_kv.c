@@ -228,6 +228,20 @@ static enum err sim_counts(struct kv_read *read, uint16_t range,
     return OK;
 }
 
+static enum err sim_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out)
+{
+    ASSERT(read->active);
+    uint8_t name_at[NAME_MAX_BYTES];
+    const struct map_node *node =
+        sim_map_from(read->root, name_of(name_at, range, bytes_of(NULL, 0)), false);
+    *bytes_out = 0;
+    while (node != NULL && space_of(node) == range) {
+        *bytes_out += sim_map_key(node).size + sim_map_value(node).size;
+        node = sim_map_from(read->root, sim_map_key(node), true);
+    }
+    return OK;
+}
+
 static enum err sim_meta_get(struct kv_read *read, const char *name, struct bytes *value_out)
 {
     ASSERT(read->active);
@@ -696,6 +710,7 @@ const struct kv_ops sim_kv = {
     .count = sim_count,
     .counts = sim_counts,
     .meta_get = sim_meta_get,
+    .size = sim_size,
     .cursor_open = sim_cursor_open,
     .cursor_seek = sim_cursor_seek,
     .cursor_next = sim_cursor_next,

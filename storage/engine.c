@@ -259,13 +259,18 @@ static void maintain(struct engine *engine)
 
 /* ---- writes ---- */
 
-/* Room that the checkpoint (or the log's filler) is about to make is worth waiting for, but not for ever,
- * and not if the checkpoint itself has no room. */
+bool engine_is_stuck(const struct engine *engine)
+{
+    return engine->waiting_since_ns != 0 &&
+        engine_now_ns(engine) - engine->waiting_since_ns > (uint64_t)ADMIT_WAIT_MS * 1000000u;
+}
+
+/* Writers wait for a checkpoint however long it takes, unless the disk has no room for it or for the log. */
 static bool waits_in_vain(const struct engine *engine)
 {
     if (engine->waiting_since_ns == 0) return false;
     if (atomic_load(&engine->checkpoint.failing)) return true;
-    return engine_now_ns(engine) - engine->waiting_since_ns > (uint64_t)ADMIT_WAIT_MS * 1000000u;
+    return engine_is_stuck(engine) && wal_is_starved(engine->wal);
 }
 
 static void promise_room(struct engine *engine, uint64_t growth)

@@ -99,11 +99,13 @@ struct kv *engine_kv(struct engine *engine);
 lsn_t engine_checkpointed(const struct engine *engine);
 
 /* OK, or why a write of `size` bytes cannot be taken now: ERR_FULL (the disk has no room for what would then be in
- * memory, or the checkpoint makes no progress), ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN (memory or log have used up
+ * memory, or for the log; or checkpoints fail), ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN (memory or log have used up
  * their budget: wait for the checkpoint; wake() is called when it has made progress). */
 enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 /* The same for a write that only removes keys: it is allowed on a full disk, so that room can be made there. */
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
+/* Writes have got ERR_AGAIN for ten seconds without a break. */
+bool engine_is_stuck(const struct engine *engine);
 /* Writes are refused for want of disk space, or a small one would be if it came. It ends by itself when there is room;
  * if only large ones lack it, also some seconds after the last of them. */
 bool engine_is_full(struct engine *engine);
@@ -198,6 +200,8 @@ enum err snapshot_open(struct engine *engine, uint16_t range, struct range_meta 
 /* The next chunk, valid until the next call: OK, ERR_AGAIN (not ready: wake() follows), ERR_NOT_FOUND (there are no
  * more), or why it failed (ERR_CORRUPT: the source is damaged; ERR_CLOSED: the range was replaced meanwhile). */
 enum err snapshot_next(struct snapshot *snapshot, struct bytes *chunk_out) MUST_CHECK;
+/* About the most bytes that all its chunks can have. Values written after the meta's index are not in them. */
+uint64_t snapshot_size_max(const struct snapshot *snapshot);
 /* How much was read so far. */
 void snapshot_progress(const struct snapshot *snapshot, uint64_t *entries_out, uint64_t *bytes_out);
 /* At any time; NULL is allowed. */

@@ -95,6 +95,9 @@ struct kv_ops {
      * must add up to, whatever LMDB's pages say. NULL: this implementation keeps none. */
     enum err (*sum)(struct kv_read *read, uint16_t range, uint64_t *sum_out);
 
+    /* At least the bytes of a range's keys and values, and not many times more. */
+    enum err (*size)(struct kv_read *read, uint16_t range, uint64_t *bytes_out);
+
     /* Cursor over one range. seek: first key >= from. next: the one after. ERR_NOT_FOUND at the
      * end; ERR_CORRUPT: the value fails its checksum; the key and the version as stored are filled in, and the cursor
      * can go on. The key borrows until the cursor moves or is closed, the value as that of get(). */

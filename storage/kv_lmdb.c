@@ -1018,7 +1018,7 @@ uint64_t lmdb_free_bytes(struct kv *kv)
     return pages * 4096;
 }
 
-static bool range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out)
+bool lmdb_range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out)
 {
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return false;
@@ -1046,7 +1046,7 @@ static void lmdb_stats(struct kv *kv, struct kv_stats *stats_out)
     uint64_t page = 4096;
     for (uint32_t range = 0; range < kv->range_count; range++) {
         MDB_stat stat;
-        if (!range_stat(read, range, &stat)) continue;
+        if (!lmdb_range_stat(read, range, &stat)) continue;
         page = stat.ms_psize;
         stats_out->entries += stat.ms_entries;
         if (stat.ms_depth > stats_out->depth) stats_out->depth = stat.ms_depth;
@@ -1074,6 +1074,7 @@ const struct kv_ops kv_lmdb = {
     .counts = lmdb_counts,
     .meta_get = lmdb_meta_get,
     .sum = lmdb_sum,
+    .size = lmdb_size,
     .cursor_open = lmdb_cursor_open,
     .cursor_seek = lmdb_cursor_seek,
     .cursor_next = lmdb_cursor_next,

@@ -244,6 +244,9 @@ uint64_t lmdb_free_bytes(struct kv *kv);
 uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes);
 uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted);
 enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t *given_out);
+/* False: the record of the range's database cannot be read. */
+bool lmdb_range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out);
+enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out);
 /* The file can get no more blocks, whether the disk is full or a quota is used up. kv->writer is held. */
 bool lmdb_lacks_blocks(struct kv *kv);
 /* After a transaction that found no room on the disk, kv->writer still held: gives the file system some of the blocks

@@ -410,3 +410,11 @@ void lmdb_lent(struct kv *kv)
     kv->loosened = false;
     kv->lent = kv->lends = 0;
 }
+
+enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out)
+{
+    MDB_stat stat;
+    if (!lmdb_range_stat(read, range, &stat)) return ERR_UNREADABLE;
+    *bytes_out = (uint64_t)(stat.ms_leaf_pages + stat.ms_overflow_pages) * stat.ms_psize;
+    return OK;
+}

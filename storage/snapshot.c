@@ -13,12 +13,15 @@
 /* Sources of snapshots. Every chunk is read in a transaction of its own, because a long transaction keeps LMDB
  * from reusing pages. So the chunks of a snapshot may have different states of the data, later ones towards its
  * end; what was written meanwhile is in the log, and applying it over any of these states gives the same result.
+ * For the same reason, values written after the snapshot's index are left out: the log brings them. So a snapshot is
+ * never larger than its range was at the start, however fast the range grows.
  *
  * One thread makes chunks ahead, a few for each snapshot, taking turns. Chunks are in a ring: `made` counts what
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
  * is.  */
 
 enum { OPEN_MAX = 4, AHEAD = 4, RING = AHEAD + 1 };
+enum { SKIP_BYTES_MAX = 4 << 20 }; /* of values left out, in one read transaction */
 
 struct chunk_slot {
     uint8_t *memory;
@@ -28,6 +31,7 @@ struct chunk_slot {
 struct snapshot {
     struct sources *sources;
     uint16_t range;
+    uint64_t index, size; /* of the range, when the snapshot was opened */
     struct kv_read *read;
     struct chunk_slot ring[RING];
 
@@ -100,7 +104,8 @@ static enum err begin_big(
     return OK;
 }
 
-/* ERR_NOT_FOUND: the range has no more. *kind_out says what the chunk became. */
+/* ERR_NOT_FOUND: the range has no more. ERR_AGAIN: all values so far were left out.
+ * *kind_out says what the chunk became. */
 static enum err fill_entries(
     struct snapshot *snapshot, struct range_chunk *chunk, uint8_t *kind_out)
 {
@@ -113,8 +118,10 @@ static enum err fill_entries(
     enum err err = ops->cursor_seek(cursor, from, &key, &value);
     if ((err == OK || err == ERR_CORRUPT) && from.size > 0 && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
-    while (err == OK) {
-        if (!range_chunk_add(chunk, key, &value)) {
+    for (size_t skipped = 0; err == OK && skipped < SKIP_BYTES_MAX;) {
+        if (value.version > snapshot->index) {
+            skipped += key.size + value.bytes.size;
+        } else if (!range_chunk_add(chunk, key, &value)) {
             if (chunk->entries > 0) break;
             err = begin_big(snapshot, chunk, key, &value);
             *kind_out = RANGE_CHUNK_PART;
@@ -130,6 +137,7 @@ static enum err fill_entries(
         damage_note(snapshot->sources->config.damage, snapshot->range, key);
     }
     ops->cursor_close(cursor);
+    if (err == OK && chunk->entries == 0 && *kind_out == RANGE_CHUNK_ENTRIES) return ERR_AGAIN;
     return err == ERR_NOT_FOUND && chunk->entries > 0 ? OK : err;
 }
 
@@ -183,7 +191,7 @@ static bool step(struct sources *sources)
     snapshot->busy = false;
     if (err == OK) {
         snapshot->made++;
-    } else {
+    } else if (err != ERR_AGAIN) {
         snapshot->ended = true;
         snapshot->result = err;
     }
@@ -258,6 +266,8 @@ enum err sources_open(struct sources *sources, uint16_t range, struct range_meta
     enum err err = ops->read_begin(sources->config.kv, &snapshot->read);
     if (err == OK) {
         err = usable(snapshot, &meta);
+        if (err == OK) err = ops->size(snapshot->read, range, &snapshot->size);
+        if (err == OK) snapshot->index = meta.index;
         ops->read_reset(snapshot->read);
         if (err == OK) err = add(sources, snapshot);
         if (err != OK) ops->read_end(snapshot->read);
@@ -291,6 +301,11 @@ void snapshot_progress(const struct snapshot *snapshot, uint64_t *entries_out, u
 {
     *entries_out = atomic_load_explicit(&snapshot->entries, memory_order_relaxed);
     *bytes_out = atomic_load_explicit(&snapshot->bytes, memory_order_relaxed);
+}
+
+uint64_t snapshot_size_max(const struct snapshot *snapshot)
+{
+    return snapshot->size;
 }
 
 void snapshot_close(struct snapshot *snapshot)

@@ -361,7 +361,8 @@ enum err wal_admit(struct wal *wal, size_t size)
     }
     if (fits == refused) {
         atomic_store_explicit(&wal->full, !fits, memory_order_relaxed);
-        if (!fits) {
+        /* at its budget the log only waits for a checkpoint */
+        if (!fits && wal_is_starved(wal)) {
             log_warn("the log is full; writes are refused until there is room: free disk space or "
                      "delete keys",
                 "slots=%u bytes=%llu", slot_count(wal),
@@ -494,9 +495,25 @@ bool wal_is_starved(const struct wal *wal)
     return wal->retry_ns != 0 && wal->spare.count == 0;
 }
 
+uint64_t wal_kept_max(const struct wal *wal)
+{
+    return wal_is_starved(wal) ? 0 : wal->config.bytes_max / 2;
+}
+
+uint64_t wal_room_keeping(const struct wal *wal, lsn_t lsn)
+{
+    uint64_t taken = 0, most = wal_kept_max(wal), slot_size = wal->config.slot_size;
+    for (const struct slot *slot = wal->used.first; slot != NULL; slot = slot->next) {
+        if (slot->end >= lsn || slot->next == NULL) taken += slot->size;
+    }
+    if (lsn <= counter_get(&wal->trimmed) || taken > most) return 0;
+    const struct slot *last = wal->used.last;
+    return (most - taken) / slot_size * slot_size + last->size - last->end_offset;
+}
+
 lsn_t wal_kept_after(const struct wal *wal)
 {
-    uint64_t bytes = wal_is_starved(wal) ? 0 : wal->config.bytes_max / 2;
+    uint64_t bytes = wal_kept_max(wal);
     uint64_t left = 0;
     for (const struct slot *slot = wal->used.first; slot != NULL; slot = slot->next)
         left += slot->size;

@@ -145,6 +145,10 @@ void wal_stored(struct wal *wal, lsn_t lsn);
 /* Records up to here must not be kept for readers: the slots after them take half of bytes_max, or the disk has no
  * room for more slots. 0: all may be kept. */
 lsn_t wal_kept_after(const struct wal *wal);
+/* The most bytes of slots that are kept for readers. */
+uint64_t wal_kept_max(const struct wal *wal);
+/* Bytes that can be appended before wal_kept_after() gives up record `lsn`; 0: it is given up, or trimmed. */
+uint64_t wal_room_keeping(const struct wal *wal, lsn_t lsn);
 /* Sequence number of the newest segment on disk, for wal_config.segment_floor. */
 uint64_t wal_segment(const struct wal *wal);
 

@@ -35,6 +35,7 @@ enum wire_type {
     WIRE_TOLD, /* node_tell() */
     WIRE_STOPPING, /* the sender's process evaluates no more requests, and is about to end */
     WIRE_STAY, /* of requests that stay at the leader */
+    WIRE_HOLD, /* hold back client writes to some ranges, so that a replica can catch up */
     WIRE_TYPES
 };
 

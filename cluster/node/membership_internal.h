@@ -130,6 +130,8 @@ bool placement_tend(struct node *node);
 /* Once a second: tells all members what this node sends to replicas that lack their range, and slows down if clients
  * suffer. */
 void moving_tick(struct node *node);
+/* replica_hooks.hold */
+bool moving_send_hold(struct replica_host *host, struct bytes body);
 /* Appends what a member last said of that to a digest, also that there is nothing any more; and takes it from one.
  * False: it is nothing like that. */
 void moving_copy(struct node *node, uint16_t number, struct buffer *out);

@@ -171,6 +171,25 @@ void node_moving(const struct node *node, struct node_moving *out)
         .bytes = moves->bytes};
 }
 
+/* ---- writers that wait for a catch-up ---- */
+
+bool moving_send_hold(struct replica_host *host, struct bytes body)
+{
+    struct node *node = node_of(host);
+    if (node_level(node) < LEVEL_HOLDS) return false;
+    for (uint32_t i = 0; i < node->membership.table.count; i++) {
+        const struct member *member = &node->membership.table.at[i];
+        if (member->state != MEMBER_REMOVED && member->number != node->config.number)
+            wire_send(host, member->number, NET_CONTROL, WIRE_HOLD, 0, body);
+    }
+    return true;
+}
+
+bool node_holds_writes(const struct node *node, uint16_t range)
+{
+    return node->host.now_ns < node->host.catchup.throttle.held_until_ns[range];
+}
+
 /* ---- clients first ---- */
 
 static void touch(bool *touched, const struct node_move *moves, uint32_t count)
@@ -205,6 +224,8 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
         suffer = suffer || (slow && sends_to[peer->number]);
     }
     if (pace->limit == 0) return;
+    /* clients that are slowed for a catch-up are served best by a faster copy */
+    if (throttle_is_active(&node->host)) suffer = false;
     if (sends_to[self])
         pace_adapt(pace, suffer);
     else

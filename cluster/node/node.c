@@ -5,7 +5,7 @@
 
 #include "base/hash.h"
 #include "cluster/map/map.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/membership_internal.h"
 #include "cluster/replica/past.h"
 
 /* Life of a node: opening, turns, closing. */
@@ -57,7 +57,8 @@ static const struct replica_hooks hooks = {.created = on_created,
     .applied = membership_applied,
     .installed = membership_installed,
     .voters_wanted = voters_wanted,
-    .count_keys = count_keys};
+    .count_keys = count_keys,
+    .hold = moving_send_hold};
 
 /* ---- called by the engine; ctx is the host ---- */
 

@@ -404,6 +404,7 @@ enum {
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
+    LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);
@@ -589,6 +590,8 @@ void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
 enum err node_admit(struct node *node, size_t size) MUST_CHECK;
 /* The same for a transaction that only removes: a full disk does not refuse it. */
 enum err node_admit_removal(struct node *node, size_t size) MUST_CHECK;
+/* Client writes to the range have to wait a moment, so that a replica can catch up. Range 0: to any range. */
+bool node_holds_writes(const struct node *node, uint16_t range);
 void node_txn_begin(struct node *node);
 /* Returns where to write value_size bytes before anything else is called; NULL: this transaction
  * would become too large or there is no memory, and is to be aborted. A large value (VALUE_LARGE) that is replaced or

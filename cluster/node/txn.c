@@ -31,8 +31,10 @@ enum err node_admit(struct node *node, size_t size)
     if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
-    /* who waits for a log that the disk has no room for is refused as well, only later */
-    bool starved = err == ERR_AGAIN && wal_is_starved(engine_wal(node->host.engine));
+    /* who waits for a log that the disk has no room for is refused as well, only later; and a node whose
+     * writers have waited for long hands its ranges over, too */
+    bool starved = err == ERR_AGAIN &&
+        (wal_is_starved(engine_wal(node->host.engine)) || engine_is_stuck(node->host.engine));
     if (err != ERR_FULL && !starved) return err;
     if (node->host.now_mono_ms - node->host.log.refused_ms > REFUSED_AGAIN_MS ||
         node->host.log.refusing_since_ms == 0)

@@ -584,6 +584,26 @@ static bool uses(const struct call *call, bool (*is)(const struct node *node, ui
     return command_has(call->command, COMMAND_KEYS | COMMAND_WRAPS) && is(call->node, call->bucket);
 }
 
+/* The command, or the transaction that it runs, writes to a range whose writers are slowed so that a replica can catch
+ * up. It waits here and not at the leader, where it would use up its deadline. */
+static bool is_held(const struct call *call)
+{
+    if (!command_has(call->command, COMMAND_WRITE) || !node_holds_writes(call->node, 0))
+        return false;
+    uint16_t range = 0; /* stays 0, which means any, if the keys have no single range */
+    if (command_has(call->command, COMMAND_EXEC)) {
+        if (transaction_writer(call->client) == NULL) return false;
+        if (transaction_range(call->node, call->client, &range) != TRANSACTION_SOMEWHERE) range = 0;
+    } else if (!command_has(call->command, COMMAND_KEYS | COMMAND_WRAPS)) {
+        return false;
+    } else if (!command_range(
+                   call->node, call->bucket, call->command, call->argc, call->argv, &range)) {
+        range = 0;
+    }
+    if (is_owned(call) || uses(call, leaderless_concerns)) range = 0;
+    return node_holds_writes(call->node, range);
+}
+
 static void set_command(struct call *call, const struct command *command)
 {
     call->command = command;
@@ -608,7 +628,7 @@ static bool may_join(const struct call *call)
         !command_has(command, COMMAND_IN_MULTI) && rights_allow(call, &refusal) &&
         command_keys_fit(command, call->argc, call->argv, node_key_max(call->node)) &&
         !lacks_bucket(call) && !is_closed(call->node, call->bucket) && !is_owned(call) &&
-        !is_hidden(call) && !may_block(call) &&
+        !is_hidden(call) && !may_block(call) && !is_held(call) &&
         (call->host->admitted == NULL || !call->host->needs_admission(call));
 }
 
@@ -743,6 +763,7 @@ static bool dispatch(struct call *call)
     if (lacks_bucket(call)) return refuse_bucket(call);
     if (uses(call, is_closed))
         return uses(call, is_overdue) && refuse(call, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    if (is_held(call)) return false;
     if (job_is_executable(call)) return run_executable(call);
     if (job_is_keyless(call) || miscounts_keys(call)) return run_here(call);
     if (is_owned(call)) return run_in_directory(call);

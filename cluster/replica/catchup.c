@@ -19,7 +19,8 @@ void catchup_start(struct group *group, const struct raft_append *append)
     const struct raft_progress *progress = raft_progress_of(&group->raft, append->to);
     uint64_t behind = group->raft.last - append->first;
     uint64_t most = progress != NULL && progress->match == 0 ? NEW_BEHIND_MAX : BEHIND_MAX;
-    if (behind > most && progress != NULL) {
+    /* After a snapshot the log has to do the rest: another snapshot would end just as far behind. */
+    if (behind > most && progress != NULL && !throttle_follows(group, append->to)) {
         /* whoever has not answered in this window of check-quorum yet will ask again when it does */
         if (!progress->active) return;
         if (outgoing_start(group, append->to, append->first + behind / 2)) return;
@@ -58,6 +59,7 @@ void catchup_send(struct group *group)
 static const uint8_t body_min[WIRE_TYPES] = {[WIRE_SNAPSHOT_BEGIN] = 8,
     [WIRE_SNAPSHOT_CHUNK] = 16,
     [WIRE_HASH] = 16,
+    [WIRE_HOLD] = 8,
     [WIRE_SNAPSHOT_ACK] = 24,
     [WIRE_SNAPSHOT_DONE] = 24,
     [WIRE_SNAPSHOT_END] = 24};
@@ -91,6 +93,9 @@ void catchup_on_message(struct replica_host *host, uint16_t from, const struct m
     case WIRE_HASH:
         repair_on_hash(host, from, message);
         break;
+    case WIRE_HOLD:
+        throttle_on_hold(host, message->body);
+        break;
     case WIRE_REFETCH:
         if (group != NULL && group->raft.leader == from) group_refetch(group);
         break;
@@ -101,9 +106,11 @@ void catchup_on_message(struct replica_host *host, uint16_t from, const struct m
 
 void catchup_turn(struct replica_host *host)
 {
+    feeds_turn(
+        host); /* first: under a limit, replicas that only lack the log go before snapshots */
     outgoing_turn(host);
     incoming_turn(host);
-    feeds_turn(host);
+    throttle_turn(host);
 }
 
 void catchup_tick(struct replica_host *host)
@@ -145,6 +152,7 @@ void catchup_free(struct replica_host *host)
     outgoing_free_all(host);
     ASSERT(host->catchup.outgoing_count == 0);
     moves_free(host);
+    throttle_free(host);
     feeds_free(host);
     for (uint32_t i = 0; host->groups != NULL && i < host->group_slots; i++) {
         if (host->groups[i] != NULL) incoming_free(host->groups[i]);

@@ -32,6 +32,15 @@ void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct mess
 /* What was read so far of the snapshot for that peer; false: there is none. */
 bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t to,
     uint64_t *entries_out, uint64_t *bytes_out);
+struct outgoing_state {
+    uint64_t index; /* the log has to continue the snapshot from here */
+    bool running; /* the peer has accepted it, and it is not paused */
+    uint64_t size, left; /* bytes, at most */
+    uint64_t progress_ns; /* when the peer last took a chunk, or had nothing to take */
+};
+/* False: there is no snapshot for that peer. */
+bool outgoing_state(
+    const struct replica_host *host, uint16_t range, uint16_t to, struct outgoing_state *state_out);
 void outgoing_on_done(struct replica_host *host, uint16_t from, const struct message *message);
 /* The peer asks for one. */
 void outgoing_on_wanted(struct group *group, uint16_t from, const struct message *message);

@@ -66,7 +66,7 @@ struct entry *entries_get(const struct entries *entries, uint64_t index)
     return *RING_AT(&entries->ring, index - entries->first);
 }
 
-static const struct entry_sample *newest_sample(const struct entries *entries)
+static struct entry_sample *newest_sample(const struct entries *entries)
 {
     size_t count = entries->samples.count;
     return count == 0 ? NULL : RING_AT(&entries->samples, count - 1);
@@ -100,13 +100,32 @@ void entries_evict(struct entries *entries)
 
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn)
 {
-    const struct entry_sample *last = newest_sample(entries);
+    struct entry_sample *last = newest_sample(entries);
+    if (last != NULL && index == last->index) last->lsn = lsn; /* it was only a lower bound */
     if (last != NULL && index < last->index + SAMPLE_EVERY) return;
     ASSERT_IF(
-        last != NULL, lsn > last->lsn); /* entries_lsn() looks for the last that is low enough */
+        last != NULL, lsn >= last->lsn); /* entries_lsn() looks for the last that is low enough */
     struct entry_sample *sample = RING_ADD(&entries->samples);
     /* without memory for a sample, reading only starts earlier */
     if (sample != NULL) *sample = (struct entry_sample){index, lsn};
+}
+
+void entries_mark(struct entries *entries, uint64_t index, lsn_t lsn)
+{
+    size_t at = entries->samples.count;
+    while (at > 0 && RING_AT(&entries->samples, at - 1)->index > index)
+        at--;
+    struct entry_sample *before = at == 0 ? NULL : RING_AT(&entries->samples, at - 1);
+    if (before != NULL && before->lsn >= lsn) return;
+    if (at < entries->samples.count && RING_AT(&entries->samples, at)->lsn < lsn) return;
+    if (before != NULL && before->index == index) {
+        before->lsn = lsn;
+        return;
+    }
+    if (RING_ADD(&entries->samples) == NULL) return;
+    for (size_t i = entries->samples.count - 1; i > at; i--)
+        *RING_AT(&entries->samples, i) = *RING_AT(&entries->samples, i - 1);
+    *RING_AT(&entries->samples, at) = (struct entry_sample){index, lsn};
 }
 
 void entries_moved(struct entries *entries, uint64_t index, lsn_t lsn)

@@ -49,6 +49,8 @@ void entries_truncate(struct entries *entries, uint64_t index);
 void entries_evict(struct entries *entries);
 /* Notes that entry `index` is logged at lsn. */
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn);
+/* Adds a sample: entry `index`, which may be the next to come, is not in the log before lsn. */
+void entries_mark(struct entries *entries, uint64_t index, lsn_t lsn);
 /* Entry `index` and those after it are logged anew, from lsn on. */
 void entries_moved(struct entries *entries, uint64_t index, lsn_t lsn);
 /* Where to read from to find entry `index`; 0: the log may not have it any more. */

@@ -98,6 +98,7 @@ static bool keep_logged(struct group *group, struct entry *entry)
     ASSERT_IF(last != NULL,
         last->lsn <= entry->lsn); /* groups_on_durable() stops at the first that is not durable */
     group->log_lsn = entry->lsn;
+    group->logged_bytes += entry->size;
     entries_logged(&group->entries, entry->index, entry->lsn);
     struct durable_mark *mark = RING_ADD(&host->log.marks);
     if (mark == NULL) {

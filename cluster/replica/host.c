@@ -22,8 +22,10 @@ enum err host_init(struct replica_host *host, const struct replica_config *confi
     host->turn.dirty = calloc(groups, sizeof *host->turn.dirty);
     host->turn.reading = calloc(groups, sizeof *host->turn.reading);
     host->at_rest = calloc(groups, sizeof *host->at_rest);
+    host->catchup.throttle.held_until_ns = calloc(groups, sizeof(uint64_t));
     bool all = host->groups != NULL && host->reports != NULL && host->turn.dirty != NULL &&
-        host->turn.reading != NULL && host->at_rest != NULL;
+        host->turn.reading != NULL && host->at_rest != NULL &&
+        host->catchup.throttle.held_until_ns != NULL;
     return all ? OK : ERR_NOMEM;
 }
 
@@ -39,6 +41,7 @@ void host_deinit(struct replica_host *host)
     free(host->turn.dirty);
     free(host->turn.reading);
     free(host->at_rest);
+    free(host->catchup.throttle.held_until_ns);
     free(host->log.marks.at);
     free(host->log.awaiting.at);
     free(host->cache.order.at);

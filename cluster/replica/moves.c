@@ -142,7 +142,7 @@ static bool is_urgent(const struct group *group, uint16_t to)
     return group->id == META_RANGE || is_voter(group, to) || lacks_copies(group);
 }
 
-static bool is_stopped(const struct group *group, uint16_t to)
+bool moves_is_paused(const struct group *group, uint16_t to)
 {
     const struct move_settings *settings = &moves_of(group)->settings;
     if (!settings->paused || group->id == META_RANGE) return false;
@@ -157,7 +157,7 @@ static bool is_paced(const struct group *group, uint16_t to)
 
 static bool note_stopped(const struct group *group, struct move *move)
 {
-    bool stopped = is_stopped(group, move->to);
+    bool stopped = moves_is_paused(group, move->to);
     if (!stopped) move->stopped_ns = 0;
     if (stopped && move->stopped_ns == 0) move->stopped_ns = group->host->now_ns;
     return stopped;
@@ -183,7 +183,7 @@ bool moves_may_begin(struct group *group, uint16_t to)
 {
     if (group->id == META_RANGE) return true;
     struct move *move = begin(group, to);
-    if (is_stopped(group, to)) return move != NULL && may_go(group, move);
+    if (moves_is_paused(group, to)) return move != NULL && may_go(group, move);
     return is_urgent(group, to) ||
         group->host->catchup.outgoing_count < moves_of(group)->settings.at_once;
 }
@@ -212,6 +212,12 @@ bool moves_is_filling(const struct group *group, const struct raft_progress *pro
     const struct move *move = find(moves_of(group), group->id, progress->node);
     return move != NULL && !move->ended && progress->match < move->goal &&
         !is_voter(group, progress->node);
+}
+
+bool moves_is_paced_now(const struct group *group, uint16_t to)
+{
+    const struct move *move = find(moves_of(group), group->id, to);
+    return move != NULL && !move->ended && move->held && move->stopped_ns == 0;
 }
 
 bool moves_are_shelved(const struct group *group, uint16_t to)
@@ -384,6 +390,7 @@ static void look_at(struct group *group, struct range_moves *range, struct traff
             progress != NULL && progress->state != RAFT_SNAPSHOT && progress->match >= move->goal;
         if (there && !move->ended) {
             move->ended = true;
+            throttle_follow(group, move->to);
             moves->finished += move->done > 0;
         }
         if (!is_move(group, progress)) {
@@ -473,11 +480,22 @@ static struct node_move describe(
     };
 }
 
+static uint64_t rate_of(const struct moves *moves)
+{
+    bool limited = moves->held_percent >= HELD_PERCENT && moves->pace.rate != 0;
+    return limited ? moves->pace.rate : moves->rate;
+}
+
+uint64_t moves_speed(const struct replica_host *host)
+{
+    const struct moves *moves = &host->catchup.moves;
+    return rate_of(moves) != 0 ? rate_of(moves) : moves->pace.rate;
+}
+
 /* Among those that are marked; between two moves, the next one has it. */
 static void share_rate(const struct moves *moves, struct node_move *list, uint32_t count)
 {
-    bool limited = moves->held_percent >= HELD_PERCENT && moves->pace.rate != 0;
-    uint64_t rate = limited ? moves->pace.rate : moves->rate;
+    uint64_t rate = rate_of(moves);
     uint32_t marked = 0;
     for (uint32_t i = 0; i < count; i++)
         marked += list[i].rate != 0;

@@ -53,6 +53,12 @@ bool moves_may_send(struct group *group, uint16_t to);
 bool moves_may_stream(struct group *group, uint16_t to);
 /* The peer is a learner that lacks entries from before it was one. It must not vote yet, however few they are. */
 bool moves_is_filling(const struct group *group, const struct raft_progress *progress);
+/* The operator has paused this move. */
+bool moves_is_paused(const struct group *group, uint16_t to);
+/* The move waits only because of the rate limit. */
+bool moves_is_paced_now(const struct group *group, uint16_t to);
+/* Bytes a second that all moves from this node send together, or are expected to; 0: not known. */
+uint64_t moves_speed(const struct replica_host *host);
 /* The snapshot was stopped so long ago that others shall have its place. */
 bool moves_are_shelved(const struct group *group, uint16_t to);
 /* `count` entries of the log were sent, or chunk `number` of a snapshot. */

@@ -22,6 +22,8 @@ struct outgoing {
     bool accepted, ended;
     uint64_t whole_from;
     uint64_t moved_ns, resent_ns;
+    uint64_t size, progress_ns; /* as in struct outgoing_state */
+    uint64_t sent; /* bytes of the chunks made */
 };
 
 static void outgoing_close(struct replica_host *host, struct outgoing *out)
@@ -82,6 +84,7 @@ bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
     enum err err = snapshot_open(host->engine, group->id, &out->meta, &out->source);
     if (err == OK && (out->meta.flags & RANGE_META_INSTALLING) != 0) err = ERR_AGAIN;
     if (err == OK && (out->meta.index == 0 || out->meta.index < index)) err = ERR_NOT_FOUND;
+    if (err == OK && !throttle_may_snapshot(group, out->meta.index)) err = ERR_NOT_FOUND;
     if (err != OK) {
         if (out->source != NULL) snapshot_close(out->source);
         free(out);
@@ -92,10 +95,13 @@ bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
     out->to = to;
     out->id = ++host->catchup.next_id ^ (host->config.starts << 40);
     out->moved_ns = out->resent_ns = host->now_ns;
-    list_prepend(&host->catchup.outgoing, &out->link);
+    out->size = snapshot_size_max(out->source);
+    /* the oldest is served first: it is nearest to losing its log */
+    list_append(&host->catchup.outgoing, &out->link);
     host->catchup.outgoing_count++;
     host->stats.snapshots_sent++;
     group_snapshot_begun(group, to, out->meta.index);
+    throttle_follow(group, to);
     /* what the store lacks is sent as log behind it: those that come next shall have less of that */
     if (group->raft.last - out->meta.index > MUCH_LOG) host_want_checkpoint(host);
     log_debug("a snapshot is offered", "range=%u to=%u index=%llu", group->id, to,
@@ -132,6 +138,7 @@ static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct byt
             &chunk->bytes, WIRE_SNAPSHOT_CHUNK, out->group, bytes_of(head, sizeof head), bytes))
         return ERR_NOMEM;
     chunk->number = ++out->made;
+    out->sent += bytes.size;
     return OK;
 }
 
@@ -153,6 +160,7 @@ static bool outgoing_pump(struct replica_host *host, struct outgoing *out)
     if (!out->accepted) return true;
     ASSERT(out->source != NULL);
     ASSERT(out->acked <= out->made && out->made - out->acked <= WINDOW);
+    if (out->acked == out->made) out->progress_ns = host->now_ns;
     while (!out->ended && out->made - out->acked < WINDOW &&
         wire_queued(host, out->to, NET_BULK) < QUEUE_BYTES &&
         moves_may_stream(host->groups[out->group], out->to)) {
@@ -210,6 +218,14 @@ static bool outgoing_go_on(struct replica_host *host, struct outgoing *out)
     return true;
 }
 
+/* The peer could not get the entries that follow the snapshot, so the rest of it would be sent in vain. */
+static bool is_useless(struct group *group, const struct outgoing *out)
+{
+    const struct raft_progress *progress = raft_progress_of(&group->raft, out->to);
+    return progress != NULL && progress->match + 1 < group->raft.first &&
+        out->meta.index + 1 < group->raft.first;
+}
+
 static void outgoing_look(struct replica_host *host, struct outgoing *out)
 {
     struct group *group = group_of(host, out->group);
@@ -228,7 +244,7 @@ static void outgoing_look(struct replica_host *host, struct outgoing *out)
         outgoing_failed(host, out, ERR_CLOSED);
         return;
     }
-    if (out->source != NULL && moves_are_shelved(group, out->to)) {
+    if (out->source != NULL && (moves_are_shelved(group, out->to) || is_useless(group, out))) {
         outgoing_wait(host, out, BUSY_MS);
         return;
     }
@@ -243,8 +259,7 @@ static void outgoing_look(struct replica_host *host, struct outgoing *out)
         for (uint64_t number = out->acked + 1; number <= out->made; number++)
             send_chunk(host, out, &out->window[number % WINDOW]);
         if (out->ended) send_end(host, out);
-        if (out->acked == out->made && !out->ended && !moves_may_stream(group, out->to))
-            send_pulse(host, out);
+        if (out->acked == out->made && !out->ended) send_pulse(host, out);
     }
 }
 
@@ -267,6 +282,7 @@ void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct mess
     out->moved_ns = host->now_ns;
     if (out->taken) return;
     out->accepted = true;
+    if (taken > out->acked) out->progress_ns = host->now_ns;
     out->acked = taken;
     (void)outgoing_go_on(host, out);
 }
@@ -294,6 +310,19 @@ bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t
     const struct outgoing *out = outgoing_find(host, range, to);
     if (out == NULL || out->source == NULL) return false;
     snapshot_progress(out->source, entries_out, bytes_out);
+    return true;
+}
+
+bool outgoing_state(
+    const struct replica_host *host, uint16_t range, uint16_t to, struct outgoing_state *state_out)
+{
+    const struct outgoing *out = outgoing_find(host, range, to);
+    if (out == NULL) return false;
+    *state_out = (struct outgoing_state){.index = out->meta.index,
+        .running = out->taken || (out->accepted && !moves_is_paused(host->groups[range], to)),
+        .size = out->size,
+        .left = !out->ended && out->size > out->sent ? out->size - out->sent : 0,
+        .progress_ns = out->progress_ns};
     return true;
 }
 

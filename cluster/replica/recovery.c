@@ -112,12 +112,25 @@ enum err recovery_replay(struct replica_host *host, const struct wal_record *rec
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* The log will be trimmed up to this checkpoint, and a snapshot of the checkpoint needs the very next entry. Without a
+ * sample of its own, that entry could not be found once the sample before it is trimmed. */
+static void mark_checkpoint(struct group *group)
+{
+    const struct entry *next = entries_get(&group->entries, group->applied + 1);
+    if (next != NULL) {
+        entries_mark(&group->entries, next->index, next->lsn);
+    } else if (group->applied == group->raft.last && !group->host->opening) {
+        entries_mark(&group->entries, group->applied + 1, group->host->log.durable + 1);
+    }
+}
+
 void recovery_range_meta(void *ctx, uint16_t range, struct range_meta *meta_out)
 {
     const struct replica_host *host = ctx;
-    const struct group *group = group_of(host, range);
+    struct group *group = group_of(host, range);
     *meta_out = (struct range_meta){0};
     if (group == NULL) return;
+    mark_checkpoint(group);
     const struct raft *raft = &group->raft;
     meta_out->index = group->applied;
     meta_out->term = group->applied_term;

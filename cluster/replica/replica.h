@@ -15,6 +15,7 @@
 #include "cluster/replica/moves.h"
 #include "cluster/replica/pending.h"
 #include "cluster/replica/records.h"
+#include "cluster/replica/throttle.h"
 #include "cluster/replica/types.h"
 #include "storage/engine.h"
 
@@ -102,6 +103,7 @@ struct group {
     uint64_t hash;
     uint64_t whole_from; /* the data is whole once this is applied */
     lsn_t log_lsn; /* of the newest record of this group */
+    uint64_t logged_bytes; /* of its recent entries; throttle.c ages the sum */
     lsn_t carried_lsn; /* entries up to carried_last were logged once more there; 0: that is done */
     uint64_t carried_last;
     struct raft_config applied_config; /* as of applied */
@@ -163,6 +165,8 @@ struct replica_hooks {
     /* The voters that the range shall have; and its keys, for an estimate of its size. */
     uint32_t (*voters_wanted)(const struct group *group);
     uint64_t (*count_keys)(const struct group *group);
+    /* Sends a WIRE_HOLD to all other members. False: some are too old to obey it, and nothing was sent. */
+    bool (*hold)(struct replica_host *host, struct bytes body);
 };
 
 struct replica_config {
@@ -229,6 +233,7 @@ struct host_catchup {
     uint64_t next_id;
     bool checkpointing;
     struct moves moves;
+    struct throttle throttle;
 };
 
 /* All replicas of a node, and what they share: log, store, clock, tickets and the way to peers. */

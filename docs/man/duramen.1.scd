@@ -283,7 +283,7 @@ value may stand in quotes.
 	memory for writes that no checkpoint has stored yet (the memtables)
 
 *--log-bytes* SIZE, DURAMEN_LOG_BYTES, default 4GiB
-	disk space the log may take; writes are refused when it is full
+	disk space the log may take; writes wait when it is full
 
 *--log-io* HOW, DURAMEN_LOG_IO, default auto
 	how the log writes: auto, dsync, ring-dsync, ring-link or posix

@@ -82,7 +82,7 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "memory for writes that no checkpoint has stored yet (the memtables)",
         .least = CONFIG_MEMORY_LEAST, .most = (uint64_t)1 << 46},
     {"log-bytes", "SIZE", OPTION_SIZE, FIELD(server.log_bytes), "4GiB",
-        "disk space the log may take; writes are refused when it is full", .least = 256 << 20,
+        "disk space the log may take; writes wait when it is full", .least = 256 << 20,
         .most = (uint64_t)1 << 46},
     {"log-io", "HOW", OPTION_CHOICE, FIELD(server.log_io), "auto",
         "how the log writes: auto, dsync, ring-dsync, ring-link or posix",

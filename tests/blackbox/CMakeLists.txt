@@ -183,6 +183,7 @@ script_test(cluster_disk.py LABELS "cluster;long")
 script_test(cluster_backup.py LABELS "cluster;long")
 script_test(cluster_collections.py LABELS "cluster;long")
 script_test(cluster_records.py LABELS "cluster;once;long")
+script_test(cluster_catchup.py LABELS "cluster;once;long")
 script_test(cluster_moves.py LABELS "cluster;once;long")
 script_test(cluster_fill.py ARGS test_steps_are_refused_out_of_turn test_what_was_cleared_in_part_comes_again
   test_what_was_done_after_the_backup_is_not_done_after_the_restore test_a_restore_that_goes_on_forgets_no_numbered_write

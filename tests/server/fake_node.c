@@ -259,6 +259,12 @@ enum err node_admit(struct node *node, size_t size)
     return node->admits;
 }
 
+bool node_holds_writes(const struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    return false;
+}
+
 enum err node_admit_removal(struct node *node, size_t size)
 {
     (void)size;
