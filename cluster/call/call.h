@@ -60,6 +60,8 @@ enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 uint16_t call_range_of(struct call *call, struct bytes key);
 /* A key that the call does not name is where its argument 1 is, and may be read. False: an error is answered. */
 bool call_reaches(struct call *call, struct bytes key);
+/* The reply depends on a key that the client's command does not name: CLIENT TRACKING must learn of it. */
+void call_note_derived(const struct call *call, struct bytes key);
 /* Stores a string; on lack of room answers an error and returns false. */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
 /* Collections may be stored: all members know them. False: an error is answered. */

@@ -57,6 +57,9 @@ struct op_door {
         char text_out[CLIENT_PLACE_MAX]);
     /* NULL: nothing can be said to its clients unasked. As client_push(). */
     void (*push)(struct op_client *client, struct bytes message);
+    /* The command whose answer comes next has read these keys without naming them: texts as in cluster/codec/wire.h.
+     * Empty: too many to list. Only for a client with an `author`; may be NULL. */
+    void (*derived)(struct op_client *client, struct bytes keys);
 };
 
 struct op_client {
@@ -85,6 +88,7 @@ struct op_client {
     bool withheld; /* nothing leaves for it yet; who ends that gives client_push() no bytes */
     bool
         read_nothing; /* it has an `author`, and the answer at hand is of a script that has read no key */
+    bool script_error; /* an answer has had answer.script_error; a door that cares clears it first */
     bool in_multi; /* between MULTI and EXEC */
     bool spoiled; /* a queued command was refused: EXEC does not run them */
     struct queued_command *queue, *queue_last;
@@ -101,6 +105,7 @@ struct op_client {
     uint64_t last_parcel; /* of what it has published: cluster/call/outbox.c */
     uint64_t
         author; /* what it writes is signed with this, to be known again among changes; 0: not */
+    struct buffer *derived; /* call_note_derived()'s, while a command with an `author` runs */
     uint64_t commands; /* run for it */
     uint64_t ran_ns; /* spent in them since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */

@@ -3,6 +3,7 @@
 #include "cluster/call/messages.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/wait.h"
+#include "cluster/codec/wire.h"
 #include "cluster/node/past.h"
 
 /* From a command to its answer and what that waits for.
@@ -45,30 +46,100 @@ const struct command *call_fenced(const struct call *call)
     return inner != NULL ? inner : call->command;
 }
 
-/* Before the answer of a script that has read nothing, on its way to the node of a client that signs. */
-static const char reads_nothing[] = "&";
+/* Notes for the client's node go before an answer that is sent there, in this order, and before its messages
+ * (outbox.c). No RESP reply begins with one of these bytes. */
+enum {
+    NOTE_SCRIPT_ERROR = '?', /* answer.script_error */
+    NOTE_READ_NOTHING = '&', /* op_client.read_nothing */
+    NOTE_DERIVED = '^', /* followed by a text: the keys for op_door.derived() */
+};
 
-/* Who signs keeps what it reads, and wants to know which changes are its own. */
-static void sign(struct call *call)
+enum { DERIVED_BYTES_MAX = 1 << 20 };
+
+static void put_note(struct call *call, size_t before, struct bytes note)
+{
+    if (!answer_insert(&call->answer, before, note)) call->answer.out->failed = true;
+}
+
+static bool take_note(struct bytes *written, uint8_t note)
+{
+    if (written->size == 0 || written->at[0] != note) return false;
+    *written = bytes_skip(*written, 1);
+    return true;
+}
+
+/* A client with an author is tracked: it wants to know which changes are its own, and what its commands have read. */
+static void sign(struct call *call, struct buffer *derived)
 {
     struct op_client *client = call->client;
     node_txn_sign(call->node, client->author);
-    if (call->host->depth == 0) client->read_nothing = command_has(call->command, COMMAND_SCRIPT);
+    if (call->host->depth == 0) {
+        client->read_nothing = command_has(call->command, COMMAND_SCRIPT);
+        *derived = (struct buffer){0};
+        client->derived = derived;
+    }
     if (call->in_script && command_has(call->command, COMMAND_READ)) client->read_nothing = false;
 }
 
-static void tell_reads(struct call *call, size_t before)
+void call_note_derived(const struct call *call, struct bytes key)
 {
-    if (call->client->read_nothing && call->client->door == NULL && call->host->depth == 0 &&
-        call->answer.error == ANSWER_SOUND &&
-        !answer_insert(&call->answer, before, bytes_of_text(reads_nothing)))
-        call->answer.out->failed = true;
+    struct buffer *derived = call->client->derived;
+    if (derived == NULL || derived->failed) return;
+    forward_put_text(derived, key);
+    if (derived->size > DERIVED_BYTES_MAX) derived->failed = true;
+}
+
+static void give_derived(struct op_client *client, struct bytes keys)
+{
+    if (client->door->derived != NULL) client->door->derived(client, keys);
+}
+
+static void tell_derived(struct call *call, size_t before)
+{
+    const struct buffer *derived = call->client->derived;
+    struct bytes keys = derived->failed ? bytes_of("", 0) : buffer_view(derived);
+    uint8_t head[1 + sizeof(uint32_t)] = {NOTE_DERIVED};
+    if (keys.size == 0 && !derived->failed) return;
+    if (call->client->door != NULL) {
+        give_derived(call->client, keys);
+    } else if (node_level(call->node) >= LEVEL_REPLY_NOTES) {
+        store_u32(head + 1, (uint32_t)keys.size);
+        put_note(call, before, keys);
+        put_note(call, before, bytes_of(head, sizeof head));
+    }
+}
+
+/* Ends what sign() has begun for the outermost call. `answered`: the call does not run again. */
+static void tell_reads(struct call *call, size_t before, bool answered)
+{
+    struct op_client *client = call->client;
+    if (answered) tell_derived(call, before);
+    if (answered && client->read_nothing && client->door == NULL &&
+        call->answer.error == ANSWER_SOUND)
+        put_note(call, before, bytes_of(&(uint8_t){NOTE_READ_NOTHING}, 1));
+    buffer_deinit(client->derived);
+    client->derived = NULL;
+}
+
+static void tell_script_error(struct call *call, size_t before)
+{
+    if (call->client->door != NULL) {
+        call->client->script_error = true;
+    } else if (node_level(call->node) >= LEVEL_REPLY_NOTES) {
+        put_note(call, before, bytes_of(&(uint8_t){NOTE_SCRIPT_ERROR}, 1));
+    }
 }
 
 struct bytes client_unwrap(struct op_client *client, struct bytes written)
 {
-    client->read_nothing = bytes_have_prefix(written, bytes_of_text(reads_nothing));
-    return outbox_take(client, client->read_nothing ? bytes_skip(written, 1) : written);
+    client->script_error = take_note(&written, NOTE_SCRIPT_ERROR);
+    client->read_nothing = take_note(&written, NOTE_READ_NOTHING);
+    if (take_note(&written, NOTE_DERIVED)) {
+        struct forward_reader reader = {.rest = written};
+        give_derived(client, forward_get_text(&reader));
+        written = reader.rest;
+    }
+    return outbox_take(client, written);
 }
 
 void call_run(struct call *call)
@@ -81,7 +152,8 @@ void call_run(struct call *call)
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
     bool signs = call->client->author != 0;
-    if (signs) sign(call);
+    struct buffer derived;
+    if (signs) sign(call, &derived);
     struct quota_mark mark;
     bool limited = host->quotas != NULL;
     if (limited) quota_before(call, &mark);
@@ -96,11 +168,14 @@ void call_run(struct call *call)
     host->depth--;
     if (host->outbox.size != call->outbox_before) outbox_ran(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
-    if (call->retry || call_waits(call)) return;
-    call->client->commands++;
-    call->client->ran_ns += spent_ns;
-    host->ran(host->ctx, call, before, spent_ns);
-    if (signs) tell_reads(call, before);
+    bool answered = !call->retry && !call_waits(call);
+    if (answered) {
+        call->client->commands++;
+        call->client->ran_ns += spent_ns;
+        host->ran(host->ctx, call, before, spent_ns);
+    }
+    if (signs && host->depth == 0) tell_reads(call, before, answered);
+    if (call->answer.script_error && answered && host->depth == 0) tell_script_error(call, before);
 }
 
 void call_run_limited(struct call *call)
@@ -125,6 +200,7 @@ void call_run_inner(struct call *call, const struct command *inner)
     call->abort = one.abort;
     call->retry = one.retry;
     call->steps = one.steps;
+    call->answer.script_error = one.answer.script_error;
     /* the transaction is dropped, as of any command that failed */
     call->answer.error = one.answer.error;
 }

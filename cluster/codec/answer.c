@@ -107,6 +107,7 @@ void answer_back(struct answer *answer, size_t size)
     struct buffer *out = answer->out;
     ASSERT(size <= answer_size(answer));
     answer->error = ANSWER_SOUND;
+    answer->script_error = false;
     out->size = out->head + size;
     if (out->capacity - out->size < SPARE_MAX) return;
     /* what was taken back was long: its memory is for others */

@@ -116,6 +116,7 @@ struct answer {
     const struct answer_format *format;
     struct buffer *out;
     enum answer_error error; /* of the last answer_error() */
+    bool script_error; /* it is an error whose text a script chose, so its first word means nothing */
 };
 
 static inline void answer_null(struct answer *answer)

@@ -67,6 +67,7 @@ static bool key_of(const struct sort *sort, const struct pattern *pattern, struc
     for (size_t i = 0; i < 3; at += pieces[i++].size) {
         if (pieces[i].size > 0) memcpy(at, pieces[i].at, pieces[i].size);
     }
+    if (sort->destination == NULL) call_note_derived(sort->call, *key_out);
     return true;
 }
 
@@ -251,12 +252,28 @@ static void answer_values(const struct sort *sort, const struct bytes *values, u
     }
 }
 
+static bool names_keys(const struct pattern *pattern)
+{
+    return pattern->kind == PATTERN_STRING || pattern->kind == PATTERN_FIELD;
+}
+
+/* SORT counts as a write, so its own key is not tracked by name. If its derived keys are tracked, that one must be. */
+static void note_source(const struct sort *sort)
+{
+    bool derives = names_keys(&sort->by);
+    for (uint32_t i = 0; i < sort->get_count; i++)
+        derives = derives || names_keys(&sort->gets[i]);
+    if (derives && sort->destination == NULL && command_has(sort->call->command, COMMAND_WRITE))
+        call_note_derived(sort->call, sort->call->argv[1]);
+}
+
 static void run_sort(struct call *call)
 {
     const uint32_t types = 1 << TYPE_LIST | 1 << TYPE_SET | 1 << TYPE_ZSET;
     struct sort sort = {
         .call = call, .work = call_work(call), .limit = -1, .by = {.kind = PATTERN_ITSELF}};
     if (sort.work == NULL || !read_options(&sort)) return;
+    note_source(&sort);
     struct collection *source = call_open_among(call, call->argv[1], types);
     if (source == NULL) return;
     /* what is stored, or seen by a script, does not depend on the order in which a set happens to be */

@@ -401,6 +401,7 @@ enum {
     LEVEL_PROGRAMS =
         4, /* scripts, waiting for keys, messages, changes; writes that are sent again */
     LEVEL_USERS = 5, /* users with rights; quotas of buckets */
+    LEVEL_REPLY_NOTES = 6, /* a forwarded reply names derived keys, and marks a script's own error */
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */

@@ -29,6 +29,8 @@ struct run {
     bool reads_only; /* by its command or its flags */
     bool on_copy; /* it could write, but not here: there is no transaction */
     bool probes;
+    const struct script_run *what;
+    uint64_t command_errors; /* a bit for each enum answer_error that its commands have answered */
     size_t written; /* bytes of arguments */
     bool overflowed; /* it has asked for more than a transaction may have */
     /* why it was stopped: to be begun anew, or with an error */
@@ -204,9 +206,32 @@ static void perform(struct run *run, struct call *one)
     client->dialect = dialect;
 }
 
-static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)
+/* The client's node tracks declared keys by itself. Noting one again costs only an extra invalidation, so a long list
+ * is not searched to its end. */
+static bool is_declared(const struct run *run, struct bytes key)
 {
-    struct run *run = ctx;
+    enum { SEARCHED_MAX = 64 };
+    for (uint32_t i = 0; i < run->what->key_count && i < SEARCHED_MAX; i++) {
+        if (bytes_equal(run->what->keys[i], key)) return true;
+    }
+    return false;
+}
+
+static void note_reads(const struct run *run, const struct call *one)
+{
+    uint32_t first, last, step;
+    if (!command_has(one->command, COMMAND_READ) ||
+        !command_keys(one->command, one->argc, one->argv, &first, &last, &step))
+        return;
+    uint32_t skipped = command_skipped(one->command, one->argc, one->argv);
+    for (uint32_t i = first; i <= last; i += step) {
+        if (i != skipped && !is_declared(run, one->argv[i])) call_note_derived(one, one->argv[i]);
+    }
+}
+
+static bool run_command(
+    struct run *run, uint32_t argc, const struct bytes *argv, struct answer *reply)
+{
     struct call *call = run->call;
     struct op_host *host = call->host;
     struct call one = {.host = host,
@@ -238,6 +263,7 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     bool writes = command_has(one.command, COMMAND_WRITE);
     struct call_savepoint before = {0};
     if (writes) before = call_savepoint(call);
+    if (call->client->derived != NULL) note_reads(run, &one);
     perform(run, &one);
     *reply = one.answer;
     call->steps = one.steps;
@@ -260,6 +286,22 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
         stop(run, ANSWER_TOO_LARGE,
             "the script's commands are over the limit of steps of work: give it fewer elements at "
             "a time; nothing was changed");
+}
+
+/* The bit for the first word of the error that begins at `mark`. */
+static uint64_t error_bit(const struct answer *answer, size_t mark)
+{
+    _Static_assert(ANSWER_ERROR_LAST < 64, "each has a bit");
+    struct bytes text, written = bytes_skip(buffer_view(answer->out), mark);
+    return UINT64_C(1) << answer_error_in(answer->format, written, &text);
+}
+
+static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)
+{
+    struct run *run = ctx;
+    bool goes_on = run_command(run, argc, argv, reply);
+    if (reply->error != ANSWER_SOUND) run->command_errors |= error_bit(reply, 0);
+    return goes_on;
 }
 
 static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
@@ -480,9 +522,16 @@ static enum script_outcome attempt(struct run *run)
     if (writes) before = call_savepoint(call);
     size_t mark = answer_size(&call->answer);
     what.limits = limits_of(&run->stopwatch);
+    run->what = &what;
     enum script_outcome outcome =
         script_run(call->host->scripts->interpreter, &what, &call->answer);
+    run->what = NULL;
+    /* a command's error that the script has not caught means what it says: the script is rolled back */
+    uint64_t trusted = run->command_errors | UINT64_C(1) << ANSWER_WRONG;
+    if (outcome == SCRIPT_FAILED || outcome == SCRIPT_EXCEEDED)
+        call->answer.script_error = (error_bit(&call->answer, mark) & trusted) == 0;
     if (outcome == SCRIPT_RETURNED) {
+        call->answer.script_error = call->answer.error != ANSWER_SOUND;
         call->answer.error = ANSWER_SOUND; /* also if it is an error: the script has chosen it */
         if (!call_too_long(call, mark)) return outcome;
         call_refuse_long(call, mark);

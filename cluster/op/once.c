@@ -111,6 +111,8 @@ static void repeat(struct call *call, struct bytes reply)
         versioned_put_answer(&call->answer, &answer);
     } else {
         answer_in_dialect(&call->answer, reply);
+        /* a command that fails stores no reply, so a stored error is one that a script returned */
+        call->answer.script_error = bytes_have_prefix(reply, bytes_of_text("-"));
     }
 }
 

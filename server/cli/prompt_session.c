@@ -48,6 +48,16 @@ static bool only_reads(const struct errand *errand)
         !command_has(errand->command, COMMAND_WRITE);
 }
 
+/* A script can write and then return any error, such as TRYAGAIN. DURAMEN.ONCE makes it safe to send again. */
+static bool may_write_and_fail(const struct errand *errand)
+{
+    uint32_t skipped;
+    if (errand->command == NULL || is_among(errand, "duramen.once")) return false;
+    const struct command *inner =
+        command_inner(errand->command, (uint32_t)errand->count, errand->words, &skipped);
+    return inner != NULL && command_has(inner, COMMAND_SCRIPT) && command_has(inner, COMMAND_WRITE);
+}
+
 static bool may_wait(const struct errand *errand)
 {
     return errand->command != NULL && command_has(errand->command, COMMAND_BLOCKS);
@@ -128,13 +138,15 @@ enum session_result prompt_session_show(struct prompt_session *session, struct b
 }
 
 /* Prints what has come. An error inside it, as in the reply of EXEC, is a failure, too. */
-static enum session_result print_reply(struct prompt_session *session, bool report)
+static enum session_result print_reply(struct prompt_session *session, bool report, bool of_script)
 {
     struct bytes reply = session->resp.reply, rest = reply, error = show_skip(&rest);
     if (error.at != NULL) {
         (void)client_resp_judge(&session->resp); /* for its code */
         snprintf(session->code, sizeof session->code, "%s",
             reply.at[0] == '-' ? session->resp.code : "");
+        if (of_script && strcmp(session->code, "unavailable") == 0)
+            snprintf(session->code, sizeof session->code, "unknown");
         snprintf(
             session->error, sizeof session->error, "%.*s", (int)error.size, (const char *)error.at);
         if (!session->interactive && client_resp_said(&session->resp, "NOAUTH ")) {
@@ -252,7 +264,7 @@ static void catch_up(struct prompt_session *session)
     enum err err;
     while ((err = client_resp_receive(&session->resp, 0)) == OK) {
         if (session->resp.reply.at[0] != '-')
-            (void)print_reply(session, false); /* the next reply fails alike */
+            (void)print_reply(session, false, false); /* the next reply fails alike */
     }
     if (err != ERR_AGAIN) drop(session);
 }
@@ -397,14 +409,16 @@ static enum err take_replies(struct prompt_session *session, const struct errand
     for (enum err err; (err = await(session, streams_now || may_wait(errand))) != ERR_CLOSED;) {
         if (err == OK) {
             bool own = !session->resp.pushed || pushes, queued = session->in_multi;
-            if (may_move && !streams_now && is_cut_off(&session->resp)) return ERR_AGAIN;
+            bool of_script = !queued && may_write_and_fail(errand);
+            if (may_move && !streams_now && !of_script && is_cut_off(&session->resp))
+                return ERR_AGAIN;
             if (own && !streams_now) note_reply(session, errand);
             bool begins = own && !streams_now && !queued && is_among(errand, streams) &&
                 session->resp.reply.at[0] != '-';
             if (begins && session->interactive)
                 fputs("Reading messages; Ctrl-C ends it.\n", stderr);
             streams_now |= begins;
-            *result_out = print_reply(session, own && is_report(errand));
+            *result_out = print_reply(session, own && is_report(errand), of_script);
             if (*result_out != SESSION_DONE || (own && !streams_now && (queued || --left == 0)))
                 return OK;
             if (!streams_now || !*session->interrupted) continue;
@@ -462,7 +476,7 @@ static enum session_result run(struct prompt_session *session, const struct erra
             continue;
         }
         if (!sent && was_refused(session)) {
-            result = print_reply(session, false);
+            result = print_reply(session, false, false);
             drop(session);
             return result;
         }

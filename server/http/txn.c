@@ -29,6 +29,7 @@ struct txn {
     json_t *body;
     size_t body_bytes; /* memory of it, about */
     bool writes; /* what was submitted may have changed something */
+    bool has_script; /* the command that was submitted last is a script or function, or wraps one */
     json_t *commands; /* "then", or "else" */
     size_t next; /* of these */
     enum txn_step step;
@@ -245,6 +246,11 @@ static bool submit_command(struct txn *txn)
     }
     if (txn->request->outcome.status != 0) return false;
     if (command != NULL && (command->flags & COMMAND_WRITE) != 0) txn->writes = true;
+    uint32_t skipped;
+    if (command != NULL)
+        command = command_inner(command, (uint32_t)json_array_size(list), txn->argv, &skipped);
+    txn->has_script = command != NULL && command_has(command, COMMAND_SCRIPT);
+    request_client(txn->request)->script_error = false;
     return submit(txn, json_array_size(list));
 }
 
@@ -281,6 +287,27 @@ static struct outcome outcome_untold(const struct txn *txn, enum err err)
     bool ran = txn->step == TXN_EXEC || txn->step == TXN_SINGLE;
     if (!ran || !txn->writes) return outcome_err(err);
     return outcome_of(504, "unknown", "the answer is lost: it may or may not have been applied");
+}
+
+/* The first word of an error decides the status only if Duramen chose it, and not a script. */
+static struct outcome outcome_failed(const struct txn *txn, struct bytes text)
+{
+    struct request *request = txn->request;
+    struct bytes rest;
+    bool of_script = txn->step == TXN_SINGLE && request->commands.client.script_error;
+    if (of_script && answer_error_of(text, &rest) != ANSWER_WRONG) {
+        char message[sizeof request->message];
+        snprintf(message, sizeof message, "the script may have written, and chose this error: %.*s",
+            (int)(text.size < sizeof message ? text.size : sizeof message), (const char *)text.at);
+        return outcome_of_answer(request, ANSWER_WRONG, bytes_of_text(message));
+    }
+    struct outcome outcome = outcome_of_reply(request, text);
+    /* an older leader does not mark a script's error, so no status may invite the client to send it again */
+    bool unmarked = txn->step == TXN_SINGLE && txn->has_script && txn->writes &&
+        node_level(request->http->server->node) < LEVEL_REPLY_NOTES;
+    if (unmarked && (outcome.status == 429 || outcome.status >= 500))
+        return outcome_of(504, "unknown", outcome.message);
+    return outcome;
 }
 
 static void finish(struct txn *txn)
@@ -340,7 +367,7 @@ static void take_answer(struct txn *txn)
         request->outcome =
             outcome_untold(txn, request->commands.reply.failed ? ERR_NOMEM : ERR_INVALID);
     } else if (piece.type == ANSWER_ERROR) {
-        request->outcome = outcome_of_reply(request, piece.text);
+        request->outcome = outcome_failed(txn, piece.text);
     } else if (txn->step == TXN_WATCH) {
         compare_versions(txn);
     } else if (txn->step == TXN_MULTI) {

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
+#include "cluster/codec/wire.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/scatter.h"
 #include "cluster/op/tail.h"
@@ -15,10 +16,14 @@
  * behind the reply. So each waits until the reply to the read may leave, and to the write, if that is the client's own.
  * For a command that waits for keys it waits only a moment: long enough for a pop that has just been served.
  *
+ * A derived key, which a script or a pattern of SORT reads without naming it, is known only when the reply is there.
+ * The tail may have brought a newer change of it by then. So the node remembers recent changes by the hash of their
+ * key, and invalidates a derived key at once if it has changed since the command was submitted.
+ *
  * Each range tells its own part of a flush. That is one invalidation: when all have, or a moment after the first. */
 
 enum { FLUSH_NS = 200000000, POP_NS = 50000000 };
-enum { KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, MEMORY_SHARE = 4 };
+enum { KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, MEMORY_SHARE = 4, RECENT_COUNT = 4096 };
 
 struct tracked_key {
     struct table_link by_name;
@@ -35,6 +40,7 @@ struct read {
     struct tracked_key *key;
     struct tracker *tracker;
     uint64_t first, number; /* of the commands that did so first, and last */
+    bool derived; /* some command has read it without naming it */
 };
 
 /* An invalidation that waits for the reply to a command. */
@@ -43,6 +49,12 @@ struct due {
     uint64_t behind, count;
     size_t size;
     uint8_t keys[]; /* in RESP */
+};
+
+/* The last change of the keys whose hashes fall into one slot. Changes are numbered from 1. */
+struct recent_change {
+    uint64_t hash, author, number;
+    uint64_t other; /* the number of the last change in this slot with another hash or author */
 };
 
 struct tracking {
@@ -55,6 +67,8 @@ struct tracking {
     size_t bytes; /* of keys and reads */
     uint32_t clears, clears_wanted;
     struct buffer message, key;
+    uint64_t changes, missed; /* numbers: of the last change, and of the last gap in the tail */
+    struct recent_change recent[RECENT_COUNT];
 };
 
 static struct tracking *tracking_of(const struct tracker *tracker)
@@ -280,8 +294,8 @@ static struct read *read_of(struct tracker *tracker, struct tracked_key *key)
     return read;
 }
 
-/* The command at hand reads it. False: no memory. */
-static bool track(struct tracker *tracker, struct bytes name)
+/* The command with this number reads it. False: no memory. */
+static bool track(struct tracker *tracker, struct bytes name, uint64_t number, bool derived)
 {
     struct tracking *tracking = tracking_of(tracker);
     uint64_t hash;
@@ -289,7 +303,8 @@ static bool track(struct tracker *tracker, struct bytes name)
     if (key == NULL) key = add_key(tracking, name, hash);
     if (key == NULL) return false;
     struct read *read = read_of(tracker, key);
-    if (read != NULL) read->number = tracker->taken;
+    if (read != NULL && read->number < number) read->number = number;
+    if (read != NULL && derived) read->derived = true;
     drop_if_unread(tracking, key);
     return read != NULL;
 }
@@ -401,6 +416,27 @@ static void note_clear(struct tracking *tracking, const struct change *change)
     if (count > tracking->clears_wanted) tracking->clears_wanted = count;
 }
 
+static void note_change(struct tracking *tracking, uint64_t hash, uint64_t author)
+{
+    struct recent_change *last = &tracking->recent[hash % RECENT_COUNT];
+    bool same = last->hash == hash && last->author == author;
+    *last = (struct recent_change){.hash = hash,
+        .author = author,
+        .number = ++tracking->changes,
+        .other = same ? last->other : last->number};
+}
+
+/* A change that the client must be told of may have come after the one with this number. */
+static bool has_changed_since(const struct tracker *tracker, struct bytes name, uint64_t number)
+{
+    struct tracking *tracking = tracking_of(tracker);
+    uint64_t hash = hash64(op_hash_seed(&tracking->server->op), name);
+    const struct recent_change *last = &tracking->recent[hash % RECENT_COUNT];
+    if (tracking->missed > number || last->other > number) return true;
+    bool silent = (tracker->flags & TRACKER_NOLOOP) != 0 && is_author(tracker, last->author);
+    return last->number > number && last->hash == hash && !silent;
+}
+
 static void on_changed(struct tail_reader *reader, struct bytes changes)
 {
     struct tracking *tracking = CONTAINER_OF(reader, struct tracking, reader);
@@ -412,6 +448,7 @@ static void on_changed(struct tail_reader *reader, struct bytes changes)
             continue;
         }
         struct tracked_key *key = find_key(tracking, change.key, &hash);
+        note_change(tracking, hash, change.author);
         if (key != NULL) key_changed(tracking, key, &change);
         LIST_EACH (&tracking->broadcast, struct tracker, in_broadcast, tracker)
             broadcast(tracker, &change);
@@ -431,6 +468,7 @@ static void on_moved(struct tail_reader *reader)
 static void on_missed(struct tail_reader *reader)
 {
     struct tracking *tracking = CONTAINER_OF(reader, struct tracking, reader);
+    tracking->missed = ++tracking->changes;
     LIST_EACH (&tracking->trackers, struct tracker, link, tracker) {
         bool all = (tracker->flags & (TRACKER_BCAST | TRACKER_STARTS)) == TRACKER_BCAST;
         if (all || tracker->reads.count > 0) forget_all(tracker);
@@ -467,7 +505,8 @@ static void track_keys(
     for (uint32_t i = first; i <= last; i += step) {
         if (i == skipped || argv[i].size > KEY_SIZE_MAX) continue;
         if (!client_may_know_key(client, NULL, argv[i])) continue; /* it will be refused */
-        if (unknown || !track(tracker, argv[i])) invalidate_key(tracker, tracker->taken, argv[i]);
+        if (unknown || !track(tracker, argv[i], tracker->taken, false))
+            invalidate_key(tracker, tracker->taken, argv[i]);
     }
 }
 
@@ -505,6 +544,50 @@ static bool track_command(
     return true;
 }
 
+/* Prepares for the derived keys of the command at hand. Returns whether it has added to tracker->deriving. */
+static bool expect_derived(
+    struct tracker *tracker, const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    bool derives = tracker->session->client.in_multi
+        ? command_has(command, COMMAND_EXEC)
+        : is_one_of(command, argc, argv, COMMAND_SCRIPT | COMMAND_PATTERNS);
+    if (!derives || !wants_keys(tracker) || (tracker->flags & TRACKER_BCAST) != 0) return false;
+    struct deriving *added = RING_ADD(&tracker->deriving);
+    if (added == NULL) {
+        invalidate_all(tracker, tracker->taken);
+        return false;
+    }
+    *added = (struct deriving){.number = tracker->taken, .changes = tracking_of(tracker)->changes};
+    return true;
+}
+
+/* NULL: the derived keys of the command that is answered next are not tracked. */
+static const struct deriving *next_deriving(const struct tracker *tracker)
+{
+    const struct deriving *first = RING_FIRST(&tracker->deriving);
+    return first != NULL && first->number == tracker->answered + 1 ? first : NULL;
+}
+
+void tracking_derived(struct op_client *client, struct bytes keys)
+{
+    struct tracker *tracker = session_of_client(client)->tracker;
+    const struct deriving *command = tracker != NULL ? next_deriving(tracker) : NULL;
+    struct forward_reader reader = {.rest = keys};
+    if (command == NULL) return;
+    bool all_invalid = keys.size == 0;
+    while (reader.rest.size > 0 && !all_invalid) {
+        struct bytes name = forward_get_text(&reader);
+        if (reader.failed || !may_know(tracker, NULL, name)) {
+            all_invalid = true;
+        } else if (has_changed_since(tracker, name, command->changes) ||
+            !track(tracker, name, command->number, true)) {
+            invalidate_key(tracker, command->number, name);
+        }
+    }
+    if (all_invalid) invalidate_all(tracker, command->number);
+    tracking_trim(tracker->session->server);
+}
+
 bool tracking_submit(struct session *session, uint32_t argc, const struct bytes *argv, size_t size)
 {
     struct op_client *client = &session->client;
@@ -515,6 +598,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     if (!queues && tracker->caching != tracker->taken) tracker->flags &= ~(uint32_t)TRACKER_CACHING;
     tracker->taken++;
     bool reads = command != NULL && track_command(tracker, command, argc, argv);
+    bool derives = command != NULL && expect_derived(tracker, command, argc, argv);
     /* an old copy may lack a change that the tail has brought already */
     bool forgoes = reads && !queues && client->takes_stale;
     if (forgoes) client->takes_stale = false;
@@ -524,6 +608,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     if (tracker == NULL) return done;
     if (!done) {
         tracker->taken--;
+        if (derives && tracker->deriving.count > 0) tracker->deriving.count--;
         return false;
     }
     if (reads && !client_waits_long(client)) tracker->last_read = tracker->taken;
@@ -539,7 +624,7 @@ static void untrack(struct tracker *tracker, uint64_t number)
     while (read != NULL && read->first >= number) {
         struct read *before = CONTAINER_OR_NULL(read->of_tracker.previous, struct read, of_tracker);
         struct tracked_key *key = read->key;
-        if (read->first == number && read->number == number) {
+        if (read->first == number && read->number == number && !read->derived) {
             drop_read(tracking_of(tracker), read);
             drop_if_unread(tracking_of(tracker), key);
         }
@@ -550,6 +635,7 @@ static void untrack(struct tracker *tracker, uint64_t number)
 void tracking_answered(struct session *session, ticket_t ticket)
 {
     struct tracker *tracker = session->tracker;
+    if (next_deriving(tracker) != NULL) RING_DROP(&tracker->deriving);
     tracker->answered++;
     if (session->client.read_nothing) untrack(tracker, tracker->answered);
     session->client.read_nothing = false;
@@ -576,11 +662,6 @@ void tracking_ran(struct server *server, const struct call *call)
     if (command_has(command, COMMAND_KEYSPACE) && command_has(command, COMMAND_WRITE) &&
         node_txn_effects(call->node) == call->effects_before)
         flush(server->tracking);
-    if (!call->in_script || !command_has(command, COMMAND_READ) ||
-        call->client->door != &session_door)
-        return;
-    struct tracker *tracker = session_of_client(call->client)->tracker;
-    if (tracker != NULL) track_keys(tracker, command, call->argc, call->argv);
 }
 
 /* ---- trackers ---- */
@@ -696,6 +777,7 @@ void tracking_stop(struct session *session)
     list_remove(&tracker->in_due);
     free(tracker->prefixes.at);
     free(tracker->unreleased.at);
+    free(tracker->deriving.at);
     free(tracker);
     session->tracker = NULL;
     session->client.author = 0;

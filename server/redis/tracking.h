@@ -37,6 +37,12 @@ struct tracker_review {
     struct tracker *tracker;
 };
 
+/* A command that is not answered yet, and whose derived keys are to be tracked. */
+struct deriving {
+    uint64_t number;
+    uint64_t changes; /* that the node had seen when the command was submitted */
+};
+
 /* Of a session that is tracked. Its commands are numbered from 1, the one that has made it so. */
 struct tracker {
     struct session *session;
@@ -57,6 +63,7 @@ struct tracker {
     uint64_t last_read; /* but for one that waits long */
     uint64_t all_behind; /* all is invalid, which is told behind this command; 0: it is not */
     RING(struct unreleased) unreleased;
+    RING(struct deriving) deriving;
 };
 
 /* Returns the session's tracker, a new one if it has none; NULL: no memory. `reads_unseen`: the command at hand
@@ -70,6 +77,8 @@ void tracking_set_target(struct tracker *tracker, struct session *target);
 void tracking_stop(struct session *session);
 /* The session ends: nobody can redirect to it any more. */
 void tracking_forget(struct session *session);
+/* The session's op_door.derived(). */
+void tracking_derived(struct op_client *client, struct bytes keys);
 /* Invalidates the keys that were read first until the table is within its limits. */
 void tracking_trim(struct server *server);
 

@@ -164,7 +164,8 @@ script_test(cluster_own.py ARGS test_the_queue_is_served_in_order test_a_waiter_
 script_test(cluster_own.py NAME cluster_own_all LABELS "cluster;once;long")
 script_test(cluster_quorum.py LABELS "cluster;once;long")
 script_test(cluster_gossip.py LABELS "cluster;once;long")
-script_test(scripts.py ARGS test_on_one_node test_through_every_node LABELS "cluster;once")
+script_test(scripts.py ARGS test_on_one_node test_through_every_node test_error_text_of_a_script_decides_nothing
+  LABELS "cluster;once")
 script_test(scripts.py NAME scripts_all LABELS "cluster;once;long")
 script_test(cluster_jobs.py ARGS test_a_new_text_is_what_every_node_runs test_a_key_that_is_given_twice_is_one_key
   test_mistakes_are_one_error_and_change_nothing test_jobs_of_a_leader_that_is_gone_happen_once LABELS "cluster;once")

@@ -61,9 +61,60 @@ def leaves_nothing(client, key):
     check(client.must("LRANGE", key + ":list", 0, -1) == [b"first", b"x", b"x"])
 
 
+WORDS = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "NOPERM", "NOAUTH", "OOM", "MOVED", "QUOTA", "NOSCRIPT", "FENCED", "DAMAGED",
+         "ERR NOTINMODE", "EXECABORT Transaction discarded because of: OOM")
+RETURNS = "redis.call('incr', KEYS[1]) return {err = ARGV[1] .. ' no'}"
+RAISES = "redis.call('incr', KEYS[1]) error({err = ARGV[1] .. ' no'})"
+
+
+def over_http(node, *commands):
+    status, headers, body = node.http("POST", "/txn", json.dumps({"then": commands}).encode())
+    check("retry-after" not in headers, commands)
+    return status, json.loads(body).get("error") or json.loads(body)["answers"]
+
+
+def error_text_decides_no_status(node, key):
+    client = node.client()
+    client.must("DEL", key)
+    client.must("FUNCTION", "LOAD", "REPLACE", "#!lua name=words\nredis.register_function('words', function(KEYS, ARGV) %s end)" % RETURNS)
+    for word in WORDS:
+        once = ["DURAMEN.ONCE", "%s %d" % (word[:20], node.http_port), 1, "EVAL", RETURNS, 1, key, word]
+        for command in ["EVAL", RETURNS, 1, key, word], ["EVAL", RAISES, 1, key, word], ["FCALL", "words", 1, key, word], once, once:
+            status, error = over_http(node, command)
+            check((status, error["code"]) == (400, "bad_command") and word + " no" in error["message"], command, status, error)
+        check(client.cmd(*once) == RespError(word + " no"))
+    check(client.must("GET", key) == b"%d" % (3 * len(WORDS)))
+    check(over_http(node, ["EVAL", RETURNS, 1, key, "ERR"]) == (400, {"code": "bad_command", "message": "no"}))
+    check(over_http(node, ["DEL", key], ["EVAL", RETURNS, 1, key, "OOM"]) == (200, [1, {"error": "OOM no"}]))
+    # the node's own errors keep their status, also one that a command raises in a script
+    check(over_http(node, ["EVALSHA", sha("unknown"), 1, key])[0] == 404)
+    check(over_http(node, ["EVAL", "redis.call('lpush', KEYS[1], 1)", 1, key])[1]["code"] == "wrong_type")
+    check(over_http(node, ["EVAL", "return redis.pcall('lpush', KEYS[1], 1)", 1, key])[1]["code"] == "bad_command")
+
+
+def test_error_text_of_a_script_decides_nothing():
+    with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
+        for node in cluster:
+            error_text_decides_no_status(node, "k")
+        client, nodes = cluster.client(), ",".join("127.0.0.1:%d" % node.resp_port for node in cluster)
+        for word in "TRYAGAIN", "CLUSTERDOWN":
+            done = run("cli", "--json", "--node", nodes, "EVAL", RETURNS, 1, word, word)
+            check(done.code == 1 and json.loads(done.out)["error"]["code"] == "unknown", done)
+            check(client.must("GET", word) == b"1", "the script was sent again")
+        # a connection that was told FENCED by the node reads without its epoch from then on
+        client.must("BUCKET", "CREATE", "owned", "MODE", "directory")
+        for node, key in itertools.product(cluster, "abcd"):
+            with node.enter("owned") as owner:
+                key += node.name
+                owner.must("OWN", key, "TTL", 60000)
+                check(refused(owner.cmd("EVAL", RETURNS, 1, key, "FENCED"), "FENCED no"))
+                check(owner.cmd("GET", key) == b"1", "the owner is taken to have lost its key")
+
+
 def test_on_one_node():
     with Node(args=SMALL + ["--script-timeout", "30ms"]) as node:
         client = node.client()
+        error_text_decides_no_status(node, "words")
         leaves_nothing(client, "k")
         check(client.must("EVAL", "return {redis.call('cluster', 'keyslot', 'a'), redis.call('pubsub', 'numpat')}", 0) == [15495, 0])
         check(client.must("EVAL", "return redis.call('wait', 0, 0)", 0) == 0)
