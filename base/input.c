@@ -133,12 +133,3 @@ const char *input_secret_path(const char *path)
         (dot != NULL && option_word("txt|key|pem|conf|pw|pass|password|secret", dot + 1) >= 0);
     return is_path ? path : "(name hidden: it may be the secret itself)";
 }
-
-void input_mask_urls(char *message)
-{
-    for (char *at = message; (at = strstr(at, "://")) != NULL;) {
-        at += 3;
-        char *host = memrchr(at, '@', strcspn(at, " "));
-        if (host != NULL) memset(at, '*', (size_t)(host - at));
-    }
-}

@@ -40,7 +40,5 @@ struct input_quote input_quote(const char *typed);
 /* The path of a file that holds a secret, for an error message. People give the secret itself in place of its file, so
  * the result is a placeholder unless the path exists or clearly is one. */
 const char *input_secret_path(const char *path);
-/* Overwrites the user and password of each URL in a message with asterisks. */
-void input_mask_urls(char *message);
 
 #endif

@@ -11,7 +11,6 @@
 #include <wchar.h>
 
 #include "base/escape.h"
-#include "base/input.h"
 #include "base/text.h"
 
 enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
@@ -153,11 +152,21 @@ static void escape(struct bytes text, char *target)
     *target = '\0';
 }
 
+/* Overwrites the user and password of each URL with asterisks. */
+static void mask_urls(char *message)
+{
+    for (char *at = message; (at = strstr(at, "://")) != NULL;) {
+        at += 3;
+        char *host = memrchr(at, '@', strcspn(at, " "));
+        if (host != NULL) memset(at, '*', (size_t)(host - at));
+    }
+}
+
 void output_vcomplain(const char *command, const char *code, const char *format, va_list arguments)
 {
     char sentence[SENTENCE_MAX];
     vsnprintf(sentence, sizeof sentence, format, arguments);
-    input_mask_urls(sentence);
+    mask_urls(sentence);
     /* a code may come from the network */
     if (code == NULL || code[strspn(code, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
         code = "";

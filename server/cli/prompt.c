@@ -1,13 +1,12 @@
 #define _GNU_SOURCE
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/file.h"
+#include "base/input.h"
 #include "base/suggest.h"
 #include "base/text.h"
 #include "cluster/codec/resp.h"
@@ -226,6 +225,13 @@ static int run_lines(struct prompt *prompt)
     size_t number = 0, failures = 0;
     enum session_result result = SESSION_DONE;
     while (result < SESSION_DERAILED && !prompt->left && !interrupted && read_line(&line)) {
+        struct bytes text;
+        const char *wrong = number == 0 ? text_open(buffer_view(&line), &text) : NULL;
+        if (wrong != NULL) {
+            cli_complain("standard input %s", wrong);
+            buffer_deinit(&line);
+            return CLI_FAILED;
+        }
         result = run_line(prompt, buffer_view(&line));
         if (result == SESSION_FAILED && sets_context(session, buffer_view(&line)))
             result = SESSION_DERAILED;
@@ -262,23 +268,14 @@ static int run_lines(struct prompt *prompt)
 /* Reads the file of --eval into `file`, and returns its text. Ends the process if it cannot. */
 static struct bytes read_script(const struct command_line *line, struct buffer *file)
 {
-    enum { PART = 1 << 16 };
     const char *path = ((const struct prompt_flags *)line->values)->eval;
-    int fd = strcmp(path, "-") == 0 ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
-    for (size_t size = PART; size == PART; buffer_wrote(file, size)) {
-        void *room = fd < 0 ? NULL : buffer_reserve(file, PART);
-        if (room == NULL || file_read_all(fd, room, PART, &size) != OK) {
-            subcommand_refuse(
-                line, "--eval: %s cannot be read: %m; %s", path, output_advice(errno));
-        }
-        if (file->size > VALUE_SIZE_MAX)
-            subcommand_refuse(line, "--eval: %s has over 16 MiB; name a Lua script", path);
-    }
-    if (fd != STDIN_FILENO) close(fd);
-    struct bytes text;
-    const char *wrong = text_open(buffer_view(file), &text);
-    if (wrong != NULL) subcommand_refuse(line, "--eval: %s %s", path, wrong);
-    return text;
+    struct input script;
+    enum err err = strcmp(path, "-") == 0
+        ? input_read_fd(STDIN_FILENO, VALUE_SIZE_MAX, INPUT_TEXT, &script)
+        : input_read(path, VALUE_SIZE_MAX, INPUT_TEXT, &script);
+    *file = script.content;
+    if (err != OK) subcommand_refuse(line, "--eval: %s %s", path, script.why);
+    return buffer_view(file);
 }
 
 /* With a script, the words are its keys, a comma, and its arguments. */

@@ -259,6 +259,13 @@ def test_a_secret_may_be_mounted_as_kubernetes_does():
         refused_to_start(None, args, "can be read by other users")
 
 
+def test_cli_says_that_its_input_is_utf16():
+    with Node(args=["--ranges", "2"]) as node:
+        for flags in ([], ["--eval", "-"]):
+            result = run("cli", "--node", node.http_address, *flags, stdin="PING\nPING\n".encode("utf-16"))
+            check(result.code != 0 and "is UTF-16" in result.err and not result.out, flags, result)
+
+
 def test_a_file_of_redis_is_called_so():
     folder = temp_folder()
     for text in ("# comment\nbind 127.0.0.1 -::1\nport 6379\nrequirepass aHVudGVyMg==\n", "\ufeffREQUIREPASS\taHVudGVyMg==\r\n",
