@@ -85,10 +85,11 @@ static bool makes_room(struct book *book, const struct node_growth *growth, int 
         evictor_search(book->evictor) != 0;
 }
 
-/* Returns the measure of which there is too much; QUOTA_MEASURES: none. The stored replies of commands that `free` room
- * may take the bucket to twice its quota: a full one can be emptied, and they still have a bound. */
+/* Returns the measure of which there is too much; QUOTA_MEASURES: none. A full bucket must be emptied, so the stored
+ * reply of a command that `frees` room is refused only if that has removed nothing, and then at twice the quota. */
 static int find_excess(struct book *book, const struct node_growth *growth, bool frees)
 {
+    if (frees && growth->removed) return QUOTA_MEASURES;
     struct quota_amount total = ledger_total(&book->ledger);
     quota_add(&total, growth->drift, -1);
     quota_add(&total, growth->all, 1);

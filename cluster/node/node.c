@@ -257,6 +257,7 @@ void node_turn_begin(struct node *node)
 void node_turn_end(struct node *node, bool alone)
 {
     ASSERT(!node->host.drafting);
+    if (!node->host.failed && node->expiry.urgent) txn_remove_expired(node);
     if (!node->host.failed && node->config.ending != NULL) node->config.ending(node->config.ctx);
     if (!node->host.failed) {
         backup_turn(node);

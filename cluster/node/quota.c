@@ -162,6 +162,7 @@ uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *s
         if (at == NODE_GROWTHS_MAX) continue;
         if (at == count) out[count++] = (struct node_growth){.bucket = note->bucket};
         quota_add(&out[at].all, note->growth, 1);
+        out[at].removed = out[at].removed || note->growth.of[QUOTA_BYTES] < 0;
         quota_add(&out[at].drift, note->growth, note->counted);
     }
     return count;

@@ -39,6 +39,7 @@ struct node_growth {
     uint16_t bucket;
     struct quota_amount all; /* also where the range has not counted yet */
     struct quota_amount drift;
+    bool removed; /* some effect has freed bytes, whatever the sum is */
 };
 uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *savepoint,
     struct node_growth out[NODE_GROWTHS_MAX]);

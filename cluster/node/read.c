@@ -54,6 +54,8 @@ static bool has_expired(
     if (bucket >= NODE_BUCKETS_DUE) return false; /* it stays */
     if (value->expires_ms == 0 || value->expires_ms > node->now_ms) return false;
     node_note_expired(node, range, value->expires_ms);
+    if ((value->flags & VALUE_LARGE) != 0 || value->bytes.size >= EXPIRY_URGENT_BYTES)
+        node->expiry.urgent = true;
     return true;
 }
 

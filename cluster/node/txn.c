@@ -772,6 +772,7 @@ static void remove_noted(struct expiring *expiring)
 void txn_remove_expired(struct node *node)
 {
     static _Thread_local struct expiring expiring;
+    node->expiry.urgent = false;
     size_t each = effect_size(ENGINE_EXPIRED_KEY, 0);
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;

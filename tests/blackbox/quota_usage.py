@@ -58,6 +58,11 @@ def test_a_collection_stops_counting_with_its_key():
                 run_all(client, [("MULTI",), *removal, ("SET", "{k}new", "y" * 250000), ("EXEC",)])
                 client.must("DEL", "{k}", "{k}new")
                 check(used(client) == 0, name, removal, used(client))
+        for build in BUILDERS["list"]("{k}"), BUILDERS["hash"]("{k}"), [("SET", "{k}", "y" * 250000)]:
+            run_all(client, [*build, ("PEXPIRE", "{k}", 20)])
+            while client.must("EXISTS", "{k}"):
+                pass
+            run_all(client, [("SET", "new", "y" * 250000), ("DEL", "new")])
         run_all(client, BUILDERS["list"]("{k}"))
         before = used(client)
         client.must("RENAME", "{k}", "{j}")
@@ -151,6 +156,8 @@ def test_stored_replies_count():
             check(client.must("DURAMEN.ONCE", "c", number, "LPOP", "q") == ELEMENT.encode(), "a full bucket can be emptied")
         replies = client.pipeline([("DURAMEN.ONCE", f"id{i}", 1, "DEL", "none") for i in range(100)])
         check(is_over(replies[-1]) and used(client, 3) <= 1000, "without a bound", used(client, 3))
+        client.must("BUCKET", "SET", 3, "MAXBYTES", 1)
+        check(client.must("DURAMEN.ONCE", "c", 3, "LPOP", "q") == ELEMENT.encode(), "however far it is over its quota")
 
 
 def test_jobs_count():
