@@ -38,6 +38,7 @@ struct actor_kind {
 
 extern const struct actor_kind appenders_kind; /* sim_appender.c */
 extern const struct actor_kind pubsub_kind; /* sim_pubsub.c */
+extern const struct actor_kind quota_kind; /* sim_quota.c */
 
 /* Sends one command: its words, with NULL at the end. */
 void actor_send(struct actor *actor, const char *const *words);

@@ -126,6 +126,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(LARGE, "collections that became large")                                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
     X(SERIALIZED, "list-append transactions that committed")                                       \
+    X(EVICTED, "keys that were evicted")                                                           \
     X(MESSAGES, "messages that subscribers received")                                              \
     X(CHANGES, "changes that watchers were told")                                                  \
     X(RESUMED, "watches that were resumed")                                                        \

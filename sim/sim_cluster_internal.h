@@ -131,6 +131,7 @@ struct scenario {
     bool brittle; /* connections break when they are used, with requests under way */
     bool watchers; /* others write to a prefix, and watch it */
     bool operators; /* others change users */
+    bool quotas; /* the older program has quotas, and counts as 0.7.0 does */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 

@@ -193,8 +193,11 @@ static const struct release *program_now(const struct sim_cluster *cluster)
 {
     enum { NEVER = 3, LATEST_S = 12 };
     static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
+    static const struct release with_quotas = {.lowest = 1, .highest = 5, .version = "0.7.0"};
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
+    if (scenario->quotas && seed % NEVER != 0 && cluster->now_ns < upgraded_s * 1000 * MILLISECOND)
+        return &with_quotas;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
         scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
         scenario->operators || scenario->actors != NULL || seed % NEVER == 0;

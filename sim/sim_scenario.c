@@ -387,6 +387,7 @@ static const struct scenario scenarios[] = {
     {.name = "transactions", .actors = &appenders_kind, .rates = {MIXED_RATES}},
     {.name = "streams", .collectors = true, .streams = true, .rates = {MIXED_RATES}},
     {.name = "pubsub", .actors = &pubsub_kind, .rates = {MIXED_RATES}},
+    {.name = "eviction", .actors = &quota_kind, .quotas = true, .rates = {MIXED_RATES}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };
