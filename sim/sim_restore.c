@@ -14,15 +14,18 @@
  * which each may fail and is repeated through any machine. Meanwhile a client looks for the keys, and so moves the
  * rights to those of the directory bucket away from where they hash to; others write keys of their own.
  *
- * Whatever is found at any time is what the other cluster had, or nothing; after the end it is all there. */
+ * Whatever is found at any time is what the other cluster had, or nothing; after the end it is all there. Only large
+ * lists may be gone, as their bucket evicts here: the monitor checks that each is whole or leaves no page. */
 
 enum {
     KEYS = 12,
     BATCH = 5, /* entries */
     USED_BEFORE = 10, /* so often a client has looked for keys when the restore begins */
     SESSION_S = 1000,
-    TEXT = 120
+    TEXT = 120,
 };
+
+#define CACHE "7" /* the bucket of the large lists */
 
 static const char *const buckets[] = {"0", "way", "votes", "talk"};
 enum { BUCKETS = sizeof buckets / sizeof *buckets, WAY = 1, TALK = 3, MAKES = 4 };
@@ -43,7 +46,16 @@ struct talk {
     bool judges; /* the answer to the command at restore.place is to be right */
 };
 
-enum filler_step { STEP_BEGIN, STEP_BUCKETS, STEP_DATA, STEP_CHECK, STEP_END, STEP_OVER };
+enum filler_step {
+    STEP_BEGIN,
+    STEP_BUCKETS,
+    STEP_DATA,
+    STEP_CHECK,
+    STEP_LARGE,
+    STEP_JOBS,
+    STEP_END,
+    STEP_OVER
+};
 
 struct filler {
     enum filler_step step;
@@ -173,6 +185,12 @@ static const char *fill_command(uint32_t place, char text[TEXT])
         snprintf(text, TEXT, "SET old:%" PRIu32 " gone", key);
         return "past";
     }
+    if (what == BUCKETS + 3) {
+        snprintf(text, TEXT,
+            "EVAL redis.call('RPUSH',KEYS[1],string.rep('x',900),string.rep('y',900)) 1 %" PRIu32,
+            key);
+        return CACHE;
+    }
     /* what the dropped bucket has left stands under the number of the new one */
     if (key == 0) {
         snprintf(text, TEXT, "SET session x EX %d", SESSION_S);
@@ -180,7 +198,7 @@ static const char *fill_command(uint32_t place, char text[TEXT])
         snprintf(
             text, TEXT, "%s", key == 1 ? "BUCKET DROP past" : "BUCKET CREATE void MODE leader");
     }
-    return what == BUCKETS + 3 && key < 3 ? "0" : NULL;
+    return what == BUCKETS + 4 && key < 3 ? "0" : NULL;
 }
 
 static void take_filled(struct restore *restore)
@@ -307,8 +325,10 @@ static void on_filled(
     enum { BROKEN_OFF = 30 }; /* so often the command is killed, and given again */
     struct restore *restore = ctx;
     struct filler *filler = &restore->filler;
+    /* an answer may be lost, and then the batch is sent again */
     if (failure == NULL) {
-        go_on(restore, answer->done);
+        if (filler->step != STEP_LARGE || prng_chance(&restore->prng, 1, 2))
+            go_on(restore, answer->done);
     } else {
         sim_cluster_note(restore->cluster, "step %d of the restore at entry %" PRIu32 ": %s",
             (int)filler->step, filler->place, failure->text);
@@ -356,10 +376,13 @@ static bool add_entries(struct filler *filler)
 {
     enum err err = OK;
     uint32_t end = filler->place + BATCH;
+    enum source_part part = filler->step == STEP_LARGE ? SOURCE_LARGE
+        : filler->step == STEP_JOBS                    ? SOURCE_JOBS
+                                                       : SOURCE_DATA;
     filler->next = end < filler->count ? end : filler->count;
     for (uint32_t i = filler->place; i < filler->next && err == OK; i++) {
         struct backup_entry entry = filler->entries[i];
-        err = source_take(&filler->source, SOURCE_DATA, &entry, &filler->room);
+        err = source_take(&filler->source, part, &entry, &filler->room);
         if (err == OK) {
             err = fill_add(filler->fill, load_u16_be(entry.key.at),
                 bytes_of(entry.key.at + 2, entry.key.size - 2), &entry.value);
@@ -375,6 +398,8 @@ static void take_step(struct machine *machine)
     static const enum fill_step steps[] = {[STEP_BEGIN] = FILL_BEGIN,
         [STEP_DATA] = FILL_PUT,
         [STEP_CHECK] = FILL_CHECK,
+        [STEP_LARGE] = FILL_PUT,
+        [STEP_JOBS] = FILL_PUT,
         [STEP_END] = FILL_END};
     struct restore *restore = machine->cluster->restore;
     struct filler *filler = &restore->filler;
@@ -391,7 +416,7 @@ static void take_step(struct machine *machine)
     filler->asks = true;
     filler->fill = fill_new(&request);
     ASSERT(filler->fill != NULL);
-    bool entries = filler->step == STEP_DATA || filler->step == STEP_CHECK;
+    bool entries = filler->step >= STEP_DATA && filler->step < STEP_END;
     enum err err =
         entries && !add_entries(filler) ? ERR_AGAIN : fill_start(filler->fill, steps[filler->step]);
     if (err == OK) return;
@@ -490,6 +515,11 @@ static void look(struct machine *machine)
         bucket != NULL && node_bucket_find(machine->node, bytes_of_text(bucket), &id) == OK;
     if (!known && place / KEYS == WAY) {
         snprintf(command, sizeof command, "BUCKET CREATE way MODE directory");
+        bucket = "0";
+        known = true;
+    }
+    if (!judges && prng_chance(&restore->prng, 1, 20)) {
+        snprintf(command, sizeof command, "BUCKET SET " CACHE " MAXKEYS 2 EVICTION allkeys-random");
         bucket = "0";
         known = true;
     }

@@ -2,6 +2,7 @@
 #include "cluster/call/evict.h"
 #include "cluster/call/watch.h"
 #include "cluster/collection/collection.h"
+#include "cluster/node/chore.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/fill_found.h"
@@ -227,15 +228,15 @@ static enum err find_removal(
 {
     struct node *node = filling->host->node;
     uint16_t range = filling->execution->range;
-    uint8_t at[PART_KEY_SIZE] = {0};
-    struct bytes key = bytes_of(at, sizeof at);
+    uint8_t chore[DELETED_KEY_SIZE], root[PART_KEY_SIZE];
     struct value value;
     if (bucket >= NODE_BUCKETS_MAX || (entry->version & VALUE_LARGE) == 0 ||
         is_known(filling->host, bucket, entry, &value))
         return ERR_NOT_FOUND;
-    memcpy(at, entry->value.at, VALUE_ID_SIZE);
+    struct bytes key = chore_deleted_key(entry->value.at, chore);
     enum err err = node_get_in(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket, key, &value);
-    if (err != ERR_NOT_FOUND || !collection_root_key(entry->value, at)) return err;
+    if (err != ERR_NOT_FOUND || !collection_root_key(entry->value, root)) return err;
+    key = bytes_of(root, sizeof root);
     err = node_get_in(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket, key, &value);
     return err == OK ? ERR_NOT_FOUND : err == ERR_NOT_FOUND ? OK : err;
 }
