@@ -213,7 +213,9 @@ def derived_key_changes_before_the_reply(cluster):
         told(witness)
         slow.thaw()
         client.read()
-        check(client.read() is None and told(client) in ([key], None))
+        check(client.read() is None)
+        writer.must("SET", tag + "known", 1)
+        check(told(client) in ([key], None), "the stale reply is never invalidated")
 
 
 def test_derived_keys_on_three_nodes():
