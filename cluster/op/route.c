@@ -750,6 +750,7 @@ static bool dispatch(struct call *call)
         bool wraps = command_has(command, COMMAND_WRAPS);
         if (!wraps && !node_knows_level(call->node)) return await_level(call);
         enum eval_state state = eval_receive(call, &failure);
+        if (state == EVAL_REFUSED && !node_knows_level(call->node)) return await_level(call);
         if (state != EVAL_READY)
             return state == EVAL_REFUSED && refuse(call, failure.error, failure.text);
     }
