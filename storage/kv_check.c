@@ -52,7 +52,7 @@ static const char *show_key(struct bytes key, char at[SHOWN_SIZE])
         snprintf(at, SHOWN_SIZE, "a key of %zu bytes", key.size);
         return at;
     }
-    snprintf(at, SHOWN_SIZE, "bucket %u, key %s", load_u16_be(key.at),
+    snprintf(at, SHOWN_SIZE, "bucket %u, key \"%s\"", load_u16_be(key.at),
         range_key_text(bytes_skip(key, 2), text));
     return at;
 }

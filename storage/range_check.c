@@ -6,14 +6,13 @@ const char *range_key_text(struct bytes key, char at[RANGE_KEY_TEXT_SIZE])
 {
     enum { SHOWN = 98 };
     size_t used = 0;
-    at[used++] = '"';
     for (size_t i = 0; i < key.size && i < SHOWN; i++) {
         uint8_t c = key.at[i];
         bool plain = c >= ' ' && c < 127 && c != '"' && c != '\\';
         used +=
             (size_t)snprintf(at + used, RANGE_KEY_TEXT_SIZE - used, plain ? "%c" : "\\x%02x", c);
     }
-    snprintf(at + used, RANGE_KEY_TEXT_SIZE - used, "%s", key.size > SHOWN ? "...\"" : "\"");
+    snprintf(at + used, RANGE_KEY_TEXT_SIZE - used, "%s", key.size > SHOWN ? "..." : "");
     return at;
 }
 
@@ -22,7 +21,7 @@ const char *range_finding_text(
 {
     char key[RANGE_KEY_TEXT_SIZE];
     if (finding->orphans == 0) {
-        snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key %s: %s", range,
+        snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key \"%s\": %s", range,
             finding->bucket, range_key_text(finding->key, key), finding->problem);
     } else {
         snprintf(at, RANGE_FINDING_TEXT_SIZE,

@@ -40,7 +40,7 @@ enum { RANGE_CHECK_MEMORY = 256 << 20 };
     "note: the structure of some collections was not checked, as that would take too much memory"
 
 enum { RANGE_KEY_TEXT_SIZE = 420, RANGE_FINDING_TEXT_SIZE = 600 };
-/* Writes the start of a client's key in quotes, as printable ASCII, and returns `at`. */
+/* Writes the start of a client's key as printable ASCII without quotes, and returns `at`. */
 const char *range_key_text(struct bytes key, char at[RANGE_KEY_TEXT_SIZE]);
 /* Writes the finding as a sentence without a full stop, and returns `at`. */
 const char *range_finding_text(

@@ -208,7 +208,7 @@ def test_a_missing_page_is_found_everywhere():
 
         node.start()
         await_scrub(node)
-        check(metric(node, "broken_collections") == 1 and node.stderr().count('key="%s"' % keys[0]) == 1, node.stderr())
+        check(metric(node, "broken_collections") == 1 and node.stderr().count("key=%s " % keys[0]) == 1, node.stderr())
         eventually(lambda: "broken collections" in run("status", "--node", node.http_address).out, what="the verdict")
         node.client().must("DEL", keys[0])
         node.term()
