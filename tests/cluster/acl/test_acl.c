@@ -303,3 +303,51 @@ Test(acl, everything_is_bounded)
     struct acl_change named = {.name = bytes_of(text, ACL_NAME_MAX + 1)};
     cr_assert_eq(acl_user_change(&table, NULL, &named, &user, error), ERR_INVALID);
 }
+
+static bool reads(
+    const struct acl_user *of, const struct acl_scope *scope, const char *bucket, const char *key)
+{
+    for (size_t i = 0; i < of->selectors.count; i++) {
+        const struct acl_selector *selector = &of->selectors.at[i];
+        if ((scope->place == NULL || acl_may_run(selector, *scope->place, NULL)) &&
+            acl_may_use_bucket(selector, bytes_of_text(bucket)) &&
+            acl_may_use_key(selector, bytes_of_text(key), ACL_READ))
+            return true;
+    }
+    return false;
+}
+
+/* These rules use only prefixes and whole names, for which the comparison is exact. */
+Test(acl, a_user_reads_all_of_another_only_if_no_key_is_lost)
+{
+    static const char *const rules[] = {"+get", "+get,~*", "~*", "+get,~a*", "+get,%W~a*",
+        "+get,%R~ab*", "+get,~a,~b*", "+get,~ab", "+get,~a*,bucket:x", "+get,~*,bucket:x*",
+        "+get,~b*,(+get ~a* bucket:y)", "+get,~b*,(+set ~a*)"};
+    static const char *const keys[] = {"", "a", "ab", "abz", "az", "b", "bz", "z"};
+    static const char *const buckets[] = {"x", "xz", "y", "z"}, *const prefixes[] = {"", "a", "ab"};
+    enum { RULES = sizeof rules / sizeof *rules, KEYS = sizeof keys / sizeof *keys };
+    enum { BUCKETS = sizeof buckets / sizeof *buckets, SCOPES = 2 * 2 * 3 };
+    const uint32_t get = GET;
+    struct acl_user *users[RULES];
+    for (size_t i = 0; i < RULES; i++) {
+        make(rules[i]);
+        users[i] = acl_user_hold(user);
+    }
+    for (size_t i = 0; i < (size_t)RULES * RULES * SCOPES; i++) {
+        size_t one = i % RULES, other = i / RULES % RULES, which = i / RULES / RULES;
+        bool any_bucket = which % 2 == 0, kept = true;
+        struct acl_scope scope = {.place = which / 2 % 2 == 0 ? NULL : &get,
+            .bucket = any_bucket ? (struct bytes){0} : bytes_of_text(buckets[0]),
+            .prefix = bytes_of_text(prefixes[which / 4])};
+        for (size_t j = 0; j < (any_bucket ? (size_t)KEYS * BUCKETS : KEYS); j++) {
+            const char *key = keys[j % KEYS], *bucket = buckets[j / KEYS];
+            if (bytes_have_prefix(bytes_of_text(key), scope.prefix) &&
+                reads(users[other], &scope, bucket, key))
+                kept = kept && reads(users[one], &scope, bucket, key);
+        }
+        cr_assert_eq(acl_reads_all_of(users[one], users[other], &scope), kept, "%s / %s, scope %zu",
+            rules[one], rules[other], which);
+    }
+    for (size_t i = 0; i < RULES; i++)
+        acl_user_release(users[i]);
+}
