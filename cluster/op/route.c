@@ -11,6 +11,7 @@
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/pipeline.h"
+#include "cluster/op/redirect.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
@@ -67,45 +68,6 @@ static bool refuse_or_abort(struct call *call, enum answer_error error, const ch
     return refused(call, before);
 }
 
-/* ---- clients that ask leaders themselves ---- */
-
-/* What this node has, however old, is good enough for the command. */
-static bool may_be_stale(const struct call *call)
-{
-    return call->client->takes_stale && command_has(call->command, COMMAND_READ) &&
-        node_has_bucket(call->node, call->range, call->bucket);
-}
-
-/* The client is to ask another node for the call's range, and the text names it. False if this one leads the range, or
- * nobody that can be reached: then the command is forwarded, and waits for a leader. A client does not go round in
- * circles: whoever it is sent to has led the range, so it knows itself, nobody, or the leader of a later term. (A node
- * that has just given up its copy may know less, until the leader's next report.) */
-static bool is_elsewhere(const struct call *call, char text_out[CLIENT_PLACE_MAX])
-{
-    const struct op_client *client = call->client;
-    uint32_t first, last, step;
-    if (!client->direct || call->range == 0 || node_serves(call->node, call->range)) return false;
-    /* where keys do not go by their slots, it would learn something wrong about a slot */
-    if (may_be_stale(call) || node_bucket_range(call->node, call->bucket) != 0) return false;
-    uint16_t leader = node_leader_elsewhere(call->node, call->range);
-    return leader != 0 &&
-        command_keys(call->command, call->argc, call->argv, &first, &last, &step) &&
-        client->door->place(client, leader, call->argv[first], text_out);
-}
-
-/* The same for the first command of a transaction, so that all of it is sent to the right node. Later ones are taken,
- * and EXEC is forwarded if need be: else keys of two nodes would send the client to and fro. */
-static bool begins_elsewhere(struct call *call, char text_out[CLIENT_PLACE_MAX])
-{
-    const struct op_client *client = call->client;
-    bool begun = client->queue_count > 0 || client->watched != NULL;
-    if (!client->direct || begun) return false;
-    return !node_alone(call->node) &&
-        command_range(
-            call->node, call->bucket, call->command, call->argc, call->argv, &call->range) &&
-        is_elsewhere(call, text_out);
-}
-
 /* Users are in a range of their own, so a transaction that changes them can have nothing else, and watch nothing. */
 static bool mixes_users(const struct call *call)
 {
@@ -129,7 +91,7 @@ static bool queue(struct call *call)
             "WATCH");
     }
     if (call_awaits_cursor(call)) return false;
-    if (begins_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
+    if (redirect_transaction(call, place)) return refuse(call, ANSWER_MOVED, place);
     if (client->queue_count >= QUEUE_COUNT_MAX ||
         client->queue_bytes + call->size > QUEUE_BYTES_MAX) {
         return refuse(call, ANSWER_WRONG,
@@ -375,7 +337,7 @@ static bool run_in_cluster(struct call *call)
     if (nested || node_serves(call->node, call->range)) return run_here(call);
     char place[CLIENT_PLACE_MAX];
     bool begun = watch && call->client->watched != NULL; /* a transaction, through this node */
-    if (!begun && is_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
+    if (!begun && redirect_command(call, place)) return refuse(call, ANSWER_MOVED, place);
     if (watch) {
         forward_watch(call);
     } else if (client_is_versioned(call->client)) {
@@ -425,7 +387,7 @@ static bool run_blocking(struct call *call)
     if (!command_range(node, call->bucket, call->command, call->argc, call->argv, &call->range))
         return refuse_spread(call);
     if (call->range == 0) return run_here(call); /* which says what is wrong with its keys */
-    if (is_elsewhere(call, place)) return refuse(call, ANSWER_MOVED, place);
+    if (redirect_command(call, place)) return refuse(call, ANSWER_MOVED, place);
     block_start(call);
     return true;
 }
@@ -678,7 +640,7 @@ static bool join_flight(struct call *call)
     } else if (joins) {
         /* what the client is to ask others for is said when it is this command's turn */
         char place[CLIENT_PLACE_MAX];
-        joins = call->range != 0 && !is_elsewhere(call, place);
+        joins = call->range != 0 && !redirect_command(call, place);
     }
     if (joins && pipeline_add(call)) {
         client->last_command = command;
