@@ -231,7 +231,7 @@ static bool finish(struct sim_cluster *cluster, void *state)
     struct quota_amount total = {0};
     all->finishing = true;
     if (all->final_step <= FINAL_KEYS) return false;
-    for (uint16_t range = 1; range <= cluster->ranges; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)cluster->ranges; range++) {
         struct node_range status;
         struct quota_amount use;
         struct machine *leader = cluster_leader(cluster, range, &status);
@@ -242,7 +242,7 @@ static bool finish(struct sim_cluster *cluster, void *state)
     }
     if (total.of[QUOTA_KEYS] > FINAL_KEYS / 2) return false;
     for (unsigned i = 0; i < cluster->machine_count; i++) {
-        for (uint16_t range = 1; range <= cluster->ranges; range++) {
+        for (uint16_t range = 1; range <= (uint16_t)cluster->ranges; range++) {
             if (machine_serves(&cluster->machines[i])) check_range(&cluster->machines[i], range);
         }
     }

@@ -162,9 +162,9 @@ static void collect_garbage(struct book *book)
         uint64_t before = chore_version(node, range, bucket, key);
         if (before != 0) chore_due(book->host, range, bucket, key);
         uint64_t after = chore_version(node, range, bucket, key);
-        if (after == 0 || after == before)
-            memmove(
-                book->garbage, book->garbage + 1, --book->garbage_count * sizeof *book->garbage);
+        if (after != 0 && after != before) continue;
+        book->garbage_count--;
+        memmove(book->garbage, book->garbage + 1, book->garbage_count * sizeof *book->garbage);
     }
     follow(book);
 }

@@ -78,7 +78,7 @@ Test(use, collections_come_and_go_at_any_step_of_the_count, .fini = end)
 {
     start();
     for (int steps = 1, over = 0; !over; steps++) {
-        for (uint8_t name = 'b'; name <= 'e'; name++)
+        for (uint8_t name = 'b'; name != 'f'; name++)
             put_collection(name);
         delete_key('c');
         if (steps % 2 == 0) settle(); /* else the count meets them as proposals */
@@ -119,7 +119,7 @@ Test(use, the_upgrade_does_not_raise_the_usage, .fini = end)
     static const struct release older = {.lowest = 1, .highest = LEVEL_USERS, .version = "0.7.0"};
     world.release = &older;
     start();
-    for (uint8_t name = 'a'; name <= 'c'; name++) {
+    for (uint8_t name = 'a'; name != 'd'; name++) {
         put_collection(name);
         put_field_expiry(name);
     }
