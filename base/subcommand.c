@@ -419,37 +419,24 @@ static void check_words(struct command_line *line)
     if (line->word_count < command->words_least) subcommand_refuse(line, "%s", command->missing);
 }
 
-static bool begins_flag(const struct subcommand *command, const char *name)
+/* Whether the text after two dashes is a value, because it cannot be a flag: a Lua comment, a PEM file. An unknown flag
+ * stays an error: `cli DEL key --dry-run` must not delete. */
+static bool is_double_dashed_word(const struct subcommand *command, const char *text)
 {
-    const struct option_spec *spec;
-    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
-        if (spec->name != NULL && strncmp(spec->name, name, strlen(name)) == 0) break;
-    }
-    return spec != NULL;
-}
-
-/* Whether an argument that begins with two dashes is a value: a Lua comment or a PEM file has not the form of a flag.
- * Among `dashed_words`, so is anything that resembles no flag; a misspelt --node must not become a key. */
-static bool is_double_dashed_word(const struct command_line *line, const char *text)
-{
-    const struct subcommand *command = line->command;
     char name[SHOWN_MAX];
     size_t size = strcspn(text, "= \t\r\n");
     bool lines = strchr(text, '\n') != NULL;
     snprintf(name, sizeof name, "%.*s", (int)size, text);
     if (text[0] == '\0' || (row_named(command, name) != NULL && (text[size] == '=' || !lines)))
         return false;
-    if (lines || !isalnum((unsigned char)text[0]) || (text[size] != '=' && text[size] != '\0'))
-        return true;
-    return command->dashed_words && line->word_count > 0 && !begins_flag(command, name) &&
-        flag_meant(command, name) == NULL && advice_on_habit(command, name) == NULL;
+    return lines || !isalnum((unsigned char)text[0]) || (text[size] != '=' && text[size] != '\0');
 }
 
 static bool is_dashed_word(const struct command_line *line, const char *text)
 {
     const struct subcommand *command = line->command;
     if (command->usage == NULL || command->actions != NULL) return false;
-    if (text[1] == '-') return is_double_dashed_word(line, text + 2);
+    if (text[1] == '-') return is_double_dashed_word(command, text + 2);
     if (isspace((unsigned char)text[1])) return true;
     if (!command->dashed_words || line->word_count == 0) return false;
     for (int i = 0, count = own_rows(command); i < count; i++) {

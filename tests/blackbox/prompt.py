@@ -104,8 +104,9 @@ def test_scripts_and_values_that_begin_with_dashes():
             check(cli(at, "EVAL", script, 0).out == "7\n", script)
         for value in ("-----BEGIN X-----", "-- a", "--a b", "- a"):
             check(run("set", "k", value, "--node", at).code == 0 and client.must("GET", "k") == value.encode(), value)
-        check(cli(at, "ECHO", "--verbose").out == "--verbose\n" and cli(at, "ECHO", "a", "--hex").out == "61\n")
-        check(all(cli(at, "DEL", "k", *flag).code == EXIT_USAGE for flag in (["--ndoe", 1], ["--port", 1], ["--node 1"])))
+        check(cli(at, "ECHO", "--", "--verbose").out == "--verbose\n" and cli(at, "ECHO", "a", "--hex").out == "61\n")
+        for flag in (["--ndoe", 1], ["--port", 1], ["--node 1"], ["--dry-run"], ["--dry-run=yes"]):
+            check(cli(at, "DEL", "k", *flag).code == EXIT_USAGE and client.must("EXISTS", "k") == 1, flag)
         for words, seen in (([], [[], []]), (["a", "b"], [["a", "b"], []]), ([",", "-x", ","], [[], ["-x", ","]]),
                             (["help", ",", "1"], [["help"], ["1"]])):
             check(json.loads(cli(at, "--json", "--eval", path, *words).out) == seen, words)
