@@ -33,7 +33,9 @@ static void room_look(struct checkpoint *checkpoint)
     const struct kv_ops *ops = checkpoint->config.ops;
     if (ops->reserve == NULL) return;
     uint64_t wanted = atomic_load(&checkpoint->room_wanted);
-    atomic_store(&checkpoint->room, ops->reserve(checkpoint->config.kv, wanted));
+    uint64_t room = ops->reserve(checkpoint->config.kv, wanted);
+    atomic_store(&checkpoint->room, room);
+    atomic_store(&checkpoint->room_short, room < wanted);
     atomic_store(&checkpoint->room_looked_ns, now_ns(checkpoint));
     /* more may have been asked for meanwhile: that needs another look */
     thread_lock(&checkpoint->thread);
@@ -44,8 +46,7 @@ static void room_look(struct checkpoint *checkpoint)
 
 static bool is_short_of_room(const struct checkpoint *checkpoint)
 {
-    return checkpoint->config.ops->reserve != NULL &&
-        atomic_load(&checkpoint->room) < atomic_load(&checkpoint->room_wanted);
+    return atomic_load(&checkpoint->room_short);
 }
 
 /* The look is the thread's if there is one; true: it will come. */

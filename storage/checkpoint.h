@@ -63,6 +63,7 @@ struct checkpoint {
 
     _Atomic uint64_t room; /* bytes by which the store can surely grow, as of the last look */
     _Atomic uint64_t room_wanted;
+    _Atomic bool room_short; /* the last look got less than it wanted; an open request is no shortage */
     _Atomic uint64_t room_looked_ns;
     _Atomic bool room_asked; /* for another look */
 

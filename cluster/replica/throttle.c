@@ -209,11 +209,13 @@ struct allowance {
 };
 
 /* `left`: bytes of all snapshots under way, which share the node's speed. */
-static struct allowance allowance_of_copy(
-    const struct group *group, const struct outgoing_state *copy, uint64_t left)
+static struct allowance allowance_of_copy(const struct group *group, const struct laggard *laggard,
+    const struct outgoing_state *copy, uint64_t left)
 {
     const struct replica_host *host = group->host;
-    double kept = (double)kept_max(host), room = (double)room_after(group, copy->index);
+    /* a replica under repair may have entries beyond its snapshot */
+    uint64_t has = laggard->match > copy->index ? laggard->match : copy->index;
+    double kept = (double)kept_max(host), room = (double)room_after(group, has);
     if (!copy->running || room == 0 || ms_since(host, copy->progress_ns) > STALL_MS)
         return (struct allowance){0};
     uint64_t speed = moves_speed(host);
@@ -265,7 +267,8 @@ static void plan(struct replica_host *host)
         const struct group *group = host->groups[laggard->range];
         bool copying = outgoing_state(host, laggard->range, laggard->peer, &copy);
         limit_to(throttle,
-            copying ? allowance_of_copy(group, &copy, left) : allowance_of_replay(group, laggard));
+            copying ? allowance_of_copy(group, laggard, &copy, left)
+                    : allowance_of_replay(group, laggard));
     }
 }
 

@@ -74,4 +74,32 @@ def test_a_node_returns_while_another_leader_fills_the_log():
         print("%d MB were written during the catch-up" % (busy.bytes // 1_000_000))
 
 
+def test_a_damaged_replica_of_a_busy_range_is_repaired():
+    with Cluster(3, ranges=RANGES, args=ARGS) as cluster:
+        first, second, third = cluster
+        client, marked = first.client(), os.urandom(1000)
+        for i in range(300):
+            client.must("SET", "%s%d" % (LARGE, i), VALUE)
+        client.must("SET", LARGE, marked)
+        cluster.caught_up()
+        check(third.term() == 0)
+        with open(os.path.join(third.data, "db", "data.mdb"), "r+b") as store:
+            store.seek(store.read().index(marked))
+            store.write(bytes([marked[0] ^ 1]))
+        lead(first, 1)
+        check(first.run("move", "limit", "2MiB").code == 0)
+        with Writer(second, LARGE, VALUE, 10, 0.02) as busy:
+            third.start()
+            copy = third.client()
+            copy.must("READONLY")
+            copy.cmd("GET", LARGE)  # finds the damage
+            eventually(lambda: third.metric("duramen_snapshots_received_total") > 0, what="n3 has a snapshot")
+            goal = first.status()["ranges"][0]["committed"]
+            eventually(lambda: third.status()["ranges"][0]["applied"] > goal and cluster.unsettled() is None,
+                       what="n3 has caught up")
+        check(not busy.errors, "the writer was refused", busy.errors[:3])
+        check(third.metric("duramen_snapshots_received_total") == 1, "one snapshot was enough")
+        check(copy.must("GET", LARGE) == marked)
+
+
 main()

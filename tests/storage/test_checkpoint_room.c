@@ -66,3 +66,19 @@ Test(checkpoint_room, what_is_asked_for_during_a_look_is_looked_for, .timeout = 
     checkpoint_deinit(&checkpoint);
     cr_assert_eq(checkpoint_room(&checkpoint, MUCH), OK);
 }
+
+Test(checkpoint_room, a_request_that_is_not_answered_yet_is_no_full_disk, .timeout = 60)
+{
+    enum { MUCH = 1 << 30 };
+    struct kv_ops ops = {.reserve = reserve};
+    struct clock clock = clock_real();
+    struct checkpoint_config config = {
+        .ops = &ops, .clock = &clock, .chunk_puts = 1, .background = true};
+    struct checkpoint checkpoint;
+    cr_assert_eq(checkpoint_init(&checkpoint, &config), OK);
+    cr_assert_eq(checkpoint_room(&checkpoint, MUCH), ERR_AGAIN);
+    cr_expect_not(checkpoint_lacks_room(&checkpoint, MUCH));
+    allow(2);
+    await(&ended, 2);
+    checkpoint_deinit(&checkpoint);
+}
