@@ -106,8 +106,8 @@ void catchup_on_message(struct replica_host *host, uint16_t from, const struct m
 
 void catchup_turn(struct replica_host *host)
 {
-    feeds_turn(
-        host); /* first: under a limit, replicas that only lack the log go before snapshots */
+    /* under a limit, replicas that only lack the log go before snapshots */
+    feeds_turn(host);
     outgoing_turn(host);
     incoming_turn(host);
     throttle_turn(host);

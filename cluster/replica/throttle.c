@@ -66,10 +66,10 @@ static uint64_t kept_max(const struct replica_host *host)
     return wal_kept_max(engine_wal(host->engine));
 }
 
-/* Bytes that can be logged before the WAL drops the entry after `index`. */
+/* Bytes that can be logged before the WAL drops the entry after `index`. It keeps every entry that is not applied. */
 static uint64_t room_after(const struct group *group, uint64_t index)
 {
-    if (index >= group->raft.last) return kept_max(group->host);
+    if (index >= group->applied) return kept_max(group->host);
     lsn_t lsn = entries_lsn(&group->entries, index + 1);
     return lsn == 0 ? 0 : wal_room_keeping(engine_wal(group->host->engine), lsn);
 }

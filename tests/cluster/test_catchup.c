@@ -458,6 +458,30 @@ Test(catchup, a_slow_replay_ends_too)
     assert_catches_up(1, 60, 1);
 }
 
+/* Range 1 can commit nothing until node 2 has its snapshot, so no checkpoint brings that snapshot nearer to the end of
+ * the WAL, which range 2 has filled. */
+Test(catchup, a_snapshot_does_not_wait_for_a_checkpoint_that_cannot_help)
+{
+    begin_with_learners(2);
+    struct raft_config next = group()->raft.config;
+    next.voters[next.voter_count++] = 2;
+    next.learners[0] = next.learners[--next.learner_count];
+    cr_assert(group_propose_config(group(), &next));
+    settle();
+    const struct entry *uncommitted = entries_get(&group()->entries, group()->applied + 1);
+    cr_assert_not_null(uncommitted);
+    const struct wal *wal = engine_wal(world.node->host.engine);
+    while (wal_room_keeping(wal, uncommitted->lsn) > wal_kept_max(wal) / 8) {
+        put_numbered(2, 0, VALUE);
+        settle();
+        end_checkpoint();
+    }
+    checkpoint();
+    catchup_start(group(), &(struct raft_append){.to = 2, .first = 1, .last = 1, .snapshot = true});
+    turn();
+    cr_assert_neq(offered(2, 1), 0);
+}
+
 static void assert_writers_are_free(void)
 {
     writers.waited_ms_max = 0;
