@@ -369,6 +369,13 @@ static const char *flag_for_word(const struct command_line *line, const char *wo
 void subcommand_refuse_word(const struct command_line *line, const char *word)
 {
     const struct subcommand *command = line->command;
+    for (int i = 0, count = own_rows(command); i < count; i++) {
+        if (command->options[i].kind != OPTION_SECRET || (line->given >> i & 1) == 0) continue;
+        subcommand_refuse(line,
+            "unexpected argument, which may be a part of --%s; put quotes around anything that has "
+            "spaces",
+            command->options[i].name);
+    }
     struct input_quote quote = input_quote(word);
     word = quote.text;
     const char *advice = advice_on_habit(command, word);

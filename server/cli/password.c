@@ -143,7 +143,9 @@ static const char *ask_password(const char *prompt, char target[CLI_PASSWORD_SIZ
 
 static int run_passwd(const struct command_line *line)
 {
-    (void)line;
+    /* the common message would repeat the argument */
+    if (line->word_count > 0)
+        subcommand_refuse(line, "unexpected argument; type the password when asked, or pipe it in");
     char secret[CLI_PASSWORD_SIZE] = "", again[CLI_PASSWORD_SIZE] = "", hash[CLI_HASH_SIZE];
     bool terminal = isatty(STDIN_FILENO) != 0;
     int code = CLI_FAILED;
@@ -168,6 +170,6 @@ static int run_passwd(const struct command_line *line)
 }
 
 const struct subcommand cli_passwd = {"passwd", "hash a password for a configuration file",
-    run_passwd,
+    run_passwd, .words_most = SIZE_MAX,
     .doc = "Reads a password from the terminal or from standard input and prints its argon2id "
            "hash, for requirepass or a password-file."};

@@ -288,7 +288,8 @@ def test_no_error_repeats_a_secret():
         ["bench", "--node", "redis://:%s@db" % secret], ["verify", "https://ann:%s@db/backup" % secret], ["get", "k", "-a" + secret],
         ["get", "k", "--password", secret], ["config", "check", "--password", "$" + secret], ["serve", "--requirepass " + secret],
         ["serve", "requirepass=" + secret], ["config", "check", "--cluster-secret", secret], ["secret", "show", secret],
-        ["verify", write(folder, "backup", "x"), "--key-file", secret])]
+        ["verify", write(folder, "backup", "x"), "--key-file", secret], ["passwd", secret], ["serve", "--requirepass", "my", secret],
+        ["bench", "--password", "my", secret])]
     uses += [(["config", "check"], {"DURAMEN_TLS_KEY": key}), (["status"], {"DURAMEN_CERT_FILE": key})]
     for words, env in uses:
         result = run(*words, env=env)
