@@ -145,7 +145,7 @@ script_test(examples.py LABELS "cluster;once;long")
 script_test(own_cli.py LABELS cluster)
 script_test(cluster_routing.py ARGS test_every_command_works_through_every_node test_several_keys_may_be_anywhere
   test_a_pipeline_keeps_its_order_while_leaders_die test_transactions_within_a_hash_tag_go_through_every_node
-  test_a_connection_sees_its_own_writes test_http_goes_through_every_node
+  test_a_connection_sees_its_own_writes test_http_goes_through_every_node test_a_planned_stop_fails_no_request_at_other_nodes
   LABELS "quick;cluster;once")
 script_test(cluster_routing.py NAME cluster_routing_all LABELS "cluster;long")
 script_test(cluster_watch.py LABELS "cluster;long")

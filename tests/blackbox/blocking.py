@@ -10,11 +10,8 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, RespError, check, eventually, key_of_range, main, number  # noqa: E402
+from cluster import Cluster, Failures, RespError, check, eventually, key_of_range, main, number  # noqa: E402
 from lib import Node, encode  # noqa: E402
-
-# on a loaded machine an election may take longer than the usual deadline
-PATIENT = ("--deadline-ms", "20000")
 
 
 def blocked(node):
@@ -183,7 +180,7 @@ def test_on_one_node():
 
 
 def test_through_three_nodes():
-    with Cluster(3, ranges=4, args=PATIENT) as cluster:
+    with Cluster(3, ranges=4) as cluster:
         for each in EVERYWHERE:
             each(cluster.nodes)
         is_error(cluster.client(1).cmd("BLPOP", key_of_range(1, 4), key_of_range(2, 4), 0), "CROSSSLOT")
@@ -204,7 +201,7 @@ def test_who_waits_is_not_idle():
 
 
 def test_a_single_node_is_joined():
-    with Cluster(1, ranges=4, args=PATIENT) as cluster:
+    with Cluster(1, ranges=4) as cluster:
         keys = [key_of_range(i + 1, 4) for i in range(4)]
         line = [waiter(cluster[0], "BLPOP", key, 0) for key in keys]
         spread = waiter(cluster[0], "BLPOP", keys[0], keys[1], 0)
@@ -218,7 +215,7 @@ def test_a_single_node_is_joined():
 
 
 def test_places_are_kept_and_the_dead_get_nothing():
-    with Cluster(3, ranges=4, args=PATIENT) as cluster:
+    with Cluster(3, ranges=4) as cluster:
         for end in (lambda node: node.kill9(), lambda node: node.term()):
             eventually(lambda: cluster[2].run("leader", "transfer", "n3") and cluster.leaders()["n3"] == 4)
             dead = waiter(cluster[2], "BLPOP", "q", 0)
@@ -239,22 +236,23 @@ def test_places_are_kept_and_the_dead_get_nothing():
 
 def queues_outlive(go, back):
     """The clients of the first node get every job once, and no error."""
-    with Cluster(3, ranges=4, args=PATIENT) as cluster:
+    with Cluster(3, ranges=4) as cluster:
         keys = [key_of_range(i + 1, 4) for i in range(4)]
-        pushed, taken, errors, stopping = [], [], [], threading.Event()
+        pushed, taken, errors, stopping = [], [], Failures(), threading.Event()
 
         def produce(key):
             client = cluster.client(0)
             while not stopping.wait(0.002):
                 job = b"%s:%d" % (key.encode(), len(pushed))
-                reply = client.cmd("RPUSH", key, job)
-                (errors if isinstance(reply, RespError) else pushed).append(job)
+                began, reply = time.monotonic(), client.cmd("RPUSH", key, job)
+                errors.add(began, reply) if isinstance(reply, RespError) else pushed.append(job)
 
         def consume(key, timeout):
-            client = cluster.client(0, timeout=600)
+            client, began = cluster.client(0, timeout=600), time.monotonic()
             while (reply := client.cmd("BLPOP", key, timeout)) != [key.encode(), b"end"]:
                 if reply is not None:
-                    errors.append(reply) if isinstance(reply, RespError) else taken.append(reply[1])
+                    errors.add(began, reply) if isinstance(reply, RespError) else taken.append(reply[1])
+                began = time.monotonic()
 
         producers = [threading.Thread(target=produce, args=(key,), daemon=True) for key in keys]
         consumers = [threading.Thread(target=consume, args=(key, t), daemon=True) for key in keys for t in (0, 0, 0.002)]
@@ -264,7 +262,7 @@ def queues_outlive(go, back):
         def go_on():
             wanted = len(taken) + 200
             eventually(lambda: errors or len(taken) >= wanted)
-            check(not errors, errors[:3])
+            errors.check()
 
         for i in range(int(number("CLUSTER_ROUNDS", 4))):
             victim = cluster[1 + i % 2]
@@ -281,7 +279,8 @@ def queues_outlive(go, back):
             cluster.client(0).must("RPUSH", key, "end", "end", "end")
         for thread in consumers:
             thread.join(60)
-        check(not errors and sorted(taken) == sorted(pushed), errors[:3], len(taken), len(pushed))
+        errors.check()
+        check(sorted(taken) == sorted(pushed), len(taken), len(pushed))
 
 
 def test_leaders_are_killed():
@@ -297,7 +296,7 @@ def test_thousands_cost_no_time():
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     count = min(count, most // 2)
-    with Cluster(3, ranges=4, args=PATIENT + ("--connections", count)) as cluster:
+    with Cluster(3, ranges=4, args=("--connections", count)) as cluster:
         def shares():
             before = [node.processor_seconds() for node in cluster]
             time.sleep(seconds)

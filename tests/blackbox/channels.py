@@ -7,11 +7,9 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, check, eventually, key_of_range, main, number  # noqa: E402
+from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, key_of_range, main, number  # noqa: E402
 from lib import Node, PushReply  # noqa: E402
 
-# on a loaded machine an election may take longer than the usual deadline
-PATIENT = ("--deadline-ms", "20000")
 RANGES = 16
 SAYS = "redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'news', ARGV[1]) if ARGV[2] then error('no') end"
 
@@ -82,8 +80,15 @@ def test_one_node_through_both_doors():
         check(expiries.read()[1:] == [b"__keyevent@named__:hexpired", b"hash"])
 
 
+def served(replies):
+    """A command that has run into the deadline ends the test as slow: its message may be missing."""
+    for reply in replies:
+        if isinstance(reply, RespError) and reply.word in KNOWN_ERRORS:
+            raise reply
+
+
 def test_through_any_node():
-    with Cluster(3, args=PATIENT, ranges=RANGES) as cluster:
+    with Cluster(3, ranges=RANGES) as cluster:
         clients = [node.client() for node in cluster]
         subscribers = []
         for node in cluster:
@@ -91,7 +96,7 @@ def test_through_any_node():
             counts = [client.must("PUBSUB", "NUMSUB", "news")[1] for client in clients]
             check(counts == [len(subscribers)] * 3, "NUMSUB", counts)
         for client in clients:
-            client.pipeline(each for count in range(96) for each in saying(count, key_of_range(1 + count % RANGES, RANGES)))
+            served(client.pipeline(each for count in range(96) for each in saying(count, key_of_range(1 + count % RANGES, RANGES))))
             check(client.must("PUBLISH", "news", 96) == 3)
             for subscriber in subscribers:
                 got = [subscriber.read()[2] for _ in range(97)]
@@ -102,7 +107,7 @@ def test_through_any_node():
             for range_ in (0, 1, 2, 3, 4):
                 write = "redis.call('INCR', '%s')" % key_of_range(range_, RANGES) if range_ else ""
                 script = ("EVAL", "redis.call('PUBLISH', 'news', ARGV[1]) " + write, 0)
-                client.pipeline([script + ("alone",), ("MULTI",), script + ("queued",), ("EXEC",), ("PUBLISH", "news", "end")])
+                served(client.pipeline([script + ("alone",), ("MULTI",), script + ("queued",), ("EXEC",), ("PUBLISH", "news", "end")]))
                 got = [subscribers[0].read()[2] for _ in range(3)]
                 check(got == [b"alone", b"queued", b"end"], "once each", range_, got)
 
@@ -118,7 +123,7 @@ def test_through_any_node():
 
 
 def test_while_nodes_die_and_hang():
-    with Cluster(3, args=PATIENT, ranges=RANGES) as cluster:
+    with Cluster(3, ranges=RANGES) as cluster:
         client = cluster[0].client()
         client.must("CONFIG", "SET", "notify-keyspace-events", "Ex")
         subscribers = [subscribed(node, "news") for node in cluster]
@@ -155,7 +160,7 @@ def test_while_nodes_die_and_hang():
 
 def test_nothing_is_lost_with_a_leader():
     """Each message of a client whose own node lives comes once, and its write is there by then."""
-    with Cluster(3, args=PATIENT, ranges=RANGES) as cluster:
+    with Cluster(3, ranges=RANGES) as cluster:
         home = cluster[0]
         subscriber, done, failures = subscribed(home, "news"), threading.Event(), []
         keys = [key_of_range(1 + i, RANGES) for i in range(RANGES)]
@@ -165,7 +170,7 @@ def test_nothing_is_lost_with_a_leader():
             with home.client() as client:
                 count = 0
                 while not done.is_set():
-                    client.pipeline(each for i in range(count, count + 48) for each in saying(i, keys[i % RANGES]))
+                    served(client.pipeline(each for i in range(count, count + 48) for each in saying(i, keys[i % RANGES])))
                     count += 48
                 client.must("PUBLISH", "news", "end %d" % count)
 
@@ -199,11 +204,13 @@ def test_nothing_is_lost_with_a_leader():
         done.set()
         for thread in threads:
             thread.join(60)
-        check(not failures and not any(thread.is_alive() for thread in threads), "clients", failures)
+        if failures:
+            raise failures[0]
+        check(not any(thread.is_alive() for thread in threads), "a client hangs")
 
 
 def test_a_fast_publisher_and_a_slow_subscriber():
-    with Cluster(3, args=PATIENT, ranges=RANGES) as cluster:
+    with Cluster(3, ranges=RANGES) as cluster:
         slow, quick = subscribed(cluster[1], "news"), subscribed(cluster[1], "news")
         frozen = subscribed(cluster[2], "news")
         client, payload = cluster[0].client(), b"x" * 100000

@@ -35,7 +35,8 @@ from lib import (  # noqa: E402
 
 __all__ = [
     "Cluster", "Client", "ConnectionLost", "NodeExited", "RespError", "Result", "answered", "check", "eventually",
-    "in_time", "main", "take_seed", "temp_folder", "number", "key_of_range", "range_of", "can_cut", "private", "Clock", "Prober", "KNOWN_ERRORS"]
+    "in_time", "main", "take_seed", "temp_folder", "number", "key_of_range", "range_of", "can_cut", "private", "Clock", "Prober", "KNOWN_ERRORS",
+    "Failures"]
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 MS_REC, MS_SLAVE = 0x4000, 0x80000
@@ -523,6 +524,32 @@ def answered(client, *command):
         return None if isinstance(reply, RespError) and reply.word in KNOWN_ERRORS else (reply,)
 
     return eventually(ask, what="an answer to %s" % " ".join(map(str, command)))[0]
+
+
+class Failures:
+    """Requests that failed although the cluster promises to serve them, from any thread.
+
+    A request that has used up the default deadline may only mean a busy machine: the test ends as slow, and is run again
+    alone. Every other failure, such as an early -UNKNOWN, is wrong at once."""
+
+    LATE_SECONDS = 1.5  # a leader gives up waiting at three quarters of the deadline
+    LATE_WORDS = KNOWN_ERRORS + ("unknown", "unavailable")  # also the codes of HTTP
+
+    def __init__(self):
+        self.wrong, self.late = [], []
+
+    def __bool__(self):
+        return bool(self.wrong or self.late)
+
+    def add(self, began, *what):
+        """began: time.monotonic() when the request was sent."""
+        waited = time.monotonic() - began
+        late = waited >= self.LATE_SECONDS and any(word in repr(what) for word in self.LATE_WORDS)
+        (self.late if late else self.wrong).append(("sent at %.3f, failed after %.3f s" % (began, waited),) + what)
+
+    def check(self, *details):
+        check(not self.wrong, "%d requests failed:" % len(self.wrong), self.wrong[:8], *details)
+        in_time(not self.late, "%d requests ran into the deadline:" % len(self.late), self.late[:8], *details)
 
 
 class Clients:

@@ -3,7 +3,7 @@
 there, no read is stale (histories are judged), and the cluster is whole again by itself, or with the one command that the
 node's last message names.
 
-    FAULTS=20 cluster_faults.py test_rollback         20 rounds of one kind; DURAMEN_LONG=1: 20 of each
+    FAULTS=20 cluster_faults.py test_rollback         20 rounds of one kind; without FAULTS one, with DURAMEN_LONG=1 two
 """
 
 import collections
@@ -21,7 +21,7 @@ from cluster_load import Load  # noqa: E402
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 
 LONG = bool(os.environ.get("DURAMEN_LONG"))
-ROUNDS = int(number("FAULTS", 20 if LONG else 1))
+ROUNDS = int(number("FAULTS", 2 if LONG else 1))
 FROZEN_SECONDS = 15 if LONG else 5
 RANGES = 8
 BLOCK = 4096

@@ -2,7 +2,8 @@
 """How long writes stand still when the node goes that leads most ranges: killed, frozen, asked to stop.
 
 A writer per range sends every 20 ms; measured is from the moment the node was gone until the last of all ranges has
-acknowledged a write sent after it. Prints the figures, and asks for more than any machine under load should need.
+acknowledged a write sent after it. Prints the figures, and compares them with what is promised for the default
+settings. A figure somewhat above that may mean a busy machine, and ends the test as slow.
 
     CLUSTER_ROUNDS=20 cluster_figures.py
 """
@@ -14,7 +15,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, ConnectionLost, Prober, RespError, check, main, number  # noqa: E402
+from cluster import Cluster, ConnectionLost, Prober, RespError, check, in_time, main, number  # noqa: E402
 
 RANGES = 64
 
@@ -57,6 +58,7 @@ def test_kill():
         times = outages(cluster, rounds, lambda node: node.kill9(), lambda node: node.start())
         show("kill -9", times)
         check(statistics.median(times) < 1.5 and max(times) < 4, times)
+        in_time(statistics.median(times) <= 0.4 and max(times) <= 1.2, "0.4 s without writes, and 1.2 s at worst", times)
 
 
 def test_freeze():
@@ -65,6 +67,7 @@ def test_freeze():
         times = outages(cluster, rounds, lambda node: node.freeze(), lambda node: node.thaw())
         show("SIGSTOP", times)
         check(max(times) < 5, times)
+        in_time(max(times) <= 2, "2 s without writes", times)
 
 
 class Careful:

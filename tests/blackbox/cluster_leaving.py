@@ -6,21 +6,21 @@ import http.client
 import threading
 import time
 
-from cluster import Cluster, ConnectionLost, check, eventually, main
+from cluster import Cluster, ConnectionLost, Failures, check, eventually, main
 
 MODES = ("directory", "quorum", "gossip")
-PATIENT = ["--deadline-ms", 60000]  # a slow machine is no reason for an answer that says nothing
 
 
 class Worker(threading.Thread):
     """Writes through one node until that closes the connection, or stop(). What it was told is in .done; an answer that
-    should not be is in .wrong."""
+    should not be is added to the failures."""
 
-    def __init__(self, node, kind, turn):
+    def __init__(self, node, kind, turn, failures):
         super().__init__(daemon=True)
         self.node, self.kind = node, kind
         self.name = "%s:%s:%s" % (turn, node.name, kind)
-        self.done, self.wrong, self.over, self.lost = 0, None, False, None
+        self.done, self.over, self.lost = 0, False, None
+        self.failures, self.began = failures, time.monotonic()
         self.work = getattr(self, "by_" + kind, None) or self.in_bucket
         self.start()
 
@@ -33,10 +33,11 @@ class Worker(threading.Thread):
     def expect(self, answer, expected):
         """True: go on."""
         if answer != expected:
-            self.wrong = self.wrong or (time.time(), answer)
+            self.failures.add(self.began, self.name, self.done, answer)
             return False
         self.done += 1
         time.sleep(0.002)
+        self.began = time.monotonic()
         return not self.over
 
     def by_count(self):
@@ -54,9 +55,9 @@ class Worker(threading.Thread):
         client = self.node.client()
         keys = ["{%s}:%d" % (self.name, i) for i in range(3)]
         while True:
-            check(client.cmd("WATCH", keys[0]) == "OK")
-            answers = client.pipeline([("MULTI",)] + [("INCR", key) for key in keys] + [("EXEC",)])
-            if not self.expect(answers, ["OK"] + ["QUEUED"] * 3 + [[self.done + 1] * 3]):
+            answers = [client.cmd("WATCH", keys[0])]
+            answers += client.pipeline([("MULTI",)] + [("INCR", key) for key in keys] + [("EXEC",)])
+            if not self.expect(answers, ["OK", "OK"] + ["QUEUED"] * 3 + [[self.done + 1] * 3]):
                 break
 
     def by_http(self):
@@ -89,7 +90,8 @@ def check_written(worker, node):
 
 def begin(nodes, turn):
     """Clients of each kind at each of the nodes; with another turn, of other keys."""
-    workers = [Worker(node, kind, turn) for node in nodes for kind in ("count", "pipeline", "transaction", "http") + MODES]
+    failures = Failures()
+    workers = [Worker(node, kind, turn, failures) for node in nodes for kind in ("count", "pipeline", "transaction", "http") + MODES]
     eventually(lambda: all(worker.done > 20 or not worker.is_alive() for worker in workers), 30, "all clients work")
     return workers
 
@@ -98,8 +100,7 @@ def end(workers, gone, witness):
     """Only those of the node that has gone may have been disconnected."""
     for worker in workers:
         worker.stop()
-    wrong = [(worker.name, worker.done, worker.wrong) for worker in workers if worker.wrong]
-    check(not wrong, "clients were told", wrong)
+    workers[0].failures.check()
     lost = [(worker.name, worker.lost) for worker in workers if worker.node is not gone and worker.lost]
     check(not lost, "clients of another node were disconnected", lost)
     for worker in workers:
@@ -124,7 +125,7 @@ def make_buckets(cluster):
 
 
 def test_nobody_notices_that_two_members_leave():
-    with Cluster(4, ranges=16, args=PATIENT) as cluster:
+    with Cluster(4, ranges=16) as cluster:
         make_buckets(cluster)
         remove(cluster, cluster[3], via=cluster[0])
         # it leads range 0, and is itself asked to remove itself
@@ -133,7 +134,7 @@ def test_nobody_notices_that_two_members_leave():
 
 
 def test_nobody_notices_that_leaders_change_and_nodes_come_and_stop():
-    with Cluster(3, ranges=16, args=PATIENT) as cluster:
+    with Cluster(3, ranges=16) as cluster:
         make_buckets(cluster)
         workers = begin(cluster.nodes[1:], "one")
         for node in cluster.nodes + cluster.nodes[:1]:

@@ -11,7 +11,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import lib  # noqa: E402
-from cluster import Cluster, RespError, check, eventually, in_time, key_of_range, main, temp_folder  # noqa: E402
+from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, in_time, key_of_range, main, temp_folder  # noqa: E402
 
 RANGES = 16
 
@@ -68,8 +68,9 @@ def test_five_nodes_under_load_become_one_and_three():
     folder = temp_folder()
     dice = random.Random(3)
     expected = {b"k:%05d" % i: dice.randbytes(dice.randrange(300)) for i in range(6000)}
-    with Cluster(5, ranges=RANGES, args=("--deadline-ms", 60000)) as cluster:
+    with Cluster(5, ranges=RANGES) as cluster:
         for reply in cluster.client(1).pipeline([("SET", key, value) for key, value in expected.items()]):
+            in_time(getattr(reply, "word", None) not in KNOWN_ERRORS, "the keys are written within the deadline", reply)
             check(reply == "OK", reply)
         check(sum(led > 0 for led in cluster.leaders().values()) > 1, "the test wants several leaders", cluster.leaders())
         chains = [Chain(cluster, i) for i in range(8)]
@@ -82,7 +83,7 @@ def test_five_nodes_under_load_become_one_and_three():
         for chain in chains:
             chain.join(30)
             # a leader that gets no time loses its lead
-            in_time("UNKNOWN" not in str(chain.error), "each write has a known outcome", chain.error)
+            in_time(not any(word in str(chain.error) for word in KNOWN_ERRORS), "each write has a known outcome", chain.error)
             check(chain.error is None, chain.error)
     check(any("nodes" in said for _, _, said in taken), "it came from several nodes", taken[0][2])
     for i, (file, least, _) in enumerate(taken):

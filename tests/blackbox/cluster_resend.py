@@ -4,21 +4,19 @@
 import os
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, check, eventually, main, number  # noqa: E402
-
-# on a loaded machine an election may take longer than the usual deadline
-PATIENT = ("--deadline-ms", "20000")
+from cluster import Cluster, Failures, check, eventually, main, number  # noqa: E402
 
 
 class Worker:
     """Does step(1), step(2), ... until it is stopped or one fails."""
 
-    def __init__(self, step):
+    def __init__(self, step, failures):
         self.step = step
         self.count = 0
-        self.error = None
+        self.failures = failures
         self.stopping = False
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
@@ -26,10 +24,11 @@ class Worker:
     def run(self):
         try:
             while not self.stopping:
+                began = time.monotonic()
                 self.step(self.count + 1)
                 self.count += 1
         except Exception as error:
-            self.error = error
+            self.failures.add(began, error)
 
 
 def counter(client, key):
@@ -78,34 +77,35 @@ def creator(node):
     return step
 
 
-def go_on(workers):
+def go_on(workers, failures):
     wanted = [worker.count + 3 for worker in workers]
-    eventually(lambda: all(worker.error or worker.count >= count for worker, count in zip(workers, wanted)), 60)
-    check(not any(worker.error for worker in workers), [worker.error for worker in workers if worker.error])
+    eventually(lambda: failures or all(worker.count >= count for worker, count in zip(workers, wanted)), 60)
+    failures.check()
 
 
 def outlive(go, back):
-    with Cluster(3, ranges=8, args=PATIENT) as cluster:
+    with Cluster(3, ranges=8) as cluster:
         own = cluster[0]
         steps = [flusher(own.client()), maker(own.client()), creator(own)]
         for i in range(4):
             steps += [counter(own.client(), "counter%d" % i), transaction(own.client(), "{%d}" % i),
                       queue(own.client(), "queue%d" % i, 10 ** i)]
-        workers = [Worker(step) for step in steps]
+        failures = Failures()
+        workers = [Worker(step, failures) for step in steps]
         repeated = 0
         for i in range(40):
             victim, other = cluster[1 + i % 2], cluster[2 - i % 2]
             own.run("leader", "transfer", victim.name)  # as many ranges as will go
-            go_on(workers)
+            go_on(workers, failures)
             before = sum(node.metric("duramen_writes_repeated_total") for node in (own, other))
             go(victim)
-            go_on(workers)
+            go_on(workers, failures)
             repeated += sum(node.metric("duramen_writes_repeated_total") for node in (own, other)) - before
             back(victim)
             cluster.settle(60)
             if repeated > 0 and i + 1 >= number("CLUSTER_ROUNDS", 4):
                 break
-        go_on(workers)
+        go_on(workers, failures)
         for worker in workers:
             worker.stopping = True
         for worker in workers:

@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-from cluster import Cluster, RespError, check, eventually, in_time, main, range_of
+from cluster import Cluster, Failures, RespError, check, eventually, in_time, main, range_of
 from lib import encode, run
 
 CROSSSLOT = "CROSSSLOT Keys in request don't hash to the same slot"
@@ -395,14 +395,14 @@ def test_without_a_majority_everything_says_so_in_time():
             began = time.monotonic()
             answer = ask()
             took = time.monotonic() - began
-            in_time(took < 4, "the deadline is 2 s", took, answer)
+            in_time(took < 2.3, "the deadline is 2 s", took, answer)
             return answer
 
         for command in (("SET", "k", "w"), ("GET", "k"), ("MGET", "{a}1", "{a}2"), ("DBSIZE",), ("SCAN", "0"), ("FLUSHALL",),
-                        ("SELECT", "unheard-of"), ("DURAMEN.ONCE", "c", 1, "INCR", "n")):
+                        ("DURAMEN.ONCE", "c", 1, "INCR", "n"), ("SELECT", "unheard-of")):
             reply = timed(lambda: client.cmd(*command))
             check(isinstance(reply, RespError) and reply.word in ("UNKNOWN", "CLUSTERDOWN"), command, reply)
-        check(client.pipeline([("MULTI",), ("SET", "k", "w")]) == ["OK", "QUEUED"])
+        check(client.pipeline([("SELECT", 0), ("MULTI",), ("SET", "k", "w")]) == ["OK", "OK", "QUEUED"])
         reply = timed(lambda: client.cmd("EXEC"))
         check(isinstance(reply, RespError) and reply.word in ("UNKNOWN", "CLUSTERDOWN"), reply)
         status, _, body = timed(lambda: left.http("PUT", "/kv/k", b"w"))
@@ -424,15 +424,16 @@ def test_a_planned_stop_fails_no_request_at_other_nodes():
     with Cluster(3) as cluster:
         first = cluster.nodes[0]
         check(run("leader", "transfer", first.name, "--node", first.http_address).code == 0)
-        errors, stop = [], threading.Event()
+        errors, stop = Failures(), threading.Event()
 
         def work(node, index):
             client, count = node.client(), 0
             while not stop.is_set():
                 count += 1
+                began = time.monotonic()
                 reply = client.cmd("SET", "k%d:%d" % (index, count % 100), count)
                 if reply != "OK":
-                    errors.append((node.name, reply))
+                    errors.add(began, node.name, reply)
 
         threads = [threading.Thread(target=work, args=(cluster.nodes[1 + index % 2], index)) for index in range(4)]
         for thread in threads:
@@ -443,7 +444,8 @@ def test_a_planned_stop_fails_no_request_at_other_nodes():
         stop.set()
         for thread in threads:
             thread.join()
-        check(code == 0 and errors == [], code, errors[:5])
+        check(code == 0, code)
+        errors.check()
 
 
 main()

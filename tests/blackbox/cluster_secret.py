@@ -11,9 +11,10 @@ import signal
 import ssl
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Clients, Cluster, NodeExited, check, eventually, main, temp_folder  # noqa: E402
+from cluster import Clients, Cluster, Failures, NodeExited, check, eventually, main, temp_folder  # noqa: E402
 from lib import DURAMEN, Client, Node, run  # noqa: E402
 
 OLDER = os.environ.get("OLDER")
@@ -41,7 +42,7 @@ class Secured(Cluster):
 
     def __init__(self, tls=True, program=DURAMEN):
         self.files, self.tls, self.program = temp_folder(), tls, program
-        super().__init__(3, ranges=4, args=("--deadline-ms", 20000))  # a busy machine is no failure
+        super().__init__(3, ranges=4)
 
     def add(self, name=None, secret=FIRST, program=None, args=(), **more):
         name = name or "n%d" % (len(self.nodes) + 1)
@@ -71,23 +72,24 @@ class Load(Clients):
 
     def __init__(self, cluster, nodes):
         clients = [cluster.secure_client(node) if cluster.tls else node.client() for node in nodes]
-        self.done, self.failures = [0] * len(clients), []
+        self.done, self.failures = [0] * len(clients), Failures()
         self.threads = [threading.Thread(target=self.work, args=pair, daemon=True) for pair in enumerate(clients)]
 
     def work(self, index, client):
         try:
             while not self.stopping:
+                began = time.monotonic()
                 key, value = "k%d.%d" % (index, self.done[index] % 50), b"%d" % self.done[index]
                 client.must("SET", key, value)
                 check(client.must("GET", key) == value, key, "was lost")
                 self.done[index] += 1
         except Exception as error:  # shown by goes_on()
-            self.failures.append(repr(error))
+            self.failures.add(began, error)
 
     def goes_on(self):
         before = list(self.done)
         eventually(lambda: self.failures or all(now > then + 10 for now, then in zip(self.done, before)), what="requests")
-        check(not self.failures, "a request failed", self.failures)
+        self.failures.check()
 
 
 def links(node):

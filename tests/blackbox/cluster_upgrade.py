@@ -64,8 +64,8 @@ def refused(node, program, *texts):
         code, said = error.code, error.stderr
     check(code in (1, 2), "an exit code that tells of no damage", code, said)
     last = said.strip().splitlines()[-1]
-    # one of 0.2.0 may be stopped by its folder, and cannot know which version that is of
-    told = all(text in last for text in texts) or (version_of(program) == "0.2.0" and "newer version" in last)
+    # a real older release may be stopped by its folder, and cannot know which version that is of
+    told = all(text in last for text in texts) or (not PLAYED and "newer version" in last)
     check(told, "the last line names", texts, last)
 
 
@@ -81,7 +81,7 @@ def upgraded(rounds):
     """Two of three nodes are upgraded and go back, so often; then all are upgraded."""
     older, newer = version_of(OLDER), version_of(NEWER)
     Node.program = OLDER
-    with Cluster(3, args=("--deadline-ms", 20000)) as cluster:  # a busy machine is no failure
+    with Cluster(3) as cluster:
         level = level_of(cluster[0])
         # one of 0.2.0 still takes connections over HTTP when it is about to end
         with UpgradeLoad(cluster, losses=2 if older == "0.2.0" else 1) as load:

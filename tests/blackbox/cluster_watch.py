@@ -3,10 +3,11 @@
 
 import os
 import sys
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import tracking  # noqa: E402
-from cluster import Cluster, answered, check, main  # noqa: E402
+from cluster import Cluster, Failures, answered, check, main  # noqa: E402
 from lib import Node, PushReply  # noqa: E402
 from watch import Watch, kinds_of_events  # noqa: E402
 
@@ -23,8 +24,11 @@ class Counters:
     def write(self, node, rounds):
         with node.client() as client:
             for _ in range(rounds):
-                replies = client.pipeline([("INCR", "c%d" % key) for key in range(KEYS)])
-                check(all(isinstance(reply, int) for reply in replies), replies)
+                failures, began = Failures(), time.monotonic()
+                for reply in client.pipeline([("INCR", "c%d" % key) for key in range(KEYS)]):
+                    if not isinstance(reply, int):
+                        failures.add(began, reply)
+                failures.check()
                 self.written += KEYS
 
     def heed(self, watch, leave=0):
@@ -37,7 +41,7 @@ class Counters:
 
 
 def test_five_nodes_with_kills():
-    with Cluster(5, args=("--deadline-ms", "20000")) as cluster:
+    with Cluster(5) as cluster:
         with cluster[1].client() as client:
             kinds_of_events(cluster[4], client)
         counters = Counters()

@@ -11,6 +11,8 @@ from lib import Node, RespError, check, eventually, in_time, main, take_seed
 
 SEED = take_seed()
 
+PATIENT = ["--deadline-ms", "60000"]  # for single writes of many MiB, which may take a busy disk seconds
+
 
 def refused(reply, words):
     check(isinstance(reply, RespError) and words in str(reply), words, str(reply)[:200])
@@ -159,7 +161,7 @@ def test_other_modes_refuse_in_a_sentence():
 
 
 def test_too_much_is_refused_and_changes_nothing():
-    with Node(args=["--deadline-ms", "60000"]) as node, node.client() as client:
+    with Node(args=PATIENT) as node, node.client() as client:
         fill(client, [b"a", b"x" * (1 << 20)])
         client.must("RPUSH", "l", "a")
         for command in (("SRANDMEMBER", "s"), ("HRANDFIELD", "h")):
@@ -181,7 +183,7 @@ def test_a_transaction_logs_each_page_once():
     """The pages that these commands write, one after the other, are more than a record of the log."""
     members = names(25000)
     scores = {member: i * 7919 % 25013 for i, member in enumerate(members)}
-    with Node(args=["--deadline-ms", "60000"]) as node:
+    with Node(args=PATIENT) as node:
         with node.client() as client:
             commands = [("ZADD", "z", scores[member], member) for member in members]
             replies = transact(client, commands[:500] + [("DEL", "z")] + commands + [("ZREM", "z", *members[:5000])])
@@ -203,7 +205,7 @@ def test_the_work_of_a_transaction_is_limited():
 
 def test_a_sweep_does_not_dawdle():
     """With ten slices in a second this would take 40 seconds."""
-    with Node(args=["--deadline-ms", "60000"]) as node, node.client() as client:
+    with Node() as node, node.client() as client:
         def parts():
             return json.loads(node.http("GET", "/status")[2])["collections"]["parts"]
 
@@ -218,7 +220,7 @@ def test_a_sweep_does_not_dawdle():
 
 def test_a_long_list_is_not_walked():
     """A walk over it would be over the limit of steps."""
-    with Node(args=["--deadline-ms", "60000"]) as node, node.client() as client:
+    with Node(args=PATIENT) as node, node.client() as client:
         for _ in range(45):
             client.must("RPUSH", "l", *["x"] * 99999, "y")
         refused(client.cmd("LPOS", "l", "z"), "steps of work")

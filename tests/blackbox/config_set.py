@@ -107,7 +107,7 @@ def test_changes_take_effect():
 
 
 def test_deadline_and_replacement_in_a_cluster():
-    flags = ["--ranges", 1, "--replace-after", "off", "--deadline-ms", 60000]
+    flags = ["--ranges", 1, "--replace-after", "off", "--deadline-ms", 60000]  # CONFIG SET lowers both
     nodes = [Node(args=flags + ["--name", "n0"])]
     nodes += [Node(args=flags + ["--name", "n%d" % i, "--join", nodes[0].ready["peer"]]) for i in (1, 2, 3)]
 

@@ -41,7 +41,7 @@ def test_scripts_and_functions():
     def library(name, size):
         return text(size, f"#!lua name={name}\nredis.register_function('{name}', function() return 1 end)")
 
-    with Node(args=["--deadline-ms", 60000]) as node, node.client() as client:
+    with Node(args=["--deadline-ms", 60000]) as node, node.client() as client:  # syncs of many MiB
         client.must("SCRIPT", "LOAD", text(4 * MIB))
         refused(client.cmd("SCRIPT", "LOAD", text(4 * MIB + 1)))
         refused(client.cmd("EVAL", "local v = ARGV[1] return redis.call('exists', v, v, v)", 0, "x" * 11 * MIB))
@@ -139,7 +139,7 @@ def test_a_connection_with_many_rights():
 
 
 def test_through_another_node():
-    with Cluster(3, args=["--deadline-ms", 60000]) as cluster:
+    with Cluster(3, args=["--deadline-ms", 60000]) as cluster:  # 5,000 writes and 42 MiB wait behind each other
         def elsewhere():
             leader = next(part["leader"] for part in cluster.status()["ranges"] if part["id"] == range_of("{t}", cluster.ranges))
             return next(node for node in cluster if node.name != leader).client()

@@ -48,7 +48,7 @@ def test_a_right_and_its_epochs():
 
 
 def test_epochs_are_numbers_that_any_reader_of_json_has():
-    with Node(args=["--ranges", "16384", "--deadline-ms", "60000"]) as node:
+    with Node(args=["--ranges", "16384", "--deadline-ms", "60000"]) as node:  # the first sync has an entry of every range
         check(directory(node).must("OWN", "a") < 1 << 53)
 
 
@@ -76,7 +76,7 @@ def test_a_lease_that_is_over():
 
 
 def test_who_waits_keeps_its_place_however_long_a_request_may_take():
-    with Node(args=["--deadline-ms", "20000"]) as node:
+    with Node(args=["--deadline-ms", "20000"]) as node:  # the long deadline is what is tested
         client, waiter = directory(node), node_client(node)
         client.must("OWN", "a", "TTL", "60000")
         waiter.send("OWN", "a", "WAIT", "30000")

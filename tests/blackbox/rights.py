@@ -18,7 +18,7 @@ from lib import Client, ConnectionLost, Node, PushReply, RespError, check, event
 from rights_table import ACCESS  # noqa: E402
 from watch import Watch  # noqa: E402
 
-PATIENT = ("--deadline-ms", "30000")
+PATIENT = ("--deadline-ms", "30000")  # thousands of replies are compared, and a late one would read as a wrong permission
 
 
 def make(node, name, rules):

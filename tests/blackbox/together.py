@@ -215,6 +215,7 @@ def test_a_node_that_has_slept_through_the_change_loses_nothing():
 
 
 def test_a_node_that_has_not_heard_refuses_no_keys():
+    # what the frozen node had begun must outlast the freeze, which lasts until the others have changed the bucket
     with Cluster(3, ranges=8, args=("--deadline-ms", "20000")) as cluster:
         late = cluster[2]
         single, queued, waiting = (late.enter(1) for _ in range(3))

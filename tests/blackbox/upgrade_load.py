@@ -10,7 +10,7 @@ import itertools
 import threading
 import time
 
-from cluster import Clients, ConnectionLost, RespError, check
+from cluster import Clients, ConnectionLost, Failures, RespError, check
 
 KEYS = 100
 
@@ -25,6 +25,7 @@ class Visitor:
         # (bucket, key) -> what it may have: the serial last acknowledged, None before that, and those that came after
         self.written = {}
         self.done = 0
+        self.began = time.monotonic()  # of the last step
         self.breaks = []  # the nodes that ended a connection
 
     def run(self):
@@ -37,7 +38,7 @@ class Visitor:
                 if connection is not None:
                     self._visit(connection, node, serials)
         except Exception as error:  # told by judge()
-            self.load.failures.append("%s: %r" % (self.name, error))
+            self.load.failures.add(self.began, self.name, error)
 
     def _connect(self, nodes):
         """To the first node that runs."""
@@ -68,8 +69,11 @@ class Visitor:
         key = "%s-%d" % (self.name, serial % KEYS)
         may = self.written.setdefault((bucket, key), [None])
         may.append(serial)
-        self._note(self.write(connection, bucket, key, serial), "write %s" % key)
-        may[:] = [serial]
+        self.began = time.monotonic()
+        refused = self.write(connection, bucket, key, serial)
+        self._note(refused, "write %s" % key)
+        if not refused:
+            may[:] = [serial]
         if serial % 3 == 0:
             key = "%s-%d" % (self.name, (serial - 1) % KEYS)
             bucket = self.load.buckets[(serial - 1) % len(self.load.buckets)]
@@ -83,7 +87,7 @@ class Visitor:
 
     def _note(self, trouble, what):
         if trouble:
-            self.load.failures.append("%.3f %s, %s: %s" % (time.monotonic(), self.name, what, trouble))
+            self.load.failures.add(self.began, self.name, what, trouble)
 
 
 class RespVisitor(Visitor):
@@ -140,7 +144,7 @@ class UpgradeLoad(Clients):
         self.losses = losses  # connections that each client may lose to a node that stops
         self.stops = []
         self.buckets = ["0"]
-        self.failures, self.told = [], []
+        self.failures, self.told = Failures(), []
         self.visitors = [kind(self, i) for kind in (RespVisitor, HttpVisitor) for i in range(each * len(self.nodes))]
         self.threads = [threading.Thread(target=visitor.run, daemon=True) for visitor in self.visitors]
 
@@ -150,7 +154,7 @@ class UpgradeLoad(Clients):
         check(node.term() == 0, "a clean stop", node.process.returncode, node.stderr()[-2000:])
 
     def make_bucket(self, through, name):
-        check(through.client().cmd("BUCKET", "CREATE", name, "MODE", "leader") == "OK", "a new bucket", name)
+        check(through.client().must("BUCKET", "CREATE", name, "MODE", "leader") == "OK", "a new bucket", name)
         self.buckets = self.buckets + [name]
 
     def judge(self, client):
@@ -158,12 +162,12 @@ class UpgradeLoad(Clients):
         for visitor in self.visitors:
             for node in self.nodes:
                 if visitor.breaks.count(node) > self.stops.count(node):
-                    self.failures.append("%s lost %s %d times, not %d" % (
+                    self.failures.wrong.append("%s lost %s %d times, not %d" % (
                         visitor.name, node.name, visitor.breaks.count(node), self.stops.count(node)))
         if self.failures:  # what the nodes say of that time
             for node in self.nodes:
                 print("%s:\n%s" % (node.name, "\n".join(node.stderr().splitlines()[-60:])), flush=True)
-        check(not self.failures, "%d failures:" % len(self.failures), self.failures[:8], self.told[-20:])
+        self.failures.check(self.told[-20:])
         lost, count = [], 0
         for bucket in self.buckets:
             client.must("SELECT", bucket)

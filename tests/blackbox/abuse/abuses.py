@@ -20,6 +20,7 @@ CONNECTIONS = 400  # of RESP, for strangers to exceed
 HTTP_PLACES = 1024
 CLIENT_MEMORY = 32 << 20
 STRANGERS_BUDGET = CLIENT_MEMORY // 16
+# The guards judge memory and fairness while the node is flooded on purpose; timed.py judges time.
 LIMITS = ["--client-memory", CLIENT_MEMORY, "--deadline-ms", 60000]
 LOCKED = LIMITS + ["--requirepass", PASSWORD, "--connections", CONNECTIONS]
 HOME, TWO, MANY = ["127.0.0.1"], ["127.0.0.2", "127.0.0.3"], ["127.0.0.%d" % i for i in range(2, 250)]
