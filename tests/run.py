@@ -99,6 +99,7 @@ class Test:
         self.properties = {one["name"]: one["value"] for one in listed["properties"]}
         self.labels = self.properties.get("LABELS", [])
         self.verdict = self.output = ""
+        self.late = False  # it was ended at its timeout
         self.seconds = self.processor_seconds = 0.0
 
     def __str__(self):
@@ -119,27 +120,27 @@ class Test:
                 fixed_layout() + self.command + self.functions(), cwd=self.properties["WORKING_DIRECTORY"],
                 env=environment, start_new_session=True,
                 stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
-            code, usage, late = end_of(process, patience)
+            code, usage, self.late = end_of(process, patience)
             size = output.seek(0, os.SEEK_END)
             output.seek(max(0, size - OUTPUT_MAX))
             self.output = output.read().decode("utf-8", "replace")
-        if late:
+        if self.late:
             self.output += "\nslow: it did not end within %d s\n" % patience
         self.seconds, self.processor_seconds = time.monotonic() - began, usage.ru_utime + usage.ru_stime
-        self.verdict = self.judge(code, late)
+        self.verdict = self.judge(code, self.late)
         return self
 
     def judge(self, code, late):
         empty = self.properties.get("FAIL_REGULAR_EXPRESSION", [])
-        if any(re.search(one, self.output) for one in empty):
+        if any(re.search(one, self.output) for one in empty) or (late and re.search("^FAIL test_", self.output, re.M)):
             return "failed"
         if code in (0, self.properties.get("SKIP_RETURN_CODE")) and not late:
             return "skipped" if code else "passed"
         return "slow" if late or code == SLOW or only_waited(self.output) else "failed"
 
     def functions(self):
-        """Those of a script that did not pass the last time."""
-        return re.findall(r"^(?:FAIL|slow) (test_\w+)", self.output, re.M)
+        """Those of a script that did not pass the last time. None, which means all, if it did not get to its end."""
+        return [] if self.late else re.findall(r"^(?:FAIL|slow) (test_\w+)", self.output, re.M)
 
     def repeat(self):
         """The command that does the same again, from the top folder."""

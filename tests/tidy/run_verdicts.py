@@ -78,6 +78,14 @@ def test_a_test_that_hangs_is_ended():
     check("ctest --test-dir build/release -R '^one$'" in report.lines[1], report.lines)
 
 
+def test_a_script_that_hangs_after_another_verdict():
+    """The functions after the hang have not run, so the slow one alone must not make the script pass."""
+    hangs = run_of(["sh", "-c", 'test "$1" = test_a || { echo "slow test_a: x"; exec sleep 60; }', "sh"], TIMEOUT=0.5)
+    check(judged(hangs).counts["failed"] == 1, hangs.output)
+    hangs.output = "FAIL test_a: x\n"
+    check(hangs.judge(-15, True) == "failed", "a wrong value before the hang gets a second try")
+
+
 def test_what_unit_tests_say():
     says = {
         "[FAIL] a::b: (0.1s)": "failed",
