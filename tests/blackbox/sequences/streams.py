@@ -5,6 +5,7 @@ from . import Aggregate, Strings, integer, mixed
 FUTURE = 9000000000000
 BAD_IDS = ["", "x", "1-", "-1", "1-x", "1-2-3", "18446744073709551616", "(-", "(+", "$", ">", "1-*", "-", "+"]
 TOP = "18446744073709551615-18446744073709551615"
+GROWING = b"growing"
 
 
 def some(rng, *choices):
@@ -120,6 +121,21 @@ class Streams:
                                 ["XINFO", "GROUPS", key], ["XINFO", "GROUPS", key], ["XINFO", "CONSUMERS", key, self.group()]])
 
 
+def only_growing(rng):
+    """A stream that loses no entry. Valkey is right about XREAD +, lag and entries-read there, so all are compared."""
+    top = 0
+    yield ["XGROUP", "CREATE", GROWING, "g", 0, "MKSTREAM"]
+    for _ in range(60):
+        group, start = rng.choice("gh"), rng.choice([0, "$", rng.randrange(top + 1)])
+        add = ["XADD", GROWING, top + 1, "f", "v"]
+        read = ["XREADGROUP", "GROUP", group, "a", "COUNT", rng.choice([1, 2, 9]), "STREAMS", GROWING, ">"]
+        command = rng.choice([add] * 4 + [read] * 3 + [["XGROUP", rng.choice(["CREATE", "SETID"]), GROWING, group, start],
+                                                       ["XREAD", "COUNT", 2, "STREAMS", GROWING, "+"]])
+        top += command is add
+        yield command
+        yield ["XINFO", "GROUPS", GROWING]
+
+
 def sequence(rng):
     draw = Streams(rng)
     kinds = [draw.add, draw.add, draw.add_many, draw.range, draw.remove, draw.read, draw.create, draw.create, draw.manage,
@@ -134,6 +150,7 @@ def sequence(rng):
         yield ["XADD", "about", "MAXLEN", "~", 120, i + 1, "f", "v"]
     for words in (["MINID", "~", 290], ["MINID", "~", 310], ["MAXLEN", "~", 0, "LIMIT", 49], ["MAXLEN", "~", 0]):
         yield ["XTRIM", "about"] + words
+    yield from only_growing(rng)
 
 
 OPEN = (b"radix-tree-keys", b"radix-tree-nodes", b"idle", b"inactive", b"seen-time", b"active-time")
@@ -160,4 +177,4 @@ def timeless(reply):
 
 
 def canonical(command, reply):
-    return timeless(reply) if command[0] in (b"XINFO", b"XPENDING") else reply
+    return timeless(reply) if command[0] in (b"XINFO", b"XPENDING") and GROWING not in command else reply
