@@ -618,7 +618,6 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out)
         .scrub_rounds = atomic_load(&engine->scrub.rounds),
         .broken = atomic_load(&engine->scrub.broken),
         .orphans = atomic_load(&engine->scrub.orphans),
-        .expires = engine->active.expiry.count + engine->sealed.expiry.count,
     };
     wal_stats(engine->wal, &stats_out->wal);
     engine->config.kv->stats(engine->kv, &stats_out->kv);

@@ -256,7 +256,6 @@ struct engine_stats {
     uint64_t scrubbed; /* values checked by the scrub */
     uint64_t scrub_rounds;
     uint64_t broken, orphans; /* collections and pages, by the scrub's last pass over each range */
-    uint64_t expires; /* keys with an expiry (an estimate) */
 };
 /* Counters are since engine_open(). */
 void engine_stats(struct engine *engine, struct engine_stats *stats_out);

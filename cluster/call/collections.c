@@ -1,6 +1,7 @@
 #include "cluster/call/collections.h"
 
 #include "base/check.h"
+#include "cluster/call/large_copy.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/part_store.h"
 #include "cluster/collection/stream.h"
@@ -146,11 +147,26 @@ void call_notify_changed(
 
 /* ---- whole keys ---- */
 
+/* Stores a value that another key had, or whose parts are written already. */
+static bool put_whole(struct call *call, struct bytes key, const struct value *value)
+{
+    if (value_type(value->flags) == TYPE_HASH) {
+        struct opened *opened = open_value(call, key, value); /* for fields that expire */
+        if (opened == NULL) return false;
+        opened->moved = true;
+        (void)outbox_note_hash(call, key);
+    }
+    return call_put_value(call, key, value);
+}
+
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to)
 {
     uint8_t type = value_type(value->flags);
     if (call->staged != NULL || type == TYPE_STRING) return call_put_value(call, to, value);
+    struct value copy;
+    enum large_copy_state state = large_copy_take(call, from_bucket, from, value, to, &copy);
+    if (state != LARGE_COPY_NONE) return state == LARGE_COPY_TAKEN && put_whole(call, to, &copy);
     uint16_t to_bucket = call->bucket;
     call->bucket = from_bucket;
     struct collection *source = call_open_value(call, from, value);
@@ -167,13 +183,7 @@ bool call_move(struct call *call, struct bytes from, const struct value *value, 
     if (large &&
         node_slot_of(call->node, call->bucket, from) != node_slot_of(call->node, call->bucket, to))
         return call_copy(call, call->bucket, from, value, to) && call_delete(call, from);
-    if (value_type(value->flags) == TYPE_HASH) {
-        struct opened *opened = open_value(call, to, value); /* for fields that expire */
-        if (opened == NULL) return false;
-        opened->moved = true;
-        (void)outbox_note_hash(call, to);
-    }
-    if (!call_put_value(call, to, value)) return false;
+    if (!put_whole(call, to, value)) return false;
     if (!large) return call_delete(call, from);
     if (node_forget_in(call->node, call_range_of(call, from), call->bucket, from)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);

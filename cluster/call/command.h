@@ -48,6 +48,8 @@ enum command_flags {
     COMMAND_VERSIONED =
         1 << 28, /* only for nodes and a client_is_versioned(); others do not see the row */
     COMMAND_CURSOR = 1 << 29, /* takes the cursor of a scan: behind its key, if it has one */
+    COMMAND_WHOLE_VALUE =
+        1 << 30, /* gives its second key the value of its first: cluster/call/large_copy.h */
 };
 
 /* Further flags, for which an enum is too narrow. */

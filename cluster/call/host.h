@@ -93,6 +93,8 @@ struct op_host {
     uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */
     struct list clearings; /* cluster/op/clear.c's */
     uint64_t jobs_run, jobs_run_on_copies; /* where the keys are led, and elsewhere */
+    struct list large_copies; /* cluster/call/large_copy.c's */
+    struct range_counts *key_counts; /* by range; cluster/op/key_counts.c's */
     struct tail *tail; /* cluster/op/tail.c's; NULL: nobody reads changes */
     struct job_queue *jobs; /* cluster/op/job_queue.c's */
 };

@@ -18,6 +18,7 @@
  *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token}
  *   KEY      cluster/codec/versioned_v1.h
  *   COUNT    u16 bucket                                         -> u8 result, u64
+ *            0xffff, from level 6 on: the numbered buckets      -> u8 result, u8 final, 16 * {u64 keys, u64 expiring}
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
  *            u8 type (storage/effect.h) if not all are wanted      n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text

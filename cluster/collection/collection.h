@@ -144,6 +144,13 @@ int64_t collection_next_expiry(struct collection *collection);
 void collection_expire(struct collection *collection, uint32_t most);
 /* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
 bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
+/* The roots of a large value: all that collection_copy_parts() has to copy, and a chore for collection_sweep(). */
+struct bytes collection_roots(struct work *work, const struct value *value);
+/* Copies about `most_bytes` of the parts that are `left`, unchanged, to another id. Returns what is left then: no bytes
+ * if nothing. A sweep from the roots finds all that was copied so far. With `to` NULL the parts are only read. */
+struct bytes collection_copy_parts(struct work *work, struct collection_store *from,
+    const uint8_t *from_id, struct collection_store *to, const uint8_t *to_id, struct bytes left,
+    size_t most_bytes);
 /* Removes about `most` of the parts that nobody needs any more. `chore` is a large value that was replaced or deleted,
  * what sweep_later() was given, or what the call before has returned; `key` begins with the id. Returns what is left
  * to do: no bytes if nothing. What cannot be read is removed, but not what only it knows of. */

@@ -67,3 +67,68 @@ struct bytes collection_sweep(struct work *work, struct collection_store *store,
     }
     return bytes_of(stack.at, stack.size);
 }
+
+/* ---- copying, with the same stack ---- */
+
+#define IS_STRING (UINT64_C(1) << 63) /* on the stack: the part is no page */
+
+struct bytes collection_roots(struct work *work, const struct value *value)
+{
+    struct parts parts = {.work = work};
+    struct tree trees[TREES] = {0};
+    struct stack stack = {0};
+    struct bytes header = value->bytes;
+    if (header_decode(&header, &parts, trees)) {
+        push(work, &stack, trees[BY_MEMBER].root_part);
+        push(work, &stack, trees[BY_RANK].root_part);
+    } else {
+        work_fail(work, ERR_CORRUPT);
+    }
+    return bytes_of(stack.at, stack.size);
+}
+
+static void push_links(struct work *work, struct stack *stack, struct bytes bytes)
+{
+    struct page *page = page_decode(work, bytes);
+    if (page == NULL) return;
+    for (const struct item *item = page->items; item < page->items + page->count; item++) {
+        if (item->member_part != 0) push(work, stack, item->member_part | IS_STRING);
+        if (page->height > 0) {
+            push(work, stack, item->child_part);
+        } else if (item->value_part != 0) {
+            push(work, stack, item->value_part | IS_STRING);
+        }
+    }
+    page_recycle(work, page);
+}
+
+struct bytes collection_copy_parts(struct work *work, struct collection_store *from,
+    const uint8_t *from_id, struct collection_store *to, const uint8_t *to_id, struct bytes left,
+    size_t most_bytes)
+{
+    struct stack stack = {0};
+    uint8_t key[PART_KEY_SIZE];
+    for (size_t at = 0; at + sizeof(uint64_t) <= left.size; at += sizeof(uint64_t))
+        push(work, &stack, load_u64(left.at + at));
+    for (size_t copied = 0; stack.size > 0 && work->err == OK;) {
+        uint64_t part = load_u64(stack.at + stack.size - sizeof part);
+        struct bytes bytes;
+        memcpy(key, from_id, VALUE_ID_SIZE);
+        store_u64_be(key + VALUE_ID_SIZE, part & ~IS_STRING);
+        enum err err = from->get(from, bytes_of(key, sizeof key), &bytes);
+        if (err != OK) {
+            work_fail(work, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+            break;
+        }
+        if (copied > 0 && copied + bytes.size > most_bytes) break;
+        copied += sizeof key + bytes.size;
+        stack.size -= sizeof part;
+        if ((part & IS_STRING) == 0) push_links(work, &stack, bytes);
+        if (to == NULL) continue;
+        memcpy(key, to_id, VALUE_ID_SIZE);
+        uint8_t *room = to->put(to, bytes_of(key, sizeof key), bytes.size);
+        if (room == NULL) work_fail(work, ERR_AGAIN);
+        if (room != NULL) memcpy(room, bytes.at, bytes.size);
+    }
+    return bytes_of(stack.at, stack.size);
+}

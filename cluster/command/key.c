@@ -221,6 +221,7 @@ static void run_object_help(struct call *call)
 #define WRITE COMMAND_WRITE | COMMAND_KEYS
 #define READ COMMAND_READ | COMMAND_KEYS
 #define DELETES COMMAND_REMOVES | COMMAND_DELETES | COMMAND_SPREADS
+#define RENAMES COMMAND_MOVES | COMMAND_WHOLE_VALUE
 #define FAST COMMAND_FAST
 #define KEY_WRITE "@keyspace @write @slow"
 #define KEY_WRITE_FAST "@keyspace @write @fast"
@@ -229,8 +230,8 @@ static void run_object_help(struct call *call)
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_key[] = {
-    {"copy", -3, WRITE | COMMAND_COPIES, 1, 2, 1, run_copy, "generic", "6.2.0",
-        "O(size of the value)", "Copy a key", KEY_WRITE},
+    {"copy", -3, WRITE | COMMAND_COPIES | COMMAND_WHOLE_VALUE, 1, 2, 1, run_copy, "generic",
+        "6.2.0", "O(size of the value)", "Copy a key", KEY_WRITE},
     {"del", -2, WRITE | DELETES | COMMAND_BLIND, 1, -1, 1, run_del, "generic", "1.0.0", PER_KEY,
         "Delete a key", KEY_WRITE},
     {"exists", -2, READ | FAST | COMMAND_SPREADS | COMMAND_PEEKS, 1, -1, 1, run_exists, "generic",
@@ -247,9 +248,9 @@ const struct command commands_key[] = {
         "O(1)", "Get the time since an object was last accessed", KEY_READ},
     {"object|refcount", 3, READ | COMMAND_PEEKS, 2, 2, 1, run_object_refcount, "generic", "2.2.3",
         "O(1)", "Get the number of references to the value of the key", KEY_READ},
-    {"rename", 3, WRITE | COMMAND_MOVES, 1, 2, 1, run_rename, "generic", "1.0.0",
-        "O(size of the value)", "Rename a key", KEY_WRITE},
-    {"renamenx", 3, WRITE | FAST | COMMAND_MOVES, 1, 2, 1, run_renamenx, "generic", "1.0.0",
+    {"rename", 3, WRITE | RENAMES, 1, 2, 1, run_rename, "generic", "1.0.0", "O(size of the value)",
+        "Rename a key", KEY_WRITE},
+    {"renamenx", 3, WRITE | FAST | RENAMES, 1, 2, 1, run_renamenx, "generic", "1.0.0",
         "O(size of the value)", "Rename a key, only if the new key does not exist", KEY_WRITE_FAST},
     {"touch", -2, READ | FAST | COMMAND_SPREADS | COMMAND_PEEKS, 1, -1, 1, run_exists, "generic",
         "3.2.1", PER_KEY, "Return the number of those of the given keys that exist", KEY_READ_FAST},

@@ -9,6 +9,7 @@
 #include "cluster/op/changes.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
+#include "cluster/op/key_counts.h"
 #include "cluster/op/own.h"
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
@@ -389,6 +390,10 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     }
     switch (kind) {
     case FORWARD_COUNT:
+        if (bucket == ALL_BUCKETS) {
+            done = key_counts_reply(host, execution->range, execution->reply);
+            break;
+        }
         forward_put_u8(execution->reply, FORWARD_DONE);
         forward_put_u64(execution->reply, count_range(host, execution->range, bucket));
         break;

@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "cluster/call/large_copy.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/users.h"
@@ -120,18 +121,6 @@ static bool refuse_write(struct call *call, enum err err)
     return refuse_or_abort(call, error, text);
 }
 
-/* A transaction cannot begin again, so it waits for the quotas of its buckets before it runs. */
-static bool quotas_are_open(const struct op_client *client)
-{
-    uint16_t bucket = client->bucket;
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
-        if (quota_concerns(queued->command) && !quota_is_open(client->host, bucket)) return false;
-        bucket = transaction_bucket_behind(client->host->node, queued, bucket);
-    }
-    return true;
-}
-
 static bool run_write(struct call *call)
 {
     struct op_client *client = call->client;
@@ -142,7 +131,8 @@ static bool run_write(struct call *call)
         enum err err = command_admit(call->node, writer, exec ? client->queue_bytes : call->size);
         if (err != OK) return refuse_write(call, err);
     }
-    if (exec && call->host->quotas != NULL && !quotas_are_open(client)) return false;
+    if (exec && !transaction_prepare(client)) return false;
+    if (call->host->large_copies.count > 0 && !large_copies_allow(call)) return false;
     ticket_t ticket;
     ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
     if (!call_transact(call, &ticket)) return false;
@@ -431,21 +421,6 @@ static bool run_owned(struct call *call, const struct own_use *use)
     else
         forward_command(call, is_new);
     return true;
-}
-
-/* The client's transaction will run, and one of its commands is about keys of a bucket of such a mode. */
-static bool transaction_uses(
-    const struct op_client *client, bool (*concerns)(const struct node *node, uint16_t bucket))
-{
-    struct node *node = client->host->node;
-    uint16_t bucket = client->bucket;
-    if (client->spoiled) return false;
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
-        if (concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
-        bucket = transaction_bucket_behind(node, queued, bucket);
-    }
-    return false;
 }
 
 /* The command is one that has to be where the right to its keys is. */
@@ -834,6 +809,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     client->comes_again = !done;
     if (done) client->bucket_checked = false;
     if (done) job_search_end(client);
+    if (done && call.host->large_copies.count > 0) large_copies_end(client);
     if (done && call.host->scripts != NULL) eval_end(client);
     return done;
 }
@@ -847,6 +823,7 @@ void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv
     if (command != NULL && command_is_watch(command)) transaction_note_watch(client, argc, argv);
     job_search_end(client);
     eval_end(client);
+    large_copies_end(client);
     client->comes_again = false;
     if (client->in_flight) {
         transaction_note_refusal(client, command, code);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/large_copy.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/slices.h"
 #include "cluster/call/watch.h"
@@ -171,6 +172,36 @@ uint16_t transaction_bucket_behind(
     if (bytes_integer(queued->argv[1], &number))
         return number >= 0 && number < NODE_BUCKETS_NUMBERED ? (uint16_t)number : bucket;
     return node_bucket_find(node, queued->argv[1], &found) == OK ? found : bucket;
+}
+
+bool transaction_uses(
+    const struct op_client *client, bool (*concerns)(const struct node *node, uint16_t bucket))
+{
+    struct node *node = client->host->node;
+    uint16_t bucket = client->bucket;
+    if (client->spoiled) return false;
+    for (const struct queued_command *queued = client->queue; queued != NULL;
+         queued = queued->next) {
+        if (concerns(node, bucket) && command_is_of_keys(queued->command)) return true;
+        bucket = transaction_bucket_behind(node, queued, bucket);
+    }
+    return false;
+}
+
+bool transaction_prepare(struct op_client *client)
+{
+    struct op_host *host = client->host;
+    uint16_t bucket = client->bucket;
+    uint32_t copies = client->spoiled ? 0 : LARGE_COPIES_MAX;
+    for (const struct queued_command *queued = client->queue; queued != NULL;
+         queued = queued->next) {
+        if (host->quotas != NULL && quota_concerns(queued->command) && !quota_is_open(host, bucket))
+            return false;
+        if (copies > 0 && command_has(queued->command, COMMAND_WHOLE_VALUE))
+            copies -= large_copy_prepare(client, bucket, queued);
+        bucket = transaction_bucket_behind(host->node, queued, bucket);
+    }
+    return true;
 }
 
 uint16_t transaction_keyspace_range(

@@ -30,6 +30,12 @@ const struct command *transaction_writer(const struct op_client *client);
 /* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */
 uint16_t transaction_bucket_behind(
     struct node *node, const struct queued_command *queued, uint16_t bucket);
+/* The client's transaction will run, and one of its commands is about keys of a bucket that `concerns` accepts. */
+bool transaction_uses(
+    const struct op_client *client, bool (*concerns)(const struct node *node, uint16_t bucket));
+/* A transaction cannot begin again, so its large copies are begun before it runs. False: it must wait for the quota of
+ * one of its buckets. */
+bool transaction_prepare(struct op_client *client);
 /* What keeps a transaction from running with several nodes. */
 enum transaction_place { TRANSACTION_SOMEWHERE, TRANSACTION_SPREAD, TRANSACTION_KEYSPACE };
 /* The one range of all queued commands and watched keys, 0 if they have no keys. */

@@ -11,6 +11,7 @@
 #include "cluster/op/eval.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/job.h"
+#include "cluster/op/key_counts.h"
 #include "cluster/op/op.h"
 #include "cluster/op/own.h"
 #include "cluster/op/tail.h"
@@ -108,6 +109,7 @@ void op_close(struct op_host *host)
     own_free(host->own);
     host->own = NULL;
     cursors_close(host);
+    key_counts_close(host);
     watches_close(host);
     users_news_close(host);
     users_close(host);

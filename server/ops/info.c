@@ -8,6 +8,7 @@
 #include "cluster/call/sight.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
+#include "cluster/op/key_counts.h"
 #include "server/ops/activity.h"
 #include "server/ops/denials.h"
 #include "server/ops/report_internal.h"
@@ -276,16 +277,12 @@ static bool may_count(const struct sample *sample, uint32_t bucket)
 
 static void info_keyspace(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    report_count_keys(server);
-    /* the time of a chore is no expiry of a key */
-    uint64_t chores = server->report.chores;
-    uint64_t expires = sample->engine.expires > chores ? sample->engine.expires - chores : 0;
-    for (uint32_t i = 0; i < server->report.buckets && i < NODE_BUCKETS_NUMBERED; i++) {
-        uint64_t keys = server->report.keys[i];
+    (void)server;
+    for (uint32_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
+        uint64_t keys = sample->key_counts->of[i].keys;
         if (keys == 0 || !may_count(sample, i)) continue;
-        /* how many of them expire is known for the store as a whole only */
-        uint64_t here = i == 0 ? (expires < keys ? expires : keys) : 0;
-        buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys), U(here));
+        buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys),
+            U(sample->key_counts->of[i].expiring));
     }
 }
 
@@ -399,9 +396,12 @@ static enum err info_activity(
     return buffer_printf(out, "\r\n");
 }
 
-enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
-    const struct bytes *names, struct buffer *out)
+enum err report_info(struct server *server, struct call *call, struct buffer *out)
 {
+    const struct op_client *client = call->client;
+    const struct bytes *names = call->argv + 1;
+    uint32_t count = call->argc - 1, keyspace = info_meant(bytes_of_text("keyspace"));
+    struct key_counts key_counts;
     struct sample sample;
     if (count == 1 && bytes_is_word(names[0], "status")) return info_status(server, out);
     if (count == 1 && bytes_is_word(names[0], "activity"))
@@ -409,7 +409,11 @@ enum err report_info(struct server *server, const struct op_client *client, uint
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);
+    /* health checks send a plain INFO, which should not wait for other nodes without need */
+    if ((wanted & keyspace) != 0 && !key_counts_get(call, wanted == keyspace, &key_counts))
+        return ERR_AGAIN;
     sample_take(server, &sample);
+    sample.key_counts = &key_counts;
     sample.client = client;
     sample.quota = quota_figures(&server->op, client->bucket);
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {

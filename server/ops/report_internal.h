@@ -25,6 +25,7 @@ struct sample {
     uint64_t used_memory;
     uint64_t clients; /* of this, in buffers of connections */
     struct quota_figures quota; /* only for INFO: of the bucket of who asks */
+    const struct key_counts *key_counts; /* only for INFO keyspace */
 };
 void sample_take(struct server *server, struct sample *sample);
 

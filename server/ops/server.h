@@ -309,9 +309,8 @@ void buckets_failed(struct server *server, uint16_t bucket);
 /* Appends what is to be told of a bucket beside its name and kind, as members of a JSON object. */
 void report_bucket(struct server *server, uint16_t bucket, struct buffer *out);
 /* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones.
- * What is said of maxmemory is about the client's bucket. */
-enum err report_info(struct server *server, const struct op_client *client, uint32_t count,
-    const struct bytes *names, struct buffer *out) MUST_CHECK;
+ * What is said of maxmemory is about the client's bucket. ERR_AGAIN: the call, an INFO, is to be run again. */
+enum err report_info(struct server *server, struct call *call, struct buffer *out) MUST_CHECK;
 
 bool server_is_loopback(const struct sockaddr *address);
 /* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */

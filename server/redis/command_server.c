@@ -563,9 +563,10 @@ static void run_config_help(struct call *call)
 static void run_info(struct call *call)
 {
     struct buffer text = {0};
-    enum err err =
-        report_info(call_server(call), call->client, call->argc - 1, call->argv + 1, &text);
-    if (err == OK) {
+    enum err err = report_info(call_server(call), call, &text);
+    if (err == ERR_AGAIN) {
+        call->retry = true;
+    } else if (err == OK) {
         resp_verbatim(call->answer.out, call_version(call), buffer_view(&text));
     } else {
         resp_error(call->answer.out, "ERR the report cannot be made: %s", err_text(err));

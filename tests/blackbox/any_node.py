@@ -87,6 +87,44 @@ def test_a_scan_goes_on_through_any_node():
         check("invalid cursor" in str(replicas[1].cmd("SCAN", cursor + 1)), "a cursor that no node has given out")
 
 
+def keyspace(client, section="keyspace"):
+    lines = client.must("INFO", section).decode().split()
+    return [line.rsplit(",", 1)[0] for line in lines if line.startswith("db")]
+
+
+def test_info_counts_the_expiring_keys_of_each_database():
+    with Node() as node:
+        with node.client() as client:
+            client.pipeline(commands("SET a 1; HSETEX h EX 999 FIELDS 1 f v; SELECT 3; SET a 1 EX 999; SET b 1 EX 999"))
+            expect(keyspace(client), ["db0:keys=2,expires=0", "db3:keys=2,expires=2"])
+            client.pipeline(commands("PERSIST a; EXPIRE b 888; SELECT 5"))
+            client.pipeline([("SET", i, 1, *(("EX", 999) if i < 9000 else ())) for i in range(30000)])
+            wanted = ["db0:keys=2,expires=0", "db3:keys=2,expires=1", "db5:keys=30000,expires=9000"]
+            expect(keyspace(client), wanted)
+        node.restart()
+        expect(keyspace(node.client(), "default"), wanted)
+
+
+def test_info_keyspace_covers_the_cluster():
+    with Cluster(3, ranges=4, args=("--replicas", "1"), settle=False) as cluster:
+        def spread():
+            ranges = cluster.status()["ranges"]
+            return all(len(one["replicas"]) == 1 for one in ranges) and len({one["leader"] for one in ranges}) == 3
+
+        eventually(spread, what="each node has ranges that the others lack")
+        writer, clients = cluster.client(), [node.client() for node in cluster]
+        writer.must("SELECT", 2)
+        eventually(lambda: writer.pipeline([("SET", i, 1) for i in range(100)]) == ["OK"] * 100)
+        eventually(lambda: keyspace(clients[1]) == ["db2:keys=100,expires=0"], 20, "the level rises")
+        for i, section in enumerate(("keyspace", "default", "all")):
+            writer.must("EXPIRE", i, 999)
+            for client in clients:
+                expect(keyspace(client, section), ["db2:keys=100,expires=%d" % (i + 1)])
+        cluster[2].freeze()
+        expect(keyspace(clients[0]), ["db2:keys=100,expires=3"], "a silent range counts as it last replied")
+        cluster[2].thaw()
+
+
 def test_a_write_right_after_an_expiry_does_not_hide_its_event():
     many = " ".join("f%d v" % i for i in range(200))
     cases = [("SET k v PX 2", "EXISTS k", write, "expired new " + event) for write, event in (

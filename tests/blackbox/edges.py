@@ -66,7 +66,8 @@ def test_scripts_of_one_transaction():
 def test_large_collections():
     with Node() as node, node.client() as client:
         all_taken(client, [("RPUSH", "{a}list", "x" * MIB)] * 40)
-        check(isinstance(client.cmd("COPY", "{a}list", "{a}copy"), RespError) and client.must("EXISTS", "{a}copy") == 0)
+        refused(client.pipeline([("MULTI",), ("LPOP", "{a}list"), ("COPY", "{a}list", "{a}copy"), ("EXEC",)])[-1], "EXECABORT")
+        check(client.must("EXISTS", "{a}copy") == 0)
         client.must("RENAME", "{a}list", "{a}other")
         add = "for i = 1, 5000 do redis.call('xadd', KEYS[1], '*', 'f', 'v') end"
         for _ in range(300):
