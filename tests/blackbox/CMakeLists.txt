@@ -46,7 +46,8 @@ script_test(dashboard_truth.py NAME dashboard_truth_page ARGS test_the_page_agre
 script_test(process.py LABELS quick)
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
-  test_a_monitor_ends_with_its_right test_jobs_and_backups_end_with_their_permissions LABELS "cluster;once")
+  test_a_monitor_ends_with_its_right test_jobs_and_backups_end_with_their_permissions test_job_wait_ends_with_its_permission
+  LABELS "cluster;once")
 script_test(rights.py NAME rights_all ARGS test_the_whole_matrix_on_every_node test_the_table_is_that_of_redis
   test_ways_that_last_on_one_node LABELS "cluster;long")
 script_test(audit.py LABELS quick)

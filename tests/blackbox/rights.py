@@ -516,6 +516,14 @@ def streaming(admin, node):
         check(cache.cmd("PING") == "PONG", "a needless invalidation")
         admin.must("ACL", "SETUSER", "u", "bucket:1")
         check(cache.read() == [b"invalidate", None])
+    for loser in "uv":
+        for name in "uv":
+            make(node, name, "+@all ~* &*")
+        with login(node, "u") as cache, login(node, "v") as target:
+            cache.must("CLIENT", "TRACKING", "ON", "BCAST", "REDIRECT", target.must("CLIENT", "ID"))
+            target.must("SUBSCRIBE", "__redis__:invalidate")
+            admin.must("ACL", "SETUSER", loser, "resetkeys")
+            check(target.read() == [b"message", b"__redis__:invalidate", None], loser)
     make(node, "u", "+@all ~* &*")
     connections = {path: node.http_connection() for path in ("/subscribe?channel=a", "/status/stream", "/watch")}
     for path, connection in connections.items():
@@ -551,6 +559,20 @@ def test_jobs_and_backups_end_with_their_permissions():
                 while part := backup.fp.read1():
                     size += len(part)
                     check(size < 32 << 20, "the backup goes on")
+
+
+def test_job_wait_ends_with_its_permission():
+    with Node() as node, node.client() as admin:
+        make(node, "u", "+@all ~*")
+        admin.must("JOB", "DEFINE", "busy", "i = 0; while i < 9000 { i = i + 1 }")
+        with login(node, "u") as waits:
+            job = waits.pipeline([("JOB", "SUBMIT", "busy", "KEYS", 1, "k")] * 10000)[-1]  # seconds of work, in order
+            waits.send("JOB", "WAIT", job, 60000)
+            waits.send("PING")
+            eventually(lambda: b"cmd=job|wait" in admin.must("CLIENT", "LIST"))
+            admin.must("ACL", "SETUSER", "u", "-job|wait")
+            reply = waits.read()
+            check(is_refusal(reply) and waits.read() == "PONG", reply)
 
 
 def is_closed(client):
