@@ -153,8 +153,7 @@ struct node_use {
 /* txn.c: keys whose time has passed */
 enum { EXPIRY_URGENT_BYTES = 64 << 10 };
 struct node_expiry {
-    bool
-        urgent; /* a read has met a large value that has expired: quotas get its room in this turn */
+    bool urgent; /* a read has met a large expired value: remove it in this turn */
     uint64_t removed;
     uint64_t
         chores_until_ns; /* a chore was due lately: until then each tick looks for its next slice */

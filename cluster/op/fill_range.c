@@ -241,6 +241,19 @@ static enum err find_removal(
     return err == OK ? ERR_NOT_FOUND : err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* The entry is the chore for the expiring fields of a hash that is gone. It would count for the bucket's quota until
+ * those fields expire, and nothing could evict it. Chores are sent after all keys. */
+static bool has_lost_its_hash(
+    const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    struct value value;
+    if (bucket < NODE_CHORE_BUCKETS || entry->key.size != FIELD_EXPIRY_KEY_SIZE) return false;
+    if (entry->value.size > KEY_SIZE_MAX) return true;
+    enum err err = node_get_in(filling->host->node, NODE_PENDING, filling->execution->range,
+        bucket - NODE_CHORE_BUCKETS, entry->value, &value);
+    return err == ERR_NOT_FOUND || (err == OK && value_type(value.flags) != TYPE_HASH);
+}
+
 static bool may_be_evicted(
     const struct node *node, uint16_t bucket, const struct forward_entry *entry)
 {
@@ -293,6 +306,7 @@ static enum taken take_entries(
         if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
         if (filling->sealed && node_is_of_collections(bucket) && bucket < NODE_CHORE_BUCKETS)
             continue;
+        if (has_lost_its_hash(filling, bucket, &entry)) continue;
         if ((entry.version & VALUE_LARGE) != 0 || bucket >= NODE_CHORE_BUCKETS)
             filling->seals = true;
         enum err removal = find_removal(filling, bucket, &entry);
@@ -393,9 +407,10 @@ static bool forget_done(const struct filling *filling)
             room = node_clear(node, buckets[i], range);
     }
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && room; bucket++) {
-        if (op_has_data(node, range, bucket) ||
-            node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) > 0)
-            room = node_clear(node, bucket, range);
+        uint16_t charges = NODE_CHARGE_BUCKETS + bucket; /* of those replies and results */
+        if (op_has_data(node, range, bucket)) room = node_clear(node, bucket, range);
+        if (room && node_count(node, NODE_PENDING, range, charges) > 0)
+            room = node_clear(node, charges, range);
     }
     return room;
 }

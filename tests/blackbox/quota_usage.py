@@ -2,8 +2,10 @@
 """What counts for a bucket's quota of bytes, and from when to when (docs/QUOTAS.md)."""
 
 import json
+import os
 
 from cluster import Cluster, Node, RespError, check, eventually, main
+from lib import run, temp_folder
 
 ELEMENT = "x" * 100
 COUNT = 2000
@@ -175,6 +177,33 @@ def test_jobs_count():
         client.must("DEL", "k")
         states = [outcome("echo", "v" * 5000) for _ in range(20)]
         check(sum(not is_over(state) for state in states) == 9 and 45000 < used(client) <= 50000, used(client))
+
+
+def restore(source, target):
+    file = os.path.join(temp_folder(), "backup")
+    check(run("backup", "--out", file, "--node", source.http_address).code == 0)
+    done = run("restore", "--in", file, "--node", target.http_address)
+    check(done.code == 0, done)
+
+
+def test_a_restore_leaves_no_field_expiry_without_its_hash():
+    with Node(args=["--ranges", "2"]) as source, Node(args=["--ranges", "2"]) as target:
+        run_all(source.client(), [("HSETEX", f"hash{i}", "EX", 86400, "FIELDS", 1, "f", "v") for i in range(1000)])
+        client = target.client()
+        client.must("BUCKET", "SET", 0, "MAXBYTES", 10000, "EVICTION", "allkeys-lru")
+        restore(source, target)
+        eventually(lambda: 0 < client.must("DBSIZE") == chores(target), what="one record for each hash")
+        client.must("SET", "key", "value")
+
+
+def test_replies_that_a_restore_removes_stop_counting():
+    with Node(args=["--ranges", "2"]) as source, Node(args=["--ranges", "2"]) as target:
+        client = target.client()
+        client.must("BUCKET", "SET", 0, "MAXBYTES", 10000)
+        run_all(client, [("DURAMEN.ONCE", "client", 1, "INCR", "key"), ("FLUSHALL",)])
+        check(used(client) > 0)
+        restore(source, target)
+        eventually(lambda: used(client) == 0, what="an empty bucket")
 
 
 def test_through_three_nodes():
