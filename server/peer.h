@@ -26,13 +26,13 @@ void server_complain(const char *format, ...) __attribute__((format(printf, 1, 2
 #define SERVER_FAIL(code, ...) (server_complain(__VA_ARGS__), (code))
 enum { EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_DAMAGED = 3, EXIT_DURABILITY = 4 };
 
-/* The addresses that the other members, and through them clients, are told: with the host names of the settings, which
- * are what certificates name. "" for a TLS port that the node does not have. */
+/* The addresses that this node announces to members and clients. They keep the host names of the settings, because
+ * clients check those against the certificate. "" for a TLS port that the node does not have. */
 struct peer_addresses {
     char resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
     char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX];
 };
-/* Works them out, once all ports are bound. */
+/* Fills in these addresses. Call it after all ports are bound. */
 void peer_name_addresses(struct server *server);
 const struct peer_addresses *peer_addresses(const struct server *server);
 

@@ -1,6 +1,5 @@
 #define _GNU_SOURCE
 #include "server/cli/status.h"
-#include "server/cli/result.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include "base/text.h"
 #include "server/cli/layout.h"
 #include "server/cli/operator.h"
+#include "server/cli/result.h"
 
 /* duramen status: once, until the cluster is well, or again and again. */
 
