@@ -221,11 +221,14 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
 
 static const struct waiter_kind inquires = {.end = on_end, .wake = on_wake};
 
-/* Blocks the client if some range is asked. NULL: no memory. */
-static struct inquiry *inquiry_begin(struct call *call, bool of_leaders)
+/* Returns the inquiry of the call, which blocks the client if it is new and some range is asked. NULL: no memory. */
+static struct inquiry *inquiry_for(struct call *call, bool of_leaders)
 {
     struct op_host *host = call->host;
-    struct inquiry *inquiry = waiter_new(&inquires, sizeof *inquiry, host, call->client);
+    struct inquiry *inquiry = waiter_find(call->client, &inquires);
+    if (inquiry != NULL && call->client->comes_again) return inquiry;
+    if (inquiry != NULL) waiter_end(&inquiry->waiter); /* its INFO was refused in the end */
+    inquiry = waiter_new(&inquires, sizeof *inquiry, host, call->client);
     if (inquiry == NULL) return NULL;
     inquiry->of_leaders = of_leaders;
     inquiry->began_ns = host->turn_ns(host->ctx);
@@ -236,7 +239,7 @@ static struct inquiry *inquiry_begin(struct call *call, bool of_leaders)
         .ask = ask,
         .take = take,
         .done = on_done};
-    if (!call->in_exec && !call->client->adds_up && node_level(host->node) >= LEVEL_ANY_NODE &&
+    if (!call->client->adds_up && node_level(host->node) >= LEVEL_ANY_NODE &&
         scatter_start(&inquiry->scatter) == OK) {
         call->client->blocked = true;
         waiter_sleep(&inquiry->waiter, inquiry->began_ns + ASK_FOR_NS, AWAITS_NOTHING);
@@ -246,51 +249,62 @@ static struct inquiry *inquiry_begin(struct call *call, bool of_leaders)
 
 enum source { SOURCE_NONE, SOURCE_LOCAL, SOURCE_REMOTE };
 
-static enum source source_of(const struct inquiry *inquiry, uint16_t range)
+static enum source source_of(const struct call *call, uint64_t began_ns, uint16_t range)
 {
-    const struct op_host *host = inquiry->waiter.host;
     /* as with DBSIZE, such a client adds up the replies of all nodes */
-    if (inquiry->waiter.client->adds_up && node_leader_elsewhere(host->node, range) != 0)
-        return SOURCE_NONE;
-    bool replied = host->key_counts[range].remote_ns > inquiry->began_ns;
-    return replied || !node_has(host->node, range) ? SOURCE_REMOTE : SOURCE_LOCAL;
+    if (call->client->adds_up && node_leader_elsewhere(call->node, range) != 0) return SOURCE_NONE;
+    bool replied = call->host->key_counts[range].remote_ns > began_ns;
+    return replied || !node_has(call->node, range) ? SOURCE_REMOTE : SOURCE_LOCAL;
+}
+
+/* Scans the local ranges behind *scanned. False: this turn's share is used up, which never stops a call in a hurry. */
+static bool scan_local(const struct call *call, uint64_t began_ns, bool hurries, uint32_t *scanned)
+{
+    struct op_host *host = call->host;
+    uint64_t until_ns = hurries ? op_clock_ns(host) + HURRIED_NS : 0;
+    for (; *scanned < node_ranges(host->node); ++*scanned) {
+        uint16_t range = (uint16_t)(*scanned + 1);
+        if (source_of(call, began_ns, range) == SOURCE_LOCAL &&
+            !scan(host, range, &host->key_counts[range], began_ns, until_ns) && !hurries)
+            return false;
+    }
+    return true;
+}
+
+static void add_all(const struct call *call, uint64_t began_ns, struct key_counts *sum)
+{
+    for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
+        const struct range_counts *counts = &call->host->key_counts[range];
+        enum source source = source_of(call, began_ns, (uint16_t)range);
+        if (source == SOURCE_LOCAL) add_local(call->node, (uint16_t)range, counts, sum);
+        for (size_t i = 0; source == SOURCE_REMOTE && i < NODE_BUCKETS_NUMBERED; i++) {
+            sum->of[i].keys += counts->remote.of[i].keys;
+            sum->of[i].expiring += counts->remote.of[i].expiring;
+        }
+    }
 }
 
 bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out)
 {
-    struct op_host *host = call->host;
-    struct inquiry *inquiry = waiter_find(call->client, &inquires);
-    uint32_t ranges = node_ranges(host->node);
-    if (inquiry != NULL && !call->client->comes_again) { /* its INFO was refused in the end */
-        waiter_end(&inquiry->waiter);
-        inquiry = NULL;
-    }
-    if (inquiry == NULL && range_of(host, 0) != NULL) inquiry = inquiry_begin(call, of_leaders);
-    if (inquiry == NULL) {
-        call->answer.out->failed = true;
-        *counts_out = (struct key_counts){0};
+    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    bool has_memory = range_of(call->host, 0) != NULL;
+    *counts_out = (struct key_counts){0};
+    /* A transaction or script cannot wait. Its client may be blocked already, or belong to another node. */
+    if (has_memory && call->in_exec) {
+        (void)scan_local(call, now_ns, true, &(uint32_t){0});
+        add_all(call, now_ns, counts_out);
         return true;
     }
-    if (call->client->blocked) return false;
-    /* a transaction cannot go on in a later turn, and other scans may use up the share of every turn */
-    bool hurries = call->in_exec || host->turn_ns(host->ctx) > inquiry->began_ns + 2 * ASK_FOR_NS;
-    uint64_t until_ns = hurries ? op_clock_ns(host) + HURRIED_NS : 0;
-    for (; inquiry->scanned < ranges; inquiry->scanned++) {
-        uint16_t range = (uint16_t)(inquiry->scanned + 1);
-        if (source_of(inquiry, range) == SOURCE_LOCAL &&
-            !scan(host, range, &host->key_counts[range], inquiry->began_ns, until_ns) && !hurries)
-            return false;
+    struct inquiry *inquiry = has_memory ? inquiry_for(call, of_leaders) : NULL;
+    if (inquiry == NULL) {
+        call->answer.out->failed = true;
+        return true;
     }
-    *counts_out = (struct key_counts){0};
-    for (uint32_t range = 1; range <= ranges; range++) {
-        const struct range_counts *counts = &host->key_counts[range];
-        enum source source = source_of(inquiry, (uint16_t)range);
-        if (source == SOURCE_LOCAL) add_local(host->node, (uint16_t)range, counts, counts_out);
-        for (size_t i = 0; source == SOURCE_REMOTE && i < NODE_BUCKETS_NUMBERED; i++) {
-            counts_out->of[i].keys += counts->remote.of[i].keys;
-            counts_out->of[i].expiring += counts->remote.of[i].expiring;
-        }
-    }
+    /* other scans may use up the share of every turn */
+    bool hurries = now_ns > inquiry->began_ns + 2 * ASK_FOR_NS;
+    if (call->client->blocked || !scan_local(call, inquiry->began_ns, hurries, &inquiry->scanned))
+        return false;
+    add_all(call, inquiry->began_ns, counts_out);
     waiter_end(&inquiry->waiter);
     return true;
 }

@@ -120,6 +120,10 @@ def test_info_keyspace_covers_the_cluster():
             writer.must("EXPIRE", i, 999)
             for client in clients:
                 expect(keyspace(client, section), ["db2:keys=100,expires=%d" % (i + 1)])
+        for client in clients:  # for two of them another node runs the GET and the script
+            replies = client.pipeline(commands("MULTI; GET k; INFO keyspace; EXEC"))[-1]
+            replies.append(client.must("EVAL", "return redis.call('INFO', 'keyspace')", 1, "k"))
+            check(replies[0] is None and all(b"db2:keys=100," in text for text in replies[1:]), replies)
         cluster[2].freeze()
         expect(keyspace(clients[0]), ["db2:keys=100,expires=3"], "a silent range counts as it last replied")
         cluster[2].thaw()
