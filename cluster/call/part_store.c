@@ -11,7 +11,8 @@
  *   sweeping          key as a part's              value: what collection_sweep() takes
  *   expiring fields   slot | hash of the user's key    value: that key
  *
- * The chore of a hash goes with its key, or with its last expiry. One that 0.7.0 has left only removes itself. */
+ * The chore of a hash goes with its key, or with its last expiry. One that 0.7.0 has left removes itself when it is
+ * due, or goes when its bucket is counted for a quota. */
 
 enum {
     /* Parts, or fields, for each time a chore is due; fewer when the turn has no time left. */

@@ -56,11 +56,11 @@ static bool clear_sizes(struct node *node, uint16_t range, uint16_t bucket)
 }
 
 static bool put_counted(struct node *node, uint16_t range, uint16_t bucket,
-    const struct use_record *record, const struct use_sizes *sizes)
+    const struct use_record *record, const struct use_found *found)
 {
     uint8_t key[USE_KEY_SIZE];
-    for (size_t i = 0; i < sizes->all.count; i++) {
-        if (!txn_put_size(node, range, bucket, &sizes->all.at[i])) return false;
+    for (size_t i = 0; i < found->sizes.count; i++) {
+        if (!txn_put_size(node, range, bucket, &found->sizes.at[i])) return false;
     }
     store_u16_be(key, bucket);
     uint8_t *at = node_put_in(
@@ -69,22 +69,38 @@ static bool put_counted(struct node *node, uint16_t range, uint16_t bucket,
     return at != NULL;
 }
 
+/* 0.7.0 left the field expiry of a deleted hash in place, and no eviction could free its bytes. False: no room. */
+static bool remove_if_stale(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    uint16_t chores = NODE_CHORE_BUCKETS + bucket;
+    struct value chore, hash;
+    if (node_get_in(node, NODE_PENDING, range, chores, key, &chore) != OK ||
+        chore.bytes.size > KEY_SIZE_MAX)
+        return true;
+    enum err err = read_with_expired(node, NODE_PENDING, range, bucket, chore.bytes, &hash);
+    bool stale = err == ERR_NOT_FOUND || (err == OK && value_type(hash.flags) != TYPE_HASH);
+    return !stale || node_delete_in(node, range, chores, key);
+}
+
 static bool count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit)
 {
     uint8_t room[KEY_SIZE_MAX_STORED];
     struct use_record record = {.legacy = node_level(node) < LEVEL_USAGE};
-    struct use_sizes sizes = {0};
+    struct use_found step = {0};
     if (!numbers_enter(node, group->id, bucket)) return false;
     bool found = find_record(node, group, bucket, &record);
     if (!found && !clear_sizes(node, group->id, bucket)) return false;
     if (is_outdated(node, &record)) upgrade(&record);
     struct use_record further = record;
-    bool advanced = use_count(node, group, bucket, limit, &further, &sizes, room) == OK;
-    if (!advanced) sizes.all.count = 0;
+    bool advanced = use_count(node, group, bucket, limit, &further, &step, room) == OK;
+    if (!advanced) step.sizes.count = step.expiry_count = 0;
     bool done = (advanced || !found) &&
-        put_counted(node, group->id, bucket, advanced ? &further : &record, &sizes);
-    free(sizes.all.at);
+        put_counted(node, group->id, bucket, advanced ? &further : &record, &step);
+    free(step.sizes.at);
     if (done) use_set_counts(lead_of(group), bucket, true);
+    for (uint32_t i = 0; i < step.expiry_count && done; i++)
+        done = remove_if_stale(
+            node, group->id, bucket, bytes_of(step.expiries[i], FIELD_EXPIRY_KEY_SIZE));
     return done;
 }
 

@@ -1,7 +1,5 @@
 #include "cluster/node/use.h"
 
-#include "cluster/node/chore.h"
-
 /* What a bucket uses in a range is a record of that range, written with each effect on the bucket. So it is replicated,
  * rolled back, moved and backed up with the keys, and a new leader has nothing to find out. The engine could not say it
  * instead: it has no bytes, and learns late whether a key is new, as that takes a search which only buckets with a
@@ -301,39 +299,41 @@ struct slice {
     struct bytes from, until;
     bool ends;
     struct use_record *record;
-    struct use_sizes *sizes; /* not NULL: the keys are parts, and are summed by collection here */
+    struct use_found *found;
+    bool by_collection; /* the keys are parts, and are summed in found->sizes */
     enum err err;
 };
 
 static enum err add_found(struct slice *slice, struct bytes key, struct quota_amount amount)
 {
     struct use_record *record = slice->record;
-    if (slice->sizes == NULL) {
+    if (!slice->by_collection) {
         record->keys += record->stage == USE_KEYS ? amount.of[QUOTA_KEYS] : 0;
         record->bytes[record->stage] += amount.of[QUOTA_BYTES];
         if (record->stage == USE_FIELD_EXPIRIES && record->upgrading)
             record->exempt += amount.of[QUOTA_BYTES];
         return OK;
     }
-    size_t i = slice->sizes->all.count;
+    size_t i = slice->found->sizes.count;
     while (
-        i > 0 && !bytes_have_prefix(key, bytes_of(slice->sizes->all.at[i - 1].id, VALUE_ID_SIZE)))
+        i > 0 && !bytes_have_prefix(key, bytes_of(slice->found->sizes.at[i - 1].id, VALUE_ID_SIZE)))
         i--;
     if (i == 0) {
         if (key.size < VALUE_ID_SIZE) return OK;
-        if (!ARRAY_ROOM(&slice->sizes->all, 1)) return ERR_NOMEM;
-        i = ++slice->sizes->all.count;
-        slice->sizes->all.at[i - 1].bytes = 0;
-        memcpy(slice->sizes->all.at[i - 1].id, key.at, VALUE_ID_SIZE);
+        if (!ARRAY_ROOM(&slice->found->sizes, 1)) return ERR_NOMEM;
+        i = ++slice->found->sizes.count;
+        slice->found->sizes.at[i - 1].bytes = 0;
+        memcpy(slice->found->sizes.at[i - 1].id, key.at, VALUE_ID_SIZE);
     }
-    slice->sizes->all.at[i - 1].bytes += amount.of[QUOTA_BYTES];
+    slice->found->sizes.at[i - 1].bytes += amount.of[QUOTA_BYTES];
     return OK;
 }
 
 /* A damaged value has no size that anybody knows. Whatever replaces it has the bucket counted anew. */
 static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room)
 {
-    enum { SLICE_BYTES = 4 << 20, SLICE_SIZES = 64 };
+    enum { SLICE_BYTES = 4 << 20 };
+    struct use_found *found = slice->found;
     struct engine_cursor *cursor;
     struct bytes from = effect_stored_key(room, slice->bucket, slice->from), stored;
     enum err err;
@@ -344,12 +344,16 @@ static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room
         if (err != OK && err != ERR_CORRUPT && err != ERR_NOT_FOUND) slice->err = err;
         if ((err != OK && err != ERR_CORRUPT) || load_u16_be(stored.at) != slice->bucket) break;
         struct bytes key = bytes_skip(stored, 2);
+        bool is_expiry =
+            slice->record->stage == USE_FIELD_EXPIRIES && key.size == FIELD_EXPIRY_KEY_SIZE;
         if (limit == 0 || bytes > SLICE_BYTES ||
-            (slice->sizes != NULL && slice->sizes->all.count == SLICE_SIZES)) {
+            (slice->by_collection && found->sizes.count == USE_FOUND_MAX) ||
+            (is_expiry && found->expiry_count == USE_FOUND_MAX)) {
             slice->until = bytes_of(memcpy(room, key.at, key.size), key.size);
             slice->ends = false;
             break;
         }
+        if (is_expiry) memcpy(found->expiries[found->expiry_count++], key.at, key.size);
         struct quota_amount amount = {{1, 0}};
         if (err != OK) value.bytes.size = 0;
         (void)!use_weigh(slice->record->stage, key, value.bytes, &amount.of[QUOTA_BYTES]);
@@ -376,21 +380,21 @@ static void add_pending(void *ctx, const struct pending_entry *entry)
 static enum err add_sizes(const struct slice *slice, uint16_t bucket)
 {
     size_t kept = 0;
-    for (size_t i = 0; i < slice->sizes->all.count; i++) {
-        struct use_size size = slice->sizes->all.at[i];
+    for (size_t i = 0; i < slice->found->sizes.count; i++) {
+        struct use_size size = slice->found->sizes.at[i];
         int64_t found = size.bytes;
         enum err err = resize(slice->node, slice->group, bucket, &size);
         if (err == ERR_NOT_FOUND) continue;
         TRY(err);
         slice->record->bytes[USE_PARTS] += found;
-        slice->sizes->all.at[kept++] = size;
+        slice->found->sizes.at[kept++] = size;
     }
-    slice->sizes->all.count = kept;
+    slice->found->sizes.count = kept;
     return OK;
 }
 
 enum err use_count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit,
-    struct use_record *record, struct use_sizes *sizes, uint8_t room[KEY_SIZE_MAX_STORED])
+    struct use_record *record, struct use_found *found, uint8_t room[KEY_SIZE_MAX_STORED])
 {
     while (record->stage != USE_KINDS) {
         bool of_parts = record->stage == USE_PARTS;
@@ -400,12 +404,13 @@ enum err use_count(struct node *node, const struct group *group, uint16_t bucket
             .from = record->next,
             .ends = true,
             .record = record,
-            .sizes = of_parts && !record->legacy ? sizes : NULL};
+            .found = found,
+            .by_collection = of_parts && !record->legacy};
         if (pending_cleared(&group->pending, slice.bucket)) return ERR_AGAIN;
         TRY(add_committed(&slice, limit, room));
         pending_each(&group->pending, slice.bucket, add_pending, &slice);
         TRY(slice.err);
-        if (slice.sizes != NULL) TRY(add_sizes(&slice, bucket));
+        if (slice.by_collection) TRY(add_sizes(&slice, bucket));
         record->next = slice.until;
         if (!slice.ends) return OK;
         record->stage = of_parts && record->legacy ? USE_KINDS : record->stage + 1;

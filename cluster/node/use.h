@@ -1,6 +1,7 @@
 #ifndef CLUSTER_NODE_USE_H
 #define CLUSTER_NODE_USE_H
 
+#include "cluster/node/chore.h"
 #include "cluster/node/node_internal.h"
 
 /* The records in which ranges count what buckets use; for txn.c, quota.c and use_check.c. Nothing here writes an
@@ -56,13 +57,16 @@ struct use_size {
     uint8_t id[VALUE_ID_SIZE];
     int64_t bytes;
 };
-struct use_sizes {
-    ARRAY(struct use_size) all;
+/* What a step of the walk leaves to its caller. */
+enum { USE_FOUND_MAX = 64 };
+struct use_found {
+    ARRAY(struct use_size) sizes; /* to be written together with the record, and freed */
+    uint32_t expiry_count;
+    uint8_t expiries[USE_FOUND_MAX][FIELD_EXPIRY_KEY_SIZE]; /* keys of the counted field expiries */
 };
-/* Counts up to `limit` further entries of each kind; the next key is kept in `room`. The caller writes the size
- * records that are appended to `sizes` together with the record, and frees them. */
+/* Counts up to `limit` further entries of each kind; the next key is kept in `room`. */
 enum err use_count(struct node *node, const struct group *group, uint16_t bucket, uint32_t limit,
-    struct use_record *record, struct use_sizes *sizes,
+    struct use_record *record, struct use_found *found,
     uint8_t room[KEY_SIZE_MAX_STORED]) MUST_CHECK;
 
 /* Finds out which buckets the range counts, once in a term. */

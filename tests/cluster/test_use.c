@@ -114,9 +114,33 @@ Test(use, a_charge_counts_until_it_expires, .fini = end)
     cr_assert_eq(counted_bytes(), 0);
 }
 
+static const struct release older = {.lowest = 1, .highest = LEVEL_USERS, .version = "0.7.0"};
+
+/* 0.7.0 left these when a hash was deleted. No eviction could free their bytes. */
+Test(use, field_expiries_without_a_hash_go_with_the_upgrade, .fini = end)
+{
+    world.release = &older;
+    start();
+    put_collection('a');
+    for (uint8_t name = 'a'; name != 'z'; name++)
+        put_field_expiry(name);
+    cr_assert_eq(counted_bytes(), COLLECTION_BYTES);
+    world.release = NULL;
+    restart();
+    run(1000);
+    cr_assert_eq(counted_bytes(), COLLECTION_BYTES);
+    cr_assert_eq(node_count(world.node, NODE_PENDING, 1, NODE_CHORE_BUCKETS), 1);
+    for (int i = 0; i < 30; i++) {
+        put_collection('b');
+        put_field_expiry('b');
+        delete_key('b');
+    }
+    delete_key('a');
+    cr_assert_eq(counted_bytes(), 0);
+}
+
 Test(use, the_upgrade_does_not_raise_the_usage, .fini = end)
 {
-    static const struct release older = {.lowest = 1, .highest = LEVEL_USERS, .version = "0.7.0"};
     world.release = &older;
     start();
     for (uint8_t name = 'a'; name != 'd'; name++) {
