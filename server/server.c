@@ -201,6 +201,7 @@ static bool on_turn_end(void *ctx)
     struct server *server = ctx;
     if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
     http_turn(server);
+    monitors_update(server);
     node_turn_end(server->node, is_alone(server));
     sessions_turn_end(server);
     if (server->stopping) {

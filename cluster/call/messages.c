@@ -71,6 +71,10 @@ static void on_deliver(
     void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
 {
     struct op_host *host = ctx;
+    if (message->kind == TOPIC_MONITOR) {
+        if (host->messages->show != NULL) host->messages->show(host->ctx, message->payload);
+        return;
+    }
     struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
     if (client == NULL) return; /* it has left */
     struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
@@ -139,7 +143,10 @@ struct messages *call_messages(struct call *call)
 
 struct pubsub_stats messages_stats(const struct op_host *host)
 {
-    return host->messages == NULL ? (struct pubsub_stats){0} : pubsub_stats(host->messages->pubsub);
+    if (host->messages == NULL) return (struct pubsub_stats){0};
+    struct pubsub_stats stats = pubsub_stats(host->messages->pubsub);
+    stats.subscribers -= stats.topics[TOPIC_MONITOR]; /* that is no client */
+    return stats;
 }
 
 bool messages_may_publish(struct op_host *host)
@@ -180,6 +187,7 @@ void messages_close(struct op_host *host)
     host->notifies = 0;
     if (messages == NULL) return;
     ASSERT(messages->withheld.count == 0);
+    messages_monitor(host, NULL);
     pubsub_free(messages->pubsub);
     for (size_t i = 0; i < messages->parcels.count; i++)
         buffer_deinit(&RING_AT(&messages->parcels, i)->records);
@@ -356,6 +364,46 @@ bool client_awaits_confirmation(const struct op_client *client)
     return listener != NULL && client->withheld && listener->turn != client->host->turn;
 }
 
+void client_withhold(struct op_client *client)
+{
+    struct listener *listener = client->host->messages == NULL ? NULL : listener_of(client);
+    if (listener != NULL) withhold(listener); /* else it is answered a moment too early */
+}
+
+/* ---- MONITOR ---- */
+
+void messages_monitor(struct op_host *host, void (*show)(void *ctx, struct bytes line))
+{
+    if (show != NULL && node_level(host->node) < LEVEL_ANY_NODE) return;
+    struct messages *messages = show != NULL ? op_messages(host) : host->messages;
+    if (messages == NULL || messages->show == show) return;
+    if (show == NULL) {
+        pubsub_unsubscribe(messages->pubsub, &messages->monitor, TOPIC_MONITOR, bytes_of("", 0));
+    } else if (!pubsub_subscribe(
+                   messages->pubsub, &messages->monitor, TOPIC_MONITOR, bytes_of("", 0))) {
+        return;
+    }
+    messages->show = show;
+}
+
+bool messages_are_monitored(const struct op_host *host)
+{
+    const struct messages *messages = host->messages;
+    return messages != NULL &&
+        pubsub_count(messages->pubsub, TOPIC_MONITOR, bytes_of("", 0), false) >
+        messages->monitor.subscriptions[TOPIC_MONITOR].count;
+}
+
+void messages_tell_monitors(struct op_host *host, struct bytes line)
+{
+    if (!messages_are_monitored(host)) return;
+    struct messages *messages = host->messages;
+    void (*show)(void *, struct bytes) = messages->show;
+    messages->show = NULL;
+    (void)pubsub_publish(messages->pubsub, TOPIC_MONITOR, bytes_of("", 0), line);
+    messages->show = show;
+}
+
 /* ---- notify-keyspace-events ---- */
 
 void messages_take_classes(struct op_host *host, uint32_t classes)
@@ -367,8 +415,7 @@ void messages_take_classes(struct op_host *host, uint32_t classes)
 void client_set_classes(struct op_client *client, uint32_t classes)
 {
     struct op_host *host = client->host;
-    struct listener *listener = listener_of(client);
     messages_take_classes(host, classes);
     pubsub_set(host->messages->pubsub, classes, (uint64_t)node_now_ms(host->node));
-    if (listener != NULL) withhold(listener); /* else it is answered a moment too early */
+    client_withhold(client);
 }

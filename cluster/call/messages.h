@@ -21,6 +21,9 @@ struct messages {
     struct list withheld; /* listeners whose changes other nodes have yet to confirm */
     struct list leavers; /* whose clients are gone, but not yet all their subscriptions */
     struct buffer encoded[2]; /* the message that is being delivered, in RESP 2 and 3 */
+    struct subscriber monitor; /* stands for all monitors of this node */
+    void (*show)(void *ctx,
+        struct bytes line); /* messages_monitor()'s; NULL while this node publishes a line */
     /* cluster/call/outbox.c's */
     bool follows; /* what is staged ends with the open transaction, of this client and range: */
     struct op_client *publisher; /* NULL: of nobody here */
@@ -56,6 +59,19 @@ void client_unsubscribe_all(struct op_client *client);
 /* After each of these its output is `withheld` until the other nodes know of it. True: that is so since an earlier
  * turn, and further changes would only prolong it. */
 bool client_awaits_confirmation(const struct op_client *client);
+
+/* Withholds the client's output likewise, until the other nodes know of all that this node has subscribed to. */
+void client_withhold(struct op_client *client);
+
+/* ---- MONITOR ---- */
+
+/* Has show() called with op_host.ctx for each line of other nodes; NULL ends that. Does nothing below LEVEL_ANY_NODE or
+ * without memory, so call it again in each turn. */
+void messages_monitor(struct op_host *host, void (*show)(void *ctx, struct bytes line));
+/* Another node has a monitor. */
+bool messages_are_monitored(const struct op_host *host);
+/* Sends a line to the monitors of other nodes. */
+void messages_tell_monitors(struct op_host *host, struct bytes line);
 
 /* ---- notify-keyspace-events (cluster/call/classes.c) ---- */
 

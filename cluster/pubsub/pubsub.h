@@ -15,8 +15,9 @@
 
 struct pubsub;
 
-/* A topic is what can be subscribed to: a name of one of these kinds. Patterns match plain channels only. */
-enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_KINDS };
+/* A topic is what can be subscribed to: a name of one of these kinds. Patterns match plain channels only.
+ * TOPIC_MONITOR carries the lines of MONITOR, and no client can name it. */
+enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_MONITOR, TOPIC_KINDS };
 
 /* Embedded by its owner; zero-initialised it has no subscriptions. */
 struct subscriber {

@@ -50,7 +50,7 @@ static bool take_message(struct pubsub *pubsub, struct forward_reader *reader)
 {
     uint8_t kind = forward_get_u8(reader);
     struct pubsub_message message = {.channel = forward_get_text(reader)};
-    if (reader->failed || (kind != TOPIC_CHANNEL && kind != TOPIC_SHARD)) return false;
+    if (reader->failed || kind == TOPIC_PATTERN || kind >= TOPIC_KINDS) return false;
     message.payload = reader->rest;
     topics_match(pubsub, (enum topic_kind)kind, message.channel, topic_deliver, &message);
     return true;

@@ -159,10 +159,10 @@ enum { MATCH_WORK_MAX = 16 * GLOB_WORK_MAX };
 void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
     void (*each)(struct pubsub *pubsub, struct topic *topic, void *ctx), void *ctx)
 {
-    ASSERT(kind == TOPIC_CHANNEL || kind == TOPIC_SHARD);
+    ASSERT(kind != TOPIC_PATTERN);
     struct topic *named = topic_find(pubsub, kind, channel);
     if (named != NULL) each(pubsub, named, ctx);
-    if (kind == TOPIC_SHARD) return;
+    if (kind != TOPIC_CHANNEL) return;
     uint64_t work = 0;
     LIST_EACH (&pubsub->topics[TOPIC_PATTERN], struct topic, of_kind, pattern) {
         if (work > MATCH_WORK_MAX) break;

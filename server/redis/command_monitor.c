@@ -1,14 +1,15 @@
 #include <stdio.h>
 
 #include "base/escape.h"
+#include "cluster/call/messages.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/rights.h"
 #include "server/ops/activity.h"
 #include "server/ops/slowlog.h"
 #include "server/redis/command.h"
 
-/* MONITOR: a line for each command that a client gives to this node, wherever it runs then, and for each that a script
- * runs here. A command is shown when it is taken, so one of a transaction when it is queued.
+/* MONITOR: a line for each command that a client gives to any node, and for each that a script runs. A command is
+ * shown when it is taken, so one of a transaction when it is queued. Lines of other nodes come as messages of pub/sub.
  *
  * Lines are pushes, and a monitor that does not keep up is disconnected as any listener is. */
 
@@ -42,6 +43,19 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
 
 static const struct waiter_kind monitors = {.review = on_review};
 
+/* `except` may be NULL. */
+static void push_line(struct server *server, const struct op_client *except, struct bytes line)
+{
+    LIST_EACH (&server->monitors, struct session, in_monitors, monitor) {
+        if (&monitor->client != except) client_push(&monitor->client, line);
+    }
+}
+
+static void on_remote_line(void *ctx, struct bytes line)
+{
+    push_line(ctx, NULL, line);
+}
+
 void monitor_show(struct server *server, const struct call *call, const char *who)
 {
     struct buffer line = {0};
@@ -52,9 +66,9 @@ void monitor_show(struct server *server, const struct call *call, const char *wh
         (long long)(us % 1000000), (unsigned)call->bucket, who);
     append_arguments(&line, call);
     buffer_printf(&line, "\r\n");
-    LIST_EACH (&server->monitors, struct session, in_monitors, monitor) {
-        if (line.failed || monitor->client.closing || &monitor->client == call->client) continue;
-        client_push(&monitor->client, buffer_view(&line));
+    if (!line.failed) {
+        push_line(server, call->client, buffer_view(&line));
+        messages_tell_monitors(&server->op, buffer_view(&line));
     }
     buffer_deinit(&line);
 }
@@ -68,16 +82,25 @@ static void on_given(void *ctx, const struct call *given)
         monitor_show(ctx, &call, call.client->address);
 }
 
+void monitors_update(struct server *server)
+{
+    bool here = server->monitors.count > 0;
+    /* a client of Redis Cluster monitors each node, and would see every line several times */
+    bool of_all = here && server->config.redis_cluster != REDIS_CLUSTER_YES;
+    messages_monitor(&server->op, of_all ? on_remote_line : NULL);
+    bool wanted = here || messages_are_monitored(&server->op);
+    if (wanted == (server->monitor_given != NULL)) return;
+    server->monitor_given = wanted ? on_given : NULL;
+    activity_listen(server);
+}
+
 void monitor_end(struct session *session)
 {
-    struct server *server = session->server;
     if (!list_is_linked(&session->in_monitors)) return;
     list_remove(&session->in_monitors);
     struct waiter *waiter = waiter_find(&session->client, &monitors);
     if (waiter != NULL) waiter_end(waiter);
     session->client.listens--;
-    if (server->monitors.count == 0) server->monitor_given = NULL;
-    activity_listen(server);
 }
 
 static void run_monitor(struct call *call)
@@ -94,15 +117,15 @@ static void run_monitor(struct call *call)
         }
         list_append(&session->server->monitors, &session->in_monitors);
         session->client.listens++;
-        session->server->monitor_given = on_given;
-        activity_listen(session->server);
+        monitors_update(session->server);
+        client_withhold(call->client);
     }
     reply_ok(call);
 }
 
 const struct command commands_monitor[] = {
     {"monitor", 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_ALL_KEYS | COMMAND_ALL_BUCKETS, 0, 0,
-        0, run_monitor, "server", "1.0.0", "O(1)",
-        "Listen for all commands that this node is given", "@admin @slow @dangerous"},
+        0, run_monitor, "server", "1.0.0", "O(1)", "Listen for all commands that clients send",
+        "@admin @slow @dangerous"},
     {.name = NULL},
 };

@@ -114,7 +114,7 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
         spent_ns / 1000000 >= (uint64_t)server->latency_threshold_ms)
         latency_record(server, call, spent_ns / 1000000);
     if (!call->in_script) return;
-    if (server->monitors.count > 0) monitor_show(server, call, "lua");
+    if (server->monitor_given != NULL) monitor_show(server, call, "lua");
     if (server->audit != NULL) audit_ran_in_script(server, call, before);
 }
 

@@ -111,6 +111,8 @@ void session_close(struct session *session);
 void sessions_retry(struct server *server);
 /* Some ticket is done, or came to nothing. */
 void sessions_on_tickets(struct server *server);
+/* Once in each turn: has commands reported while any node has a monitor (server/redis/command_monitor.c). */
+void monitors_update(struct server *server);
 /* End of a loop turn: outputs go out. */
 void sessions_turn_end(struct server *server);
 /* Periodic: idle and pre-auth time-outs, slow readers. */

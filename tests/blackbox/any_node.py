@@ -129,6 +129,29 @@ def test_info_keyspace_covers_the_cluster():
         cluster[2].thaw()
 
 
+def test_a_monitor_sees_the_clients_of_all_nodes():
+    def lines(monitor, count):
+        return sorted(monitor.read().split("] ", 1)[1] for _ in range(count))
+
+    script = "return redis.call('INCR', KEYS[1])"
+    with Cluster(3, ranges=1) as cluster:
+        clients = [node.client() for node in cluster]
+        eventually(lambda: all(client.cmd("EVAL", script, 1, "n") in range(999) for client in clients))
+        monitors = []
+        for node in cluster:
+            monitors.append(node.client(10))
+            monitors[-1].must("MONITOR")
+            for i, client in enumerate(clients):
+                client.must("SET", "k", i)
+            clients[1].must("EVAL", script, 1, "n")
+            wanted = ['"EVAL" "%s" "1" "n"' % script, '"INCR" "n"'] + ['"SET" "k" "%d"' % i for i in range(3)]
+            for monitor in monitors:
+                expect(lines(monitor, 5), wanted)
+        check(b"pubsub_clients:0" in clients[0].must("INFO", "clients"))
+        for monitor in monitors:
+            expect(lines(monitor, 1), ['"INFO" "clients"'], "no line comes twice")
+
+
 def test_a_write_right_after_an_expiry_does_not_hide_its_event():
     many = " ".join("f%d v" % i for i in range(200))
     cases = [("SET k v PX 2", "EXISTS k", write, "expired new " + event) for write, event in (
