@@ -98,9 +98,10 @@ static bool count(struct node *node, const struct group *group, uint16_t bucket,
         put_counted(node, group->id, bucket, advanced ? &further : &record, &step);
     free(step.sizes.at);
     if (done) use_set_counts(lead_of(group), bucket, true);
-    for (uint32_t i = 0; i < step.expiry_count && done; i++)
-        done = remove_if_stale(
-            node, group->id, bucket, bytes_of(step.expiries[i], FIELD_EXPIRY_KEY_SIZE));
+    for (uint32_t i = 0; i < step.expiry_count && done; i++) {
+        struct bytes key = bytes_of(step.expiries[i], FIELD_EXPIRY_KEY_SIZE);
+        done = remove_if_stale(node, group->id, bucket, key);
+    }
     return done;
 }
 

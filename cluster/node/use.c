@@ -29,7 +29,7 @@ static enum err get(struct node *node, const struct group *group, enum node_view
 {
     const struct pending_entry *entry;
     uint8_t stored[KEY_SIZE_MAX_STORED];
-    struct value value;
+    struct value value = {0};
     enum pending_found found = view == NODE_COMMITTED
         ? PENDING_MISS
         : pending_find(&group->pending, group->id, bucket, key, &entry);
