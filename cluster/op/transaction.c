@@ -281,13 +281,14 @@ static void run_exec(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "EXEC without MULTI");
         return;
     }
-    if (client->spoiled) {
+    /* A client that watches nothing does not expect null: it may have got this connection from a pool. */
+    if (client->spoiled || (client->refused_watch != 0 && client->watched == NULL)) {
         transaction_discard(client);
         answer_error(
             &call->answer, ANSWER_DISCARDED, "Transaction discarded because of previous errors.");
         return;
     }
-    if (client->watched != NULL || client->refused_watch != 0) {
+    if (client->watched != NULL) {
         call->read_pending = true;
         if (client->refused_watch != 0 || watched_changed(client)) {
             transaction_discard(client);

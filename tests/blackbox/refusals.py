@@ -37,7 +37,8 @@ def make_unsure_of_users(cluster):
 def test_a_node_that_is_unsure_of_its_users():
     with Cluster(3, ranges=1) as cluster:
         node = cluster[0]
-        execs, discards, resets, begins, selects, names, watches, repeats, silent = (node.client() for _ in range(9))
+        execs, discards, resets, begins, selects, names, silent = (node.client() for _ in range(7))
+        watches, repeats, differs = (node.client() for _ in range(3))
         for client in (execs, discards, resets):
             expect(client, "MULTI; INCR never", ["OK", "QUEUED"])
         make_unsure_of_users(cluster)
@@ -49,8 +50,8 @@ def test_a_node_that_is_unsure_of_its_users():
         expect(new, "SELECT 3; MULTI; INCR never", ["OK", "OK", "TRYAGAIN"])
         expect(selects, "SELECT 3", ["OK"])
         expect(names, "SELECT named", ["TRYAGAIN"])
-        expect(watches, "WATCH k", ["TRYAGAIN"])
-        expect(repeats, "WATCH k", ["TRYAGAIN"])
+        for client in (watches, repeats, differs):
+            expect(client, "WATCH k", ["TRYAGAIN"])
         silent.send("CLIENT", "REPLY", "OFF")
         silent.send("PING")
         expect(silent, "CLIENT REPLY ON", ["OK"])
@@ -64,7 +65,8 @@ def test_a_node_that_is_unsure_of_its_users():
         expect(selects, "SET three 3", ["OK"])
         expect(new, "GET three", [b"3"])
         expect(names, "INCR never; FLUSHDB; SELECT 0; EXISTS never three", ["ERR", "ERR", "OK", 0])
-        expect(watches, "MULTI; INCR k; EXEC; MULTI; INCR k; EXEC", ["OK", "QUEUED", None, "OK", "QUEUED", [1]])
+        expect(watches, "MULTI; INCR k; EXEC; MULTI; INCR k; EXEC", ["OK", "QUEUED", "EXECABORT", "OK", "QUEUED", [1]])
+        expect(differs, "WATCH other; MULTI; INCR k; EXEC", ["OK", "OK", "QUEUED", None])
         expect(repeats, "WATCH k; MULTI; INCR k; EXEC", ["OK", "OK", "QUEUED", [2]])
 
 
