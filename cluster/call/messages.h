@@ -22,8 +22,8 @@ struct messages {
     struct list leavers; /* whose clients are gone, but not yet all their subscriptions */
     struct buffer encoded[2]; /* the message that is being delivered, in RESP 2 and 3 */
     struct subscriber monitor; /* stands for all monitors of this node */
-    void (*show)(void *ctx,
-        struct bytes line); /* messages_monitor()'s; NULL while this node publishes a line */
+    /* Set by messages_monitor(). NULL while this node publishes a line, which its own monitors have already. */
+    void (*show)(void *ctx, struct bytes line);
     /* cluster/call/outbox.c's */
     bool follows; /* what is staged ends with the open transaction, of this client and range: */
     struct op_client *publisher; /* NULL: of nobody here */

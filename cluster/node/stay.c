@@ -260,8 +260,8 @@ bool node_serve_stays_within(struct node *node, struct node_execution *execution
     if (node->stays.queues.ready.count > 0 || node->host.failed) return false;
     node->txn.spare = RECEIPT_ROOM;
     execution->remembered = false;
-    execution->resent =
-        true; /* so it ends with a receipt, whose ticket covers all that came before */
+    /* so the evaluation ends with a receipt, whose ticket covers the earlier transactions too */
+    execution->resent = true;
     return true;
 }
 

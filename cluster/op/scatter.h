@@ -28,8 +28,7 @@ struct scatter {
     bool once; /* as node_request has it */
     bool begins; /* who has not done it may have done a part */
     bool copies; /* this node's own copies will do, where they are not new */
-    size_t
-        repeated; /* bytes that every request has a copy of: if many, fewer ranges are asked at a time */
+    size_t repeated; /* bytes copied into each request; more means fewer requests at a time */
     /* Whether a range is asked at all; NULL: each is. One at least. */
     bool (*wanted)(const struct scatter *scatter, uint16_t range);
     /* Appends the request to a range; `slot->place` is empty at its first one. */

@@ -40,8 +40,7 @@ struct interpreter {
     const struct script_run *run;
     struct compiled *loading;
     int resp; /* redis.setresp() */
-    bool
-        failed_deep; /* the run ended with an error at a call depth where Lua's stack can overflow */
+    bool failed_deep; /* the run failed at a call depth where Lua's stack can overflow */
     uint64_t random;
     struct cjson_settings cjson;
     struct buffer scratch; /* for a function that calls no other meanwhile */

@@ -759,7 +759,8 @@ const struct op_door session_door = {.answered = on_answered,
     .crowded = on_crowded,
     .waits = on_waits,
     .place = cluster_place,
-    .push = on_push, .derived = tracking_derived};
+    .push = on_push,
+    .derived = tracking_derived};
 
 /* ---- beginning and end ---- */
 

@@ -111,7 +111,7 @@ void session_close(struct session *session);
 void sessions_retry(struct server *server);
 /* Some ticket is done, or came to nothing. */
 void sessions_on_tickets(struct server *server);
-/* Once in each turn: has commands reported while any node has a monitor (server/redis/command_monitor.c). */
+/* Call in each turn. Turns the lines of MONITOR on while any node has a monitor (server/redis/command_monitor.c). */
 void monitors_update(struct server *server);
 /* End of a loop turn: outputs go out. */
 void sessions_turn_end(struct server *server);
