@@ -2,6 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/request_internal.h"
 #include "cluster/node/use.h"
 
 /* Transactions: effects collect side by side and become one entry of their range at commit. While this node is alone
@@ -20,10 +21,12 @@ static size_t logged_size(const struct node *node, size_t size)
     return size + node->txn.spare + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
 }
 
-/* A backup looks for a moment at which nothing is written: soon writes are taken again. */
+/* A backup looks for a moment at which nothing is written: soon writes are taken again. And blocked clients that
+ * this turn had no time for are served before the next write, which could take their elements away. */
 static bool is_held(const struct node *node)
 {
-    return node->backups.holding;
+    return node->backups.holding ||
+        (node->stays.tries == STAY_TRIES_MAX && node->stays.queues.ready.count > 0);
 }
 
 enum err node_admit(struct node *node, size_t size)

@@ -2,6 +2,7 @@
 """What a client sees does not depend on the node that it is connected to, nor on timing in the background."""
 
 import os
+import resource
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -45,6 +46,18 @@ def test_a_pipeline_serves_blocked_clients_after_each_command():
                 one = waiter(node, wait)
                 client.pipeline(commands(write + "; DEL q"))
                 expect(one.read(), reply, node.name)
+
+
+def test_more_blocked_clients_than_one_turn_serves():
+    count = 3200
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with Node() as node, node.client() as client:
+        line = [node.client() for _ in range(count)]
+        for each in line:
+            each.send("BLPOP", "q", 0)
+        eventually(lambda: b"blocked_clients:%d" % count in client.must("INFO", "clients"))
+        expect(client.pipeline([("RPUSH", "q", *range(count)), ("DEL", "q")]), [count, 0])
+        expect(sorted(int(each.read()[1]) for each in line), list(range(count)))
 
 
 def scan_in_turn(pool, *command):
