@@ -87,7 +87,8 @@ void transaction_note_refusal(
         client->spoiled = true;
     } else if (command != NULL && is_temporary(error)) {
         if (command_has(command, COMMAND_SELECTS)) client->select_refused = true;
-        if (command_is_watch(command))
+        /* a WATCH with too many keys for the client's memory would be refused again */
+        if (command_is_watch(command) && error != ANSWER_NO_ROOM)
             client->refused_watch = client->refused_watch == 0 ? client->last_watch : SEVERAL;
     }
 }
