@@ -225,10 +225,10 @@ static void finish(void)
     verdict_close(server);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
+    op_close(&server->op);
     node_close(server->node, false);
     disk_posix_close(&fixture->real);
     loop_close(server->loop);
-    op_close(&server->op);
     slowlog_reset(server);
     nftw(fixture->folder, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
     free(fixture);
