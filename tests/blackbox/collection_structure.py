@@ -172,7 +172,9 @@ def test_a_restore_into_a_bucket_that_evicts():
         fill(client)
         client.pipeline([("SET", number, "x" * 100) for number in range(3000)])
         expected = content(client)
-        check("evicted" in restore(back_up(source), target).err)
+        file = back_up(source)
+        # eviction runs in the background, so a fast restore may end before it begins
+        eventually(lambda: "evicted" in restore(file, target).err, what="a restore meets eviction")
         check(all(found in (expected[kind], []) for kind, found in content(target.client()).items()))
         check(run("verify", back_up(target)).code == 0)
 
