@@ -3,6 +3,7 @@
 
     tests/tidy/lint.py                what is new in the repository
     tests/tidy/lint.py --analyze      the same with clang's static analyzer, which takes seconds a file: the long run
+    tests/tidy/lint.py --analyze K N  of that, the Kth of N slices of the files
     tests/tidy/lint.py --fix          the first, after clang-tidy and clang-format have mended what they can
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
 """
@@ -21,7 +22,7 @@ SOURCE = os.path.dirname(os.path.dirname(HERE))
 SKIPPED = 77
 AT_ONCE = 25  # files: starting a linter takes longer than most files do
 WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
-ANALYZER = "" if sys.argv[1:] == ["--analyze"] else ",-clang-analyzer-*"
+ANALYZER = "" if sys.argv[1:2] == ["--analyze"] else ",-clang-analyzer-*"
 
 
 def is_shell(root, path):
@@ -117,6 +118,8 @@ def main():
     if sys.argv[1:] == ["--self-test"]:
         return self_test()
     paths = new_files()
+    if not ANALYZER and sys.argv[2:]:
+        paths = paths[int(sys.argv[2]) - 1::int(sys.argv[3])]
     if sys.argv[1:] == ["--fix"]:
         for path in paths:
             fix(SOURCE, path)
