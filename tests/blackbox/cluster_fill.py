@@ -212,9 +212,9 @@ def test_a_restore_that_goes_on_forgets_no_numbered_write():
     with Node(args=RANGES) as node:
         client = node.client()
         check(node.http("POST", "/restore/aa?step=begin")[0] == 200)
-        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1)
+        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1 and client.must("INCR", "account") == 2)
         check(node.http("POST", "/restore/aa?step=begin")[0] == 200)
-        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1, "it ran twice")
+        check(client.must("DURAMEN.ONCE", "till", 1, "INCR", "account") == 1 and client.must("GET", "account") == b"2", "it ran twice")
 
 
 def start_restore(file, node):
