@@ -528,8 +528,11 @@ Test(session, the_reply_to_a_password_can_be_switched_off)
 {
     want_password("right");
     int fd = dial();
-    say(fd, "AUTH right\r\nCLIENT REPLY SKIP\r\nAUTH bad\r\nPING\r\n");
-    expect(fd, "+OK\r\n+PONG\r\n");
+    say(fd, "AUTH right\r\n");
+    expect(fd, "+OK\r\n");
+    want_password("other"); /* the node has not seen this password yet, so each AUTH has to wait */
+    say(fd, "CLIENT REPLY SKIP\r\nAUTH bad\r\nPING\r\n");
+    expect(fd, "+PONG\r\n");
     say(fd, "CLIENT REPLY OFF\r\nAUTH bad2\r\nCLIENT REPLY ON\r\nPING\r\n");
     expect(fd, "+OK\r\n+PONG\r\n");
     close(fd);
