@@ -100,8 +100,8 @@ script_test(collection_commands.py NAME collection_commands_large
   test_a_transaction_logs_each_page_once test_a_sweep_does_not_dawdle LABELS long)
 script_test(collection_commands.py NAME collection_commands_cluster
   ARGS test_the_work_of_a_transaction_is_limited LABELS "cluster;long")
-script_test(redis_suite.sh SERIAL LABELS long)
-script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;long")
+script_test(redis_suite.sh SERIAL LABELS "once;long")
+script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;once;long")
 script_test(clients.sh LABELS long)
 script_test(backup.py LABELS quick)
 script_test(backup_series.py ARGS test_only_old_good_backups_of_this_cluster_go test_the_command_after_and_the_last_success

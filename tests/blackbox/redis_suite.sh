@@ -48,7 +48,13 @@ command -v tclsh >/dev/null || skip "tclsh is not installed"
 [ -x "$program" ] || { echo "no program at $program: build it first"; exit 1; }
 why=$("$source/tests/lib/debian-source" redis "$cache") || skip "$why"
 
-data=$(mktemp -d) || exit 1
+# The suite waits for one write after the other. With an fsync on each of three nodes that takes over ten minutes.
+place=${TMPDIR:-/tmp}
+free_kib=$(df -k --output=avail /dev/shm 2>/dev/null | tail -n 1)
+if [ -w /dev/shm ] && [ "${free_kib:-0}" -ge $((6 << 20)) ]; then
+    place=/dev/shm
+fi
+data=$(mktemp -d -p "$place") || exit 1
 logs=$(mktemp -d) || exit 1
 started=()
 finish() {
