@@ -163,7 +163,7 @@ def test_buckets_without_leaders_refuse_and_delete():
                         continue
                     # the room of what was deleted before may come back just now
                     status = node.http("PUT", "/buckets/%s/kv/large%d" % (mode, i), value * 24)[0]
-                    check(status in (201, 507), mode, status)
+                    check(status in (204, 507), mode, status)
                     if status == 507:
                         break
                 check(refused >= 20 and status == 507, "the disk did not fill")
