@@ -17,6 +17,7 @@ lines: it is a fault to mend, of the test or of the program. How a test says so:
 
 import argparse
 import concurrent.futures
+import functools
 import json
 import math
 import os
@@ -43,7 +44,7 @@ OUTPUT_MAX = 200000
 MEMORY = "/dev/shm"
 GIB = 1 << 30
 TIMEOUT = 600  # seconds, as in tests/CMakeLists.txt
-BANK_SLICES = 16
+BANK_SLICES = 8
 
 
 def only_waited(output):
@@ -60,6 +61,7 @@ class Part(NamedTuple):
     only: str
     without: str = "-"
     environment: dict = {}
+    on_disk: bool = False  # else its nodes keep their files in memory, if there is enough
 
 
 POSIX = {"DURAMEN_NO_URING": "1"}
@@ -75,7 +77,8 @@ PARTS = {
         Part("stress", "stress", "long"),
     ],
     "long": [
-        Part("release", "", environment={**LONG, "CONFINE_NODES": "1"}),  # under the packaged service's filter
+        # as in production: on a disk, and under the packaged service's filter
+        Part("release", "", environment={**LONG, "CONFINE_NODES": "1"}, on_disk=True),
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
         Part("dev", "unit|fuzz|sim", environment=LONG),
@@ -109,9 +112,12 @@ class Test:
         return any(re.search(part.only, label) for label in self.labels) and \
             not any(re.search(part.without, label) for label in self.labels)
 
+    def settings(self):
+        return {**self.part.environment, **({} if self.part.on_disk else files_in_memory())}
+
     def run(self):
         """Once; tried again, only with the functions whose waits ran out."""
-        environment = dict(os.environ, **self.part.environment)
+        environment = dict(os.environ, **self.settings())
         environment.update(one.split("=", 1) for one in self.properties.get("ENVIRONMENT", []))
         patience = self.properties.get("TIMEOUT", TIMEOUT)
         began = time.monotonic()
@@ -145,9 +151,7 @@ class Test:
     def repeat(self):
         """The command that does the same again, from the top folder."""
         seeds = re.findall(r"^(\w*SEED=\d+)$", self.output, re.M)
-        settings = sorted(set(seeds)) + ["%s=%s" % one for one in self.part.environment.items()]
-        if os.environ.get("TMPDIR") == MEMORY:
-            settings.append("TMPDIR=" + MEMORY)
+        settings = sorted(set(seeds)) + ["%s=%s" % one for one in self.settings().items()]
         told = re.findall(r"^ *replay: duramen (.*)$", self.output, re.M)
         if told:
             command = "build/%s/duramen %s" % (self.part.build, told[0])
@@ -182,13 +186,14 @@ def fixed_layout():
     return wrapper if subprocess.run(wrapper + ["true"], stderr=subprocess.DEVNULL).returncode == 0 else []
 
 
-def keep_files_in_memory():
-    """Each node of a test fills some 200 MB of log ahead: all together that is more than a disk takes in the time of
-    the short runs. The long one writes to the disk."""
+@functools.cache
+def files_in_memory():
+    """The setting that keeps the files of tests in memory. Each node fills some 200 MB of WAL ahead: all together that
+    is more than a disk takes in the time of a run."""
     room = os.statvfs(MEMORY) if os.access(MEMORY, os.W_OK) else None
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    if "TMPDIR" not in os.environ and memory >= 15 * GIB and room and room.f_bavail * room.f_frsize >= 7 * GIB:
-        os.environ["TMPDIR"] = MEMORY
+    fits = memory >= 15 * GIB and room and room.f_bavail * room.f_frsize >= 7 * GIB
+    return {"TMPDIR": MEMORY} if fits and "TMPDIR" not in os.environ else {}
 
 
 running = set()
@@ -327,7 +332,7 @@ def run(tests, report, deadline=math.inf):
 def judge_sample(report):
     print("== bugs: the bank", flush=True)
     done = subprocess.run([sys.executable, "tests/bugs/bank.py", "--sample"], cwd=SOURCE, stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, text=True)
+                          stdout=subprocess.PIPE, text=True, env=dict(os.environ, **files_in_memory()))
     print(re.sub(r"^ *\d+  caught .*\n.*\n", "", done.stdout, flags=re.M), flush=True)
     last = re.search(r"^(\d+) planted bugs, (\d+) caught\n\Z", done.stdout, re.M)
     if last is None:
@@ -346,7 +351,6 @@ def in_default(tests):
 
 def run_short(which, names):
     parts, report = PARTS[which], Report()
-    keep_files_in_memory()
     built = {name: build(name, which, report) for name in dict.fromkeys(part.build for part in parts)}
     tests = [test for part in parts if built[part.build] for test in listed(part)]
     chosen = [test for test in tests if test.is_in(test.part) and (not names or test.name in names)]

@@ -40,7 +40,7 @@ def command_of(check):
     """What a check builds, and what it runs in the build folder."""
     kind, words = check.split(" ")[0], check.split(" ")[1:]
     if kind == "unit":
-        return os.path.basename(words[0]), "tests/%s --filter '%s' -j1 --timeout 120" % (words[0], (words + ["*"])[1])
+        return os.path.basename(words[0]), "tests/%s --filter '%s' -j1 --fail-fast --timeout 120" % (words[0], (words + ["*"])[1])
     if kind == "run":
         return os.path.basename(words[0]), " ".join(words)
     if kind == "sim":
@@ -129,13 +129,13 @@ def build_copy(build, bugs, targets):
 
 
 def run(bugs, misplaced, build):
-    """Judges the bugs, as many at a time as there are processors, and prints a table."""
+    """Judges the bugs, two at a time for each CPU because many checks wait, and prints a table."""
     by_command, missed = {}, [misplaced[number] for number in bugs if number in misplaced]
     for number, bug in bugs.items():
         if number in misplaced:
             continue
         by_command.setdefault(command_of(bug.check)[1], []).append(number)
-    with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+    with concurrent.futures.ThreadPoolExecutor(2 * os.cpu_count()) as pool:
         for verdicts in pool.map(lambda command: judge(command, by_command[command], build), by_command):
             for number, verdict in verdicts:
                 line = "%2d  %-7s %s\n      by %s" % (number, verdict, bugs[number].what, bugs[number].check)
