@@ -75,7 +75,7 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     cluster/raft/raft_log cluster/replica/copies cluster/replica/entries cluster/replica/group cluster/replica/group_check
     cluster/replica/health cluster/replica/host cluster/replica/pending cluster/replica/ticket cluster/node/bucket
     cluster/node/numbers cluster/node/queue cluster/node/read cluster/node/serves cluster/node/slots cluster/node/together
-    cluster/node/txn cluster/node/view cluster/call/call cluster/call/host cluster/call/reply cluster/call/run
+    cluster/node/txn cluster/node/view cluster/call/call cluster/call/host cluster/call/mode cluster/call/reply cluster/call/run
     cluster/call/table cluster/op/execute cluster/op/job_text cluster/op/job_use cluster/op/pipeline cluster/op/route
     cluster/command/string server/ops/buckets server/ops/clients server/ops/share server/redis/operations server/redis/session)
   list(TRANSFORM way APPEND .c)

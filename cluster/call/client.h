@@ -88,7 +88,8 @@ struct op_client {
     bool withheld; /* nothing leaves for it yet; who ends that gives client_push() no bytes */
     bool
         read_nothing; /* it has an `author`, and the answer at hand is of a script that has read no key */
-    bool script_error; /* an answer has had answer.script_error; a door that cares clears it first */
+    bool
+        script_error; /* an answer has had answer.script_error; a door that cares clears it first */
     bool in_multi; /* between MULTI and EXEC */
     bool spoiled; /* a queued command was refused: EXEC does not run them */
     struct queued_command *queue, *queue_last;
@@ -113,6 +114,7 @@ struct op_client {
     struct client_epoch *epochs; /* of the rights that it has */
     uint16_t key_pattern; /* of its user's, the one to try first: cluster/op/rights.c */
     uint16_t place; /* while it runs in a directory bucket: call.place */
+    uint8_t mode; /* and call.mode */
 };
 
 /* It gives the versioned commands, one at a time, and no others. */

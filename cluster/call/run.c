@@ -34,6 +34,7 @@ struct call client_call(struct op_client *client, const struct command *command,
         .argv = argv,
         .answer = client_answer(client),
         .bucket = client->bucket,
+        .mode = client->mode,
         .place = client->place,
     };
 }

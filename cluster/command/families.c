@@ -1,6 +1,8 @@
 #include "cluster/command/families.h"
 
+#include "cluster/op/leaderless.h"
 #include "cluster/op/once.h"
+#include "cluster/op/own.h"
 #include "cluster/op/transaction.h"
 
 void commands_register(void)
@@ -14,6 +16,9 @@ void commands_register(void)
         commands_stream_read, commands_stream_group, commands_stream_pending, commands_stream_info,
         commands_geo, commands_pubsub, commands_sort};
     if (command_find(bytes_of_text(families[0]->name)) != NULL) return;
+    mode_register(&mode_directory);
+    mode_register(&mode_quorum);
+    mode_register(&mode_gossip);
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         command_table_add(families[i]);
     }

@@ -40,7 +40,7 @@ static uint32_t number_of(struct bytes value, const char *(*name_of)(uint32_t nu
     return UINT32_MAX;
 }
 
-static const char *mode_of(uint32_t number)
+static const char *mode_name_of(uint32_t number)
 {
     return number <= BUCKET_GOSSIP ? bucket_mode_name(number) : NULL;
 }
@@ -86,7 +86,7 @@ bool bucket_wish_take(
         const char *(*name_of)(uint32_t number);
         bool *given;
         uint8_t *place;
-    } known[] = {{"mode", mode_of, &wish->mode, &settings->mode},
+    } known[] = {{"mode", mode_name_of, &wish->mode, &settings->mode},
         {"protocol", protocol_of, &wish->protocol, &settings->policy},
         {"policy", directory_policy_name, &wish->policy, &settings->policy},
         {"tree", own_tree_name, &wish->tree, &settings->tree}};

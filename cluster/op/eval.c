@@ -244,6 +244,7 @@ static bool run_command(
         .size = arguments_size(argc, argv),
         .answer = *reply,
         .bucket = run->bucket,
+        .mode = call->mode,
         .place = call->place,
         .steps = call->steps,
         .view = call->view,

@@ -72,6 +72,7 @@ static struct call call_of(struct context *context, int version, uint16_t bucket
         .bucket = bucket,
         .wait = context->wait,
         .range = context->spans ? 0 : context->execution->range,
+        .mode = context->owned ? BUCKET_DIRECTORY : BUCKET_LEADER,
         .place = context->owned ? context->execution->range : 0,
         .view = context->owned || context->wait != NULL ? NODE_PENDING : NODE_COMMITTED};
 }

@@ -18,6 +18,7 @@ struct leaderless_command {
     uint64_t place; /* its answer's, among those of the client */
     const struct command *command;
     uint16_t bucket;
+    uint8_t mode; /* enum bucket_mode */
     uint32_t argc;
     struct bytes *argv;
     bool writing; /* the keys are written now, before they are read */
@@ -162,6 +163,7 @@ static enum answer_error run(struct leaderless_command *command)
     struct call call =
         client_call(command->waiter.client, command->command, command->argc, command->argv);
     call.bucket = command->bucket;
+    call.mode = command->mode;
     call.staged = &command->staged;
     call.answer.out = &command->answer;
     call_run_limited(&call);
@@ -256,6 +258,7 @@ static struct leaderless_command *command_new(const struct call *call)
     arguments_copy(command->argv, call->argc, call->argv);
     command->command = call->command;
     command->bucket = call->client->bucket;
+    command->mode = (uint8_t)mode_of(call->node, command->bucket)->id;
     command->argc = call->argc;
     command->staged = (struct staged_keys){
         .at = command->keys, .arguments = bytes_of(command->argv[0].at, arguments), .bytes = size};
@@ -345,3 +348,13 @@ enum answer_error leaderless_command_start(struct call *call, const char **text_
     }
     return ANSWER_SOUND;
 }
+
+/* ---- the rows of the modes ---- */
+
+static const struct mode_coordinator coordinator = {
+    .start = leaderless_command_start, .may_join = leaderless_command_joins};
+
+const struct mode mode_quorum = {
+    .id = BUCKET_QUORUM, .features = MODE_LISTING, .coordinator = &coordinator};
+const struct mode mode_gossip = {
+    .id = BUCKET_GOSSIP, .features = MODE_LISTING | MODE_MERGES, .coordinator = &coordinator};

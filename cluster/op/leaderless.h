@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_LEADERLESS_H
 #define CLUSTER_OP_LEADERLESS_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/mode.h"
 #include "cluster/leaderless/leaderless.h"
 
 /* Commands in buckets of mode quorum and gossip, where a key has no leader that could run them.
@@ -9,6 +9,8 @@
  * The node that the client speaks to reads all keys of the command first, runs it over what it has found, and then
  * writes what it has put: a command is the same function as in any other bucket. One whose writes depend on what it has
  * read needs consensus (Herlihy 1991), and is refused. */
+
+extern const struct mode mode_quorum, mode_gossip;
 
 /* Runs the command in such a bucket: it is in flight then (cluster/op/pipeline.h). Else returns why it cannot run
  * there, and the text. */

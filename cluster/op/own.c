@@ -196,7 +196,7 @@ enum answer_error own_state_error(enum own_state state, const char **text_out)
             "changed (OWN.INFO says more)";
         return ANSWER_OWNED;
     case OWN_FENCED:
-        *text_out = "this epoch does not have the right to the key (any more); nothing was changed";
+        *text_out = FENCED_TEXT;
         return ANSWER_FENCED;
     case OWN_UNREADABLE:
         break;
@@ -228,3 +228,91 @@ enum own_entry own_enter(struct op_host *host, const struct own_use *use,
     *error_out = own_state_error(state, text_out);
     return state == OWN_HERE ? OWN_ENTERS : OWN_REFUSED;
 }
+
+/* ---- the row of the mode ---- */
+
+static struct own_object object_of(const struct key_lease *lease)
+{
+    return (struct own_object){.bucket = lease->bucket, .tag = lease->tag};
+}
+
+static enum answer_error lease_find(
+    const struct call *call, struct key_lease *lease_out, const char **text_out)
+{
+    struct own_use use;
+    enum answer_error error = own_use_of_command(call, &use, text_out);
+    *lease_out = (struct key_lease){use.object.bucket, use.object.tag, use.epoch};
+    return error;
+}
+
+static enum answer_error lease_route(struct call *call, uint16_t *home_out, const char **text_out)
+{
+    struct op_client *client = call->client;
+    struct own_use use;
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    *home_out = 0;
+    *text_out = "out of memory";
+    if (op_own(call->host) == NULL) return ANSWER_FAILED;
+    enum answer_error error =
+        exec ? own_use_of_transaction(client, &use, text_out) : own_use_of(call, &use, text_out);
+    if (error != ANSWER_SOUND) return error;
+    ASSERT(use.range != 0 && client->place == 0);
+    call->range = use.range;
+    enum own_state state = OWN_AWAY;
+    if (node_serves(call->node, use.range)) {
+        bool reads = !command_has(call->command, COMMAND_WRITE) && !client->awaits_own;
+        state = own_look(call->host->own, reads ? NODE_COMMITTED : NODE_PENDING, use.range,
+            &use.object, use.epoch);
+    }
+    if (state == OWN_AWAY || state == OWN_NEW) {
+        uint16_t home = node_range_of(call->node, NODE_SPREAD, use.object.tag);
+        if (state == OWN_NEW && !exec && home != use.range) *home_out = home;
+        call->epoch = use.epoch;
+        return ANSWER_SOUND;
+    }
+    if (state == OWN_HERE) {
+        call->mode = BUCKET_DIRECTORY;
+        call->place = use.range;
+    }
+    if (state == OWN_FENCED) own_note_loss(client, use.epoch);
+    return own_state_error(state, text_out);
+}
+
+static enum answer_error lease_acquire(struct op_host *host, const struct key_lease *lease,
+    struct node_execution *execution, const char **text_out)
+{
+    struct own_use use = {.object = object_of(lease), .epoch = lease->epoch};
+    enum answer_error error;
+    if (op_own(host) == NULL) return ANSWER_AGAIN;
+    return own_enter(host, &use, execution, &error, text_out) == OWN_COMES_AGAIN ? ANSWER_AGAIN
+                                                                                 : error;
+}
+
+static void lease_release(struct op_host *host, const struct key_lease *lease, uint16_t range)
+{
+    struct own_object object = object_of(lease);
+    ASSERT(lease->bucket >= NODE_BUCKETS_NUMBERED);
+    own_used(host->own, range, &object);
+}
+
+static bool lease_exists(struct op_host *host, const struct key_lease *lease)
+{
+    struct own_object object = object_of(lease);
+    return op_own(host) == NULL || own_is_known(host->own, &object);
+}
+
+static const struct mode_leases leases = {
+    .find = lease_find,
+    .route = lease_route,
+    .acquire = lease_acquire,
+    .release = lease_release,
+    .exists = lease_exists,
+    .fenced = own_note_loss,
+    .close_client = own_forget_all,
+};
+
+const struct mode mode_directory = {
+    .id = BUCKET_DIRECTORY,
+    .features = MODE_LEADERS | MODE_COLLECTIONS | MODE_LEASES,
+    .leases = &leases,
+};

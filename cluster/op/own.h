@@ -1,11 +1,13 @@
 #ifndef CLUSTER_OP_OWN_H
 #define CLUSTER_OP_OWN_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/mode.h"
 #include "cluster/own/own.h"
 
 /* Commands in directory buckets, whose keys are where the right to them is (cluster/own/own.h), and that right itself
  * for clients of any door. */
+
+extern const struct mode mode_directory;
 
 /* ---- commands ---- */
 

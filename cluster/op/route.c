@@ -404,8 +404,10 @@ static bool run_owned(struct call *call, const struct own_use *use)
             use->range, &use->object, use->epoch);
         if (state == OWN_HERE) {
             call->place = client->place = use->range;
+            call->mode = client->mode = BUCKET_DIRECTORY;
             bool done = run_here(call);
             client->place = 0;
+            client->mode = BUCKET_LEADER;
             return done;
         }
         is_new = state == OWN_NEW;

@@ -1,0 +1,42 @@
+#include "cluster/call/mode.h"
+
+#include "base/check.h"
+
+static const struct mode mode_leader = {.id = BUCKET_LEADER, .features = MODE_LEADER_FEATURES};
+
+const struct mode *mode_table[BUCKET_GOSSIP + 1] = {[BUCKET_LEADER] = &mode_leader};
+
+void mode_register(const struct mode *mode)
+{
+    ASSERT(mode->id != BUCKET_LEADER && mode->id <= BUCKET_GOSSIP);
+    ASSERT(mode_has(mode, MODE_LEASES) == (mode->leases != NULL));
+    ASSERT(mode_has(mode, MODE_LEADERS) == (mode->coordinator == NULL));
+    mode_table[mode->id] = mode;
+}
+
+const struct mode *mode_of_named(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    if (settings == NULL || settings->mode > BUCKET_GOSSIP) return &mode_leader;
+    ASSERT(mode_table[settings->mode] != NULL);
+    return mode_table[settings->mode];
+}
+
+const struct mode *mode_any_leaderless(const struct node *node)
+{
+    for (uint32_t bucket = NODE_BUCKETS_NUMBERED; bucket < node_bucket_count(node); bucket++) {
+        const struct mode *mode = mode_of_named(node, (uint16_t)bucket);
+        if (!mode_has(mode, MODE_LEADERS)) return mode;
+    }
+    return NULL;
+}
+
+void modes_note_fenced(struct op_client *client, uint64_t epoch)
+{
+    if (client->epochs != NULL) mode_table[BUCKET_DIRECTORY]->leases->fenced(client, epoch);
+}
+
+void modes_close_client(struct op_client *client)
+{
+    if (client->epochs != NULL) mode_table[BUCKET_DIRECTORY]->leases->close_client(client);
+}
