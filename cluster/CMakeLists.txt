@@ -44,13 +44,13 @@ layer(cluster_call
 layer(cluster_op
   SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/watch_slices.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/redirect.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/key_counts.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/structure.c op/clear.c
-    op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/own.c op/own_request.c op/own_view.c
+    op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/leaderless_module.c op/own.c op/own_module.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c
     op/users_change.c op/users_execute.c op/users_news.c
   USES cluster_jobs cluster_script cluster_call)
 layer(cluster_command
-  SOURCES command/families.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
+  SOURCES command/families.c command/modules.c command/string.c command/key.c command/keyspace.c command/expire.c command/gossip.c command/own.c command/bucket.c command/job.c command/versioned.c
     command/bitmap.c command/hyperloglog.c command/lcs.c command/pubsub.c command/dump.c
     command/script.c command/function.c
     command/increment.c command/elements.c command/hash.c command/list.c command/set.c

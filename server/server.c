@@ -20,6 +20,7 @@
 #include "base/logger.h"
 #include "base/output.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/module.h"
 #include "cluster/node/join.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/structure.h"
@@ -140,7 +141,6 @@ static void poll_node(struct server *server)
     if (err == ERR_UNREADABLE) stop_damaged(server);
     if (err != OK) stop_poisoned();
     op_turn(&server->op);
-    errands_turn(server);
 }
 
 /* The second half of stopping: no connection is taken, and each ends where its client has all its answers. */
@@ -526,9 +526,7 @@ static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
     struct server *server = ctx;
-    if (server->op.node != NULL && !secret_told(server, from, message) &&
-        !errands_told(server, from, message))
-        op_told(&server->op, from, message);
+    if (server->op.node != NULL) op_told(&server->op, from, message);
 }
 
 static void on_ending(void *ctx)
@@ -676,6 +674,8 @@ static int open_node(struct server *server, struct folder *folder)
     server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
     secret_tick(server);
     operations_open(server);
+    module_register(&errand_module, 0);
+    module_register(&secret_module, 0);
     if (server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;

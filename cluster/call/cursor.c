@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/call/call.h"
+#include "cluster/call/module.h"
 
 /* Where a SCAN goes on is kept here and not in its cursor, because a place in key order is a key and a cursor is a
  * number. The number is this node's, followed by a hash of the place: the same place has the same number.
@@ -142,7 +143,7 @@ bool call_awaits_cursor(const struct call *call)
     return true;
 }
 
-void cursor_told(struct op_host *host, uint16_t from, struct bytes message)
+static void cursor_told(struct op_host *host, uint16_t from, struct bytes message)
 {
     if (message.size < MESSAGE_HEAD) return;
     uint64_t id = load_u64(message.at + 2);
@@ -165,10 +166,15 @@ void cursor_told(struct op_host *host, uint16_t from, struct bytes message)
     (void)cursor_add(host, copy, id);
 }
 
-void cursors_close(struct op_host *host)
+static void cursors_close(struct op_host *host)
 {
     LIST_EACH (&host->cursors_by_use, struct cursor, by_use, cursor) {
         cursor_free(host, cursor);
     }
     table_deinit(&host->cursors);
 }
+
+struct module cursor_module = {.close = cursors_close,
+    .message = cursor_told,
+    .message_first = CURSOR_WORD,
+    .message_last = CURSOR_WORD};

@@ -11,6 +11,7 @@
 
 struct acl_user;
 struct call;
+struct module; /* cluster/call/module.h */
 struct refusal; /* cluster/op/rights.h */
 
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
@@ -19,6 +20,8 @@ struct refusal; /* cluster/op/rights.h */
 /* The most that script_timeout_ms may be, and that all scripts of one EXEC may take. */
 enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
 #define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
+
+enum { MODULES_MAX = 32 };
 
 struct op_host {
     struct node *node;
@@ -97,6 +100,7 @@ struct op_host {
     struct range_counts *key_counts; /* by range; cluster/op/key_counts.c's */
     struct tail *tail; /* cluster/op/tail.c's; NULL: nobody reads changes */
     struct job_queue *jobs; /* cluster/op/job_queue.c's */
+    void *module_states[MODULES_MAX]; /* cluster/call/module.h */
 };
 
 static inline uint64_t op_clock_ns(const struct op_host *host)
@@ -145,6 +149,6 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
 /* False: no such cursor (any more), or of another bucket. */
 bool cursor_find(
     struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out);
-void cursors_close(struct op_host *host);
+extern struct module cursor_module;
 
 #endif

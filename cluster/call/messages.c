@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/slices.h"
 
@@ -165,9 +166,10 @@ static void release(struct listener *listener)
     if (client->subscriptions == 0) waiter_end(&listener->waiter);
 }
 
-void messages_turn(struct op_host *host)
+static void messages_turn(struct op_host *host)
 {
     struct messages *messages = host->messages;
+    if (messages == NULL) return;
     pubsub_turn(messages->pubsub);
     for (int i = 0; i < 2; i++)
         buffer_reset(&messages->encoded[i], ENCODED_KEEP);
@@ -180,7 +182,7 @@ void messages_turn(struct op_host *host)
     }
 }
 
-void messages_close(struct op_host *host)
+static void messages_close(struct op_host *host)
 {
     struct messages *messages = host->messages;
     buffer_deinit(&host->outbox);
@@ -419,3 +421,29 @@ void client_set_classes(struct op_client *client, uint32_t classes)
     pubsub_set(host->messages->pubsub, classes, (uint64_t)node_now_ms(host->node));
     client_withhold(client);
 }
+
+/* ---- the module ---- */
+
+static void on_ending(struct op_host *host)
+{
+    if (host->messages != NULL) pubsub_flush(host->messages->pubsub);
+}
+
+static void on_message(struct op_host *host, uint16_t from, struct bytes message)
+{
+    if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
+}
+
+static void on_expired(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    outbox_notify(host, NOTIFY_EXPIRED, "expired", bucket, key);
+}
+
+struct module pubsub_module = {.turn = messages_turn,
+    .tickets = outbox_tickets,
+    .ending = on_ending,
+    .close = messages_close,
+    .message = on_message,
+    .message_first = PUBSUB_WORD,
+    .message_last = PUBSUB_WORD,
+    .expired = on_expired};

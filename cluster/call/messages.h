@@ -40,8 +40,7 @@ struct messages {
 struct messages *op_messages(struct op_host *host);
 /* The same for a command. NULL: an error is answered. */
 struct messages *call_messages(struct call *call);
-void messages_turn(struct op_host *host);
-void messages_close(struct op_host *host);
+extern struct module pubsub_module;
 struct pubsub_stats messages_stats(const struct op_host *host);
 /* False: a command that may publish has to wait. */
 bool messages_may_publish(struct op_host *host);

@@ -113,6 +113,7 @@ static enum ticket_state state_of(const struct op_host *host, ticket_t ticket)
 void outbox_tickets(struct op_host *host)
 {
     struct messages *messages = host->messages;
+    if (messages == NULL) return;
     for (size_t i = 0; i < messages->parcels.count; i++) {
         struct parcel *parcel = RING_AT(&messages->parcels, i);
         if (parcel->records.size == 0 || is_waiting(messages, parcel->after)) continue;

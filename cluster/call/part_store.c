@@ -2,6 +2,7 @@
 
 #include "cluster/call/collections.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/module.h"
 #include "cluster/call/quota_book.h"
 #include "cluster/node/chore.h"
 
@@ -183,3 +184,7 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
     }
     work_end(work, &host->spare_work);
 }
+
+struct module chore_module = {.due = chore_due,
+    .due_first = NODE_CHORE_BUCKETS,
+    .due_last = NODE_CHORE_BUCKETS + NODE_BUCKETS_MAX - 1};

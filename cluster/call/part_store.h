@@ -23,4 +23,6 @@ bool hash_has_expired(struct part_store *parts, const struct value *value);
 /* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. False: no room. */
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms);
 
+extern struct module chore_module;
+
 #endif

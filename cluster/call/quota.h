@@ -42,7 +42,7 @@ static inline void quota_tend(struct op_host *host)
     if (host->quotas != NULL) quota_tend_due(host);
 }
 
-/* Any host: as op_turn(), op_told() and op_close(). */
+/* Any host: for quota_module. */
 void quota_turn(struct op_host *host);
 void quota_told(struct op_host *host, uint16_t from, struct bytes message);
 void quota_close(struct op_host *host);

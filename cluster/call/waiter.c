@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 
 void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op_host *host,
     struct op_client *client)
@@ -202,3 +203,5 @@ void waiters_close(struct op_host *host)
     ASSERT(host->sleepers.count == 0);
 }
 /* NOLINTEND(clang-analyzer-unix.Malloc) */
+
+struct module timer_module = {.turn = waiters_turn};

@@ -99,6 +99,7 @@ bool client_waits_long(const struct op_client *client);
 void client_end_waiters(struct op_client *client);
 /* Wakes those that are due; in every turn. */
 void waiters_turn(struct op_host *host);
+extern struct module timer_module;
 /* Ends all. Their clients are `closing` then. */
 void waiters_close(struct op_host *host);
 

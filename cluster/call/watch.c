@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/module.h"
 #include "cluster/call/slices.h"
 
 /* WATCH remembers the version of each key (the index of the entry that wrote it). EXEC compares with what it would
@@ -48,7 +49,7 @@ static struct watches *watches_of(struct op_host *host)
 
 static void free_abandoned(struct watches *watches, uint32_t most);
 
-void watches_close(struct op_host *host)
+static void watches_close(struct op_host *host)
 {
     struct watches *watches = host->watches;
     if (watches == NULL) return;
@@ -150,8 +151,9 @@ static void free_abandoned(struct watches *watches, uint32_t most)
     }
 }
 
-void watches_turn(struct op_host *host)
+static void watches_turn(struct op_host *host)
 {
+    if (host->watches == NULL) return;
     free_abandoned(host->watches, SLICE_ARGUMENTS);
     if (host->watches->abandoned != NULL) host->wake(host->ctx);
 }
@@ -306,3 +308,5 @@ bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, stru
     return watch->base.token == token && !watch->touched && watch_is(watch, bucket, key) &&
         watch->term == term_of(host->node, bucket, key);
 }
+
+struct module watch_module = {.turn = watches_turn, .close = watches_close};

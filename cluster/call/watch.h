@@ -29,8 +29,6 @@ bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, stru
 uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key);
 /* Marks the watches of an absent key. Needed where a key is written other than through call_put(). */
 void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key);
-/* In every turn, if the host has watches. */
-void watches_turn(struct op_host *host);
-void watches_close(struct op_host *host);
+extern struct module watch_module;
 
 #endif

@@ -15,6 +15,7 @@ void commands_register(void)
         commands_zset_range, commands_zset_combine, commands_stream, commands_stream_write,
         commands_stream_read, commands_stream_group, commands_stream_pending, commands_stream_info,
         commands_geo, commands_pubsub, commands_sort};
+    modules_register();
     if (command_find(bytes_of_text(families[0]->name)) != NULL) return;
     mode_register(&mode_directory);
     mode_register(&mode_quorum);

@@ -39,6 +39,8 @@ extern const struct command commands_zset_range[];
 
 /* Adds these to the command table, and transactions and exactly once. A second call does nothing. */
 void commands_register(void);
+/* Fills the table of modules; commands_register() calls this. */
+void modules_register(void);
 
 /* Adds to the key's counter in a bucket of mode gossip. False: the bucket is of another mode. */
 bool gossip_adds(struct call *call, struct bytes key, int64_t amount);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/rights.h"
@@ -322,9 +323,10 @@ uint64_t block_count(const struct op_host *host)
     return host->blocks == NULL ? 0 : host->blocks->count;
 }
 
-void blocks_turn(struct op_host *host)
+static void blocks_turn(struct op_host *host)
 {
     struct blocks *blocks = host->blocks;
+    if (blocks == NULL) return;
     uint64_t now_ns = host->turn_ns(host->ctx), slot = now_ns >> SLOT_SHIFT;
     if (slot - blocks->slot > SLOTS) blocks->slot = slot - SLOTS;
     while (blocks->slot < slot) {
@@ -335,9 +337,11 @@ void blocks_turn(struct op_host *host)
     }
 }
 
-void blocks_close(struct op_host *host)
+static void blocks_close(struct op_host *host)
 {
     ASSERT(block_count(host) == 0);
     free(host->blocks);
     host->blocks = NULL;
 }
+
+struct module block_module = {.turn = blocks_turn, .close = blocks_close};

@@ -25,9 +25,7 @@ bool block_end(struct op_client *client, enum block_end how);
 bool block_waits(const struct op_client *client);
 /* Clients of this node that wait for keys. */
 uint64_t block_count(const struct op_host *host);
-/* Ends the waits whose time is over. */
-void blocks_turn(struct op_host *host);
-void blocks_close(struct op_host *host);
+extern struct module block_module;
 
 /* ---- where the keys are led ---- */
 

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/leaderless.h"
@@ -244,6 +245,7 @@ void execution_cleared(struct op_host *host, const struct node_execution *execut
 
 void clearings_turn(struct op_host *host)
 {
+    if (host->clearings.count == 0) return;
     uint64_t now_ns = host->turn_ns(host->ctx);
     LIST_EACH (&host->clearings, struct clearing, link, clearing) {
         if (now_ns - clearing->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
@@ -271,3 +273,5 @@ void clearings_close(struct op_host *host)
         clearing_free(clearing);
     }
 }
+
+struct module clear_module = {.turn = clearings_turn, .close = clearings_close};

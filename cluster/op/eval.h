@@ -39,11 +39,7 @@ uint16_t eval_probe_transaction(struct op_client *client);
 bool eval_revoke(struct call *call);
 /* The command has changed the catalog. */
 void eval_outdate(struct call *call);
-/* FORWARD_CATALOG; as op_execute(). */
-bool eval_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
-/* After waiters_close(). */
-void eval_close(struct op_host *host);
+extern struct module lua_module;
 
 /* ---- running (cluster/op/eval.c) ---- */
 

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/op/eval_internal.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/transaction.h"
@@ -161,6 +162,8 @@ bool eval_rest(struct call *call, struct script_use use)
 
 /* ---- the node's state ---- */
 
+static void eval_close(struct op_host *host);
+
 static bool open_scripts(struct op_host *host)
 {
     static const struct waiter_kind alarm_kind = {.wake = on_alarm};
@@ -178,7 +181,7 @@ static bool open_scripts(struct op_host *host)
     return true;
 }
 
-void eval_close(struct op_host *host)
+static void eval_close(struct op_host *host)
 {
     struct scripts *scripts = host->scripts;
     if (scripts == NULL) return;
@@ -198,7 +201,7 @@ struct eval_figures eval_figures(const struct op_host *host)
     return figures;
 }
 
-bool eval_execute(
+static bool eval_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
 {
     if (execution->range != CATALOG_RANGE) return execution_malformed(execution);
@@ -388,3 +391,5 @@ uint16_t eval_probe_transaction(struct op_client *client)
     node_txn_abort(node);
     return range;
 }
+
+struct module lua_module = {.close = eval_close, .requests = {[FORWARD_CATALOG] = eval_execute}};

@@ -3,20 +3,15 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/op/block.h"
-#include "cluster/op/changes.h"
 #include "cluster/op/eval.h"
-#include "cluster/op/fill.h"
-#include "cluster/op/job.h"
 #include "cluster/op/own.h"
-#include "cluster/op/quota.h"
 #include "cluster/op/rights.h"
-#include "cluster/op/together.h"
 #include "cluster/op/transaction.h"
-#include "cluster/op/users.h"
 
 /* Commands of other nodes' clients, evaluated by the same code as those of this node's own. */
 
@@ -603,15 +598,6 @@ static bool execute_watch(struct context *context)
     return true;
 }
 
-static bool execute_own(struct context *context, enum forward_kind kind)
-{
-    struct own *own = op_own(context->host);
-    if (own == NULL || context->execution->range == 0)
-        return execution_malformed(context->execution);
-    return kind == FORWARD_OWN ? own_execute(own, &context->reader, context->execution)
-                               : own_receive(own, &context->reader, context->execution);
-}
-
 bool op_execute(struct op_host *host, struct node_execution *execution)
 {
     struct context context = {
@@ -653,31 +639,6 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     case FORWARD_KEY:
         done = execute_v1(&context);
         break;
-    case FORWARD_FILL:
-        done = fill_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_OWN:
-    case FORWARD_CHANNEL:
-        done = execute_own(&context, kind);
-        break;
-    case FORWARD_JOB:
-        done = job_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_CATALOG:
-        done = eval_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_USERS:
-        done = users_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_TOGETHER:
-        done = together_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_QUOTA:
-        done = quota_execute(host, &context.reader, execution);
-        break;
-    case FORWARD_CHANGES:
-        done = changes_execute(host, &context.reader, execution);
-        break;
     case FORWARD_COUNT:
     case FORWARD_KEYS:
     case FORWARD_RANDOM:
@@ -687,8 +648,11 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         done = op_execute_range(host, kind, &context.reader, execution);
         break;
     default:
-        refuse_kind(&context);
-        break;
+        if (module_find_request(kind) != NULL) {
+            done = module_find_request(kind)(host, &context.reader, execution);
+        } else {
+            refuse_kind(&context);
+        }
     }
     forward_arguments_deinit(&context.arguments);
     user_release(context.client.user);

@@ -29,5 +29,6 @@ bool execution_clear(struct op_host *host, struct node_execution *execution, uin
 void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id);
 void clearings_turn(struct op_host *host);
 void clearings_close(struct op_host *host);
+extern struct module clear_module;
 
 #endif

@@ -89,8 +89,6 @@ bool fill_forget(struct op_host *host, uint16_t range);
 /* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);
-/* What another node asks for with FORWARD_FILL; as op_execute(). */
-bool fill_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+extern struct module restore_module;
 
 #endif

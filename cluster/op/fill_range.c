@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/evict.h"
+#include "cluster/call/module.h"
 #include "cluster/call/watch.h"
 #include "cluster/collection/collection.h"
 #include "cluster/node/chore.h"
@@ -448,7 +449,7 @@ static bool write(struct filling *filling, struct forward_reader *reader)
     return true;
 }
 
-bool fill_execute(
+static bool fill_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
 {
     struct filling filling = {.host = host, .execution = execution};
@@ -482,3 +483,5 @@ bool fill_execute(
         execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
     return true;
 }
+
+struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute}};

@@ -133,9 +133,7 @@ struct bytes job_new_id(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZ
 void job_ready(struct op_host *host, uint16_t range);
 /* How many there are. */
 uint32_t job_queue_length(const struct op_host *host);
-/* Runs some of those that wait. */
-void job_turn(struct op_host *host);
-void job_close(struct op_host *host);
+extern struct module job_module;
 
 /* ---- what others ask (cluster/op/job_ask.c) ---- */
 

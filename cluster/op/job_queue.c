@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/ring.h"
+#include "cluster/call/module.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 
@@ -49,7 +50,7 @@ static struct job_queue *queue_of(struct op_host *host)
     return host->jobs;
 }
 
-void job_close(struct op_host *host)
+static void job_close(struct op_host *host)
 {
     struct job_queue *queue = host->jobs;
     if (queue == NULL) return;
@@ -226,7 +227,7 @@ static enum step run_next(struct op_host *host, uint16_t range)
     return STEP_DONE;
 }
 
-void job_turn(struct op_host *host)
+static void job_turn(struct op_host *host)
 {
     struct job_queue *queue = host->jobs;
     size_t later = 0; /* ranges, one behind the other, that cannot go on now */
@@ -248,3 +249,17 @@ void job_turn(struct op_host *host)
         return;
     }
 }
+
+static void on_job_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    (void)bucket;
+    (void)key;
+    job_ready(host, range);
+}
+
+struct module job_module = {.turn = job_turn,
+    .close = job_close,
+    .requests = {[FORWARD_JOB] = job_execute},
+    .due = on_job_due,
+    .due_first = JOB_WAITING_BUCKET,
+    .due_last = JOB_WAITING_BUCKET};

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/scatter.h"
 
@@ -46,7 +47,7 @@ static struct range_counts *range_of(struct op_host *host, uint16_t range)
     return host->key_counts == NULL ? NULL : &host->key_counts[range];
 }
 
-void key_counts_close(struct op_host *host)
+static void key_counts_close(struct op_host *host)
 {
     for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node); range++)
         buffer_deinit(&host->key_counts[range].after);
@@ -308,3 +309,5 @@ bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *count
     waiter_end(&inquiry->waiter);
     return true;
 }
+
+struct module key_counts_module = {.close = key_counts_close};

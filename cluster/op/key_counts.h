@@ -17,6 +17,6 @@ struct key_counts {
 bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out);
 /* Appends the reply to FORWARD_COUNT of all buckets. False: no memory. */
 bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply);
-void key_counts_close(struct op_host *host);
+extern struct module key_counts_module;
 
 #endif

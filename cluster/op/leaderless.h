@@ -19,4 +19,6 @@ enum answer_error leaderless_command_start(struct call *call, const char **text_
  */
 bool leaderless_command_joins(const struct call *call);
 
+extern struct module leaderless_module;
+
 #endif

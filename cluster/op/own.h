@@ -64,4 +64,6 @@ bool own_verify(struct own_request *own, uint64_t epoch);
 /* Also while something is under way: what it waits for is given up. NULL is fine. */
 void own_request_free(struct own_request *own);
 
+extern struct module directory_module;
+
 #endif

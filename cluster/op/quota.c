@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/call/module.h"
 #include "cluster/call/quota.h"
 #include "cluster/node/quota.h"
 #include "cluster/op/execute.h"
@@ -229,7 +230,7 @@ static bool execute_look(
     return true;
 }
 
-bool quota_execute(
+static bool quota_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
 {
     uint8_t step = forward_get_u8(reader);
@@ -238,3 +239,11 @@ bool quota_execute(
     return step == STEP_CHANGE ? execute_change(host->node, reader, execution)
                                : execute_look(host, reader, execution);
 }
+
+struct module quota_module = {.turn = quota_turn,
+    .ending = quota_tend,
+    .close = quota_close,
+    .requests = {[FORWARD_QUOTA] = quota_execute},
+    .message = quota_told,
+    .message_first = QUOTA_WORD,
+    .message_last = QUOTA_WORD};

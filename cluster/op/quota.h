@@ -26,8 +26,6 @@ void quota_change_for(struct call *call, struct bytes name, const struct quota_w
 void quota_put_look(struct buffer *body, uint16_t bucket, uint32_t serial);
 struct quota_amount quota_get_use(struct forward_reader *reader);
 
-/* As op_execute(). */
-bool quota_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+extern struct module quota_module;
 
 #endif

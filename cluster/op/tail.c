@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/ring.h"
+#include "cluster/call/module.h"
 #include "cluster/node/past.h"
 #include "cluster/op/changes.h"
 
@@ -185,9 +186,11 @@ static void take_own(struct tail *tail, struct followed *followed)
     followed->heard_ns = now_of(tail);
 }
 
-void tail_take_own(struct op_host *host)
+/* Takes what has been applied in the ranges that are led here. */
+static void tail_take_own(struct op_host *host)
 {
     struct tail *tail = host->tail;
+    if (tail == NULL) return;
     for (uint16_t range = 1; range <= tail->count; range++) {
         struct followed *followed = &tail->ranges[range - 1];
         if (!followed->asks && followed->next.index <= node_applied(host->node, range) &&
@@ -211,9 +214,12 @@ static void note_readers(struct tail *tail)
     }
 }
 
-void tail_turn(struct op_host *host)
+static void tail_close(struct op_host *host);
+
+static void tail_turn(struct op_host *host)
 {
     struct tail *tail = host->tail;
+    if (tail == NULL) return;
     uint64_t now_ns = now_of(tail);
     bool stalled = false;
     if (tail->readers.count == 0) {
@@ -290,9 +296,10 @@ struct tail_span tail_span(const struct op_host *host, uint16_t range)
         .stalled = is_stalled(tail, followed, now_of(tail))};
 }
 
-void tail_close(struct op_host *host)
+static void tail_close(struct op_host *host)
 {
     struct tail *tail = host->tail;
+    if (tail == NULL) return;
     LIST_EACH (&tail->readers, struct tail_reader, link, reader)
         tail_leave(reader);
     for (uint32_t i = 0; i < tail->count; i++) {
@@ -305,3 +312,8 @@ void tail_close(struct op_host *host)
     free(tail);
     host->tail = NULL;
 }
+
+struct module changefeed_module = {.turn = tail_turn,
+    .tickets = tail_take_own,
+    .close = tail_close,
+    .requests = {[FORWARD_CHANGES] = changes_execute}};

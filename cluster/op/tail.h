@@ -58,11 +58,6 @@ static inline uint64_t tail_patience_ns(const struct op_host *host)
     return host->deadline_ns * 5 / 2;
 }
 
-/* ---- for cluster/op/turn.c, while there is one ---- */
-
-void tail_turn(struct op_host *host);
-/* Takes what has been applied in the ranges that are led here. */
-void tail_take_own(struct op_host *host);
-void tail_close(struct op_host *host);
+extern struct module changefeed_module;
 
 #endif

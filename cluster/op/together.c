@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
 
@@ -165,7 +166,7 @@ static bool refuse(struct node_execution *execution, enum together_step step, en
     return execution_refuse(execution, err);
 }
 
-bool together_execute(
+static bool together_execute(
     struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
 {
     enum { RECORD_SIZE = 512 };
@@ -196,3 +197,5 @@ bool together_execute(
     forward_put_u32(execution->reply, asked.closing);
     return true;
 }
+
+struct module together_module = {.requests = {[FORWARD_TOGETHER] = together_execute}};

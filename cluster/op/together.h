@@ -43,8 +43,6 @@ enum err together_start(struct together *together) MUST_CHECK;
  * together. False: range 0 is asked, and the client is blocked until its command may come again. */
 bool together_check(struct call *call);
 
-/* What another node asks for with FORWARD_TOGETHER; as op_execute(). */
-bool together_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+extern struct module together_module;
 
 #endif

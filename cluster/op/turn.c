@@ -1,119 +1,156 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/collections.h"
-#include "cluster/call/messages.h"
-#include "cluster/call/quota.h"
+#include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
-#include "cluster/call/watch.h"
-#include "cluster/leaderless/leaderless.h"
-#include "cluster/op/block.h"
-#include "cluster/op/eval.h"
-#include "cluster/op/execute.h"
-#include "cluster/op/job.h"
-#include "cluster/op/key_counts.h"
 #include "cluster/op/op.h"
-#include "cluster/op/own.h"
-#include "cluster/op/tail.h"
-#include "cluster/op/users_news.h"
 
-/* The events of a node, handed to the parts of operations that wait for them. */
+/* The table of modules (cluster/call/module.h), and the functions that pass the node's events to them. */
+
+typedef void module_event(struct op_host *host);
+
+static struct {
+    uint8_t count;
+    const struct module *all[MODULES_MAX]; /* in the order of closing */
+    uint8_t close_ranks[MODULES_MAX];
+    /* The events of every turn have NULL-terminated lists of their own, so that a module without them costs nothing. */
+    module_event *turn[MODULES_MAX], *tickets[MODULES_MAX], *ending[MODULES_MAX];
+    module_request *by_request[FORWARD_KIND_LAST + 1];
+    const struct module *by_message[UINT8_MAX + 1];
+} table;
+
+static void add_event(module_event **callbacks, module_event *callback)
+{
+    while (*callbacks != NULL) {
+        callbacks++;
+    }
+    *callbacks = callback;
+}
+
+static void claim_numbers(const struct module *module)
+{
+    for (int kind = 0; kind <= FORWARD_KIND_LAST; kind++) {
+        if (module->requests[kind] == NULL) continue;
+        ASSERT(table.by_request[kind] == NULL);
+        table.by_request[kind] = module->requests[kind];
+    }
+    for (int i = module->message_first; module->message != NULL && i <= module->message_last; i++) {
+        ASSERT(table.by_message[i] == NULL);
+        table.by_message[i] = module;
+    }
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *other = table.all[i];
+        ASSERT_IF(module->due != NULL && other->due != NULL,
+            module->due_last < other->due_first || other->due_last < module->due_first);
+    }
+}
+
+void module_register(struct module *module, uint8_t close_rank)
+{
+    if (module->slot != 0) return;
+    ASSERT(table.count + 1 < MODULES_MAX);
+    claim_numbers(module);
+    add_event(table.turn, module->turn);
+    add_event(table.tickets, module->tickets);
+    add_event(table.ending, module->ending);
+    uint8_t at = table.count;
+    for (; at > 0 && table.close_ranks[at - 1] > close_rank; at--) {
+        table.all[at] = table.all[at - 1];
+        table.close_ranks[at] = table.close_ranks[at - 1];
+    }
+    table.all[at] = module;
+    table.close_ranks[at] = close_rank;
+    module->slot = ++table.count;
+}
+
+module_request *module_find_request(enum forward_kind kind)
+{
+    return (unsigned)kind <= FORWARD_KIND_LAST ? table.by_request[kind] : NULL;
+}
+
+/* ---- events ---- */
+
+static void call_all(module_event *const *callbacks, struct op_host *host)
+{
+    for (; *callbacks != NULL; callbacks++) {
+        (*callbacks)(host);
+    }
+}
 
 void op_turn(struct op_host *host)
 {
-    if (host->users != NULL) users_turn(host);
-    quota_turn(host);
-    waiters_turn(host);
-    if (host->blocks != NULL) blocks_turn(host);
-    if (host->watches != NULL) watches_turn(host);
-    if (host->messages != NULL) messages_turn(host);
-    if (op_own(host) != NULL) own_turn(host->own, host->turn_ns(host->ctx));
-    if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
-    if (host->clearings.count > 0) clearings_turn(host);
-    job_turn(host);
-    if (host->tail != NULL) tail_turn(host);
+    call_all(table.turn, host);
+}
+
+void op_tickets(struct op_host *host)
+{
+    call_all(table.tickets, host);
+}
+
+void op_ending(struct op_host *host)
+{
+    call_all(table.ending, host);
 }
 
 void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
 {
-    if (bucket == JOB_WAITING_BUCKET) {
-        job_ready(host, range);
-    } else if (node_is_of_collections(bucket)) {
-        chore_due(host, range, bucket, key);
-    } else if (op_own(host) != NULL) {
-        own_due(host->own, range, bucket, key);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->due != NULL && bucket >= module->due_first && bucket <= module->due_last)
+            module->due(host, range, bucket, key);
     }
 }
 
 void op_expired(struct op_host *host, uint16_t bucket, struct bytes key)
 {
-    outbox_notify(host, NOTIFY_EXPIRED, "expired", bucket, key);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->expired != NULL) module->expired(host, bucket, key);
+    }
 }
 
 void op_told(struct op_host *host, uint16_t from, struct bytes message)
 {
-    if (message.size > 0 && message.at[0] == PUBSUB_WORD) {
-        if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
-    } else if (message.size > 0 && message.at[0] == USERS_WORD) {
-        users_told(host, from, message);
-    } else if (message.size > 0 && message.at[0] == QUOTA_WORD) {
-        quota_told(host, from, message);
-    } else if (message.size > 0 && message.at[0] == CURSOR_WORD) {
-        cursor_told(host, from, message);
-    } else if (op_leaderless(host) != NULL) {
-        leaderless_told(host->leaderless, from, message);
-    }
-}
-
-void op_tickets(struct op_host *host)
-{
-    if (host->messages != NULL) outbox_tickets(host);
-    if (host->tail != NULL) tail_take_own(host);
-    if (host->leaderless != NULL && leaderless_tickets(host->leaderless)) host->wake(host->ctx);
+    const struct module *module = message.size == 0 ? NULL : table.by_message[message.at[0]];
+    if (module != NULL) module->message(host, from, message);
 }
 
 bool op_has_spread(const struct op_host *host)
 {
-    return host->leaderless == NULL || leaderless_has_spread(host->leaderless);
-}
-
-void op_ending(struct op_host *host)
-{
-    quota_tend(host);
-    if (host->messages != NULL) pubsub_flush(host->messages->pubsub);
-    if (host->leaderless != NULL) leaderless_ending(host->leaderless);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->has_spread != NULL && !module->has_spread(host)) return false;
+    }
+    return true;
 }
 
 bool op_settled(struct op_host *host, uint16_t range)
 {
-    return op_leaderless(host) != NULL && leaderless_settled(host->leaderless, range);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->settled != NULL && !module->settled(host, range)) return false;
+    }
+    return true;
 }
 
 bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
 {
-    return op_leaderless(host) != NULL && leaderless_gathered(host->leaderless, range, backup);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->gathered != NULL && !module->gathered(host, range, backup)) return false;
+    }
+    return true;
 }
 
 void op_close(struct op_host *host)
 {
     waiters_close(host);
-    quota_close(host);
-    blocks_close(host);
-    messages_close(host);
-    if (host->tail != NULL) tail_close(host);
-    clearings_close(host);
-    leaderless_free(host->leaderless);
-    host->leaderless = NULL;
-    job_close(host);
-    eval_close(host);
-    own_free(host->own);
-    host->own = NULL;
-    cursors_close(host);
-    key_counts_close(host);
-    watches_close(host);
-    users_news_close(host);
-    users_close(host);
-    ASSERT(host->waiters.count == 0 && host->clearings.count == 0);
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->close != NULL) module->close(host);
+        ASSERT(module_state(host, module) == NULL);
+    }
+    ASSERT(host->waiters.count == 0);
     free(host->spare_work);
     host->spare_work = NULL;
     free(host->once_tags);

@@ -5,8 +5,10 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/call/module.h"
 #include "cluster/node/users.h"
 #include "cluster/op/bucket_request.h"
+#include "cluster/op/users.h"
 
 /*   u8 USERS_WORD | u8 NEWS_WANTED | u64 version      go by this one, and say so
  *   u8 USERS_WORD | u8 NEWS_TAKEN | u64 version       the sender does
@@ -71,7 +73,7 @@ bool users_are_confirmed(const struct op_host *host)
     return host->users->whole && host->users->news != NULL && host->users->news->confirmed;
 }
 
-void users_news_close(struct op_host *host)
+static void users_news_close(struct op_host *host)
 {
     struct users_news *news = host->users == NULL ? NULL : host->users->news;
     if (news == NULL) return;
@@ -162,7 +164,7 @@ static void tell(struct op_host *host, uint16_t to, uint8_t what, uint64_t versi
     node_tell(host->node, to, bytes_of(message, sizeof message), bytes_of("", 0));
 }
 
-void users_told(struct op_host *host, uint16_t from, struct bytes message)
+static void users_told(struct op_host *host, uint16_t from, struct bytes message)
 {
     struct users_news *news = host->users == NULL ? NULL : news_of(host);
     struct member_news *member = news == NULL ? NULL : member_of(news, from);
@@ -252,7 +254,7 @@ static void spread(struct op_host *host, struct users_news *news, uint64_t now_n
 
 void users_turn(struct op_host *host)
 {
-    struct users_news *news = news_of(host);
+    struct users_news *news = host->users == NULL ? NULL : news_of(host);
     if (news == NULL) return;
     uint64_t now_ns = host->turn_ns(host->ctx);
     users_turn_begins(host);
@@ -266,3 +268,16 @@ void users_turn(struct op_host *host)
     if (news->wanting > 0) answer_members(host, news);
     if (news->spreadings.count > 0) spread(host, news, now_ns);
 }
+
+static void on_close(struct op_host *host)
+{
+    users_news_close(host);
+    users_close(host);
+}
+
+struct module users_module = {.turn = users_turn,
+    .close = on_close,
+    .requests = {[FORWARD_USERS] = users_execute},
+    .message = users_told,
+    .message_first = USERS_WORD,
+    .message_last = USERS_WORD};

@@ -21,9 +21,7 @@ void users_turn(struct op_host *host);
 void users_turn_begins(struct op_host *host);
 /* The node is not unsure, and that is not only because nobody could be asked. */
 bool users_are_confirmed(const struct op_host *host);
-void users_told(struct op_host *host, uint16_t from, struct bytes message);
-/* Before users_close(), when no spreading is left. */
-void users_news_close(struct op_host *host);
+extern struct module users_module;
 
 /* Embedded by its owner, who sets the first two. */
 struct users_spreading {

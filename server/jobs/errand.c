@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 
 #include "base/check.h"
+#include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/jobs/schedule.h"
 #include "cluster/op/job.h"
@@ -354,13 +355,13 @@ static void on_asked(struct server *server, uint16_t from, enum errand_word word
 
 /* ---- */
 
-bool errands_told(struct server *server, uint16_t from, struct bytes message)
+static void errands_told(struct op_host *host, uint16_t from, struct bytes message)
 {
+    struct server *server = host->ctx;
     struct forward_reader reader = {.rest = message};
     enum errand_word word = (enum errand_word)forward_get_u8(&reader);
     uint64_t id = forward_get_u64(&reader);
-    if (word < ERRAND_RUN) return false;
-    if (reader.failed || errands_of(server) == NULL) return true;
+    if (reader.failed || errands_of(server) == NULL) return;
     switch (word) {
     case ERRAND_RUN:
         take_guest(server, from, id, reader.rest);
@@ -378,22 +379,27 @@ bool errands_told(struct server *server, uint16_t from, struct bytes message)
             break;
         }
     }
-    return true;
 }
 
-void errands_turn(struct server *server)
+static void errands_turn(struct op_host *host)
 {
+    struct server *server = host->ctx;
     struct errands *errands = server->errands;
     if (errands == NULL) return;
     struct buffer own = errands->own;
     struct forward_reader reader = {.rest = buffer_view(&own)};
     errands->own = (struct buffer){0};
     while (reader.rest.size > 0 && !reader.failed)
-        (void)errands_told(server, node_number(server->node), forward_get_text(&reader));
+        errands_told(host, node_number(server->node), forward_get_text(&reader));
     buffer_deinit(&own);
     LIST_EACH (&errands->guests, struct guest, link, guest)
         guest_turn(server, guest);
 }
+
+struct module errand_module = {.turn = errands_turn,
+    .message = errands_told,
+    .message_first = ERRAND_RUN,
+    .message_last = UINT8_MAX};
 
 static bool is_ours(const struct errands *errands, pid_t process)
 {

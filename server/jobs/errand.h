@@ -12,10 +12,8 @@
 /* op_host's, with the server as ctx. */
 bool errand_start(void *ctx, struct call *call);
 
-/* Goes on with all; in every turn in which the loop was woken, and at least every 100 ms. */
-void errands_turn(struct server *server);
-/* Another member has said something; false: it is not about this. */
-bool errands_told(struct server *server, uint16_t from, struct bytes message);
+/* Needs a turn at least every 100 ms. */
+extern struct module errand_module;
 /* Collects processes that have ended and are none of these. As process 1 of a container the node gets what others leave
  * behind, such as a health check that did not wait; and whoever became this process may have had children. */
 void errands_collect_others(const struct server *server);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
+#include "cluster/call/module.h"
 #include "cluster/codec/json_quote.h"
 #include "cluster/net/nng.h"
 #include "server/ops/secret_file.h"
@@ -251,10 +252,9 @@ static void on_answer(struct server *server, uint16_t from, struct bytes message
         (const char *)body.at + AT_TROUBLE);
 }
 
-bool secret_told(struct server *server, uint16_t from, struct bytes message)
+void secret_told(struct server *server, uint16_t from, struct bytes message)
 {
-    if (message.size == 0 || message.at[0] != SECRET_WORD) return false;
-    if (message.size < HEAD_SIZE || server->secret == NULL) return true;
+    if (message.size < HEAD_SIZE || server->secret == NULL) return;
     uint64_t number = load_u64(message.at + AT_NUMBER);
     struct rotation_order order = {.step = message.at[AT_STEP],
         .to = number,
@@ -264,8 +264,15 @@ bool secret_told(struct server *server, uint16_t from, struct bytes message)
     if (kind == KIND_ANSWER) on_answer(server, from, message);
     if (kind == KIND_ORDER) on_order(server, &order, bytes_skip(message, HEAD_SIZE));
     if (kind == KIND_GIVE && order.step == ROTATION_ACCEPT) send_order(server, from, &order);
-    return true;
 }
+
+static void on_message(struct op_host *host, uint16_t from, struct bytes message)
+{
+    secret_told(host->ctx, from, message);
+}
+
+struct module secret_module = {
+    .message = on_message, .message_first = SECRET_WORD, .message_last = SECRET_WORD};
 
 /* ---- what all members have ---- */
 

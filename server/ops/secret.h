@@ -14,8 +14,9 @@ void secret_close(struct server *server);
 void secret_tick(struct server *server);
 /* Reads the file again, and appends a sentence without its full stop. False: it is of no use, and nothing changes. */
 bool secret_reload(struct server *server, struct buffer *said);
-/* Another member has said something; false: it is not about this. */
-bool secret_told(struct server *server, uint16_t from, struct bytes message);
+/* Handles another member's message about the cluster secret. */
+void secret_told(struct server *server, uint16_t from, struct bytes message);
+extern struct module secret_module;
 
 /* For /status, as further members of a JSON object: of this node; of its connections to a member. */
 void secret_status(const struct server *server, struct buffer *out);

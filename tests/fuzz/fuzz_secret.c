@@ -159,7 +159,7 @@ static void deliver(struct message message)
     /* at the end of its memory, so that a read beyond it is seen */
     uint8_t room[MESSAGE_MAX], *at = room + sizeof room - message.size;
     memcpy(at, message.at, message.size);
-    (void)secret_told(&members[message.to - 1].server, message.from, bytes_of(at, message.size));
+    secret_told(&members[message.to - 1].server, message.from, bytes_of(at, message.size));
 }
 
 static void deliver_since(size_t first)

@@ -1,0 +1,44 @@
+#include "cluster/call/messages.h"
+#include "cluster/call/module.h"
+#include "cluster/call/part_store.h"
+#include "cluster/call/waiter.h"
+#include "cluster/call/watch.h"
+#include "cluster/command/families.h"
+#include "cluster/op/block.h"
+#include "cluster/op/eval.h"
+#include "cluster/op/execute.h"
+#include "cluster/op/fill.h"
+#include "cluster/op/job.h"
+#include "cluster/op/key_counts.h"
+#include "cluster/op/leaderless.h"
+#include "cluster/op/own.h"
+#include "cluster/op/quota.h"
+#include "cluster/op/tail.h"
+#include "cluster/op/together.h"
+#include "cluster/op/users_news.h"
+
+/* The list of modules, in the order of their turns, each with its rank at closing (0: it closes nothing).
+ *
+ * Users and quotas have their turns before the timers, which resume clients: a resumed client runs its commands under
+ * the newest permissions and quotas. A module closes before those that it uses. */
+
+void modules_register(void)
+{
+    module_register(&users_module, 13);
+    module_register(&quota_module, 1);
+    module_register(&timer_module, 0);
+    module_register(&block_module, 2);
+    module_register(&watch_module, 12);
+    module_register(&pubsub_module, 3);
+    module_register(&directory_module, 9);
+    module_register(&leaderless_module, 6);
+    module_register(&clear_module, 5);
+    module_register(&job_module, 7);
+    module_register(&changefeed_module, 4);
+    module_register(&lua_module, 8);
+    module_register(&cursor_module, 10);
+    module_register(&key_counts_module, 11);
+    module_register(&chore_module, 0);
+    module_register(&restore_module, 0);
+    module_register(&together_module, 0);
+}

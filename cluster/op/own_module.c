@@ -1,0 +1,43 @@
+#include "cluster/call/module.h"
+#include "cluster/op/execute.h"
+#include "cluster/op/own.h"
+
+/* Passes the node's events to cluster/own, the core of directory buckets. */
+
+static void on_turn(struct op_host *host)
+{
+    struct own *own = op_own(host);
+    if (own != NULL) own_turn(own, host->turn_ns(host->ctx));
+}
+
+static void on_close(struct op_host *host)
+{
+    own_free(host->own);
+    host->own = NULL;
+}
+
+static bool on_request(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+{
+    if (op_own(host) == NULL || execution->range == 0) return execution_malformed(execution);
+    return own_execute(host->own, reader, execution);
+}
+
+static bool on_channel(
+    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+{
+    if (op_own(host) == NULL || execution->range == 0) return execution_malformed(execution);
+    return own_receive(host->own, reader, execution);
+}
+
+static void on_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    if (op_own(host) != NULL) own_due(host->own, range, bucket, key);
+}
+
+struct module directory_module = {.turn = on_turn,
+    .close = on_close,
+    .requests = {[FORWARD_OWN] = on_request, [FORWARD_CHANNEL] = on_channel},
+    .due = on_due,
+    .due_first = NODE_VERTEX_BUCKETS,
+    .due_last = NODE_HOME_BUCKETS + NODE_BUCKETS_MAX - 1};
