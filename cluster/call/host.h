@@ -42,6 +42,8 @@ struct op_host {
         const struct buffer *out, size_t before);
     /* A client, maybe of another node, is refused for lack of a right. NULL: nobody wants to know. */
     void (*forbidden)(void *ctx, const struct op_client *client, const struct refusal *refusal);
+    /* A reply from another node carries that node's `denials` for this client. May be NULL. */
+    void (*denied)(void *ctx, const struct op_client *client, struct bytes denials);
     /* The answer came from another node. */
     void (*relayed)(
         void *ctx, const struct op_client *client, const struct buffer *out, size_t before);
@@ -83,6 +85,8 @@ struct op_host {
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
     struct messages *messages; /* op_messages()'s */
     struct buffer outbox; /* what the commands that run now will publish: cluster/call/outbox.c */
+    /* ACL LOG entries of the running command, if its client is on another node. They travel with the reply. */
+    struct buffer denials;
     uint32_t notifies; /* enum notify_class: the events that are published */
     uint32_t depth; /* so many calls run, each within the other */
     struct quotas *quotas; /* cluster/call/quota.h's; NULL: no bucket has one */

@@ -52,6 +52,7 @@ enum {
     NOTE_SCRIPT_ERROR = '?', /* answer.script_error */
     NOTE_READ_NOTHING = '&', /* op_client.read_nothing */
     NOTE_DERIVED = '^', /* followed by a text: the keys for op_door.derived() */
+    NOTE_DENIALS = '/', /* followed by a text: op_host.denials */
 };
 
 enum { DERIVED_BYTES_MAX = 1 << 20 };
@@ -59,6 +60,22 @@ enum { DERIVED_BYTES_MAX = 1 << 20 };
 static void put_note(struct call *call, size_t before, struct bytes note)
 {
     if (!answer_insert(&call->answer, before, note)) call->answer.out->failed = true;
+}
+
+static void put_text_note(struct call *call, size_t before, uint8_t note, struct bytes text)
+{
+    uint8_t head[1 + sizeof(uint32_t)] = {note};
+    store_u32(head + 1, (uint32_t)text.size);
+    put_note(call, before, text);
+    put_note(call, before, bytes_of(head, sizeof head));
+}
+
+static struct bytes take_text(struct bytes *written)
+{
+    struct forward_reader reader = {.rest = *written};
+    struct bytes text = forward_get_text(&reader);
+    *written = reader.rest;
+    return text;
 }
 
 static bool take_note(struct bytes *written, uint8_t note)
@@ -98,14 +115,11 @@ static void tell_derived(struct call *call, size_t before)
 {
     const struct buffer *derived = call->client->derived;
     struct bytes keys = derived->failed ? bytes_of("", 0) : buffer_view(derived);
-    uint8_t head[1 + sizeof(uint32_t)] = {NOTE_DERIVED};
     if (keys.size == 0 && !derived->failed) return;
     if (call->client->door != NULL) {
         give_derived(call->client, keys);
     } else if (node_level(call->node) >= LEVEL_REPLY_NOTES) {
-        store_u32(head + 1, (uint32_t)keys.size);
-        put_note(call, before, keys);
-        put_note(call, before, bytes_of(head, sizeof head));
+        put_text_note(call, before, NOTE_DERIVED, keys);
     }
 }
 
@@ -130,14 +144,22 @@ static void tell_script_error(struct call *call, size_t before)
     }
 }
 
+static void send_denials(struct call *call, size_t before, bool answered)
+{
+    struct buffer *denials = &call->host->denials;
+    if (answered) put_text_note(call, before, NOTE_DENIALS, buffer_view(denials));
+    buffer_deinit(denials);
+}
+
 struct bytes client_unwrap(struct op_client *client, struct bytes written)
 {
     client->script_error = take_note(&written, NOTE_SCRIPT_ERROR);
     client->read_nothing = take_note(&written, NOTE_READ_NOTHING);
-    if (take_note(&written, NOTE_DERIVED)) {
-        struct forward_reader reader = {.rest = written};
-        give_derived(client, forward_get_text(&reader));
-        written = reader.rest;
+    if (take_note(&written, NOTE_DERIVED)) give_derived(client, take_text(&written));
+    if (take_note(&written, NOTE_DENIALS)) {
+        const struct op_host *host = client->host;
+        struct bytes denials = take_text(&written);
+        if (host->denied != NULL) host->denied(host->ctx, client, denials);
     }
     return outbox_take(client, written);
 }
@@ -174,6 +196,7 @@ void call_run(struct call *call)
         call->client->ran_ns += spent_ns;
         host->ran(host->ctx, call, before, spent_ns);
     }
+    if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);
     if (signs && host->depth == 0) tell_reads(call, before, answered);
     if (call->answer.script_error && answered && host->depth == 0) tell_script_error(call, before);
 }

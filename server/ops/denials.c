@@ -3,9 +3,12 @@
 #include <stdlib.h>
 
 #include "cluster/call/users.h"
+#include "cluster/codec/wire.h"
 
 /* As in Redis, only the newest entries are looked at for one that is alike. */
 enum { ALIKE_WITHIN_MS = 60000, ALIKE_AMONG = 10 };
+/* A script may be refused any number of times. Entries beyond this size stay on the node that runs it. */
+enum { REPLY_ENTRIES_BYTES_MAX = 64 << 10 };
 
 struct denials *denials_of(struct server *server)
 {
@@ -93,8 +96,36 @@ static void describe_client(struct server *server, const struct denial *denial, 
         client->user != NULL ? client->user->name : ACL_DEFAULT_NAME);
 }
 
+static bool send_with_reply(struct op_host *host, const struct denial *denial)
+{
+    bool is_remote = denial->client != NULL && denial->client->door == NULL;
+    if (!is_remote || host->depth == 0 || node_level(host->node) < LEVEL_REPLY_NOTES ||
+        host->denials.size >= REPLY_ENTRIES_BYTES_MAX)
+        return false;
+    forward_put_u8(&host->denials, (uint8_t)denial->reason);
+    forward_put_text(&host->denials, cut(denial->object));
+    if (host->denials.failed) buffer_deinit(&host->denials);
+    return host->denials.size > 0;
+}
+
+void denials_receive(void *server, const struct op_client *client, struct bytes entries)
+{
+    struct forward_reader reader = {.rest = entries};
+    struct denial denial = {.context = "lua",
+        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
+        .client = client};
+    while (reader.rest.size > 0) {
+        uint8_t reason = forward_get_u8(&reader);
+        denial.object = forward_get_text(&reader);
+        if (reader.failed || reason >= DENIAL_REASONS) return;
+        denial.reason = reason;
+        denials_note(server, &denial);
+    }
+}
+
 void denials_note(struct server *server, const struct denial *denial)
 {
+    if (send_with_reply(&server->op, denial)) return;
     struct denials *denials = denials_of(server);
     if (denials == NULL) return;
     denials->counts[denial->reason]++;

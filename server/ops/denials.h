@@ -39,7 +39,11 @@ struct denials {
 /* Makes server->denials if there is none yet. NULL: no memory. */
 struct denials *denials_of(struct server *server);
 void denials_close(struct server *server);
+/* Logs a denial on the client's node. If a script runs here for a client of another node, the entry goes there with the
+ * script's reply. */
 void denials_note(struct server *server, const struct denial *denial);
+/* Logs the entries that came with a reply: op_host.denied(). */
+void denials_receive(void *server, const struct op_client *client, struct bytes entries);
 /* Keeps the newest `most`. */
 void denials_trim(struct denials *denials, uint64_t most);
 static inline uint64_t denials_count(const struct server *server, enum denial_reason reason)

@@ -188,6 +188,7 @@ void operations_open(struct server *server)
         .ran = on_ran,
         .refused = on_refused,
         .forbidden = on_forbidden,
+        .denied = denials_receive,
         .relayed = on_relayed,
         .user_changed = on_user_changed,
         .has_password = auth_required(server),

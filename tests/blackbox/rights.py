@@ -642,6 +642,21 @@ def test_ways_that_last_on_one_node():
             part(admin, node)
 
 
+def script_denials_are_logged_on(node, cluster):
+    make(node, "u", "+@all ~{t}a*")
+    caught = ("EVAL", "redis.pcall('GET', '{t}x') redis.pcall('GET', '{t}x') return 7", 1, "{t}a")
+    fatal = ("EVAL", "return redis.call('SET', '{t}y', 1)", 1, "{t}a")
+    with login(node, "u") as client:
+        check(client.cmd(*caught) == 7 and isinstance(client.cmd(*fatal), RespError))
+        check([client.cmd(*command) for command in (("MULTI",), caught, ("EXEC",))][-1] == [7])
+    for other in cluster:
+        with other.client() as admin:
+            log = [dict(zip(entry[::2], entry[1::2])) for entry in admin.must("ACL", "LOG", 128)]
+        counts = {entry[b"object"]: entry[b"count"] for entry in log if entry[b"context"] == b"lua"}
+        wanted = [4, 1] if other is node else [None, None]
+        check([counts.get(b"{t}x"), counts.get(b"{t}y")] == wanted, other.name, counts)
+
+
 def test_through_a_node_that_sends_commands_on():
     with Cluster(3, ranges=4, args=PATIENT) as cluster:
         node = elsewhere(cluster, "%7Bt%7D")
@@ -650,6 +665,7 @@ def test_through_a_node_that_sends_commands_on():
                 part(admin, node)
             admin.must("FLUSHALL")
         nothing_shows([node], {"t": "leader TOGETHER"})
+        script_denials_are_logged_on(node, cluster)
 
 
 main()
