@@ -15,6 +15,7 @@ void *buffer_reserve(struct buffer *buffer, size_t more)
 {
     ASSERT(buffer->head <= buffer->size && buffer->size <= buffer->capacity);
     if (buffer->capacity - buffer->size >= more) return buffer->at + buffer->size;
+    ASSERT(!buffer->fixed);
     size_t live = buffer->size - buffer->head;
     if (more > SIZE_MAX / 4 - live) {
         buffer->failed = true;

@@ -14,7 +14,18 @@ struct buffer {
     size_t size;
     size_t capacity;
     bool failed; /* there was no memory for something: for writers that check once, at the end */
+    bool fixed; /* made by buffer_fixed() */
 };
+
+/* Returns an empty buffer that writes into the caller's memory, for records with a known maximum size. Writing more
+ * than `capacity` bytes is a bug and fails an assertion. Do not pass the buffer to buffer_deinit(). */
+static inline struct buffer buffer_fixed(void *at, size_t capacity)
+{
+    return (struct buffer){.at = at, .capacity = capacity, .fixed = true};
+}
+
+/* A buffer_fixed() on the stack, valid until the end of the enclosing block. */
+#define BUFFER_ON_STACK(capacity) buffer_fixed((uint8_t[capacity]){0}, capacity)
 
 /* Frees the memory; the buffer is empty and usable again. */
 void buffer_deinit(struct buffer *buffer);

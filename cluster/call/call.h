@@ -88,7 +88,6 @@ bool value_fits(struct call *call, uint64_t size);
 
 /* ---- cursors of other nodes (cluster/call/cursor.c) ---- */
 
-enum { CURSOR_WORD = 80 }; /* the first byte of the messages between nodes */
 /* True: the command has a cursor of another node, which is being asked for its position. Try again in a later turn. */
 bool call_awaits_cursor(const struct call *call);
 

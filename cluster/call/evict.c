@@ -255,8 +255,8 @@ void evictor_touch(struct evictor *evictor, struct bytes key, bool written)
         written && counts && heat_of(evictor->heat, hash, 0, now_ns(evictor)).idle_ns == 0;
     uint8_t risen = repeats ? 0 : heat_touch(evictor->heat, hash, counts, now_ns(evictor));
     if (counts && risen != 0 && evictor->news.size < NEWS_MAX) {
-        forward_put_u64(&evictor->news, hash);
-        forward_put_u8(&evictor->news, risen);
+        codec_put_u64(&evictor->news, hash);
+        codec_put_u8(&evictor->news, risen);
     }
     if (!written || !policy_is_volatile(policy_of(evictor))) return;
     /* the hand may be far from the few that expire */
@@ -274,11 +274,11 @@ struct buffer *evictor_news(struct evictor *evictor)
     return &evictor->news;
 }
 
-void evictor_learn(struct evictor *evictor, struct forward_reader *news)
+void evictor_learn(struct evictor *evictor, struct codec_reader *news)
 {
     for (;;) {
-        uint64_t hash = forward_get_u64(news);
-        uint8_t frequency = forward_get_u8(news);
+        uint64_t hash = codec_get_u64(news);
+        uint8_t frequency = codec_get_u8(news);
         if (news->failed) return;
         heat_learn(evictor->heat, hash, frequency, now_ns(evictor));
     }

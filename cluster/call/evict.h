@@ -21,7 +21,7 @@ void evictor_touch(struct evictor *evictor, struct bytes key, bool written);
 struct heat_use evictor_use_of(const struct evictor *evictor, struct bytes key);
 /* What other replicas should hear of uses here, which the caller empties; and taking that in. */
 struct buffer *evictor_news(struct evictor *evictor);
-void evictor_learn(struct evictor *evictor, struct forward_reader *news);
+void evictor_learn(struct evictor *evictor, struct codec_reader *news);
 /* Looks at some more keys, and returns the rank of the coldest (cluster/quota/heat.h); 0: none may be evicted. */
 uint64_t evictor_search(struct evictor *evictor);
 struct eviction {

@@ -13,7 +13,7 @@
 /* Evaluates an RPC at the leader of its range; `reader` is behind the request's kind. False: the node calls again
  * later. */
 typedef bool module_request(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
 struct module {
     void (*turn)(struct op_host *host); /* in every turn of the event loop, after node_poll() */

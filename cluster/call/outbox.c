@@ -23,7 +23,7 @@
  *
  * A FLUSH record is a line for the log, with the client's address as its name. */
 
-enum { EVENT = TOPIC_KINDS, FLUSH, CARRIES = '@' };
+enum { EVENT = TOPIC_KINDS, FLUSH };
 enum { STAGED_MAX = 32 << 20, OUTBOX_KEEP = 16 << 10 };
 
 struct record {
@@ -34,10 +34,10 @@ struct record {
 
 static void put_record(struct buffer *out, const struct record *record)
 {
-    forward_put_u8(out, record->what);
-    forward_put_u16(out, record->bucket);
-    forward_put_text(out, record->name);
-    forward_put_text(out, record->text);
+    codec_put_u8(out, record->what);
+    codec_put_u16(out, record->bucket);
+    codec_put_text(out, record->name);
+    codec_put_text(out, record->text);
 }
 
 static size_t record_size(const struct record *record)
@@ -45,12 +45,12 @@ static size_t record_size(const struct record *record)
     return 1 + 2 + 4 + record->name.size + 4 + record->text.size;
 }
 
-static bool next_record(struct forward_reader *reader, struct record *record_out)
+static bool next_record(struct codec_reader *reader, struct record *record_out)
 {
-    record_out->what = forward_get_u8(reader);
-    record_out->bucket = forward_get_u16(reader);
-    record_out->name = forward_get_text(reader);
-    record_out->text = forward_get_text(reader);
+    record_out->what = codec_get_u8(reader);
+    record_out->bucket = codec_get_u16(reader);
+    record_out->name = codec_get_text(reader);
+    record_out->text = codec_get_text(reader);
     return !reader->failed;
 }
 
@@ -88,7 +88,7 @@ static void publish_event(struct op_host *host, const struct record *event)
 
 static void publish_records(struct op_host *host, struct bytes records)
 {
-    struct forward_reader reader = {.rest = records};
+    struct codec_reader reader = {.rest = records};
     for (struct record record; next_record(&reader, &record);) {
         if (record.what == EVENT) publish_event(host, &record);
         if (record.what == FLUSH) flush_log(host->node, record.bucket, record.name, true);
@@ -151,9 +151,9 @@ static void post(
 
 struct bytes outbox_take(struct op_client *client, struct bytes written)
 {
-    if (written.size == 0 || written.at[0] != CARRIES) return written;
-    struct forward_reader reader = {.rest = bytes_skip(written, 1)};
-    struct bytes records = forward_get_text(&reader);
+    if (written.size == 0 || written.at[0] != NOTE_MESSAGES) return written;
+    struct codec_reader reader = {.rest = bytes_skip(written, 1)};
+    struct bytes records = codec_get_text(&reader);
     if (op_messages(client->host) != NULL) post(client->host, client, 0, records);
     return reader.rest;
 }
@@ -224,7 +224,7 @@ void outbox_note_flush(struct call *call, uint16_t bucket)
 static void send_back(struct call *call, size_t before)
 {
     struct buffer *outbox = &call->host->outbox, front = {0};
-    struct forward_reader reader = {.rest = bytes_skip(buffer_view(outbox), call->outbox_before)};
+    struct codec_reader reader = {.rest = bytes_skip(buffer_view(outbox), call->outbox_before)};
     outbox->size = call->outbox_before;
     const uint8_t *at = reader.rest.at;
     for (struct record record; next_record(&reader, &record); at = reader.rest.at) {
@@ -233,7 +233,8 @@ static void send_back(struct call *call, size_t before)
             outbox->size += record_size(&record);
             continue;
         }
-        if (front.size == 0) (void)!buffer_append(&front, (uint8_t[5]){CARRIES}, 5); /* failed */
+        if (front.size == 0)
+            (void)!buffer_append(&front, (uint8_t[5]){NOTE_MESSAGES}, 5); /* failed */
         put_record(&front, &record);
     }
     if (front.size > 0 && !front.failed) store_u32(front.at + 1, (uint32_t)(front.size - 5));
@@ -296,7 +297,7 @@ void outbox_event(struct call *call, uint32_t class, const char *event, struct b
 static size_t place_of(const struct call *call, struct bytes key, bool first)
 {
     struct bytes staged = buffer_view(&call->host->outbox);
-    struct forward_reader reader = {.rest = bytes_skip(staged, call->outbox_before)};
+    struct codec_reader reader = {.rest = bytes_skip(staged, call->outbox_before)};
     size_t place = staged.size;
     for (struct record record; next_record(&reader, &record);) {
         if (record.what != EVENT || record.bucket != call->bucket || !bytes_equal(record.name, key))

@@ -11,8 +11,6 @@
  *
  * Functions that are not marked are for hosts whose `quotas` is not NULL. */
 
-enum { QUOTA_WORD = 66 }; /* the first byte of what nodes tell each other */
-
 struct quota_mark {
     struct node_savepoint node;
     size_t outbox, answer;

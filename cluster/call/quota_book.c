@@ -254,10 +254,10 @@ static void evict_for_other(struct book *book, const struct ledger_note *note)
 
 static void put_head(const struct book *book, enum kind kind, struct buffer *message)
 {
-    forward_put_u8(message, QUOTA_WORD);
-    forward_put_u16(message, book->bucket);
-    forward_put_u32(message, book->generation);
-    forward_put_u8(message, (uint8_t)kind);
+    codec_put_u8(message, QUOTA_WORD);
+    codec_put_u16(message, book->bucket);
+    codec_put_u32(message, book->generation);
+    codec_put_u8(message, (uint8_t)kind);
 }
 
 static void tell(struct book *book, uint16_t to, struct ledger_note note)
@@ -528,10 +528,10 @@ void quota_turn(struct op_host *host)
 
 void quota_told(struct op_host *host, uint16_t from, struct bytes message)
 {
-    struct forward_reader reader = {.rest = bytes_skip(message, 1)};
-    uint16_t bucket = forward_get_u16(&reader);
-    uint32_t generation = forward_get_u32(&reader);
-    uint8_t kind = forward_get_u8(&reader);
+    struct codec_reader reader = {.rest = bytes_skip(message, 1)};
+    uint16_t bucket = codec_get_u16(&reader);
+    uint32_t generation = codec_get_u32(&reader);
+    uint8_t kind = codec_get_u8(&reader);
     struct ledger_note note;
     follow_table(host);
     struct book *book =

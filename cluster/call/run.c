@@ -47,15 +47,6 @@ const struct command *call_fenced(const struct call *call)
     return inner != NULL ? inner : call->command;
 }
 
-/* Notes for the client's node go before an answer that is sent there, in this order, and before its messages
- * (outbox.c). No RESP reply begins with one of these bytes. */
-enum {
-    NOTE_SCRIPT_ERROR = '?', /* answer.script_error */
-    NOTE_READ_NOTHING = '&', /* op_client.read_nothing */
-    NOTE_DERIVED = '^', /* followed by a text: the keys for op_door.derived() */
-    NOTE_DENIALS = '/', /* followed by a text: op_host.denials */
-};
-
 enum { DERIVED_BYTES_MAX = 1 << 20 };
 
 static void put_note(struct call *call, size_t before, struct bytes note)
@@ -73,8 +64,8 @@ static void put_text_note(struct call *call, size_t before, uint8_t note, struct
 
 static struct bytes take_text(struct bytes *written)
 {
-    struct forward_reader reader = {.rest = *written};
-    struct bytes text = forward_get_text(&reader);
+    struct codec_reader reader = {.rest = *written};
+    struct bytes text = codec_get_text(&reader);
     *written = reader.rest;
     return text;
 }
@@ -103,7 +94,7 @@ void call_note_derived(const struct call *call, struct bytes key)
 {
     struct buffer *derived = call->client->derived;
     if (derived == NULL || derived->failed) return;
-    forward_put_text(derived, key);
+    codec_put_text(derived, key);
     if (derived->size > DERIVED_BYTES_MAX) derived->failed = true;
 }
 

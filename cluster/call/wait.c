@@ -36,6 +36,6 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
 void call_pin(struct call *call, uint32_t index, struct bytes argument)
 {
     if (call->wait == NULL) return;
-    forward_put_u32(&call->wait->pins, whole_index(call, index));
-    forward_put_text(&call->wait->pins, argument);
+    codec_put_u32(&call->wait->pins, whole_index(call, index));
+    codec_put_text(&call->wait->pins, argument);
 }

@@ -57,24 +57,24 @@ bool change_next(struct bytes *rest, struct change *change_out)
 void changes_put_request(struct buffer *out, const struct changes_request *request)
 {
     forward_put_head(out, FORWARD_CHANGES);
-    forward_put_u64(out, request->from.index);
-    forward_put_u32(out, request->from.effect);
-    forward_put_u64(out, request->last);
-    forward_put_u16(out, request->bucket);
-    forward_put_u8(out, (request->values ? ASKS_VALUES : 0) | (request->waits ? ASKS_WAITS : 0));
-    forward_put_text(out, request->prefix);
+    codec_put_u64(out, request->from.index);
+    codec_put_u32(out, request->from.effect);
+    codec_put_u64(out, request->last);
+    codec_put_u16(out, request->bucket);
+    codec_put_u8(out, (request->values ? ASKS_VALUES : 0) | (request->waits ? ASKS_WAITS : 0));
+    codec_put_text(out, request->prefix);
 }
 
-void changes_get_request(struct forward_reader *reader, struct changes_request *request_out)
+void changes_get_request(struct codec_reader *reader, struct changes_request *request_out)
 {
-    request_out->from.index = forward_get_u64(reader);
-    request_out->from.effect = forward_get_u32(reader);
-    request_out->last = forward_get_u64(reader);
-    request_out->bucket = forward_get_u16(reader);
-    uint8_t flags = forward_get_u8(reader);
+    request_out->from.index = codec_get_u64(reader);
+    request_out->from.effect = codec_get_u32(reader);
+    request_out->last = codec_get_u64(reader);
+    request_out->bucket = codec_get_u16(reader);
+    uint8_t flags = codec_get_u8(reader);
     request_out->values = (flags & ASKS_VALUES) != 0;
     request_out->waits = (flags & ASKS_WAITS) != 0;
-    request_out->prefix = forward_get_text(reader);
+    request_out->prefix = codec_get_text(reader);
 }
 
 void changes_put_reply(uint8_t at[CHANGES_REPLY_HEAD], const struct changes_reply *reply)

@@ -65,7 +65,7 @@ struct changes_request {
 };
 void changes_put_request(struct buffer *out, const struct changes_request *request);
 /* Behind the head of the body. */
-void changes_get_request(struct forward_reader *reader, struct changes_request *request_out);
+void changes_get_request(struct codec_reader *reader, struct changes_request *request_out);
 
 enum changes_found {
     CHANGES_ALL, /* that are committed, or were asked for */

@@ -37,38 +37,38 @@ enum { CODES = sizeof codes / sizeof *codes };
 void versioned_v1_put_request(
     struct buffer *out, uint16_t bucket, const struct versioned_request *request)
 {
-    forward_put_u8(out, (uint8_t)request->method);
-    forward_put_u16(out, bucket);
-    forward_put_text(out, request->key);
-    forward_put_u8(out,
+    codec_put_u8(out, (uint8_t)request->method);
+    codec_put_u16(out, bucket);
+    codec_put_text(out, request->key);
+    codec_put_u8(out,
         (uint8_t)((request->if_match.size > 0 ? HAS_IF_MATCH : 0) |
             (request->if_none_match.size > 0 ? HAS_IF_NONE_MATCH : 0)));
-    forward_put_text(out, request->if_match);
-    forward_put_text(out, request->if_none_match);
-    forward_put_u64(out, request->ttl_ms);
-    forward_put_text(out, request->client);
-    forward_put_u64(out, request->sequence);
-    forward_put_u64(out, request->fence);
-    forward_put_text(out, request->value);
+    codec_put_text(out, request->if_match);
+    codec_put_text(out, request->if_none_match);
+    codec_put_u64(out, request->ttl_ms);
+    codec_put_text(out, request->client);
+    codec_put_u64(out, request->sequence);
+    codec_put_u64(out, request->fence);
+    codec_put_text(out, request->value);
 }
 
 uint16_t versioned_v1_get_request(
-    struct forward_reader *reader, struct versioned_request *request_out)
+    struct codec_reader *reader, struct versioned_request *request_out)
 {
-    uint8_t method = forward_get_u8(reader);
+    uint8_t method = codec_get_u8(reader);
     if (method > VERSIONED_DELETE) reader->failed = true;
     *request_out = (struct versioned_request){.method = reader->failed ? VERSIONED_GET : method};
-    uint16_t bucket = forward_get_u16(reader);
-    request_out->key = forward_get_text(reader);
-    uint8_t has = forward_get_u8(reader);
-    request_out->if_match = versioned_condition(has & HAS_IF_MATCH, forward_get_text(reader));
+    uint16_t bucket = codec_get_u16(reader);
+    request_out->key = codec_get_text(reader);
+    uint8_t has = codec_get_u8(reader);
+    request_out->if_match = versioned_condition(has & HAS_IF_MATCH, codec_get_text(reader));
     request_out->if_none_match =
-        versioned_condition(has & HAS_IF_NONE_MATCH, forward_get_text(reader));
-    request_out->ttl_ms = forward_get_u64(reader);
-    request_out->client = forward_get_text(reader);
-    request_out->sequence = forward_get_u64(reader);
-    request_out->fence = forward_get_u64(reader);
-    request_out->value = forward_get_text(reader);
+        versioned_condition(has & HAS_IF_NONE_MATCH, codec_get_text(reader));
+    request_out->ttl_ms = codec_get_u64(reader);
+    request_out->client = codec_get_text(reader);
+    request_out->sequence = codec_get_u64(reader);
+    request_out->fence = codec_get_u64(reader);
+    request_out->value = codec_get_text(reader);
     /* those nodes send the field with a get, too, where it means nothing */
     if (request_out->method == VERSIONED_GET) request_out->client.size = 0;
     return bucket;
@@ -83,23 +83,23 @@ void versioned_v1_put_answer(struct buffer *out, const struct versioned_answer *
         code++;
     }
     bool found = code == codes;
-    forward_put_u16(out, code->number);
-    forward_put_u64(out, answer->version);
-    forward_put_text(out, bytes_of_text(code->word));
-    forward_put_text(out, found ? (struct bytes){0} : answer->text);
-    forward_put_text(out, found ? answer->text : (struct bytes){0});
-    if (result == VERSIONED_UNCHANGED && answer->size > 0) forward_put_u64(out, answer->size);
+    codec_put_u16(out, code->number);
+    codec_put_u64(out, answer->version);
+    codec_put_text(out, bytes_of_text(code->word));
+    codec_put_text(out, found ? (struct bytes){0} : answer->text);
+    codec_put_text(out, found ? answer->text : (struct bytes){0});
+    if (result == VERSIONED_UNCHANGED && answer->size > 0) codec_put_u64(out, answer->size);
 }
 
 struct versioned_answer versioned_v1_get_answer(struct bytes written)
 {
-    struct forward_reader reader = {.rest = written};
-    uint16_t number = forward_get_u16(&reader);
-    uint64_t version = forward_get_u64(&reader);
-    struct bytes word = forward_get_text(&reader);
-    struct bytes text = forward_get_text(&reader);
-    struct bytes value = forward_get_text(&reader);
-    uint64_t size = forward_at_end(&reader) ? 0 : forward_get_u64(&reader);
+    struct codec_reader reader = {.rest = written};
+    uint16_t number = codec_get_u16(&reader);
+    uint64_t version = codec_get_u64(&reader);
+    struct bytes word = codec_get_text(&reader);
+    struct bytes text = codec_get_text(&reader);
+    struct bytes value = codec_get_text(&reader);
+    uint64_t size = codec_at_end(&reader) ? 0 : codec_get_u64(&reader);
     /* a stored answer may have no word */
     for (const struct code *code = codes; code < codes + CODES && !reader.failed; code++) {
         if (code->number != number) continue;

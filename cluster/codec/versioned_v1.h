@@ -15,7 +15,7 @@ void versioned_v1_put_request(
     struct buffer *out, uint16_t bucket, const struct versioned_request *request);
 /* Returns the bucket. */
 uint16_t versioned_v1_get_request(
-    struct forward_reader *reader, struct versioned_request *request_out);
+    struct codec_reader *reader, struct versioned_request *request_out);
 void versioned_v1_put_answer(struct buffer *out, const struct versioned_answer *answer);
 /* Borrows. What is no answer becomes ANSWER_DAMAGED. */
 struct versioned_answer versioned_v1_get_answer(struct bytes written);

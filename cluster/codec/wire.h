@@ -1,6 +1,8 @@
 #ifndef CLUSTER_CODEC_WIRE_H
 #define CLUSTER_CODEC_WIRE_H
 
+#include "base/codec.h"
+#include "base/registry.h"
 #include "cluster/codec/answer.h"
 
 /* The bytes of a request that another node evaluates, and of its reply. Pure; base only.
@@ -50,34 +52,6 @@ enum { FORWARD_VERSION = 1, FORWARD_ARGUMENTS_MAX = 1 << 20 };
 /* Keys without a leader are still to be deleted; BEGUN: by the node that says so, and by no other. */
 enum forward_clear { FORWARD_CLEAR_GOES_ON = 1, FORWARD_CLEAR_BEGUN };
 
-enum forward_kind {
-    FORWARD_COMMAND = 1,
-    FORWARD_EXEC,
-    FORWARD_WATCH,
-    FORWARD_KEY,
-    FORWARD_COUNT,
-    FORWARD_KEYS,
-    FORWARD_RANDOM,
-    FORWARD_CLEAR,
-    FORWARD_PAGE,
-    FORWARD_BUCKET,
-    FORWARD_BATCH,
-    FORWARD_FILL,
-    FORWARD_OWN, /* cluster/own/own.h */
-    FORWARD_CHANNEL, /* cluster/own/channel.c */
-    FORWARD_NEW_KEY, /* as COMMAND */
-    FORWARD_JOB, /* cluster/op/job.h */
-    FORWARD_TOGETHER,
-    FORWARD_WAIT,
-    FORWARD_CATALOG, /* cluster/op/catalog.h */
-    FORWARD_CHANGES, /* cluster/codec/change.h */
-    FORWARD_SIGNED, /* u64 author of what it writes, then another body */
-    FORWARD_USERS, /* cluster/op/users.h */
-    FORWARD_QUOTA, /* cluster/op/quota.h */
-    FORWARD_AS_USER, /* the user's owner text (struct user), rules and address, then another body */
-    FORWARD_KIND_LAST = FORWARD_AS_USER,
-};
-
 enum forward_batch_flags {
     FORWARD_BATCH_WRITES = 1, /* some of the commands write */
     FORWARD_BATCH_PENDING = 2, /* they are to see what is proposed and not yet committed */
@@ -92,11 +66,6 @@ enum forward_result {
 /* ---- writing: a failed append is remembered by the buffer ---- */
 
 /* Each appends one of what the forms above are made of. */
-void forward_put_u8(struct buffer *out, uint8_t value);
-void forward_put_u16(struct buffer *out, uint16_t value);
-void forward_put_u32(struct buffer *out, uint32_t value);
-void forward_put_u64(struct buffer *out, uint64_t value);
-void forward_put_text(struct buffer *out, struct bytes text);
 void forward_put_head(struct buffer *out, enum forward_kind kind);
 /* The head of a body of a client's, signed unless `author` is 0. */
 void forward_put_signed(struct buffer *out, uint64_t author, enum forward_kind kind);
@@ -108,24 +77,10 @@ void forward_put_failure(struct buffer *reply, enum answer_error error, const ch
 
 /* ---- reading ---- */
 
-/* What is left to read. Once something was missing, every further read gives zero or nothing. */
-struct forward_reader {
-    struct bytes rest;
-    bool failed;
-};
-
-/* Each takes one off the front. */
-uint8_t forward_get_u8(struct forward_reader *reader);
-uint16_t forward_get_u16(struct forward_reader *reader);
-uint32_t forward_get_u32(struct forward_reader *reader);
-uint64_t forward_get_u64(struct forward_reader *reader);
-struct bytes forward_get_text(struct forward_reader *reader);
 /* 0: not a body of this format. */
-enum forward_kind forward_get_head(struct forward_reader *reader);
+enum forward_kind forward_get_head(struct codec_reader *reader);
 /* The error behind a result that is not FORWARD_DONE; false: it has no words. */
-bool forward_get_failure(struct forward_reader *reader, struct answer_failure *failure_out);
-/* Everything was read and was there. */
-bool forward_at_end(const struct forward_reader *reader);
+bool forward_get_failure(struct codec_reader *reader, struct answer_failure *failure_out);
 
 /* The arguments of one command; zero-initialised is valid; reused from one to the next. */
 struct forward_arguments {
@@ -134,7 +89,7 @@ struct forward_arguments {
 };
 void forward_arguments_deinit(struct forward_arguments *arguments);
 /* At least one. False, and the reader has failed: not there, too many, or no memory. */
-bool forward_get_arguments(struct forward_reader *reader, struct forward_arguments *arguments);
+bool forward_get_arguments(struct codec_reader *reader, struct forward_arguments *arguments);
 
 struct forward_entry {
     struct bytes key, value;
@@ -142,7 +97,7 @@ struct forward_entry {
     int64_t expires_ms;
 };
 void forward_put_entry(struct buffer *out, const struct forward_entry *entry);
-void forward_get_entry(struct forward_reader *reader, struct forward_entry *entry_out);
+void forward_get_entry(struct codec_reader *reader, struct forward_entry *entry_out);
 
 /* ---- exactly once: what a range remembers of a client ---- */
 

@@ -159,17 +159,17 @@ static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct
         return;
     }
     forward_put_head(body, FORWARD_COUNT);
-    forward_put_u16(body, command_of(scatter)->bucket);
+    codec_put_u16(body, command_of(scatter)->bucket);
 }
 
 static bool take_count(
-    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     (void)slot;
     struct bucket_command *command = command_of(scatter);
     struct quota_amount use = {0};
     if (command->limited) use = quota_get_use(reader);
-    command->keys += command->limited ? (uint64_t)use.of[QUOTA_KEYS] : forward_get_u64(reader);
+    command->keys += command->limited ? (uint64_t)use.of[QUOTA_KEYS] : codec_get_u64(reader);
     command->bytes += use.of[QUOTA_BYTES];
     return true;
 }

@@ -118,15 +118,15 @@ static void on_end(struct node_request *request, enum node_outcome outcome, stru
 {
     struct job_wait *wait = request->ctx;
     struct op_host *host = wait->waiter.host;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     wait->asking = false;
-    if (outcome == NODE_REPLIED && forward_get_u8(&reader) != FORWARD_DONE) {
+    if (outcome == NODE_REPLIED && codec_get_u8(&reader) != FORWARD_DONE) {
         struct answer_failure failure;
         (void)forward_get_failure(&reader, &failure);
         waiter_fail(&wait->waiter, &failure);
         return;
     }
-    struct bytes record = forward_get_text(&reader);
+    struct bytes record = codec_get_text(&reader);
     wait->heard = true; /* or there is no leader, and may be one again before the wait is over */
     if (outcome == NODE_REPLIED && record.size > 0) {
         struct answer answer = waiter_call(&wait->waiter).answer;
@@ -191,16 +191,16 @@ static void ask_list(struct scatter *scatter, struct scatter_slot *slot, struct 
 }
 
 static bool take_list(
-    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct job_list *list = CONTAINER_OF(scatter, struct job_list, scatter);
     struct answer found = client_answer(list->waiter.client);
     found.out = &list->found;
     (void)slot;
     while (reader->rest.size > 0 && !reader->failed) {
-        struct bytes id = forward_get_text(reader);
-        enum job_state state = (enum job_state)forward_get_u8(reader);
-        struct bytes name = forward_get_text(reader);
+        struct bytes id = codec_get_text(reader);
+        enum job_state state = (enum job_state)codec_get_u8(reader);
+        struct bytes name = codec_get_text(reader);
         if (list->what == JOB_ASK_LIST && !job_is_open_to(list->waiter.client, ACL_READ, &name))
             continue;
         list->count++;

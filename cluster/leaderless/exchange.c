@@ -66,7 +66,7 @@ struct visit {
     struct bytes last; /* not beyond this key; none: to the end */
     bool passed; /* beyond it */
     /* of who answers: what the other has, in order */
-    struct forward_reader theirs;
+    struct codec_reader theirs;
     struct bytes their_key;
     uint64_t their_digest;
     struct stamp their_stamp;
@@ -101,11 +101,11 @@ static bool list_key(void *ctx, struct bytes key, const struct value *value)
     if (visit->passed) return false;
     if (!has_bit(visit->bits, key)) return true;
     struct stamp stamp = record_newest(value->bytes);
-    forward_put_text(visit->out, key);
-    forward_put_u64(visit->out, local_digest(key, value->bytes));
-    forward_put_u64(visit->out, stamp.time);
-    forward_put_u32(visit->out, stamp.start);
-    forward_put_u16(visit->out, stamp.node);
+    codec_put_text(visit->out, key);
+    codec_put_u64(visit->out, local_digest(key, value->bytes));
+    codec_put_u64(visit->out, stamp.time);
+    codec_put_u32(visit->out, stamp.start);
+    codec_put_u16(visit->out, stamp.node);
     return buffer_view(visit->out).size < KEYS_BYTES;
 }
 
@@ -118,8 +118,8 @@ static bool put_keys(struct leaderless *leaderless, struct exchange *exchange, s
     struct node_position position = exchange->after;
     bool end, whole = walk(&visit, &position, list_key, &end) && !list.failed;
     whole = whole && buffer_append(out, exchange->bits, BITS) == OK;
-    forward_put_u8(out, end);
-    forward_put_text(out, end ? bytes_of(NULL, 0) : position_key(&position));
+    codec_put_u8(out, end);
+    codec_put_text(out, end ? bytes_of(NULL, 0) : position_key(&position));
     whole = whole && (list.size == 0 || buffer_append(out, list.at, list.size) == OK);
     buffer_deinit(&list);
     return whole;
@@ -132,11 +132,11 @@ static bool put_tree(struct leaderless *leaderless, struct exchange *exchange, s
     uint64_t leaves[LEAVES];
     exchange->floor = floor_of(leaderless, exchange->range);
     if (!local_leaves(leaderless, exchange->range, leaves)) return false;
-    forward_put_u64(out, exchange->least);
+    codec_put_u64(out, exchange->least);
     for (uint32_t i = 0; i < LEAVES; i++) {
         if (leaves[i] == 0) continue;
-        forward_put_u16(out, (uint16_t)i);
-        forward_put_u64(out, leaves[i]);
+        codec_put_u16(out, (uint16_t)i);
+        codec_put_u64(out, leaves[i]);
     }
     return true;
 }
@@ -271,18 +271,17 @@ static void on_records(
 {
     /* an answer to what was asked before, once more */
     bool behind = bytes_compare(telling->key, position_key(&exchange->after)) <= 0;
-    struct forward_reader reader = {.rest = telling->record};
-    bool end = forward_get_u8(&reader) != 0;
+    struct codec_reader reader = {.rest = telling->record};
+    bool end = codec_get_u8(&reader) != 0;
     if (!exchange->compares || exchange->merging > 0 || exchange->end || (behind && !end)) return;
     struct receipt receipt = {.node = node_number(leaderless->node),
         .range = exchange->range,
         .kind = TELL_MERGED,
         .id = exchange->id};
     while (reader.rest.size > 0 && !reader.failed) {
-        uint8_t what = forward_get_u8(&reader);
-        struct bytes key = forward_get_text(&reader);
-        struct bytes record =
-            what == EXCHANGE_GIVES ? forward_get_text(&reader) : (struct bytes){0};
+        uint8_t what = codec_get_u8(&reader);
+        struct bytes key = codec_get_text(&reader);
+        struct bytes record = what == EXCHANGE_GIVES ? codec_get_text(&reader) : (struct bytes){0};
         if (reader.failed || is_note(key) || key.size > LOCAL_KEY_MAX) return;
         if (what == EXCHANGE_WANTS) {
             give(leaderless, exchange, key);
@@ -305,16 +304,16 @@ static void on_tree(struct leaderless *leaderless, uint16_t from, const struct t
     uint64_t leaves[LEAVES];
     bool counts[LEAVES]; /* who gives something has it */
     uint8_t bits[BITS] = {0};
-    struct forward_reader reader = {.rest = telling->record};
-    uint64_t least = forward_get_u64(&reader);
+    struct codec_reader reader = {.rest = telling->record};
+    uint64_t least = codec_get_u64(&reader);
     if (reader.failed || !local_leaves(leaderless, telling->range, leaves)) return;
     if (!stamps_promise(leaderless, least)) return;
     for (uint32_t i = 0; i < LEAVES; i++)
         counts[i] =
             telling->way == EXCHANGE_BOTH || (telling->way == EXCHANGE_TAKES && leaves[i] != 0);
     while (reader.rest.size > 0 && !reader.failed) {
-        uint16_t leaf = forward_get_u16(&reader);
-        uint64_t digest = forward_get_u64(&reader);
+        uint16_t leaf = codec_get_u16(&reader);
+        uint64_t digest = codec_get_u64(&reader);
         if (reader.failed || leaf >= LEAVES) return;
         leaves[leaf] ^= digest;
         counts[leaf] = counts[leaf] || telling->way == EXCHANGE_BRINGS;
@@ -334,18 +333,18 @@ static void next_of_theirs(struct visit *visit)
 {
     visit->has_theirs = visit->theirs.rest.size > 0;
     if (!visit->has_theirs) return;
-    visit->their_key = forward_get_text(&visit->theirs);
-    visit->their_digest = forward_get_u64(&visit->theirs);
-    visit->their_stamp.time = forward_get_u64(&visit->theirs);
-    visit->their_stamp.start = forward_get_u32(&visit->theirs);
-    visit->their_stamp.node = forward_get_u16(&visit->theirs);
+    visit->their_key = codec_get_text(&visit->theirs);
+    visit->their_digest = codec_get_u64(&visit->theirs);
+    visit->their_stamp.time = codec_get_u64(&visit->theirs);
+    visit->their_stamp.start = codec_get_u32(&visit->theirs);
+    visit->their_stamp.node = codec_get_u16(&visit->theirs);
     visit->has_theirs = !visit->theirs.failed;
 }
 
 static void put_verdict(struct visit *visit, uint8_t verdict, struct bytes key)
 {
-    forward_put_u8(visit->out, verdict);
-    forward_put_text(visit->out, key);
+    codec_put_u8(visit->out, verdict);
+    codec_put_text(visit->out, key);
 }
 
 /* All that they have up to `key`, and this node has not. */
@@ -380,7 +379,7 @@ static bool compare_key(void *ctx, struct bytes key, const struct value *value)
         if (newer <= 0 || parts) put_verdict(visit, EXCHANGE_WANTS, key);
         if ((newer >= 0 || parts) && visit->way != EXCHANGE_BRINGS) {
             put_verdict(visit, EXCHANGE_GIVES, key);
-            forward_put_text(visit->out, value->bytes);
+            codec_put_text(visit->out, value->bytes);
         }
     }
     if (both) next_of_theirs(visit);
@@ -400,11 +399,11 @@ static void on_keys(struct leaderless *leaderless, uint16_t from, const struct t
     if (telling->record.size < BITS) return;
     visit.bits = telling->record.at;
     visit.theirs.rest = bytes_of(telling->record.at + BITS, telling->record.size - BITS);
-    bool their_end = forward_get_u8(&visit.theirs) != 0;
-    visit.last = forward_get_text(&visit.theirs);
+    bool their_end = codec_get_u8(&visit.theirs) != 0;
+    visit.last = codec_get_text(&visit.theirs);
     if (visit.theirs.failed || visit.last.size > LOCAL_KEY_MAX) return;
     next_of_theirs(&visit);
-    forward_put_u8(&out, 0);
+    codec_put_u8(&out, 0);
     bool end, whole = walk(&visit, &position, compare_key, &end);
     struct bytes covered = end ? visit.last : position_key(&position);
     want_before(&visit, end ? NULL : &covered);

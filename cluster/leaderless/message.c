@@ -9,6 +9,7 @@
  * anything of its records knows then when they are not there any more. */
 
 enum { HEAD = 52 };
+_Static_assert((int)TELL_CLOCK < (int)LEADERLESS_WORDS_END, "kinds are in the registered block");
 
 void tell(struct leaderless *leaderless, uint16_t to, const struct telling *telling)
 {

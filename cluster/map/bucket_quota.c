@@ -1,5 +1,7 @@
 #include "cluster/map/bucket_quota.h"
 
+#include "base/registry.h"
+
 enum { POLICY = QUOTA_MEASURES, NO_PROPERTY };
 
 const char *quota_measure_name(enum quota_measure measure)
@@ -110,7 +112,7 @@ bool quota_decode(struct bytes record, struct bucket_quota *quota_out)
 bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, uint16_t *id_out,
     struct bucket_quota *quota_out)
 {
-    struct bytes prefix = bytes_of_text(QUOTA_RECORD_PREFIX);
+    struct bytes prefix = bytes_of_text(META_QUOTA_PREFIX);
     uint64_t id;
     if (!bytes_have_prefix(key, prefix) ||
         !bytes_decimal(bytes_skip(key, prefix.size), id_end - 1, &id) ||

@@ -75,9 +75,8 @@ const char *quota_wish_take(struct quota_wish *wish, struct bytes property, stru
 /* Gives the quota the parts that are wished, and its next serial number. */
 void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota);
 
-/* u64 keys, u64 bytes, u32 serial, u8 policy. In range 0 it is under this prefix and the bucket's id in decimal. */
+/* u64 keys, u64 bytes, u32 serial, u8 policy. Its key is META_QUOTA_PREFIX and the bucket's id in decimal. */
 enum { QUOTA_RECORD_SIZE = 21 };
-#define QUOTA_RECORD_PREFIX "quota/"
 void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE]);
 /* False: it is no such record. */
 bool quota_decode(struct bytes record, struct bucket_quota *quota_out);

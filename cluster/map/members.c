@@ -38,12 +38,12 @@ void members_init(struct members *members)
 
 void members_key(uint16_t number, char key_out[MEMBERS_KEY_MAX])
 {
-    snprintf(key_out, MEMBERS_KEY_MAX, "node/%05u", (unsigned)number);
+    snprintf(key_out, MEMBERS_KEY_MAX, "%s%05u", META_NODE_PREFIX, (unsigned)number);
 }
 
 void members_program_key(uint16_t number, char key_out[MEMBERS_KEY_MAX])
 {
-    snprintf(key_out, MEMBERS_KEY_MAX, "program/%05u", (unsigned)number);
+    snprintf(key_out, MEMBERS_KEY_MAX, "%s%05u", META_PROGRAM_PREFIX, (unsigned)number);
 }
 
 /* 0: it is no such key. */
@@ -291,15 +291,16 @@ static enum err apply_member(struct members *members, uint16_t number, const str
 enum err members_apply(
     struct members *members, uint64_t index, struct bytes key, const struct bytes *value)
 {
-    uint16_t member = number_of_key(key, "node/"), program = number_of_key(key, "program/");
+    uint16_t member = number_of_key(key, META_NODE_PREFIX),
+             program = number_of_key(key, META_PROGRAM_PREFIX);
     enum err err = ERR_NOT_FOUND;
     if (member != 0) {
         err = apply_member(members, member, value);
     } else if (program != 0) {
         err = apply_program(members, program, value);
-    } else if (bytes_equal(key, bytes_of_text(MEMBERS_CLUSTER_KEY))) {
+    } else if (bytes_equal(key, bytes_of_text(META_CLUSTER_KEY))) {
         err = apply_cluster(members, value);
-    } else if (bytes_equal(key, bytes_of_text(MEMBERS_LEVEL_KEY))) {
+    } else if (bytes_equal(key, bytes_of_text(META_LEVEL_KEY))) {
         err = apply_level(members, value);
     }
     if (err == OK) members->epoch = index;

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/registry.h"
 #include "base/start_history.h"
 #include "cluster/map/place.h"
 #include "cluster/map/release.h"
@@ -79,15 +80,13 @@ void members_init(struct members *members);
 /* Keys: "node/00007", "program/00007", "cluster" (next number, replicas) and "level". Written with a final NUL. */
 void members_key(uint16_t number, char key_out[MEMBERS_KEY_MAX]);
 void members_program_key(uint16_t number, char key_out[MEMBERS_KEY_MAX]);
-#define MEMBERS_CLUSTER_KEY "cluster"
-#define MEMBERS_LEVEL_KEY "level"
 /* Writes at most MEMBERS_VALUE_MAX bytes and returns how many. */
 size_t member_encode(const struct member *member, uint8_t *at);
 /* ERR_CORRUPT: not such a record; ERR_MISMATCH: of a newer version. */
 enum err member_decode(struct bytes value, struct member *member_out) MUST_CHECK;
 /* The member's program, likewise. */
 size_t member_program_encode(const struct member *member, uint8_t *at);
-/* The records under MEMBERS_CLUSTER_KEY and MEMBERS_LEVEL_KEY. */
+/* The records under META_CLUSTER_KEY and META_LEVEL_KEY. */
 size_t members_cluster_encode(uint16_t next_number, uint8_t replicas, uint8_t *at);
 size_t members_level_encode(uint16_t level, uint16_t goal, const char *needs, uint8_t *at);
 

@@ -18,7 +18,6 @@ enum {
     MOVES_AT_ONCE_MAX = 4,
 };
 #define MOVE_RATE_MAX (UINT64_C(1) << 40)
-#define MOVE_SETTINGS_KEY "moves"
 
 struct move_settings {
     uint64_t rate; /* bytes a second that one node may send; 0: no limit */

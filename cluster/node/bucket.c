@@ -13,9 +13,6 @@
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
 
-static const char bucket_prefix[] = "bucket/", dropped_prefix[] = "dropped/";
-static const char closings_key[] = "closings";
-
 enum { GENERATION_SIZE = 4, NUMBER_KEY_MAX = 16 };
 
 static bool legal_bucket_name(struct bytes name)
@@ -112,12 +109,12 @@ static void load_quota(struct node *node, struct bytes key, struct bytes value)
 void bucket_load(struct node *node, struct bytes key, struct bytes value)
 {
     load_quota(node, key, value);
-    size_t dropped = sizeof dropped_prefix - 1, named = sizeof bucket_prefix - 1;
-    if (bytes_have_prefix(key, bytes_of(dropped_prefix, dropped)))
+    size_t dropped = sizeof META_DROPPED_PREFIX - 1, named = sizeof META_BUCKET_PREFIX - 1;
+    if (bytes_have_prefix(key, bytes_of(META_DROPPED_PREFIX, dropped)))
         load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
-    if (bytes_have_prefix(key, bytes_of(bucket_prefix, named)))
+    if (bytes_have_prefix(key, bytes_of(META_BUCKET_PREFIX, named)))
         load_name(node, bytes_of(key.at + named, key.size - named), value);
-    if (bytes_equal(key, bytes_of_text(closings_key)) && value.size == sizeof(uint32_t))
+    if (bytes_equal(key, bytes_of_text(META_CLOSINGS_KEY)) && value.size == sizeof(uint32_t))
         node->buckets.closings = load_u32(value.at);
 }
 
@@ -145,10 +142,10 @@ static struct bytes number_key(uint8_t at[NUMBER_KEY_MAX], const char *prefix, u
 }
 
 static struct bytes name_key(
-    uint8_t at[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX], struct bytes name)
+    uint8_t at[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], struct bytes name)
 {
-    size_t prefix = sizeof bucket_prefix - 1;
-    memcpy(at, bucket_prefix, prefix);
+    size_t prefix = sizeof META_BUCKET_PREFIX - 1;
+    memcpy(at, META_BUCKET_PREFIX, prefix);
     memcpy(at + prefix, name.at, name.size);
     return bytes_of(at, prefix + name.size);
 }
@@ -156,7 +153,7 @@ static struct bytes name_key(
 /* Somebody has made a bucket of this name just now. */
 static bool is_proposed(struct node *node, struct bytes name)
 {
-    uint8_t at[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX];
+    uint8_t at[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX];
     struct value value;
     struct bytes key = name_key(at, name);
     return node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value) == OK;
@@ -206,7 +203,7 @@ static bool put_generation(struct node *node, struct bytes key, uint32_t generat
 
 static enum err put_name(struct node *node, struct bytes name, const struct bucket_record *record)
 {
-    uint8_t key[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX], at[BUCKET_RECORD_MAX];
+    uint8_t key[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], at[BUCKET_RECORD_MAX];
     struct value value = {.bytes = bytes_of(at, bucket_record_encode(record, at))};
     return node_put_value(node, META_RANGE, META_BUCKET, name_key(key, name), &value) ? OK
                                                                                       : ERR_NOMEM;
@@ -214,7 +211,7 @@ static enum err put_name(struct node *node, struct bytes name, const struct buck
 
 enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out)
 {
-    uint8_t at[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX];
+    uint8_t at[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX];
     struct value value;
     const char *name = node_bucket_name(node, id);
     if (name == NULL) return ERR_NOT_FOUND;
@@ -235,7 +232,7 @@ enum err bucket_write(struct node *node, const struct bucket_record *record)
 
 enum err bucket_count_closing(struct node *node, uint32_t *closing_out)
 {
-    struct bytes key = bytes_of_text(closings_key);
+    struct bytes key = bytes_of_text(META_CLOSINGS_KEY);
     struct value value;
     enum err err = node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value);
     if (err != OK && err != ERR_NOT_FOUND) return err;
@@ -252,7 +249,7 @@ static enum err read_quota(struct node *node, uint16_t id, struct bucket_quota *
 {
     uint8_t at[NUMBER_KEY_MAX];
     struct value value;
-    struct bytes key = number_key(at, QUOTA_RECORD_PREFIX, id);
+    struct bytes key = number_key(at, META_QUOTA_PREFIX, id);
     TRY(node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value));
     return quota_decode(value.bytes, quota_out) ? OK : ERR_CORRUPT;
 }
@@ -265,8 +262,8 @@ enum err bucket_write_quota(
     enum err err = read_quota(node, id, &quota);
     if (err != OK && err != ERR_NOT_FOUND) return err;
     quota_wish_apply(wish, &quota);
-    uint8_t *at = node_put_in(node, META_RANGE, META_BUCKET,
-        number_key(key, QUOTA_RECORD_PREFIX, id), QUOTA_RECORD_SIZE, 0);
+    uint8_t *at = node_put_in(node, META_RANGE, META_BUCKET, number_key(key, META_QUOTA_PREFIX, id),
+        QUOTA_RECORD_SIZE, 0);
     if (at == NULL) return ERR_NOMEM;
     quota_encode(&quota, at);
     *serial_out = quota.serial;
@@ -299,9 +296,10 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     bool used;
     if (!numbers_choose(node, &id, &generation, &used)) return ERR_FULL;
     if (generation != node->buckets.generation && !may_begin_generation(node)) return ERR_AGAIN;
-    if (used && !node_delete_in(node, META_RANGE, META_BUCKET, number_key(at, dropped_prefix, id)))
+    if (used &&
+        !node_delete_in(node, META_RANGE, META_BUCKET, number_key(at, META_DROPPED_PREFIX, id)))
         return ERR_NOMEM;
-    struct bytes present = bytes_of(bucket_prefix, sizeof bucket_prefix - 1);
+    struct bytes present = bytes_of(META_BUCKET_PREFIX, sizeof META_BUCKET_PREFIX - 1);
     if (generation != node->buckets.generation && !put_generation(node, present, generation))
         return ERR_NOMEM;
     struct bucket_record record = {.id = id, .settings = *settings};
@@ -310,7 +308,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     struct quota_wish wish = {settings->quota, QUOTA_GIVES_ALL};
     if (quota_is_set(&wish.quota))
         TRY(bucket_write_quota(node, id, &wish, &record.settings.quota.serial));
-    if (!put_generation(node, number_key(at, bucket_prefix, id), generation)) return ERR_NOMEM;
+    if (!put_generation(node, number_key(at, META_BUCKET_PREFIX, id), generation)) return ERR_NOMEM;
     if (node->membership.alone)
         show(node, id, name, &record.settings, generation, used);
     else
@@ -331,11 +329,11 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
     const char *name = node_bucket_name(node, bucket);
     if (bucket < NODE_BUCKETS_NUMBERED || name == NULL) return ERR_NOT_FOUND;
     if (!is_settled(node)) return ERR_AGAIN;
-    uint8_t key[sizeof bucket_prefix + NODE_BUCKET_NAME_MAX], at[NUMBER_KEY_MAX];
+    uint8_t key[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], at[NUMBER_KEY_MAX];
     bool room = node_delete_in(node, META_RANGE, META_BUCKET, name_key(key, bytes_of_text(name)));
     uint8_t *when = !room ? NULL
                           : node_put_in(node, META_RANGE, META_BUCKET,
-                                number_key(at, dropped_prefix, bucket), sizeof(uint64_t), 0);
+                                number_key(at, META_DROPPED_PREFIX, bucket), sizeof(uint64_t), 0);
     if (when == NULL) return ERR_NOMEM;
     store_u64(when, (uint64_t)node->now_ms);
     struct quota_wish none = {.given = QUOTA_GIVES_ALL};
@@ -343,7 +341,8 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
     if (read_quota(node, bucket, &quota) == OK)
         TRY(bucket_write_quota(node, bucket, &none, &quota.serial));
     node->buckets.dropped_until = group_of(&node->host, META_RANGE)->raft.last + 1;
-    return put_generation(node, number_key(at, bucket_prefix, bucket), node->buckets.generation)
+    return put_generation(
+               node, number_key(at, META_BUCKET_PREFIX, bucket), node->buckets.generation)
         ? OK
         : ERR_NOMEM;
 }

@@ -7,11 +7,9 @@
  * The time is that of the leader's clock when it is told, and replaces whatever was there: no caller chooses it, and a
  * clock that was once ahead does not hide later failures. */
 
-#define LAST_BACKUP_KEY "backup"
-
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value)
 {
-    if (!bytes_equal(key, bytes_of_text(LAST_BACKUP_KEY))) return;
+    if (!bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) return;
     bool known = value != NULL && value->size >= sizeof(uint64_t);
     node->membership.last_backup_ms = known ? (int64_t)load_u64(value->at) : 0;
 }
@@ -26,7 +24,7 @@ ticket_t last_backup_execute(struct node *node, struct buffer *reply)
     enum err err = node_admit(node, sizeof time);
     if (err == OK) {
         node_txn_begin(node);
-        struct bytes key = bytes_of_text(LAST_BACKUP_KEY);
+        struct bytes key = bytes_of_text(META_BACKUP_KEY);
         if (!node_put_value(node, META_RANGE, MEMBER_BUCKET, key, &record)) err = ERR_NOMEM;
         ticket = txn_end(node, err == OK);
     }

@@ -195,12 +195,12 @@ static bool put_cluster(struct node *node, const struct members_decision *decisi
     bool done = true;
     if (decision->cluster_changed) {
         size_t size = members_cluster_encode(decision->next_number, decision->replicas, value);
-        done = put_record(node, MEMBERS_CLUSTER_KEY, value, size);
+        done = put_record(node, META_CLUSTER_KEY, value, size);
     }
     if (decision->level_changed && done) {
         size_t size = members_level_encode(
             decision->level, decision->goal, release_with(decision->goal), value);
-        done = put_record(node, MEMBERS_LEVEL_KEY, value, size);
+        done = put_record(node, META_LEVEL_KEY, value, size);
     }
     return done;
 }

@@ -13,7 +13,7 @@ enum { TOLD_PAUSED = 1, TOLD_REPAIR = 2 };
 void moving_apply(struct node *node, struct bytes key, const struct bytes *value)
 {
     struct move_settings settings;
-    if (!bytes_equal(key, bytes_of_text(MOVE_SETTINGS_KEY))) return;
+    if (!bytes_equal(key, bytes_of_text(META_MOVES_KEY))) return;
     move_settings_init(&settings);
     enum err err = value == NULL ? OK : move_settings_decode(*value, &settings);
     if (err == OK)
@@ -28,7 +28,7 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
     char detail[200] = "the cluster's settings cannot be changed at the moment; try again";
     struct move_settings settings;
     struct value value;
-    struct bytes key = bytes_of_text(MOVE_SETTINGS_KEY);
+    struct bytes key = bytes_of_text(META_MOVES_KEY);
     ASSERT(node_serves(node, META_RANGE));
     move_settings_init(&settings);
     /* by what is proposed, too: two changes that come together both hold */

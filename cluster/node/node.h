@@ -4,6 +4,7 @@
 #include "base/buffer.h"
 #include "base/io.h"
 #include "base/list.h"
+#include "base/registry.h"
 #include "base/start_history.h"
 #include "base/table.h"
 #include "cluster/map/bucket_record.h"
@@ -40,23 +41,7 @@ enum { NODE_TEXT_MAX = 80, NODE_MEMBERS_MAX = 1024, NODE_DEADLINE_MS = 2000 };
 /* Bytes of a request to another node. */
 enum { NODE_REQUEST_MAX = 40 << 20 };
 
-/* Buckets with numbers, and all there may be; bytes of a name. Others are hidden; in those from NODE_BUCKETS_DUE on a
- * record whose time has come stays, and node_config.due is told. */
-enum {
-    NODE_BUCKETS_NUMBERED = 16,
-    NODE_BUCKETS_MAX = 1024,
-    ONCE_BUCKET = NODE_BUCKETS_MAX, /* hidden: cluster/op/once.c */
-    RECEIPT_BUCKET = NODE_BUCKETS_MAX + 10, /* hidden: cluster/node/receipt.c */
-    NUMBERS_BUCKET = NODE_BUCKETS_MAX + 64, /* hidden: cluster/node/numbers.c */
-    NODE_PART_BUCKETS = 2048, /* + a bucket: the parts of its large values */
-    NODE_CHARGE_BUCKETS = 3072, /* + a bucket with a quota: sizes of its stored replies and jobs */
-    NODE_BUCKETS_DUE = 4096,
-    NODE_VERTEX_BUCKETS = NODE_BUCKETS_DUE, /* + a bucket: its directories; cluster/own/record.h */
-    NODE_HOME_BUCKETS = NODE_VERTEX_BUCKETS + NODE_BUCKETS_MAX,
-    NODE_CHORE_BUCKETS = 7168, /* + a bucket: what is to be done later about its collections */
-    NODE_SIZE_BUCKETS = 8192, /* + a bucket with a quota: sizes of its large collections */
-    NODE_BUCKET_NAME_MAX = 64
-};
+enum { NODE_BUCKET_NAME_MAX = 64 }; /* bytes */
 
 /* Of the keys in NUMBERS_BUCKET, the one with the range's generation. */
 #define NUMBERS_GENERATION_KEY "generation"

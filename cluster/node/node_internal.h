@@ -12,8 +12,6 @@
  * the file that it names, and read by others. */
 
 enum {
-    META_BUCKET = 0, /* of range 0: names of buckets; users */
-    MEMBER_BUCKET = 1, /* of range 0: the member table */
     ALL_RANGES = 0xffff,
     INFORMED_MAX = 10, /* replicas of range 0: its voters and observers */
     NODE_NUMBERS_MAX = MEMBERS_NUMBER_MAX,

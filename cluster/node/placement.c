@@ -7,8 +7,6 @@
 
 enum { STOCK_MS = 10000 };
 
-static const char placement_key[] = "placement";
-
 /* What place_change() needs, for one use. */
 struct draft {
     struct place_range *ranges;
@@ -23,7 +21,7 @@ static void draft_free(struct draft *draft)
 
 bool placement_applied(struct node *node, struct bytes key, const struct bytes *value)
 {
-    if (!bytes_equal(key, bytes_of_text(placement_key))) return false;
+    if (!bytes_equal(key, bytes_of_text(META_PLACEMENT_KEY))) return false;
     enum err err = value == NULL
         ? ERR_NOT_FOUND
         : place_decode(*value, node->config.ranges, node->membership.placement);
@@ -130,7 +128,7 @@ static bool put(struct node *node, const struct place_range *ranges)
     struct value record = {
         .bytes = bytes_of(bytes, place_encode(ranges, node->config.ranges, bytes))};
     bool done =
-        node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(placement_key), &record);
+        node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(META_PLACEMENT_KEY), &record);
     free(bytes);
     return done;
 }

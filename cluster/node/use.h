@@ -7,8 +7,8 @@
 /* The records in which ranges count what buckets use; for txn.c, quota.c and use_check.c. Nothing here writes an
  * effect. */
 
-/* Hidden. A key is a bucket's id, big-endian. */
-enum { USE_BUCKET = NODE_BUCKETS_MAX + 65, USE_KEY_SIZE = 2 };
+/* A key of USE_BUCKET is a bucket's id, big-endian. */
+enum { USE_KEY_SIZE = 2 };
 
 /* What counts, in the order in which a walk counts it. Each kind has a bucket of its own: use_bucket_of(). */
 enum use_kind { USE_KEYS, USE_PARTS, USE_FIELD_EXPIRIES, USE_CHARGES, USE_KINDS };

@@ -11,10 +11,8 @@
  * included, wherever that has come from: entries, a snapshot or a copy. What comes with an older one, as when an
  * emptied replica is filled again, is not passed on: no right that was taken comes back for a moment. */
 
-static const char user_prefix[] = "user/", ledger_key[] = "users";
-
 enum {
-    PREFIX_SIZE = sizeof user_prefix - 1,
+    PREFIX_SIZE = sizeof META_USER_PREFIX - 1,
     LEDGER_SIZE = 16,
     CHANGES_BYTES_MAX = 1 << 20, /* beyond that, all are read again */
 };
@@ -28,14 +26,14 @@ struct ledger {
 
 static bool is_user(struct bytes key)
 {
-    return bytes_have_prefix(key, bytes_of(user_prefix, PREFIX_SIZE));
+    return bytes_have_prefix(key, bytes_of(META_USER_PREFIX, PREFIX_SIZE));
 }
 
 static enum err ledger_read(struct node *node, enum node_view view, struct ledger *ledger_out)
 {
     struct value value;
     enum err err =
-        node_get_in(node, view, META_RANGE, META_BUCKET, bytes_of_text(ledger_key), &value);
+        node_get_in(node, view, META_RANGE, META_BUCKET, bytes_of_text(META_USERS_KEY), &value);
     *ledger_out = (struct ledger){0};
     if (err != OK) return err == ERR_NOT_FOUND ? OK : err;
     if (value.bytes.size != LEDGER_SIZE) return ERR_CORRUPT;
@@ -65,7 +63,7 @@ static uint64_t version_after(struct bytes effects)
     struct effect effect;
     while (effect_next(&effects, &effect) == OK) {
         if (effect.bucket == META_BUCKET && effect.kind == EFFECT_PUT &&
-            bytes_equal(effect.key, bytes_of_text(ledger_key)))
+            bytes_equal(effect.key, bytes_of_text(META_USERS_KEY)))
             version = version_in(effect.value);
     }
     return version;
@@ -81,7 +79,7 @@ static void note_whole(struct node_users *users, uint64_t version, bool in_copy)
 
 void users_loaded(struct node *node, struct bytes key, struct bytes value)
 {
-    if (bytes_equal(key, bytes_of_text(ledger_key)))
+    if (bytes_equal(key, bytes_of_text(META_USERS_KEY)))
         note_whole(&node->users, version_in(value), false);
 }
 
@@ -217,7 +215,7 @@ uint16_t node_next_in_reach(const struct node *node, uint16_t after, uint64_t *h
 static struct bytes user_key(uint8_t at[PREFIX_SIZE + USER_NAME_MAX], struct bytes name)
 {
     ASSERT(name.size <= USER_NAME_MAX);
-    memcpy(at, user_prefix, PREFIX_SIZE);
+    memcpy(at, META_USER_PREFIX, PREFIX_SIZE);
     if (name.size > 0) memcpy(at + PREFIX_SIZE, name.at, name.size);
     return bytes_of(at, PREFIX_SIZE + name.size);
 }
@@ -260,7 +258,7 @@ enum err node_user_write(struct node *node, struct bytes name, const struct byte
                                : node_put_value(node, META_RANGE, META_BUCKET, user_key(key, name),
                                      &(struct value){.bytes = *record});
     room = room &&
-        node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(ledger_key),
+        node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(META_USERS_KEY),
             &(struct value){.bytes = bytes_of(at, sizeof at)});
     return room ? OK : ERR_NOMEM;
 }

@@ -56,13 +56,13 @@ static struct blocks *blocks_of(struct op_host *host)
 
 /* ---- the request's body ---- */
 
-struct block_head block_get_head(struct forward_reader *reader)
+struct block_head block_get_head(struct codec_reader *reader)
 {
-    struct block_head head = {.dialect = forward_get_u8(reader)};
-    head.bucket = forward_get_u16(reader);
-    head.arrival = forward_get_u64(reader);
-    head.timeout_ms = forward_get_u64(reader);
-    head.author = forward_get_u64(reader);
+    struct block_head head = {.dialect = codec_get_u8(reader)};
+    head.bucket = codec_get_u16(reader);
+    head.arrival = codec_get_u64(reader);
+    head.timeout_ms = codec_get_u64(reader);
+    head.author = codec_get_u64(reader);
     return head;
 }
 
@@ -70,19 +70,19 @@ struct block_head block_get_head(struct forward_reader *reader)
 static void put_body(struct buffer *body, const struct block_head *head, uint32_t argc,
     const struct bytes *argv, struct bytes pins)
 {
-    struct forward_reader reader = {.rest = pins};
-    uint32_t pinned = forward_get_u32(&reader);
+    struct codec_reader reader = {.rest = pins};
+    uint32_t pinned = codec_get_u32(&reader);
     forward_put_head(body, FORWARD_WAIT);
-    forward_put_u8(body, (uint8_t)head->dialect);
-    forward_put_u16(body, head->bucket);
-    forward_put_u64(body, head->arrival);
-    forward_put_u64(body, head->timeout_ms);
-    forward_put_u64(body, head->author);
-    forward_put_u32(body, argc);
+    codec_put_u8(body, (uint8_t)head->dialect);
+    codec_put_u16(body, head->bucket);
+    codec_put_u64(body, head->arrival);
+    codec_put_u64(body, head->timeout_ms);
+    codec_put_u64(body, head->author);
+    codec_put_u32(body, argc);
     for (uint32_t i = 0; i < argc; i++) {
         bool is_pinned = !reader.failed && i == pinned;
-        forward_put_text(body, is_pinned ? forward_get_text(&reader) : argv[i]);
-        if (is_pinned) pinned = forward_get_u32(&reader);
+        codec_put_text(body, is_pinned ? codec_get_text(&reader) : argv[i]);
+        if (is_pinned) pinned = codec_get_u32(&reader);
     }
 }
 
@@ -158,9 +158,9 @@ static size_t on_bytes(const struct waiter *waiter)
 }
 
 /* Returns the head of its request, and *reader_out at the arguments. */
-static struct block_head head_of(const struct block *block, struct forward_reader *reader_out)
+static struct block_head head_of(const struct block *block, struct codec_reader *reader_out)
 {
-    *reader_out = (struct forward_reader){.rest = buffer_view(&block->request.body)};
+    *reader_out = (struct codec_reader){.rest = buffer_view(&block->request.body)};
     (void)rights_skip_user(&reader_out->rest);
     (void)forward_get_head(reader_out);
     return block_get_head(reader_out);
@@ -171,7 +171,7 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
     (void)before;
     struct block *block = (struct block *)waiter;
     struct forward_arguments arguments = {0};
-    struct forward_reader reader;
+    struct codec_reader reader;
     if (!block->waits || client_may_all(waiter->client)) return;
     struct attempt attempt = {
         .bucket = sight_bucket(waiter->host->node, head_of(block, &reader).bucket)};
@@ -193,7 +193,7 @@ static void on_stays(struct node_request *request)
     struct block *block = request->ctx;
     struct op_client *client = block->waiter.client;
     struct blocks *blocks = client->host->blocks;
-    struct forward_reader reader;
+    struct codec_reader reader;
     uint64_t timeout_ms = head_of(block, &reader).timeout_ms;
     block->waits = true;
     blocks->count++;

@@ -37,7 +37,7 @@ struct block_head {
     uint64_t timeout_ms;
     uint64_t author; /* as op_client has it */
 };
-struct block_head block_get_head(struct forward_reader *reader);
+struct block_head block_get_head(struct codec_reader *reader);
 /* The command of the execution has said that it waits: it stays, or an error is the reply. */
 void block_stay(struct op_host *host, struct node_execution *execution, struct block_head head,
     uint32_t argc, const struct call_wait *wait);

@@ -245,12 +245,12 @@ static void ask_held(struct scatter *scatter, struct scatter_slot *slot, struct 
 }
 
 static bool take_held(
-    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct bucket_change *change = change_of(scatter);
-    bool found = forward_get_u8(reader) != 0;
-    bool done = forward_get_u8(reader) != 0;
-    struct bytes key = forward_get_text(reader);
+    bool found = codec_get_u8(reader) != 0;
+    bool done = codec_get_u8(reader) != 0;
+    struct bytes key = codec_get_text(reader);
     struct buffer *place = found ? &change->held : &slot->place;
     change->is_held = change->is_held || found;
     buffer_reset(place, KEY_SIZE_MAX);

@@ -2,8 +2,6 @@
 
 #include "base/check.h"
 
-enum { META_RANGE = 0 };
-
 /* Within a generation each new bucket takes a number of which nothing was heard in it, and that stays heard of. */
 uint64_t buckets_made(const struct node *node)
 {
@@ -71,20 +69,20 @@ static void await_news(struct bucket_request *bucket)
 }
 
 /* Notes what range 0 says of the bucket; false: it was refused. */
-static bool take_told(struct bucket_request *bucket, struct forward_reader *reader)
+static bool take_told(struct bucket_request *bucket, struct codec_reader *reader)
 {
-    if (forward_get_u8(reader) != FORWARD_DONE) return false;
-    bucket->told = forward_get_u16(reader);
-    bucket->version = forward_at_end(reader) ? 0 : forward_get_u64(reader);
-    bucket->made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
-    bucket->together = !forward_at_end(reader) && forward_get_u8(reader) != 0;
+    if (codec_get_u8(reader) != FORWARD_DONE) return false;
+    bucket->told = codec_get_u16(reader);
+    bucket->version = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+    bucket->made = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+    bucket->together = !codec_at_end(reader) && codec_get_u8(reader) != 0;
     return true;
 }
 
 static void on_told(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct bucket_request *bucket = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     ASSERT(bucket->asking && bucket->what != BUCKET_FIND);
     bucket->asking = false;
     if (outcome != NODE_REPLIED || !take_told(bucket, &reader)) bucket->version = 0;
@@ -97,17 +95,17 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
     struct buffer body = {0};
     ASSERT(!bucket->asking && bucket->waiter.kind == NULL);
     forward_put_head(&body, FORWARD_BUCKET);
-    forward_put_u8(&body, (uint8_t)what);
-    forward_put_text(&body, bytes_of_text(bucket->name));
+    codec_put_u8(&body, (uint8_t)what);
+    codec_put_text(&body, bytes_of_text(bucket->name));
     if (what == BUCKET_CREATE || what == BUCKET_MAKE) {
-        forward_put_u8(&body, bucket->settings.mode);
-        forward_put_u8(&body, bucket->settings.policy);
-        forward_put_u8(&body, bucket->settings.tree);
+        codec_put_u8(&body, bucket->settings.mode);
+        codec_put_u8(&body, bucket->settings.policy);
+        codec_put_u8(&body, bucket->settings.tree);
         bool limited = quota_is_set(&bucket->settings.quota);
         uint8_t quota[QUOTA_RECORD_SIZE];
         quota_encode(&bucket->settings.quota, quota);
-        if (bucket->settings.together || limited) forward_put_u8(&body, bucket->settings.together);
-        if (limited) forward_put_text(&body, bytes_of(quota, sizeof quota));
+        if (bucket->settings.together || limited) codec_put_u8(&body, bucket->settings.together);
+        if (limited) codec_put_text(&body, bytes_of(quota, sizeof quota));
     }
     bucket->request = (struct node_request){.done = done,
         .ctx = bucket,
@@ -121,7 +119,7 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
 static void on_bucket(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct bucket_request *bucket = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct answer_failure failure;
     ASSERT(bucket->asking);
     bucket->asking = false;

@@ -192,11 +192,11 @@ bool catalog_flush(struct op_host *host)
 
 bool catalog_next_library(struct bytes *libraries, struct catalog_library *library_out)
 {
-    struct forward_reader reader = {.rest = *libraries};
-    struct catalog_library library = {.name = forward_get_text(&reader)};
-    library.text = forward_get_text(&reader);
-    library.function_count = forward_get_u32(&reader);
-    library.functions = forward_get_text(&reader);
+    struct codec_reader reader = {.rest = *libraries};
+    struct catalog_library library = {.name = codec_get_text(&reader)};
+    library.text = codec_get_text(&reader);
+    library.function_count = codec_get_u32(&reader);
+    library.functions = codec_get_text(&reader);
     if (reader.failed) return false;
     library.whole = bytes_of(libraries->at, libraries->size - reader.rest.size);
     *libraries = reader.rest;
@@ -206,11 +206,11 @@ bool catalog_next_library(struct bytes *libraries, struct catalog_library *libra
 
 bool catalog_next_function(struct bytes *functions, struct script_function *function_out)
 {
-    struct forward_reader reader = {.rest = *functions};
-    struct script_function function = {.name = forward_get_text(&reader)};
-    bool described = forward_get_u8(&reader) != 0;
-    struct bytes description = forward_get_text(&reader);
-    function.flags = forward_get_u8(&reader);
+    struct codec_reader reader = {.rest = *functions};
+    struct script_function function = {.name = codec_get_text(&reader)};
+    bool described = codec_get_u8(&reader) != 0;
+    struct bytes description = codec_get_text(&reader);
+    function.flags = codec_get_u8(&reader);
     if (reader.failed) return false;
     if (described) function.description = description.size > 0 ? description : bytes_of("", 0);
     *functions = reader.rest;
@@ -223,15 +223,15 @@ void catalog_put_library(struct buffer *libraries, const struct script *library,
     struct buffer functions = {0};
     for (uint32_t i = 0; i < library->function_count; i++) {
         const struct script_function *function = &library->functions[i];
-        forward_put_text(&functions, function->name);
-        forward_put_u8(&functions, function->description.at != NULL);
-        forward_put_text(&functions, function->description);
-        forward_put_u8(&functions, (uint8_t)function->flags);
+        codec_put_text(&functions, function->name);
+        codec_put_u8(&functions, function->description.at != NULL);
+        codec_put_text(&functions, function->description);
+        codec_put_u8(&functions, (uint8_t)function->flags);
     }
-    forward_put_text(libraries, library->name);
-    forward_put_text(libraries, text);
-    forward_put_u32(libraries, library->function_count);
-    forward_put_text(libraries, buffer_view(&functions));
+    codec_put_text(libraries, library->name);
+    codec_put_text(libraries, text);
+    codec_put_u32(libraries, library->function_count);
+    codec_put_text(libraries, buffer_view(&functions));
     libraries->failed = libraries->failed || functions.failed;
     buffer_deinit(&functions);
 }
@@ -330,15 +330,15 @@ static bool execute_add(struct op_host *host, const struct sha *sha, struct byte
 }
 
 bool catalog_execute(struct op_host *host, struct catalog_leases *leases,
-    struct forward_reader *reader, struct node_execution *execution)
+    struct codec_reader *reader, struct node_execution *execution)
 {
     struct node *node = host->node;
     struct buffer *reply = execution->reply;
-    uint8_t what = forward_get_u8(reader);
-    uint64_t has_version = forward_get_u64(reader), version = 0;
+    uint8_t what = codec_get_u8(reader);
+    uint64_t has_version = codec_get_u64(reader), version = 0;
     struct sha sha;
-    bool names = sha_of_argument(forward_get_text(reader), &sha);
-    struct bytes text = forward_get_text(reader), libraries = {0}, nothing = bytes_of("", 0);
+    bool names = sha_of_argument(codec_get_text(reader), &sha);
+    struct bytes text = codec_get_text(reader), libraries = {0}, nothing = bytes_of("", 0);
     if (reader->failed || what > CATALOG_LOAD || text.size > CATALOG_TEXT_MAX ||
         execution->range > CATALOG_RANGE || (what != CATALOG_LOOK && !names))
         return execution_malformed(execution);
@@ -351,15 +351,15 @@ bool catalog_execute(struct op_host *host, struct catalog_leases *leases,
     if ((found != OK && found != ERR_NOT_FOUND) || ledger_read(node, &ledger) != OK ||
         catalog_libraries(node, NODE_PENDING, &libraries, &version) != OK)
         return execution_fail(execution, ANSWER_DAMAGED, damaged);
-    forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u8(reply, give_lease(host, leases, execution->origin));
-    forward_put_u64(reply, ledger.epoch);
-    forward_put_u64(reply, ledger.dropped + 1);
-    forward_put_u64(reply, version);
-    forward_put_text(reply, version == has_version ? nothing : libraries);
-    forward_put_u8(reply, found == OK);
-    forward_put_u64(reply, script.place);
-    forward_put_text(reply, what == CATALOG_LOOK ? script.text : nothing);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, give_lease(host, leases, execution->origin));
+    codec_put_u64(reply, ledger.epoch);
+    codec_put_u64(reply, ledger.dropped + 1);
+    codec_put_u64(reply, version);
+    codec_put_text(reply, version == has_version ? nothing : libraries);
+    codec_put_u8(reply, found == OK);
+    codec_put_u64(reply, script.place);
+    codec_put_text(reply, what == CATALOG_LOOK ? script.text : nothing);
     if (execution->ticket == 0 && execution->range != 0)
         execution->ticket = node_read_ticket(node, CATALOG_RANGE, NODE_PENDING);
     return true;

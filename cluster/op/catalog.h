@@ -13,9 +13,6 @@
  * on, nothing that it says is taken back. The leader stops giving leases, and waits for the last one, before it does
  * that. docs/decisions/0057-any-node-knows-any-script.md has the reasons. */
 
-/* Hidden buckets. */
-enum { SCRIPT_BUCKET = NODE_BUCKETS_MAX + 8, LIBRARY_BUCKET };
-
 #define CATALOG_LEASE_NS UINT64_C(100000000)
 
 enum {
@@ -94,6 +91,6 @@ uint64_t catalog_revoke(struct op_host *host, struct catalog_leases *leases);
 enum catalog_ask { CATALOG_LOOK, CATALOG_SEEN, CATALOG_LOAD };
 /* As op_execute(). A node alone asks itself with an execution that has no range, and waits for no ticket. */
 bool catalog_execute(struct op_host *host, struct catalog_leases *leases,
-    struct forward_reader *reader, struct node_execution *execution);
+    struct codec_reader *reader, struct node_execution *execution);
 
 #endif

@@ -213,14 +213,14 @@ static struct inquiry *inquiry_of(const struct question *question)
 enum taken { TAKEN, TAKEN_TOO_LATE, TAKEN_NO_MEMORY };
 
 /* What a reply says of the catalog as a whole. */
-static enum taken take_state(const struct question *question, struct forward_reader *reader)
+static enum taken take_state(const struct question *question, struct codec_reader *reader)
 {
     struct catalog_copy *copy = question->copy;
     uint64_t asked_ns = inquiry_of(question)->asked_ns;
-    bool leased = forward_get_u8(reader) != 0;
-    uint64_t epoch = forward_get_u64(reader), oldest_place = forward_get_u64(reader);
-    uint64_t version = forward_get_u64(reader);
-    struct bytes libraries = forward_get_text(reader);
+    bool leased = codec_get_u8(reader) != 0;
+    uint64_t epoch = codec_get_u64(reader), oldest_place = codec_get_u64(reader);
+    uint64_t version = codec_get_u64(reader);
+    struct bytes libraries = codec_get_text(reader);
     bool same_libraries = version == copy->figures.library_version;
     if (reader->failed || question->changes != copy->changes) return TAKEN_TOO_LATE;
     if (asked_ns < copy->asked_ns)
@@ -236,12 +236,12 @@ static enum taken take_state(const struct question *question, struct forward_rea
     return copy->known ? TAKEN : TAKEN_NO_MEMORY;
 }
 
-static enum taken take_script(const struct question *question, struct forward_reader *reader)
+static enum taken take_script(const struct question *question, struct codec_reader *reader)
 {
     struct entry *entry = question->entry;
-    entry->stored = forward_get_u8(reader) != 0;
-    entry->place = forward_get_u64(reader);
-    struct bytes text = forward_get_text(reader);
+    entry->stored = codec_get_u8(reader) != 0;
+    entry->place = codec_get_u64(reader);
+    struct bytes text = codec_get_text(reader);
     if (reader->failed) return TAKEN_TOO_LATE;
     return !entry->stored || take_text(question->copy, entry, text) ? TAKEN : TAKEN_NO_MEMORY;
 }
@@ -250,9 +250,9 @@ static enum taken take_script(const struct question *question, struct forward_re
 static bool take_reply(const struct question *question, struct bytes reply)
 {
     struct inquiry *inquiry = inquiry_of(question);
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     enum taken taken = TAKEN;
-    if (forward_get_u8(&reader) != FORWARD_DONE) {
+    if (codec_get_u8(&reader) != FORWARD_DONE) {
         (void)forward_get_failure(&reader, &inquiry->failure);
     } else {
         taken = take_state(question, &reader);
@@ -303,11 +303,11 @@ static void put_question(const struct question *question, struct buffer *body)
     *inquiry_of(question) =
         (struct inquiry){.open = true, .asked_ns = op_clock_ns(question->copy->host)};
     forward_put_head(body, FORWARD_CATALOG);
-    forward_put_u8(body, (uint8_t)question->what);
-    forward_put_u64(body, question->copy->figures.library_version);
-    forward_put_text(body, entry == NULL ? nothing : sha_bytes(&entry->sha));
+    codec_put_u8(body, (uint8_t)question->what);
+    codec_put_u64(body, question->copy->figures.library_version);
+    codec_put_text(body, entry == NULL ? nothing : sha_bytes(&entry->sha));
     bool adds = question->what != CATALOG_LOOK && entry->text.size > 0;
-    forward_put_text(body, adds ? buffer_view(&entry->text) : nothing);
+    codec_put_text(body, adds ? buffer_view(&entry->text) : nothing);
 }
 
 /* Asks this node's own data. False: no room now. */
@@ -315,7 +315,7 @@ static bool ask_here(struct question *question, struct bytes body)
 {
     struct catalog_copy *copy = question->copy;
     struct buffer reply = {0};
-    struct forward_reader reader = {.rest = body};
+    struct codec_reader reader = {.rest = body};
     (void)forward_get_head(&reader);
     bool done = catalog_execute(
         copy->host, copy->leases, &reader, &(struct node_execution){.reply = &reply});

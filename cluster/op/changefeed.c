@@ -119,7 +119,7 @@ static void ask_now(struct scatter *scatter, struct scatter_slot *slot, struct b
 }
 
 static bool take_now(
-    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct changefeed *feed = CONTAINER_OF(scatter, struct changefeed, scatter);
     struct changes_reply reply;

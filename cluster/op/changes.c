@@ -4,9 +4,6 @@
 #include "cluster/node/past.h"
 #include "cluster/op/execute.h"
 
-/* Nothing is ever in this hidden bucket: that it is cleared says that the entry is a part of a FLUSHALL. */
-enum { FLUSH_ALL_BUCKET = NODE_BUCKETS_MAX + 12 };
-
 enum { LOOKED_AT_MAX = 1 << 16 }; /* entries and effects for one reply */
 
 struct collecting {
@@ -99,7 +96,7 @@ struct changes_reply changes_collect(
 }
 
 bool changes_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     struct changes_request request;
     uint16_t range = execution->range;

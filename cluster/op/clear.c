@@ -112,7 +112,7 @@ static bool note_key(void *ctx, struct bytes key, const struct value *value)
 {
     struct clearing *clearing = ctx;
     (void)value;
-    forward_put_text(&clearing->keys, key);
+    codec_put_text(&clearing->keys, key);
     return true;
 }
 
@@ -153,8 +153,8 @@ static void go_on(struct clearing *clearing)
         /* keys of one bucket are all deleted before those of the next are listed */
         if (buffer_view(&clearing->keys).size == 0 && (clearing->running > 0 || !list(clearing)))
             break;
-        struct forward_reader reader = {.rest = buffer_view(&clearing->keys)};
-        start(clearing, forward_get_text(&reader));
+        struct codec_reader reader = {.rest = buffer_view(&clearing->keys)};
+        start(clearing, codec_get_text(&reader));
         buffer_consume(&clearing->keys, buffer_view(&clearing->keys).size - reader.rest.size);
     }
     if (clearing->running > 0) return;
@@ -228,8 +228,8 @@ bool execution_clear(struct op_host *host, struct node_execution *execution, uin
     }
     *done_out = execution->late || begins;
     if (*done_out) {
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u8(
+        codec_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u8(
             execution->reply, clearing->begun ? FORWARD_CLEAR_BEGUN : FORWARD_CLEAR_GOES_ON);
     } else {
         execution->awaits = awaits_of(clearing);

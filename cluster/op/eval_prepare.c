@@ -202,7 +202,7 @@ struct eval_figures eval_figures(const struct op_host *host)
 }
 
 static bool eval_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     if (execution->range != CATALOG_RANGE) return execution_malformed(execution);
     if (!open_scripts(host)) return execution_refuse(execution, ERR_NOMEM);

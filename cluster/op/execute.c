@@ -20,7 +20,7 @@ struct context {
     struct op_client client; /* of nobody here */
     struct forward_arguments arguments;
     struct node_execution *execution;
-    struct forward_reader reader;
+    struct codec_reader reader;
     struct call_wait *wait; /* NULL: the command cannot wait */
     bool spans; /* its keys may be in any ranges, as the node is alone */
     bool disk_full; /* what a transaction may still do is remove */
@@ -232,8 +232,8 @@ static bool run_command(struct context *context, int version, uint16_t bucket, b
 
 static bool execute_command(struct context *context, bool only_new)
 {
-    int version = forward_get_u8(&context->reader);
-    uint16_t bucket = forward_get_u16(&context->reader);
+    int version = codec_get_u8(&context->reader);
+    uint16_t bucket = codec_get_u16(&context->reader);
     (void)forward_get_arguments(&context->reader, &context->arguments);
     return run_command(context, version, bucket, only_new);
 }
@@ -286,14 +286,14 @@ static bool execute_v1(struct context *context)
 /* Reads on over the watched keys; false: one has changed. */
 static bool watched_unchanged(struct context *context)
 {
-    struct forward_reader *reader = &context->reader;
+    struct codec_reader *reader = &context->reader;
     bool same = true;
-    uint32_t count = forward_get_u32(reader);
+    uint32_t count = codec_get_u32(reader);
     for (uint32_t i = 0; i < count && !reader->failed; i++) {
-        uint16_t bucket = forward_get_u16(reader);
-        uint64_t version = forward_get_u64(reader);
-        uint64_t token = forward_get_u64(reader);
-        struct bytes key = forward_get_text(reader);
+        uint16_t bucket = codec_get_u16(reader);
+        uint64_t version = codec_get_u64(reader);
+        uint64_t token = codec_get_u64(reader);
+        struct bytes key = codec_get_text(reader);
         if (reader->failed || key.size > KEY_SIZE_MAX) {
             reader->failed = true;
             break;
@@ -312,16 +312,16 @@ static bool watched_unchanged(struct context *context)
 static bool run_commands(struct context *context, int version, bool *wrote_out)
 {
     struct buffer *reply = context->execution->reply;
-    uint32_t count = forward_get_u32(&context->reader);
+    uint32_t count = codec_get_u32(&context->reader);
     uint64_t steps = 0, scripts_ns = 0;
     *wrote_out = false;
     for (uint32_t i = 0; i < count; i++) {
-        uint16_t bucket = forward_get_u16(&context->reader);
+        uint16_t bucket = codec_get_u16(&context->reader);
         if (!forward_get_arguments(&context->reader, &context->arguments)) return false;
         struct call call = call_of(context, version, bucket);
         call.view = NODE_PENDING;
         call.in_exec = true;
-        forward_put_u32(reply, 0);
+        codec_put_u32(reply, 0);
         size_t mark = reply->size - reply->head;
         call.command = resolve(context, &call);
         if (call.answer.error == ANSWER_AGAIN) {
@@ -368,16 +368,16 @@ static bool run_commands(struct context *context, int version, bool *wrote_out)
  * heard of the bucket yet. */
 static bool look_at_transaction(struct context *context)
 {
-    struct forward_reader start = context->reader, *reader = &context->reader;
+    struct codec_reader start = context->reader, *reader = &context->reader;
     uint64_t epoch = 0;
-    for (uint32_t left = forward_get_u32(reader); left > 0 && !reader->failed; left--) {
-        (void)forward_get_u16(reader);
-        (void)forward_get_u64(reader);
-        (void)forward_get_u64(reader);
-        (void)forward_get_text(reader);
+    for (uint32_t left = codec_get_u32(reader); left > 0 && !reader->failed; left--) {
+        (void)codec_get_u16(reader);
+        (void)codec_get_u64(reader);
+        (void)codec_get_u64(reader);
+        (void)codec_get_text(reader);
     }
-    for (uint32_t left = forward_get_u32(reader); left > 0 && !reader->failed; left--) {
-        uint16_t bucket = forward_get_u16(reader);
+    for (uint32_t left = codec_get_u32(reader); left > 0 && !reader->failed; left--) {
+        uint16_t bucket = codec_get_u16(reader);
         if (!forward_get_arguments(reader, &context->arguments)) break;
         if (state_of(context, bucket) == NODE_BUCKET_UNHEARD) return false;
         context->owned =
@@ -394,7 +394,7 @@ static bool execute_exec(struct context *context)
 {
     struct node_execution *execution = context->execution;
     struct node *node = context->host->node;
-    int version = forward_get_u8(&context->reader);
+    int version = codec_get_u8(&context->reader);
     bool wrote = false, done;
     if (!look_at_transaction(context)) return false;
     if (!enter(context, NULL, &done)) return done;
@@ -407,7 +407,7 @@ static bool execute_exec(struct context *context)
     }
     node_txn_begin(node);
     bool same = watched_unchanged(context);
-    forward_put_u8(execution->reply, same ? FORWARD_DONE : FORWARD_CHANGED);
+    codec_put_u8(execution->reply, same ? FORWARD_DONE : FORWARD_CHANGED);
     bool keep = same && run_commands(context, version, &wrote);
     if (context->reader.failed) {
         keep = false;
@@ -450,7 +450,7 @@ enum batched {
 static enum batched run_batched(struct context *context, struct batch *batch)
 {
     struct buffer *reply = context->execution->reply;
-    uint16_t bucket = forward_get_u16(&context->reader);
+    uint16_t bucket = codec_get_u16(&context->reader);
     if (!forward_get_arguments(&context->reader, &context->arguments) ||
         state_of(context, bucket) == NODE_BUCKET_UNHEARD ||
         node_bucket_access(context->host->node, bucket) != NODE_ACCESS_OPEN)
@@ -459,7 +459,7 @@ static enum batched run_batched(struct context *context, struct batch *batch)
     struct call call = call_of(context, batch->version, bucket);
     call.view = batch->view;
     call.in_exec = true;
-    forward_put_u32(reply, 0);
+    codec_put_u32(reply, 0);
     call.command = resolve(context, &call);
     bool writes = call.command != NULL && command_has(call.command, COMMAND_WRITE);
     bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
@@ -493,7 +493,7 @@ static void run_batch(struct context *context, struct batch *batch)
 {
     struct node_execution *execution = context->execution;
     struct node *node = context->host->node;
-    const struct forward_reader start = context->reader;
+    const struct codec_reader start = context->reader;
     const size_t reply_size = buffer_view(execution->reply).size;
     const uint64_t ran_ns = context->client.ran_ns;
     while (batch->answered < batch->count) {
@@ -541,12 +541,12 @@ static bool execute_batch(struct context *context)
     struct node_execution *execution = context->execution;
     struct node *node = context->host->node;
     struct buffer *reply = execution->reply;
-    struct batch batch = {.version = forward_get_u8(&context->reader)};
-    uint8_t flags = forward_get_u8(&context->reader);
+    struct batch batch = {.version = codec_get_u8(&context->reader)};
+    uint8_t flags = codec_get_u8(&context->reader);
     batch.writes = (flags & FORWARD_BATCH_WRITES) != 0;
     batch.view = flags == 0 ? NODE_COMMITTED : NODE_PENDING;
-    batch.most = forward_get_u32(&context->reader);
-    batch.count = forward_get_u32(&context->reader);
+    batch.most = codec_get_u32(&context->reader);
+    batch.count = codec_get_u32(&context->reader);
     if (batch.writes) {
         enum err err = admit(context);
         if (err == ERR_AGAIN) return false;
@@ -555,8 +555,8 @@ static bool execute_batch(struct context *context)
     enum { USUAL_REPLY = 32, USUAL_COUNT = 64 };
     (void)buffer_reserve(
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
-    forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u32(reply, 0);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u32(reply, 0);
     run_batches(context, &batch);
     ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
     if (context->reader.failed) {
@@ -574,7 +574,7 @@ static bool execute_watch(struct context *context)
     struct node_execution *execution = context->execution;
     struct op_host *host = context->host;
     const struct forward_arguments *arguments = &context->arguments;
-    uint16_t bucket = forward_get_u16(&context->reader);
+    uint16_t bucket = codec_get_u16(&context->reader);
     if (!forward_get_arguments(&context->reader, &context->arguments))
         return execution_malformed(execution);
     enum node_bucket_state state = state_of(context, bucket);
@@ -583,7 +583,7 @@ static bool execute_watch(struct context *context)
     if (is_displaced(context, bucket))
         return !awaits_opening(context) &&
             execution_fail(execution, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
-    forward_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, FORWARD_DONE);
     for (uint32_t i = 0; i < arguments->argc; i++) {
         struct bytes key = arguments->argv[i];
         uint64_t version = 0, token = 0;
@@ -591,8 +591,8 @@ static bool execute_watch(struct context *context)
             version = watch_version(host->node, bucket, key);
             if (version == 0) token = watch_absent(host, bucket, key);
         }
-        forward_put_u64(execution->reply, version);
-        forward_put_u64(execution->reply, token);
+        codec_put_u64(execution->reply, version);
+        codec_put_u64(execution->reply, token);
     }
     execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
     return true;
@@ -615,7 +615,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         kind = forward_get_head(&context.reader);
     }
     if (kind == FORWARD_SIGNED) {
-        context.client.author = forward_get_u64(&context.reader);
+        context.client.author = codec_get_u64(&context.reader);
         kind = forward_get_head(&context.reader);
     }
     bool done = true;

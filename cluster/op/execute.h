@@ -8,7 +8,7 @@
  * As node_config.execute. */
 bool op_execute(struct op_host *host, struct node_execution *execution);
 /* The kinds that are about a whole range, or about buckets. */
-bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forward_reader *reader,
+bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec_reader *reader,
     struct node_execution *execution);
 
 /* For those that evaluate: make an error the whole reply, one that starts with a result. All return true: done. */

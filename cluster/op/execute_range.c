@@ -14,8 +14,6 @@
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
 
-enum { META_RANGE = 0 };
-
 enum { WALK_BYTES = 256 << 10, ALL_BUCKETS = 0xffff, RANDOM_STEPS_MAX = 256 };
 
 static bool fail_with(struct node_execution *execution, enum err err)
@@ -62,7 +60,7 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
     bool fits = !walk->typed || value_type(value->flags) == walk->type;
     bool all = walk->pattern.size == 1 && walk->pattern.at[0] == '*';
     if (fits && (all || glob_match(walk->pattern, key, false, &walk->work))) {
-        forward_put_text(walk->reply, key);
+        codec_put_text(walk->reply, key);
         walk->count++;
     }
     /* two at least: a place cannot be right behind the empty key */
@@ -70,15 +68,15 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
         (walk->reply->size < WALK_BYTES && walk->work < GLOB_WORK_MAX && op_in_time(walk->host));
 }
 
-static bool answer_keys(struct op_host *host, uint16_t bucket, struct forward_reader *reader,
+static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
     struct node_execution *execution)
 {
-    uint32_t limit = forward_get_u32(reader);
-    struct bytes pattern = forward_get_text(reader);
-    bool resume = forward_get_u8(reader) != 0;
-    struct bytes after = forward_get_text(reader);
-    bool typed = !forward_at_end(reader);
-    uint8_t type = typed ? forward_get_u8(reader) : 0;
+    uint32_t limit = codec_get_u32(reader);
+    struct bytes pattern = codec_get_text(reader);
+    bool resume = codec_get_u8(reader) != 0;
+    struct bytes after = codec_get_text(reader);
+    bool typed = !codec_at_end(reader);
+    uint8_t type = typed ? codec_get_u8(reader) : 0;
     if (reader->failed || after.size > KEY_SIZE_MAX || limit == 0)
         return execution_malformed(execution);
     if (!op_in_time(host)) return false;
@@ -93,11 +91,11 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct forward_re
     if (err == OK) {
         struct buffer *reply = execution->reply;
         struct bytes found = buffer_view(&keys);
-        forward_put_u8(reply, FORWARD_DONE);
-        forward_put_u8(reply, done);
-        forward_put_text(reply, bytes_of(position.key, done ? 0 : position.key_size));
-        forward_put_u32(reply, walk.visited);
-        forward_put_u32(reply, walk.count);
+        codec_put_u8(reply, FORWARD_DONE);
+        codec_put_u8(reply, done);
+        codec_put_text(reply, bytes_of(position.key, done ? 0 : position.key_size));
+        codec_put_u32(reply, walk.visited);
+        codec_put_u32(reply, walk.count);
         if (found.size > 0 && buffer_append(reply, found.at, found.size) != OK) err = ERR_NOMEM;
     }
     buffer_deinit(&keys);
@@ -116,8 +114,8 @@ static bool visit_random(void *ctx, struct bytes key, const struct value *value)
     (void)value;
     ASSERT(!random->found);
     if (random->skip-- > 0) return true;
-    forward_put_u8(random->reply, 1);
-    forward_put_text(random->reply, key);
+    codec_put_u8(random->reply, 1);
+    codec_put_text(random->reply, key);
     random->found = true;
     return false;
 }
@@ -128,7 +126,7 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
     struct buffer *reply = execution->reply;
     uint64_t count = count_range(host, execution->range, bucket);
     if (count > RANDOM_STEPS_MAX) count = RANDOM_STEPS_MAX;
-    forward_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, FORWARD_DONE);
     struct random random = {.reply = reply, .skip = op_random(host, count)};
     for (int attempt = 0; attempt < 2 && !random.found && count > 0; attempt++) {
         struct node_position position = {.only_range = execution->range};
@@ -141,8 +139,8 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
         random.skip = 0;
     }
     if (!random.found) {
-        forward_put_u8(reply, 0);
-        forward_put_text(reply, bytes_of("", 0));
+        codec_put_u8(reply, 0);
+        codec_put_text(reply, bytes_of("", 0));
     }
     return true;
 }
@@ -175,7 +173,7 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
         return execution_fail(
             execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
     }
-    forward_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, FORWARD_DONE);
     node_remember(node, execution);
     execution->ticket = node_txn_commit(node);
     return true;
@@ -200,7 +198,7 @@ static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
     struct forward_entry entry = {
         .key = key, .value = shown, .version = value->version, .expires_ms = value->expires_ms};
     forward_put_entry(&page->entries, &entry);
-    forward_put_u8(&page->types, value_type(value->flags));
+    codec_put_u8(&page->types, value_type(value->flags));
     page->typed = page->typed || value->flags != TYPE_STRING;
     page->count++;
     return true;
@@ -247,17 +245,17 @@ static enum err page_without_leader(struct op_host *host, uint16_t range, uint16
     return OK;
 }
 
-static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_reader *reader,
+static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
     struct node_execution *execution)
 {
-    uint32_t limit = forward_get_u32(reader);
-    struct page page = {.bytes = forward_get_u32(reader)};
-    struct bytes prefix = forward_get_text(reader);
-    struct bytes after = forward_get_text(reader);
+    uint32_t limit = codec_get_u32(reader);
+    struct page page = {.bytes = codec_get_u32(reader)};
+    struct bytes prefix = codec_get_text(reader);
+    struct bytes after = codec_get_text(reader);
     /* an empty one is the start, unless it is said that the empty key was shown */
-    bool resume = (!forward_at_end(reader) && forward_get_u8(reader) != 0) || after.size > 0;
+    bool resume = (!codec_at_end(reader) && codec_get_u8(reader) != 0) || after.size > 0;
     /* an older version does not read this, and tells the keys that are in the range at the moment */
-    bool objects = !forward_at_end(reader) && forward_get_u8(reader) != 0;
+    bool objects = !codec_at_end(reader) && codec_get_u8(reader) != 0;
     if (reader->failed || limit == 0) return execution_malformed(execution);
     if (!resume) after.at = NULL;
     bool more = false;
@@ -272,9 +270,9 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
     ASSERT(page.count <= limit);
     if (err == OK) {
         struct bytes entries = buffer_view(&page.entries);
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u8(execution->reply, more || page.cut);
-        forward_put_u32(execution->reply, page.count);
+        codec_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u8(execution->reply, more || page.cut);
+        codec_put_u32(execution->reply, page.count);
         if (entries.size > 0 && buffer_append(execution->reply, entries.at, entries.size) != OK)
             err = ERR_NOMEM;
     }
@@ -284,19 +282,19 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct forward_re
 }
 
 static bool answer_bucket(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     enum { RECORD_SIZE = 512 };
     struct node *node = host->node;
-    enum bucket_ask what = (enum bucket_ask)forward_get_u8(reader);
-    struct bytes name = forward_get_text(reader);
+    enum bucket_ask what = (enum bucket_ask)codec_get_u8(reader);
+    struct bytes name = codec_get_text(reader);
     struct bucket_settings settings = {0};
     if (what == BUCKET_CREATE || what == BUCKET_MAKE) {
-        settings.mode = forward_get_u8(reader);
-        settings.policy = forward_get_u8(reader);
-        settings.tree = forward_get_u8(reader);
-        settings.together = !forward_at_end(reader) && forward_get_u8(reader) != 0;
-        if (!forward_at_end(reader) && !quota_decode(forward_get_text(reader), &settings.quota))
+        settings.mode = codec_get_u8(reader);
+        settings.policy = codec_get_u8(reader);
+        settings.tree = codec_get_u8(reader);
+        settings.together = !codec_at_end(reader) && codec_get_u8(reader) != 0;
+        if (!codec_at_end(reader) && !quota_decode(codec_get_text(reader), &settings.quota))
             reader->failed = true;
     }
     uint16_t bucket = 0;
@@ -306,12 +304,12 @@ static bool answer_bucket(
     bool finds = what == BUCKET_FIND || what == BUCKET_MAKE;
     if (finds && (err == OK || (err == ERR_NOT_FOUND && what == BUCKET_FIND))) {
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u16(execution->reply, err == OK ? bucket : BUCKET_ABSENT);
-        forward_put_u64(execution->reply, node_table_version(node));
-        forward_put_u64(execution->reply, buckets_made(node));
-        forward_put_u8(execution->reply, err == OK && node_bucket_range(node, bucket) != 0);
-        forward_put_u64(execution->reply, node_users_version(node));
+        codec_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u16(execution->reply, err == OK ? bucket : BUCKET_ABSENT);
+        codec_put_u64(execution->reply, node_table_version(node));
+        codec_put_u64(execution->reply, buckets_made(node));
+        codec_put_u8(execution->reply, err == OK && node_bucket_range(node, bucket) != 0);
+        codec_put_u64(execution->reply, node_users_version(node));
         return true;
     }
     err = (what == BUCKET_DROP ? node_admit_removal : node_admit)(node, RECORD_SIZE);
@@ -341,8 +339,8 @@ static bool answer_bucket(
         return execution_fail(execution, ANSWER_WRONG, text);
     }
     ASSERT(bucket >= NODE_BUCKETS_NUMBERED && bucket < NODE_BUCKETS_MAX);
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u16(execution->reply, bucket);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u16(execution->reply, bucket);
     node_remember(node, execution);
     execution->ticket = node_txn_commit(node);
     if (execution->ticket == 0)
@@ -350,14 +348,14 @@ static bool answer_bucket(
     return true;
 }
 
-bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forward_reader *reader,
+bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec_reader *reader,
     struct node_execution *execution)
 {
     struct node *node = host->node;
     bool done = true;
     uint64_t id = 0; /* of who clears */
     if (kind == FORWARD_BUCKET) return answer_bucket(host, reader, execution);
-    uint16_t bucket = forward_get_u16(reader);
+    uint16_t bucket = codec_get_u16(reader);
     if (reader->failed || (bucket >= NODE_BUCKETS_MAX && bucket != ALL_BUCKETS))
         return execution_malformed(execution);
     enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
@@ -369,9 +367,9 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
     if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
     if (kind == FORWARD_CLEAR && (leaderless_concerns(node, bucket) || bucket == ALL_BUCKETS)) {
         /* nodes of older versions do not say who they are, and would not ask again: such buckets are left alone */
-        id = forward_at_end(reader) ? 0 : forward_get_u64(reader);
-        uint64_t made = forward_at_end(reader) ? 0 : forward_get_u64(reader);
-        bool begun = !forward_at_end(reader) && forward_get_u8(reader) != 0;
+        id = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+        uint64_t made = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+        bool begun = !codec_at_end(reader) && codec_get_u8(reader) != 0;
         begun = begun || execution->resent; /* who said so may not have been heard */
         bool all = bucket == ALL_BUCKETS;
         if (all && buckets_made(node) < made) return false;
@@ -394,8 +392,8 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct forwa
             done = key_counts_reply(host, execution->range, execution->reply);
             break;
         }
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u64(execution->reply, count_range(host, execution->range, bucket));
+        codec_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u64(execution->reply, count_range(host, execution->range, bucket));
         break;
     case FORWARD_KEYS:
         done = answer_keys(host, bucket, reader, execution);

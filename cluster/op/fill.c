@@ -126,7 +126,7 @@ static enum err add(
         .version = value->flags,
         .expires_ms = value->expires_ms};
     size_t before = part->entries.capacity;
-    forward_put_u16(&part->entries, bucket);
+    codec_put_u16(&part->entries, bucket);
     forward_put_entry(&part->entries, &entry);
     if (part->entries.failed) return ERR_NOMEM;
     part->count++;
@@ -266,25 +266,25 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     struct fill *fill = fill_of(scatter);
     struct part *part = &fill->parts[slot->range];
     forward_put_head(body, FORWARD_FILL);
-    forward_put_u8(body, (uint8_t)fill->step);
-    forward_put_text(body, fill->request.id);
-    forward_put_u64(body, fill->step == FILL_BEGIN ? fill->done : fill->request.done);
+    codec_put_u8(body, (uint8_t)fill->step);
+    codec_put_text(body, fill->request.id);
+    codec_put_u64(body, fill->step == FILL_BEGIN ? fill->done : fill->request.done);
     if (fill->step == FILL_BEGIN) {
-        forward_put_u64(body, (uint64_t)fill->request.time_ms);
-        forward_put_u64(body, fill->request.epoch);
+        codec_put_u64(body, (uint64_t)fill->request.time_ms);
+        codec_put_u64(body, fill->request.epoch);
     }
     if (!has_entries(fill->step)) return;
     struct bytes entries = buffer_view(&part->entries);
-    forward_put_u32(body, part->count);
+    codec_put_u32(body, part->count);
     if (buffer_append(body, entries.at, entries.size) != OK) body->failed = true;
 }
 
-static void take_look(struct fill *fill, struct forward_reader *reader)
+static void take_look(struct fill *fill, struct codec_reader *reader)
 {
-    bool keys = forward_get_u8(reader) != 0;
-    bool own = forward_get_u8(reader) != 0;
-    bool ended = forward_get_u8(reader) != 0;
-    uint64_t done = forward_get_u64(reader);
+    bool keys = codec_get_u8(reader) != 0;
+    bool own = codec_get_u8(reader) != 0;
+    bool ended = codec_get_u8(reader) != 0;
+    uint64_t done = codec_get_u64(reader);
     fill->forgotten = fill->forgotten || !own;
     if (keys) {
         fill->keys = true;
@@ -295,18 +295,18 @@ static void take_look(struct fill *fill, struct forward_reader *reader)
 }
 
 /* The range names those of its entries of which there is something to say, in their order. */
-static void take_fates(struct fill *fill, struct part *part, struct forward_reader *reader)
+static void take_fates(struct fill *fill, struct part *part, struct codec_reader *reader)
 {
-    struct forward_reader entries = {.rest = buffer_view(&part->entries)};
+    struct codec_reader entries = {.rest = buffer_view(&part->entries)};
     struct forward_entry entry;
     uint16_t bucket = 0;
     uint32_t at = 0;
-    for (uint32_t left = forward_get_u32(reader); left > 0 && !reader->failed; left--) {
-        uint32_t index = forward_get_u32(reader);
-        enum fill_fate fate = (enum fill_fate)forward_get_u8(reader);
+    for (uint32_t left = codec_get_u32(reader); left > 0 && !reader->failed; left--) {
+        uint32_t index = codec_get_u32(reader);
+        enum fill_fate fate = (enum fill_fate)codec_get_u8(reader);
         if (index < at || index >= part->count) reader->failed = true;
         for (; at <= index && !reader->failed; at++) {
-            bucket = forward_get_u16(&entries);
+            bucket = codec_get_u16(&entries);
             forward_get_entry(&entries, &entry);
         }
         if (reader->failed) return;
@@ -317,13 +317,13 @@ static void take_fates(struct fill *fill, struct part *part, struct forward_read
     }
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct fill *fill = fill_of(scatter);
     struct part *part = &fill->parts[slot->range];
     if (fill->step == FILL_LOOK) take_look(fill, reader);
     /* a node of an older version has nothing to say */
-    if (has_entries(fill->step) && !forward_at_end(reader)) take_fates(fill, part, reader);
+    if (has_entries(fill->step) && !codec_at_end(reader)) take_fates(fill, part, reader);
     if (has_entries(fill->step)) buffer_deinit(&part->entries);
     return true;
 }

@@ -65,8 +65,8 @@ static void put_command(const struct fill_owned_key *key, struct buffer *body)
     int size = snprintf(expires, sizeof expires, "%lld", (long long)key->expires_ms);
     set[4] = bytes_of(expires, (size_t)size);
     forward_put_head(body, FORWARD_COMMAND);
-    forward_put_u8(body, DIALECT);
-    forward_put_u16(body, key->bucket);
+    codec_put_u8(body, DIALECT);
+    codec_put_u16(body, key->bucket);
     if (key->type != TYPE_STRING && !key->compared) {
         const char *name = key->owned->checks ? "stored|get" : "stored|put";
         struct bytes stored[] = {bytes_of_text(name), key->key, type, key->value, set[4]};

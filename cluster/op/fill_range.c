@@ -148,11 +148,11 @@ static bool has_parts(const struct filling *filling)
 static void answer_look(const struct filling *filling)
 {
     struct buffer *reply = filling->execution->reply;
-    forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u8(reply, has_keys(filling) || has_parts(filling));
-    forward_put_u8(reply, filling->own);
-    forward_put_u8(reply, filling->ended);
-    forward_put_u64(reply, filling->known);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, has_keys(filling) || has_parts(filling));
+    codec_put_u8(reply, filling->own);
+    codec_put_u8(reply, filling->ended);
+    codec_put_u64(reply, filling->known);
 }
 
 /* ---- entries ---- */
@@ -165,8 +165,8 @@ struct fates {
 
 static void say(struct fates *fates, uint32_t index, enum fill_fate fate)
 {
-    forward_put_u32(&fates->list, index);
-    forward_put_u8(&fates->list, (uint8_t)fate);
+    codec_put_u32(&fates->list, index);
+    codec_put_u8(&fates->list, (uint8_t)fate);
     fates->count++;
 }
 
@@ -174,8 +174,8 @@ static void reply_fates(struct filling *filling, struct fates *fates)
 {
     struct buffer *reply = filling->execution->reply;
     struct bytes list = buffer_view(&fates->list);
-    forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u32(reply, fates->count);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u32(reply, fates->count);
     if (fates->list.failed || (list.size > 0 && buffer_append(reply, list.at, list.size) != OK))
         reply->failed = true;
     buffer_deinit(&fates->list);
@@ -296,13 +296,13 @@ enum taken { TAKEN, TAKEN_NO_ROOM, TAKEN_NO_SENSE, TAKEN_DAMAGED };
 
 /* Puts the entries in the open transaction, or compares them. */
 static enum taken take_entries(
-    struct filling *filling, struct forward_reader *reader, struct fates *fates)
+    struct filling *filling, struct codec_reader *reader, struct fates *fates)
 {
     struct op_host *host = filling->host;
-    uint32_t count = forward_get_u32(reader);
+    uint32_t count = codec_get_u32(reader);
     for (uint32_t i = 0; i < count; i++) {
         struct forward_entry entry;
-        uint16_t bucket = forward_get_u16(reader);
+        uint16_t bucket = codec_get_u16(reader);
         forward_get_entry(reader, &entry);
         if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
         if (filling->sealed && node_is_of_collections(bucket) && bucket < NODE_CHORE_BUCKETS)
@@ -330,11 +330,11 @@ static enum taken take_entries(
 }
 
 /* False: this node has not heard of some bucket yet, and would not know whose keys may have moved. */
-static bool knows_buckets(const struct filling *filling, struct forward_reader reader)
+static bool knows_buckets(const struct filling *filling, struct codec_reader reader)
 {
     struct forward_entry entry;
-    for (uint32_t left = forward_get_u32(&reader); left > 0 && !reader.failed; left--) {
-        uint16_t bucket = forward_get_u16(&reader);
+    for (uint32_t left = codec_get_u32(&reader); left > 0 && !reader.failed; left--) {
+        uint16_t bucket = codec_get_u16(&reader);
         forward_get_entry(&reader, &entry);
         if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
         if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
@@ -367,7 +367,7 @@ static bool refuse_taken(struct node_execution *execution, enum taken taken)
     return execution_fail(execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
 }
 
-static bool check(struct filling *filling, struct forward_reader *reader)
+static bool check(struct filling *filling, struct codec_reader *reader)
 {
     struct fates fates = {0};
     const char *why = refusal(filling);
@@ -416,7 +416,7 @@ static bool forget_done(const struct filling *filling)
     return room;
 }
 
-static bool write(struct filling *filling, struct forward_reader *reader)
+static bool write(struct filling *filling, struct codec_reader *reader)
 {
     struct node_execution *execution = filling->execution;
     struct node *node = filling->host->node;
@@ -450,16 +450,16 @@ static bool write(struct filling *filling, struct forward_reader *reader)
 }
 
 static bool fill_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     struct filling filling = {.host = host, .execution = execution};
-    filling.step = (enum fill_step)forward_get_u8(reader);
-    filling.id = forward_get_text(reader);
-    filling.done = forward_get_u64(reader);
+    filling.step = (enum fill_step)codec_get_u8(reader);
+    filling.id = codec_get_text(reader);
+    filling.done = codec_get_u64(reader);
     bool entries = filling.step == FILL_PUT || filling.step == FILL_CHECK;
-    if (filling.step == FILL_BEGIN && !forward_at_end(reader)) { /* older nodes do not say it */
-        filling.time_ms = (int64_t)forward_get_u64(reader);
-        filling.epoch = forward_get_u64(reader);
+    if (filling.step == FILL_BEGIN && !codec_at_end(reader)) { /* older nodes do not say it */
+        filling.time_ms = (int64_t)codec_get_u64(reader);
+        filling.epoch = codec_get_u64(reader);
     }
     if (reader->failed || execution->range == 0 || filling.step < FILL_LOOK ||
         filling.step > FILL_CHECK || filling.id.size == 0 || filling.id.size > FILL_ID_MAX)

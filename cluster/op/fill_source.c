@@ -8,10 +8,6 @@
 #include "cluster/op/once.h"
 #include "cluster/own/record.h"
 
-_Static_assert(
-    (int)BACKUP_BUCKETS == (int)NODE_BUCKETS_MAX, "backups and nodes agree on clients' buckets");
-_Static_assert((int)BACKUP_BUCKETS_NUMBERED == (int)NODE_BUCKETS_NUMBERED, "and on their numbers");
-
 void source_deinit(struct source *source)
 {
     free(source->lanes.at);
@@ -88,8 +84,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     uint16_t bucket = load_u16_be(entry->key.at);
     struct bytes name;
     if (backup_entry_is_user(entry, &name)) {
-        forward_put_text(&source->users, name);
-        forward_put_text(&source->users, entry->value.bytes);
+        codec_put_text(&source->users, name);
+        codec_put_text(&source->users, entry->value.bytes);
         if (source->users.failed) return ERR_NOMEM;
         return source->users.size > 2 * (size_t)USERS_BYTES_MAX ? ERR_CORRUPT : OK;
     }

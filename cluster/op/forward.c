@@ -62,7 +62,7 @@ void forward_take_answer(struct answer *answer, struct bytes written)
     }
 }
 
-static void answer_failure(struct answer *answer, struct forward_reader *reader)
+static void answer_failure(struct answer *answer, struct codec_reader *reader)
 {
     struct answer_failure failure;
     (void)forward_get_failure(reader, &failure);
@@ -85,8 +85,7 @@ static bool has_keys(const struct queued_command *queued)
 }
 
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
-static void merge_exec(
-    struct op_client *client, struct answer *answer, struct forward_reader *reader)
+static void merge_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
 {
     struct queued_command *queue = client->queue;
     uint32_t count = client->queue_count;
@@ -97,7 +96,7 @@ static void merge_exec(
     while (queue != NULL) {
         struct queued_command *next = queue->next;
         if (has_keys(queue)) {
-            forward_take_answer(answer, client_unwrap(client, forward_get_text(reader)));
+            forward_take_answer(answer, client_unwrap(client, codec_get_text(reader)));
         } else {
             struct call call = client_call(client, queue->command, queue->argc, queue->argv);
             call.in_exec = true;
@@ -109,10 +108,9 @@ static void merge_exec(
     client->read_nothing = false; /* that is not said of a transaction */
 }
 
-static void take_exec(
-    struct op_client *client, struct answer *answer, struct forward_reader *reader)
+static void take_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
 {
-    uint8_t result = forward_get_u8(reader);
+    uint8_t result = codec_get_u8(reader);
     if (result == FORWARD_DONE) {
         merge_exec(client, answer, reader);
         return;
@@ -125,20 +123,20 @@ static void take_exec(
     }
 }
 
-static void take_versions(struct forwarded *forwarded, struct forward_reader *reader)
+static void take_versions(struct forwarded *forwarded, struct codec_reader *reader)
 {
     struct watched_key *key = forwarded->waiter.client->watched;
     for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next) {
         ASSERT(key != NULL);
-        key->version = forward_get_u64(reader);
-        key->token = forward_get_u64(reader);
+        key->version = codec_get_u64(reader);
+        key->token = codec_get_u64(reader);
     }
 }
 
 static void take_watch(
-    struct forwarded *forwarded, struct answer *answer, struct forward_reader *reader)
+    struct forwarded *forwarded, struct answer *answer, struct codec_reader *reader)
 {
-    if (forward_get_u8(reader) != FORWARD_DONE) {
+    if (codec_get_u8(reader) != FORWARD_DONE) {
         answer_failure(answer, reader);
         forget(forwarded, answer->error);
         return;
@@ -149,7 +147,7 @@ static void take_watch(
 
 static void on_reply(struct forwarded *forwarded, struct answer *answer, struct bytes reply)
 {
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct bytes text;
     switch (forwarded->kind) {
     case FORWARD_COMMAND:
@@ -216,17 +214,17 @@ static void put_watched(struct forwarded *forwarded, uint32_t count, const struc
     for (uint32_t i = 0; i < count && !failed; i++) {
         if (watch_remote(client, keys[i], &failed) != NULL) forwarded->watched++;
     }
-    forward_put_u16(body, client->bucket);
+    codec_put_u16(body, client->bucket);
     if (forwarded->watched == 0) {
         /* a request names a key, and that of a slice lets others go first; its answer is not used */
         forward_put_arguments(body, 1, keys);
     } else {
-        forward_put_u32(body, forwarded->watched);
+        codec_put_u32(body, forwarded->watched);
     }
     /* newest first, as in the client's list */
     const struct watched_key *key = client->watched;
     for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next)
-        forward_put_text(body, buffer_view(&key->key));
+        codec_put_text(body, buffer_view(&key->key));
     if (failed) body->failed = true;
 }
 
@@ -240,8 +238,8 @@ static void put_next_watched(struct forwarded *forwarded)
 /* A WATCH of many keys is a request for each slice, one after the other. False: this reply is its last. */
 static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
 {
-    struct forward_reader reader = {.rest = reply};
-    if (slices_done(&forwarded->keys) || forward_get_u8(&reader) != FORWARD_DONE) return false;
+    struct codec_reader reader = {.rest = reply};
+    if (slices_done(&forwarded->keys) || codec_get_u8(&reader) != FORWARD_DONE) return false;
     take_versions(forwarded, &reader);
     forwarded->watched_before += forwarded->watched;
     forwarded->watched = 0;
@@ -381,11 +379,11 @@ static void put_command(struct buffer *body, uint64_t epoch, const struct comman
     }
     char text[24];
     int size = snprintf(text, sizeof text, "%llu", (unsigned long long)epoch);
-    forward_put_u32(body, argc + 2);
-    forward_put_text(body, bytes_of_text("FENCE"));
-    forward_put_text(body, bytes_of(text, (size_t)size));
+    codec_put_u32(body, argc + 2);
+    codec_put_text(body, bytes_of_text("FENCE"));
+    codec_put_text(body, bytes_of(text, (size_t)size));
     for (uint32_t i = 0; i < argc; i++)
-        forward_put_text(body, argv[i]);
+        codec_put_text(body, argv[i]);
 }
 
 /* Sends a versioned command in the form that nodes of before its row know. */
@@ -418,8 +416,8 @@ void forward_command(struct call *call, bool is_new)
     if (forwarded == NULL) return;
     forwarded->vertex = vertex;
     forwarded->writes = command_has(call_fenced(call), COMMAND_WRITE);
-    forward_put_u8(&forwarded->body, (uint8_t)call->client->dialect);
-    forward_put_u16(&forwarded->body, call->bucket);
+    codec_put_u8(&forwarded->body, (uint8_t)call->client->dialect);
+    codec_put_u16(&forwarded->body, call->bucket);
     put_command(&forwarded->body, call->epoch, call->command, call->argc, call->argv);
     start(call, forwarded);
 }
@@ -432,26 +430,26 @@ void forward_exec(struct call *call)
     if (forwarded == NULL) return;
     struct buffer *body = &forwarded->body;
     forwarded->writes = transaction_has(client, COMMAND_WRITE);
-    forward_put_u8(body, (uint8_t)client->dialect);
+    codec_put_u8(body, (uint8_t)client->dialect);
     uint32_t count = 0;
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next)
         count++;
-    forward_put_u32(body, count);
+    codec_put_u32(body, count);
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
-        forward_put_u16(body, key->bucket);
-        forward_put_u64(body, key->version);
-        forward_put_u64(body, key->token);
-        forward_put_text(body, buffer_view(&key->key));
+        codec_put_u16(body, key->bucket);
+        codec_put_u64(body, key->version);
+        codec_put_u64(body, key->token);
+        codec_put_text(body, buffer_view(&key->key));
     }
     count = 0;
     for (const struct queued_command *queued = client->queue; queued != NULL; queued = queued->next)
         count += has_keys(queued);
-    forward_put_u32(body, count);
+    codec_put_u32(body, count);
     uint16_t bucket = client->bucket;
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {
         if (has_keys(queued)) {
-            forward_put_u16(body, bucket);
+            codec_put_u16(body, bucket);
             put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
         }
         bucket = transaction_bucket_behind(call->node, queued, bucket);

@@ -93,11 +93,11 @@ void gather_put_arguments(
     const struct gather *gather, uint32_t part, const struct call *call, struct buffer *out)
 {
     ASSERT(part < gather->part_count && call->command == gather->command);
-    forward_put_u32(out, 1 + gather->parts[part].count * gather->step);
-    forward_put_text(out, call->argv[0]);
+    codec_put_u32(out, 1 + gather->parts[part].count * gather->step);
+    codec_put_text(out, call->argv[0]);
     for (uint32_t i = gather->parts[part].first; i != END; i = gather->keys[i].next) {
         for (uint32_t j = 0; j < gather->step; j++)
-            forward_put_text(out, call->argv[gather->first + i * gather->step + j]);
+            codec_put_text(out, call->argv[gather->first + i * gather->step + j]);
     }
 }
 

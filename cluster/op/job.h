@@ -13,13 +13,6 @@
  * text there in the place of the name. With that the command goes its way like any other that has keys: queued, sent
  * on, or run here. */
 
-/* Hidden buckets. */
-enum {
-    JOB_TEXT_BUCKET = NODE_BUCKETS_MAX + 2, /* texts by the names of their jobs */
-    JOB_ENDED_BUCKET, /* what became of those that were submitted, by their ids */
-    JOB_WAITING_BUCKET = NODE_HOME_BUCKETS + NODE_BUCKETS_MAX, /* they are due */
-};
-
 enum { JOB_NAME = 2, JOB_NAME_MAX = 64 }; /* which argument of a command the name is; bytes of it */
 
 /* A letter, then letters, digits, '_', '.', '-'. */
@@ -147,6 +140,6 @@ enum job_ask {
 };
 void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name);
 bool job_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
 #endif

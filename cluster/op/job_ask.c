@@ -15,9 +15,9 @@ static bool list_one(void *ctx, struct bytes key, const struct value *value)
     struct listing *listing = ctx;
     struct job_record job = {.name = key};
     if (listing->bucket != JOB_TEXT_BUCKET) (void)job_read(listing->bucket, value->bytes, &job);
-    forward_put_text(listing->reply, key);
-    forward_put_u8(listing->reply, (uint8_t)job.state);
-    forward_put_text(listing->reply, job.name);
+    codec_put_text(listing->reply, key);
+    codec_put_u8(listing->reply, (uint8_t)job.state);
+    codec_put_text(listing->reply, job.name);
     return true;
 }
 
@@ -46,16 +46,16 @@ static bool answer_end(
     execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
     if (err == ERR_NOT_FOUND) return execution_fail(execution, ANSWER_WRONG, JOB_UNKNOWN);
     if (err != OK) return execution_fail(execution, ANSWER_DAMAGED, err_text(err));
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_text(execution->reply, record);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_text(execution->reply, record);
     return true;
 }
 
 bool job_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
-    enum job_ask what = (enum job_ask)forward_get_u8(reader);
-    struct bytes name = forward_get_text(reader);
+    enum job_ask what = (enum job_ask)codec_get_u8(reader);
+    struct bytes name = codec_get_text(reader);
     bool lists = what == JOB_ASK_LIST || what == JOB_ASK_NAMES;
     if (reader->failed || name.size > KEY_SIZE_MAX ||
         (!lists && node_range_of(host->node, JOB_TEXT_BUCKET, name) != execution->range))
@@ -69,7 +69,7 @@ bool job_execute(
     case JOB_ASK_LIST:
     case JOB_ASK_NAMES:
         execution->ticket = node_read_ticket(host->node, execution->range, NODE_COMMITTED);
-        forward_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u8(execution->reply, FORWARD_DONE);
         if (what == JOB_ASK_NAMES) return answer_list(host, JOB_TEXT_BUCKET, execution);
         return answer_list(host, JOB_WAITING_BUCKET, execution) &&
             answer_list(host, JOB_ENDED_BUCKET, execution);

@@ -38,35 +38,35 @@ struct waiting {
 
 static bool read_waiting(struct bytes record, struct waiting *waiting_out)
 {
-    struct forward_reader reader = {.rest = record};
-    uint8_t version = forward_get_u8(&reader);
-    waiting_out->bucket = forward_get_u16(&reader);
-    waiting_out->submitted_ms = (int64_t)forward_get_u64(&reader);
+    struct codec_reader reader = {.rest = record};
+    uint8_t version = codec_get_u8(&reader);
+    waiting_out->bucket = codec_get_u16(&reader);
+    waiting_out->submitted_ms = (int64_t)codec_get_u64(&reader);
     bool sound = (version == RECORD_VERSION || version == RECORD_LATER) &&
         forward_get_arguments(&reader, &waiting_out->arguments);
-    if (version == RECORD_LATER) waiting_out->generation = forward_get_u32(&reader);
-    return sound && forward_at_end(&reader);
+    if (version == RECORD_LATER) waiting_out->generation = codec_get_u32(&reader);
+    return sound && codec_at_end(&reader);
 }
 
 bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out)
 {
-    struct forward_reader reader = {.rest = record};
+    struct codec_reader reader = {.rest = record};
     struct job_record job = {.state = JOB_STATE_WAITING};
     struct bytes text;
-    uint8_t version = forward_get_u8(&reader);
+    uint8_t version = codec_get_u8(&reader);
     bool known = version == RECORD_VERSION;
     if (bucket == JOB_WAITING_BUCKET) {
         known = known || version == RECORD_LATER;
-        (void)forward_get_u16(&reader);
-        (void)forward_get_u64(&reader);
-        (void)forward_get_u32(&reader);
+        (void)codec_get_u16(&reader);
+        (void)codec_get_u64(&reader);
+        (void)codec_get_u32(&reader);
         for (uint32_t i = 0; i < JOB_NAME; i++)
-            (void)forward_get_text(&reader);
-        known = known && job_get_text(forward_get_text(&reader), &job.name, &text);
+            (void)codec_get_text(&reader);
+        known = known && job_get_text(codec_get_text(&reader), &job.name, &text);
     } else {
-        job.state = (enum job_state)forward_get_u8(&reader);
-        job.name = forward_get_text(&reader);
-        job.result = forward_get_text(&reader);
+        job.state = (enum job_state)codec_get_u8(&reader);
+        job.name = codec_get_text(&reader);
+        job.result = codec_get_text(&reader);
     }
     if (known && !reader.failed) *job_out = job;
     return known && !reader.failed;
@@ -127,10 +127,10 @@ static bool put_end(struct call *call, struct bytes id, const struct job_record 
 {
     struct buffer record = {0};
     ASSERT(ended->state != JOB_STATE_WAITING && call->view == NODE_PENDING);
-    forward_put_u8(&record, RECORD_VERSION);
-    forward_put_u8(&record, (uint8_t)ended->state);
-    forward_put_text(&record, ended->name);
-    forward_put_text(&record, ended->result);
+    codec_put_u8(&record, RECORD_VERSION);
+    codec_put_u8(&record, (uint8_t)ended->state);
+    codec_put_text(&record, ended->name);
+    codec_put_text(&record, ended->result);
     bool done = !record.failed && charge(call, bucket_of(call->node, id), id, record.size) &&
         call_put_hidden(call, JOB_ENDED_BUCKET, id, buffer_view(&record),
             node_now_ms(call->node) + JOB_KEPT_MS) &&
@@ -270,9 +270,9 @@ static void put_arguments(
     (void)!buffer_append(&name, work->name.at, work->name.size); /* name.failed */
     if (owner.size > 0) buffer_printf(&name, " %.*s", (int)owner.size, (const char *)owner.at);
     job_put_text(&text, buffer_view(&name), work->text);
-    forward_put_u32(record, call->argc);
+    codec_put_u32(record, call->argc);
     for (uint32_t i = 0; i < call->argc; i++)
-        forward_put_text(record, i == JOB_NAME ? buffer_view(&text) : call->argv[i]);
+        codec_put_text(record, i == JOB_NAME ? buffer_view(&text) : call->argv[i]);
     if (name.failed || text.failed) record->failed = true;
     buffer_deinit(&name);
     buffer_deinit(&text);
@@ -304,11 +304,11 @@ void job_run_submit(struct call *call)
     struct buffer record = {0};
     int64_t now_ms = node_now_ms(call->node);
     uint32_t generation = node_bucket_generation(call->node);
-    forward_put_u8(&record, generation == 0 ? RECORD_VERSION : RECORD_LATER);
-    forward_put_u16(&record, call->bucket);
-    forward_put_u64(&record, (uint64_t)now_ms);
+    codec_put_u8(&record, generation == 0 ? RECORD_VERSION : RECORD_LATER);
+    codec_put_u16(&record, call->bucket);
+    codec_put_u64(&record, (uint64_t)now_ms);
     put_arguments(&record, call, &work);
-    if (generation != 0) forward_put_u32(&record, generation);
+    if (generation != 0) codec_put_u32(&record, generation);
     if (record.failed || id.size == 0) {
         reply_no_memory(call);
     } else if (call_put_hidden(
@@ -405,9 +405,9 @@ bool job_take_generation(struct bytes *record, uint32_t *generation_out)
 enum err job_put_record(struct buffer *out, struct bytes record, uint32_t generation)
 {
     ASSERT(record.size > 0);
-    forward_put_u8(out, generation == 0 ? RECORD_VERSION : RECORD_LATER);
+    codec_put_u8(out, generation == 0 ? RECORD_VERSION : RECORD_LATER);
     TRY(buffer_append(out, record.at + 1, record.size - 1));
-    if (generation != 0) forward_put_u32(out, generation);
+    if (generation != 0) codec_put_u32(out, generation);
     return out->failed ? ERR_NOMEM : OK;
 }
 

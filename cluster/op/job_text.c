@@ -43,18 +43,18 @@ enum { TEXT_FOLLOWS = 0 };
 
 void job_put_text(struct buffer *out, struct bytes name, struct bytes text)
 {
-    forward_put_u8(out, TEXT_FOLLOWS);
-    forward_put_text(out, name);
-    forward_put_text(out, text);
+    codec_put_u8(out, TEXT_FOLLOWS);
+    codec_put_text(out, name);
+    codec_put_text(out, text);
 }
 
 bool job_get_text(struct bytes argument, struct bytes *name_out, struct bytes *text_out)
 {
-    struct forward_reader reader = {.rest = argument};
-    if (forward_get_u8(&reader) != TEXT_FOLLOWS) return false;
-    *name_out = forward_get_text(&reader);
-    *text_out = forward_get_text(&reader);
-    return forward_at_end(&reader);
+    struct codec_reader reader = {.rest = argument};
+    if (codec_get_u8(&reader) != TEXT_FOLLOWS) return false;
+    *name_out = codec_get_text(&reader);
+    *text_out = codec_get_text(&reader);
+    return codec_at_end(&reader);
 }
 
 /* ---- asking ---- */
@@ -62,7 +62,7 @@ bool job_get_text(struct bytes argument, struct bytes *name_out, struct bytes *t
 static void on_text(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct job_found *found = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     const char *text;
     ASSERT(found->asked && !found->known);
     found->asked = false;
@@ -70,10 +70,10 @@ static void on_text(struct node_request *request, enum node_outcome outcome, str
     if (outcome != NODE_REPLIED) {
         enum answer_error error = forward_outcome_error(outcome, false, &text);
         found->failure = answer_failure_of(error, text);
-    } else if (forward_get_u8(&reader) != FORWARD_DONE) {
+    } else if (codec_get_u8(&reader) != FORWARD_DONE) {
         (void)forward_get_failure(&reader, &found->failure);
     } else {
-        struct bytes with_name = forward_get_text(&reader);
+        struct bytes with_name = codec_get_text(&reader);
         if (buffer_append(&found->text, with_name.at, with_name.size) != OK)
             found->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
     }
@@ -83,8 +83,8 @@ static void on_text(struct node_request *request, enum node_outcome outcome, str
 void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name)
 {
     forward_put_head(body, FORWARD_JOB);
-    forward_put_u8(body, (uint8_t)what);
-    forward_put_text(body, name);
+    codec_put_u8(body, (uint8_t)what);
+    codec_put_text(body, name);
 }
 
 static bool ask(struct job_found *found, struct bytes name)
@@ -118,8 +118,8 @@ bool job_answer_text(struct op_host *host, struct bytes name, struct node_execut
     /* also what is about to be committed: who asks may have defined it just now */
     enum err err = read_text(node, NODE_PENDING, name, &found);
     execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_text(execution->reply, buffer_view(&found));
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_text(execution->reply, buffer_view(&found));
     if (found.failed) execution->reply->failed = true;
     buffer_deinit(&found);
     return err == OK || execution_fail(execution, ANSWER_DAMAGED, damaged);

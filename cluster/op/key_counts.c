@@ -148,11 +148,11 @@ bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply
     if (counts == NULL) return false;
     bool scanned = scan(host, range, counts, host->turn_ns(host->ctx), 0);
     add_local(host->node, range, counts, &sum);
-    forward_put_u8(reply, FORWARD_DONE);
-    forward_put_u8(reply, scanned);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, scanned);
     for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
-        forward_put_u64(reply, sum.of[i].keys);
-        forward_put_u64(reply, sum.of[i].expiring);
+        codec_put_u64(reply, sum.of[i].keys);
+        codec_put_u64(reply, sum.of[i].expiring);
     }
     return true;
 }
@@ -184,17 +184,17 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
 {
     (void)scatter, (void)slot;
     forward_put_head(body, FORWARD_COUNT);
-    forward_put_u16(body, ALL_BUCKETS);
+    codec_put_u16(body, ALL_BUCKETS);
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct range_counts *counts = &scatter->host->key_counts[slot->range];
     struct key_counts replied;
-    bool scanned = forward_get_u8(reader) != 0;
+    bool scanned = codec_get_u8(reader) != 0;
     for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
-        replied.of[i].keys = forward_get_u64(reader);
-        replied.of[i].expiring = forward_get_u64(reader);
+        replied.of[i].keys = codec_get_u64(reader);
+        replied.of[i].expiring = codec_get_u64(reader);
     }
     if (reader->failed) return true;
     counts->remote = replied;

@@ -119,12 +119,12 @@ static void ask_walk(struct keyspace_command *command, struct buffer *body, uint
     bool resume, struct bytes after)
 {
     forward_put_head(body, FORWARD_KEYS);
-    forward_put_u16(body, command->bucket);
-    forward_put_u32(body, limit);
-    forward_put_text(body, buffer_view(&command->pattern));
-    forward_put_u8(body, resume);
-    forward_put_text(body, after);
-    if (command->typed) forward_put_u8(body, command->type);
+    codec_put_u16(body, command->bucket);
+    codec_put_u32(body, limit);
+    codec_put_text(body, buffer_view(&command->pattern));
+    codec_put_u8(body, resume);
+    codec_put_text(body, after);
+    if (command->typed) codec_put_u8(body, command->type);
 }
 
 static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
@@ -134,7 +134,7 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     switch (command->work) {
     case WORK_COUNT:
         forward_put_head(body, FORWARD_COUNT);
-        forward_put_u16(body, command->bucket);
+        codec_put_u16(body, command->bucket);
         break;
     case WORK_KEYS:
         ask_walk(command, body, KEYS_PAGE, slot->place.size > 0, buffer_view(&slot->place));
@@ -148,14 +148,14 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         break;
     case WORK_RANDOM:
         forward_put_head(body, command->drawing ? FORWARD_RANDOM : FORWARD_COUNT);
-        forward_put_u16(body, command->bucket);
+        codec_put_u16(body, command->bucket);
         break;
     case WORK_CLEAR:
         forward_put_head(body, FORWARD_CLEAR);
-        forward_put_u16(body, command->bucket);
-        forward_put_u64(body, command->id);
-        forward_put_u64(body, command->made);
-        if (slot->place.size > 0) forward_put_u8(body, true);
+        codec_put_u16(body, command->bucket);
+        codec_put_u64(body, command->id);
+        codec_put_u64(body, command->made);
+        if (slot->place.size > 0) codec_put_u8(body, true);
         break;
     }
 }
@@ -184,16 +184,16 @@ static bool found_enough(const struct keyspace_command *command)
 
 /* Appends the keys of a reply to what was found; true: the range is done, else *after borrows the place. */
 static bool take_walk(
-    struct keyspace_command *command, struct forward_reader *reader, struct bytes *after_out)
+    struct keyspace_command *command, struct codec_reader *reader, struct bytes *after_out)
 {
-    bool done = forward_get_u8(reader) != 0;
-    *after_out = forward_get_text(reader);
-    uint32_t visited = forward_get_u32(reader);
-    uint32_t count = forward_get_u32(reader);
+    bool done = codec_get_u8(reader) != 0;
+    *after_out = codec_get_text(reader);
+    uint32_t visited = codec_get_u32(reader);
+    uint32_t count = codec_get_u32(reader);
     struct answer found = found_answer(command);
     bool counts_keys = command->work == WORK_SCAN && command->sifts != NULL;
     for (uint32_t i = 0; i < count && !reader->failed; i++) {
-        struct bytes key = forward_get_text(reader);
+        struct bytes key = codec_get_text(reader);
         if (!command->shows || found_too_long(command) || found_enough(command)) continue;
         if ((counts_keys && command->wanted == 0) || !is_wanted(command, key)) continue;
         if (!command->filter.counted) answer_bytes(&found, key);
@@ -209,7 +209,7 @@ static bool take_walk(
 }
 
 static bool take_scan(
-    struct keyspace_command *command, struct scatter_slot *slot, struct forward_reader *reader)
+    struct keyspace_command *command, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct bytes after;
     ASSERT(slot->range == command->scatter.last && !command->ended);
@@ -235,16 +235,16 @@ static bool take_scan(
 }
 
 /* The slot's place is empty until the range has begun to delete keys one by one. */
-static bool take_clear(struct scatter_slot *slot, struct forward_reader *reader)
+static bool take_clear(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    uint8_t how = forward_at_end(reader) ? 0 : forward_get_u8(reader);
+    uint8_t how = codec_at_end(reader) ? 0 : codec_get_u8(reader);
     if (how == FORWARD_CLEAR_BEGUN && slot->place.size == 0 &&
         buffer_append(&slot->place, &how, sizeof how) != OK)
         reader->failed = true;
     return how == 0;
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct keyspace_command *command = command_of(scatter);
     struct answer found = found_answer(command);
@@ -252,7 +252,7 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forw
     uint64_t count;
     switch (command->work) {
     case WORK_COUNT:
-        command->keys += forward_get_u64(reader);
+        command->keys += codec_get_u64(reader);
         break;
     case WORK_KEYS:
         if (take_walk(command, reader, &after)) break;
@@ -264,11 +264,11 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forw
         return take_scan(command, slot, reader);
     case WORK_RANDOM:
         if (!command->drawing) {
-            count = forward_get_u64(reader);
+            count = codec_get_u64(reader);
             command->counts[slot->range] = count;
             command->keys += count;
-        } else if (forward_get_u8(reader) != 0) {
-            answer_bytes(&found, forward_get_text(reader));
+        } else if (codec_get_u8(reader) != 0) {
+            answer_bytes(&found, codec_get_text(reader));
             command->found_count = 1;
         } else {
             command->counts[slot->range] = 0; /* all of them had expired */

@@ -17,14 +17,14 @@ static void on_close(struct op_host *host)
 }
 
 static bool on_request(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     if (op_own(host) == NULL || execution->range == 0) return execution_malformed(execution);
     return own_execute(host->own, reader, execution);
 }
 
 static bool on_channel(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     if (op_own(host) == NULL || execution->range == 0) return execution_malformed(execution);
     return own_receive(host->own, reader, execution);

@@ -31,8 +31,8 @@ static bool ask(struct own_request *own, enum own_ask what)
     ASSERT(!own->active && own->range != 0);
     own->what = what;
     own_put_ask(&body, what, &own->object);
-    forward_put_u64(&body, own->id);
-    if (what == OWN_ACQUIRE || what == OWN_RENEW) forward_put_u32(&body, own->ttl_ms);
+    codec_put_u64(&body, own->id);
+    if (what == OWN_ACQUIRE || what == OWN_RENEW) codec_put_u32(&body, own->ttl_ms);
     /* each of them may be evaluated twice */
     own->request = (struct node_request){.done = on_reply,
         .ctx = own,
@@ -74,7 +74,7 @@ static void take(struct own_request *own, enum own_result result, uint64_t epoch
 static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct own_request *own = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct answer_failure failure;
     ASSERT(own->active);
     own->active = false;
@@ -82,10 +82,10 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     /* a vertex without a leader may have one again before the wait is over, or the right that nobody wants */
     bool goes_on = own->orphan || own->what == OWN_ACQUIRE;
     if (!replied && goes_on && !is_late(own) && ask(own, own->what)) return;
-    if (replied && forward_get_u8(&reader) == FORWARD_DONE) {
-        enum own_result result = (enum own_result)forward_get_u8(&reader);
-        uint64_t epoch = forward_get_u64(&reader);
-        uint64_t left_ms = forward_get_u64(&reader);
+    if (replied && codec_get_u8(&reader) == FORWARD_DONE) {
+        enum own_result result = (enum own_result)codec_get_u8(&reader);
+        uint64_t epoch = codec_get_u64(&reader);
+        uint64_t left_ms = codec_get_u64(&reader);
         take(own, reader.failed ? OWN_NOT_HELD : result, epoch, left_ms);
     } else if (own->orphan) {
         waiter_end(&own->waiter); /* its lease has ended by itself */

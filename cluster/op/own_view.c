@@ -122,11 +122,11 @@ static void sum_up(struct own_view_request *request)
 /* ---- asking ---- */
 
 static void take_vertex(
-    struct own_view_request *request, struct own_view_vertex *shown, struct forward_reader *reader)
+    struct own_view_request *request, struct own_view_vertex *shown, struct codec_reader *reader)
 {
     struct own_vertex vertex = {0};
-    struct bytes record = forward_get_text(reader);
-    uint32_t events = forward_get_u32(reader);
+    struct bytes record = codec_get_text(reader);
+    uint32_t events = codec_get_u32(reader);
     for (uint32_t i = 0; i < events && !reader->failed; i++) {
         struct own_event event;
         own_get_event(reader, &event);
@@ -158,10 +158,10 @@ static void on_vertex(
 {
     struct question *question = node_request->ctx;
     struct own_view_request *request = question->view;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     ASSERT(question->active && request->running > 0 && question->index < request->view.count);
     question->active = false;
-    if (outcome == NODE_REPLIED && forward_get_u8(&reader) == FORWARD_DONE)
+    if (outcome == NODE_REPLIED && codec_get_u8(&reader) == FORWARD_DONE)
         take_vertex(request, &request->view.vertices[question->index], &reader);
     if (--request->running == 0) sum_up(request);
 }
@@ -210,7 +210,7 @@ static void on_home(
 {
     struct question *question = node_request->ctx;
     struct own_view_request *request = question->view;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct own_home home = {0};
     struct answer_failure failure;
     ASSERT(question->active && request->questions == NULL);
@@ -219,12 +219,12 @@ static void on_home(
         fail(request, ANSWER_UNAVAILABLE, "no majority can be reached in the key's own range");
         return;
     }
-    if (forward_get_u8(&reader) != FORWARD_DONE) {
+    if (codec_get_u8(&reader) != FORWARD_DONE) {
         (void)forward_get_failure(&reader, &failure);
         request->done(request->ctx, &failure, NULL);
         return;
     }
-    struct bytes record = forward_get_text(&reader);
+    struct bytes record = codec_get_text(&reader);
     if (record.size == 0)
         sum_up(request); /* nobody has used the key yet */
     else if (own_get_home(record, &home) != OK)

@@ -15,8 +15,8 @@
 /* What a range has sent: entries in order of keys. */
 struct source {
     struct buffer entries;
-    struct forward_reader reader;
-    struct forward_reader types; /* of the same; none: they are strings */
+    struct codec_reader reader;
+    struct codec_reader types; /* of the same; none: they are strings */
     struct forward_entry next;
     uint8_t next_type;
     uint32_t left; /* entries behind `next` */
@@ -64,14 +64,14 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     (void)slot;
     ASSERT(page->range_limit > 0 && page->range_limit <= request->limit);
     forward_put_head(body, FORWARD_PAGE);
-    forward_put_u16(body, request->bucket);
-    forward_put_u32(body, page->range_limit);
-    forward_put_u32(body, request->bytes / 4);
-    forward_put_text(body, request->prefix);
-    forward_put_text(body, request->after);
+    codec_put_u16(body, request->bucket);
+    codec_put_u32(body, page->range_limit);
+    codec_put_u32(body, request->bytes / 4);
+    codec_put_text(body, request->prefix);
+    codec_put_text(body, request->after);
     bool behind_empty = request->after.at != NULL && request->after.size == 0;
-    if (behind_empty || request->objects) forward_put_u8(body, behind_empty);
-    if (request->objects) forward_put_u8(body, 1);
+    if (behind_empty || request->objects) codec_put_u8(body, behind_empty);
+    if (request->objects) codec_put_u8(body, 1);
 }
 
 static void advance(struct source *source)
@@ -80,17 +80,16 @@ static void advance(struct source *source)
     if (!source->has_next) return;
     source->left--;
     forward_get_entry(&source->reader, &source->next);
-    source->next_type =
-        forward_at_end(&source->types) ? TYPE_STRING : forward_get_u8(&source->types);
+    source->next_type = codec_at_end(&source->types) ? TYPE_STRING : codec_get_u8(&source->types);
     if (source->reader.failed) source->has_next = false;
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct source *source = &page_of(scatter)->sources[slot->range - scatter->first];
     ASSERT(slot->range <= scatter->last && source->entries.size == 0);
-    source->more = forward_get_u8(reader) != 0;
-    source->left = forward_get_u32(reader);
+    source->more = codec_get_u8(reader) != 0;
+    source->left = codec_get_u32(reader);
     if (buffer_append(&source->entries, reader->rest.at, reader->rest.size) != OK)
         reader->failed = true;
     source->reader.rest = buffer_view(&source->entries);
@@ -161,7 +160,7 @@ static bool sift(void *ctx, struct bytes key, const struct value *value)
         .version = value->version,
         .expires_ms = value->expires_ms};
     forward_put_entry(&kept->entries, &entry);
-    forward_put_u8(&page->types, value_type(value->flags));
+    codec_put_u8(&page->types, value_type(value->flags));
     kept->left++;
     return true;
 }

@@ -155,7 +155,7 @@ static bool add_piece(
     struct piece *piece = lane == NULL ? NULL : RING_ADD(&pipeline->pieces);
     if (piece == NULL) return false;
     size_t before = buffer_view(&lane->items).size, capacity = lane->items.capacity;
-    forward_put_u16(&lane->items, call->bucket);
+    codec_put_u16(&lane->items, call->bucket);
     if (gather == NULL) {
         forward_put_arguments(&lane->items, call->argc, call->argv);
     } else {
@@ -421,13 +421,13 @@ static void take_failure(struct lane *lane, enum node_outcome outcome)
 /* A batch is answered as far as it went: the others go again. */
 static void take_batch(struct lane *lane, struct answers *answers)
 {
-    struct forward_reader reader = {.rest = bytes_of(answers->at, answers->size)};
-    bool done = forward_get_u8(&reader) == FORWARD_DONE;
-    uint32_t answered = done ? forward_get_u32(&reader) : 0;
+    struct codec_reader reader = {.rest = bytes_of(answers->at, answers->size)};
+    bool done = codec_get_u8(&reader) == FORWARD_DONE;
+    uint32_t answered = done ? codec_get_u32(&reader) : 0;
     size_t at = 0;
     if (answered > lane->sent) answered = 0;
     for (uint32_t i = 0; i < answered; i++) {
-        struct bytes reply = forward_get_text(&reader);
+        struct bytes reply = codec_get_text(&reader);
         answer(lane, &at, answers, reply);
     }
     lane->alone = answered == 0;
@@ -565,13 +565,13 @@ static void write_request(
     if (lane->needs_user) rights_put_user(body, client);
     (void)buffer_reserve(body, HEAD_MAX + bytes);
     forward_put_signed(body, client->author, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
-    forward_put_u8(body, (uint8_t)client->dialect);
+    codec_put_u8(body, (uint8_t)client->dialect);
     if (lane->batch) {
         uint8_t flags = (uint8_t)((*writes_out ? FORWARD_BATCH_WRITES : 0) |
             (pending ? FORWARD_BATCH_PENDING : 0));
-        forward_put_u8(body, flags);
-        forward_put_u32(body, lane->alone ? UINT32_MAX : REPLIES_MAX);
-        forward_put_u32(body, lane->sent);
+        codec_put_u8(body, flags);
+        codec_put_u32(body, lane->alone ? UINT32_MAX : REPLIES_MAX);
+        codec_put_u32(body, lane->sent);
     }
     if (buffer_append(body, lane->items.at + lane->items.head, bytes) != OK) body->failed = true;
 }

@@ -10,7 +10,6 @@
 /* A change has three steps. Range 0 writes it. It is asked once more, which tells all nodes that this is committed.
  * Then each range is asked, and answers when its leader has heard. */
 
-enum { META_RANGE = 0 };
 enum step { STEP_CHANGE, STEP_LOOK };
 
 struct quota_change {
@@ -28,16 +27,16 @@ struct quota_change {
 void quota_put_look(struct buffer *body, uint16_t bucket, uint32_t serial)
 {
     forward_put_head(body, FORWARD_QUOTA);
-    forward_put_u8(body, STEP_LOOK);
-    forward_put_u16(body, bucket);
-    forward_put_u32(body, serial);
+    codec_put_u8(body, STEP_LOOK);
+    codec_put_u16(body, bucket);
+    codec_put_u32(body, serial);
 }
 
-struct quota_amount quota_get_use(struct forward_reader *reader)
+struct quota_amount quota_get_use(struct codec_reader *reader)
 {
     struct quota_amount use;
     for (int i = 0; i < QUOTA_MEASURES; i++)
-        use.of[i] = (int64_t)(forward_get_u64(reader) % QUOTA_MAX);
+        use.of[i] = (int64_t)(codec_get_u64(reader) % QUOTA_MAX);
     return use;
 }
 
@@ -51,7 +50,7 @@ static void ask_range(struct scatter *scatter, struct scatter_slot *slot, struct
 }
 
 static bool take_range(
-    struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     (void)scatter, (void)slot;
     (void)quota_get_use(reader);
@@ -82,19 +81,19 @@ static void on_news(void *ctx, const struct answer_failure *failure)
 static void on_changed(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct quota_change *change = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct answer_failure failure = outcome == NODE_UNAVAILABLE
         ? answer_failure_of(ANSWER_UNAVAILABLE,
               "buckets cannot be changed: no majority can be reached; nothing was changed")
         : answer_failure_of(ANSWER_UNKNOWN, "the quota may or may not have been changed");
     change->asking = false;
-    if (outcome != NODE_REPLIED || forward_get_u8(&reader) != FORWARD_DONE) {
+    if (outcome != NODE_REPLIED || codec_get_u8(&reader) != FORWARD_DONE) {
         if (outcome == NODE_REPLIED) (void)forward_get_failure(&reader, &failure);
         change->done(change->ctx, &failure);
         return;
     }
-    change->bucket = forward_get_u16(&reader);
-    change->serial = forward_get_u32(&reader);
+    change->bucket = codec_get_u16(&reader);
+    change->serial = codec_get_u32(&reader);
     change->news = bucket_find_all(change->host, on_news, change);
     if (change->news == NULL) change->done(change->ctx, NULL);
 }
@@ -112,10 +111,10 @@ struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
     change->request = (struct node_request){.done = on_changed, .ctx = change, .once = true};
     quota_encode(&wish->quota, record);
     forward_put_head(&body, FORWARD_QUOTA);
-    forward_put_u8(&body, STEP_CHANGE);
-    forward_put_text(&body, name);
-    forward_put_u8(&body, wish->given);
-    forward_put_text(&body, bytes_of(record, sizeof record));
+    codec_put_u8(&body, STEP_CHANGE);
+    codec_put_text(&body, name);
+    codec_put_u8(&body, wish->given);
+    codec_put_text(&body, bytes_of(record, sizeof record));
     change->asking = op_request(host, &change->request, META_RANGE, &body) == OK;
     if (change->asking) return change;
     free(change);
@@ -177,14 +176,14 @@ static bool refuse_change(struct node_execution *execution, enum err err)
 }
 
 static bool execute_change(
-    struct node *node, struct forward_reader *reader, struct node_execution *execution)
+    struct node *node, struct codec_reader *reader, struct node_execution *execution)
 {
     enum { RECORD_SIZE = 512 };
-    struct bytes name = forward_get_text(reader);
-    struct quota_wish wish = {.given = forward_get_u8(reader)};
+    struct bytes name = codec_get_text(reader);
+    struct quota_wish wish = {.given = codec_get_u8(reader)};
     uint16_t bucket;
     uint32_t serial;
-    if (!quota_decode(forward_get_text(reader), &wish.quota)) return execution_malformed(execution);
+    if (!quota_decode(codec_get_text(reader), &wish.quota)) return execution_malformed(execution);
     if (node_level(node) < LEVEL_USERS)
         return execution_fail(execution, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
     /* a lower quota is a way to get room */
@@ -198,20 +197,20 @@ static bool execute_change(
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
         return refuse_change(execution, err);
     }
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u16(execution->reply, bucket);
-    forward_put_u32(execution->reply, serial);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u16(execution->reply, bucket);
+    codec_put_u32(execution->reply, serial);
     node_remember(node, execution);
     execution->ticket = node_txn_commit(node);
     return true;
 }
 
 static bool execute_look(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     struct node *node = host->node;
-    uint16_t bucket = forward_get_u16(reader);
-    uint32_t serial = forward_get_u32(reader);
+    uint16_t bucket = codec_get_u16(reader);
+    uint32_t serial = codec_get_u32(reader);
     struct quota_amount use;
     if (reader->failed || bucket >= NODE_BUCKETS_MAX) return execution_malformed(execution);
     enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
@@ -223,17 +222,17 @@ static bool execute_look(
         if (!node_counted(node)) return false;
         use.of[QUOTA_KEYS] = (int64_t)node_count(node, NODE_PENDING, execution->range, bucket);
     }
-    forward_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, FORWARD_DONE);
     for (int i = 0; i < QUOTA_MEASURES; i++)
-        forward_put_u64(execution->reply, (uint64_t)use.of[i]);
+        codec_put_u64(execution->reply, (uint64_t)use.of[i]);
     execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
     return true;
 }
 
 static bool quota_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
-    uint8_t step = forward_get_u8(reader);
+    uint8_t step = codec_get_u8(reader);
     if (step != (execution->range == META_RANGE ? STEP_CHANGE : STEP_LOOK))
         return execution_malformed(execution);
     return step == STEP_CHANGE ? execute_change(host->node, reader, execution)

@@ -24,7 +24,7 @@ void quota_change_for(struct call *call, struct bytes name, const struct quota_w
 
 /* For a scatter: the question what a range has of a bucket whose quota limits, and its reply. */
 void quota_put_look(struct buffer *body, uint16_t bucket, uint32_t serial);
-struct quota_amount quota_get_use(struct forward_reader *reader);
+struct quota_amount quota_get_use(struct codec_reader *reader);
 
 extern struct module quota_module;
 

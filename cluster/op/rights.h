@@ -79,7 +79,7 @@ static inline bool rights_travel_with(const struct command *command)
 void rights_put_user(struct buffer *body, const struct op_client *client);
 /* Reads what follows that head, and makes the client that user, with the rules that it had there: this node's table may
  * be older or newer. The caller releases client->user. ERR_INVALID, ERR_NOMEM. */
-enum err rights_get_user(struct forward_reader *reader, struct op_client *client,
+enum err rights_get_user(struct codec_reader *reader, struct op_client *client,
     char address_out[CLIENT_PLACE_MAX]) MUST_CHECK;
 /* Takes a FORWARD_AS_USER off the front of a body, and returns it; nothing, if there is none. */
 struct bytes rights_skip_user(struct bytes *body);

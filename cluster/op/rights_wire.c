@@ -13,9 +13,9 @@ void rights_put_user(struct buffer *body, const struct op_client *client)
         node_level(client->host->node) >= LEVEL_USERS;
     if (client_may_all(client) && rights_owner(client).size == 0 && !audited) return;
     forward_put_head(body, FORWARD_AS_USER);
-    forward_put_text(body, bytes_of_text(client->user->owner));
-    forward_put_text(body, client->user->acl->text);
-    forward_put_text(body, bytes_of_text(client->address));
+    codec_put_text(body, bytes_of_text(client->user->owner));
+    codec_put_text(body, client->user->acl->text);
+    codec_put_text(body, bytes_of_text(client->address));
 }
 
 /* Returns it held: that of the table if it has these rules, else one that is in none. */
@@ -43,11 +43,11 @@ static enum err user_with(
 }
 
 enum err rights_get_user(
-    struct forward_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX])
+    struct codec_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX])
 {
-    struct bytes owner = forward_get_text(reader);
-    struct bytes rules = forward_get_text(reader);
-    struct bytes address = forward_get_text(reader);
+    struct bytes owner = codec_get_text(reader);
+    struct bytes rules = codec_get_text(reader);
+    struct bytes address = codec_get_text(reader);
     if (reader->failed || address.size >= CLIENT_PLACE_MAX) return ERR_INVALID;
     TRY(user_with(client->host, owner, rules, &client->user));
     snprintf(address_out, CLIENT_PLACE_MAX, "%.*s", (int)address.size, (const char *)address.at);
@@ -58,10 +58,10 @@ enum err rights_get_user(
 struct bytes rights_skip_user(struct bytes *body)
 {
     enum { TEXTS = 3 };
-    struct forward_reader reader = {.rest = *body};
+    struct codec_reader reader = {.rest = *body};
     if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
     for (int i = 0; i < TEXTS; i++)
-        (void)forward_get_text(&reader);
+        (void)codec_get_text(&reader);
     struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
     *body = reader.rest;
     return user;

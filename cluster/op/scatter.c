@@ -76,8 +76,8 @@ static const char nonsense[] = "a range's answer is malformed";
 
 static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struct bytes reply)
 {
-    struct forward_reader reader = {.rest = reply};
-    if (forward_get_u8(&reader) != FORWARD_DONE) {
+    struct codec_reader reader = {.rest = reply};
+    if (codec_get_u8(&reader) != FORWARD_DONE) {
         struct answer_failure failure;
         bool said = forward_get_failure(&reader, &failure);
         note_failure(scatter, NODE_UNAVAILABLE, failure.error, said ? failure.text : nonsense);

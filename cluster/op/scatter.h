@@ -35,7 +35,7 @@ struct scatter {
     void (*ask)(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body);
     /* Takes a reply whose result was FORWARD_DONE; false: the range is to be asked again. Sets reader->failed on what
      * does not make sense. */
-    bool (*take)(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader);
+    bool (*take)(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader);
     /* failure: NULL, or what to answer instead. */
     void (*done)(struct scatter *scatter, const struct answer_failure *failure);
     /* its own */

@@ -7,8 +7,6 @@
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/execute.h"
 
-enum { META_RANGE = 0 };
-
 static bool asks_all(enum together_step step)
 {
     return step == TOGETHER_LOOK || step == TOGETHER_VOUCH;
@@ -26,16 +24,16 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     const struct together *together = together_of(scatter);
     (void)slot;
     forward_put_head(body, FORWARD_TOGETHER);
-    forward_put_u8(body, (uint8_t)together->step);
-    forward_put_u16(body, together->bucket);
-    forward_put_u32(body, together->generation);
-    forward_put_u32(body, together->closing);
+    codec_put_u8(body, (uint8_t)together->step);
+    codec_put_u16(body, together->bucket);
+    codec_put_u32(body, together->generation);
+    codec_put_u32(body, together->closing);
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct forward_reader *reader)
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     (void)slot;
-    together_of(scatter)->closing = forward_get_u32(reader);
+    together_of(scatter)->closing = codec_get_u32(reader);
     return true;
 }
 
@@ -167,14 +165,14 @@ static bool refuse(struct node_execution *execution, enum together_step step, en
 }
 
 static bool together_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     enum { RECORD_SIZE = 512 };
     struct node *node = host->node;
-    struct asked asked = {.step = (enum together_step)forward_get_u8(reader)};
-    asked.bucket = forward_get_u16(reader);
-    asked.generation = forward_get_u32(reader);
-    asked.closing = forward_get_u32(reader);
+    struct asked asked = {.step = (enum together_step)codec_get_u8(reader)};
+    asked.bucket = codec_get_u16(reader);
+    asked.generation = codec_get_u32(reader);
+    asked.closing = codec_get_u32(reader);
     if (reader->failed || asked.step < TOGETHER_LOOK || asked.step > TOGETHER_GIVE_UP ||
         asked.bucket >= NODE_BUCKETS_MAX ||
         asks_all(asked.step) == (execution->range == META_RANGE))
@@ -193,8 +191,8 @@ static bool together_execute(
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
     if (err != OK) return refuse(execution, asked.step, err);
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u32(execution->reply, asked.closing);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u32(execution->reply, asked.closing);
     return true;
 }
 

@@ -50,6 +50,6 @@ enum users_ask { USERS_SET, USERS_DELETE, USERS_RESTORE, USERS_SEAL, USERS_MANY 
 
 /* What another node asks for with FORWARD_USERS; as op_execute(). */
 bool users_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution);
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
 #endif

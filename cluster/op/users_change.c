@@ -11,8 +11,6 @@
 
 /* Where a change starts: it is sent to the leader of range 0 (users_execute.c), and spread when that has stored it. */
 
-enum { META_RANGE = 0 };
-
 struct users_change {
     struct waiter waiter;
     struct node_request request;
@@ -34,10 +32,10 @@ static void change_end(struct waiter *waiter)
 
 static const struct waiter_kind changes = {.end = change_end};
 
-static void answer_one(struct call *call, bool deletes, struct forward_reader *counts)
+static void answer_one(struct call *call, bool deletes, struct codec_reader *counts)
 {
     if (deletes) {
-        answer_integer(&call->answer, forward_get_u32(counts));
+        answer_integer(&call->answer, codec_get_u32(counts));
     } else {
         reply_ok(call);
     }
@@ -56,7 +54,7 @@ static void finish(struct users_change *change, const struct answer_failure *fai
         return;
     }
     struct call call = waiter_call(&change->waiter);
-    struct forward_reader counts = {.rest = buffer_view(&change->counts)};
+    struct codec_reader counts = {.rest = buffer_view(&change->counts)};
     if (change->what == USERS_MANY) {
         answer_array(&call.answer, client->queue_count);
         for (const struct queued_command *one = client->queue; one != NULL; one = one->next)
@@ -100,24 +98,24 @@ static enum err send(struct users_change *change, struct buffer *body, bool writ
 static void put_head(struct buffer *body, enum users_ask what)
 {
     forward_put_head(body, FORWARD_USERS);
-    forward_put_u8(body, (uint8_t)what);
+    codec_put_u8(body, (uint8_t)what);
 }
 
 static void on_stored(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct users_change *change = request->ctx;
     struct op_host *host = change->waiter.host;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct answer_failure failure = answer_failure_of(ANSWER_UNKNOWN, "the change may be stored");
     change->asking = false;
     if (outcome != NODE_REPLIED) {
         const char *text;
         enum answer_error error = forward_outcome_error(outcome, true, &text);
         failure = answer_failure_of(error, text);
-    } else if (forward_get_u8(&reader) != FORWARD_DONE) {
+    } else if (codec_get_u8(&reader) != FORWARD_DONE) {
         (void)forward_get_failure(&reader, &failure);
     } else {
-        change->spreading.version = forward_get_u64(&reader);
+        change->spreading.version = codec_get_u64(&reader);
         change->spreading.done = on_spread;
         if (!reader.failed &&
             buffer_append(&change->counts, reader.rest.at, reader.rest.size) == OK &&
@@ -165,7 +163,7 @@ static void put_rule(struct buffer *body, struct bytes rule)
         bytes_hex(bytes_of(digest.at, sizeof digest.at), hashed + 1);
         rule = bytes_of(hashed, sizeof hashed - 1);
     }
-    forward_put_text(body, rule);
+    codec_put_text(body, rule);
 }
 
 /* What is no rule may be a password whose sign was forgotten: it is refused before it leaves. */
@@ -205,9 +203,9 @@ static bool are_rules(struct call *call, struct acl_change change)
 
 static void put_set(struct buffer *body, const struct acl_change *change)
 {
-    forward_put_u8(body, change->all_channels);
-    forward_put_u32(body, change->count + 1);
-    forward_put_text(body, change->name);
+    codec_put_u8(body, change->all_channels);
+    codec_put_u32(body, change->count + 1);
+    codec_put_text(body, change->name);
     for (uint32_t i = 0; i < change->count; i++)
         put_rule(body, change->rules[i]);
 }
@@ -271,13 +269,13 @@ static bool put_queued(struct call *call, struct buffer *body, const struct queu
     ASSERT(users_are_changed_with(queued->command));
     if (queued->command->run == users_run_delete) {
         if (!may_delete(call, queued->argc - 2, queued->argv + 2)) return false;
-        forward_put_u8(body, USERS_DELETE);
+        codec_put_u8(body, USERS_DELETE);
         forward_put_arguments(body, queued->argc - 2, queued->argv + 2);
         return true;
     }
     struct acl_change change = change_of(call, queued->argc, queued->argv);
     if (!are_rules(call, change)) return false;
-    forward_put_u8(body, USERS_SET);
+    codec_put_u8(body, USERS_SET);
     put_set(body, &change);
     return true;
 }
@@ -326,7 +324,7 @@ struct users_change *users_restore(struct op_host *host, struct bytes records,
     change->done = done;
     change->ctx = ctx;
     put_head(&body, USERS_RESTORE);
-    forward_put_text(&body, records);
+    codec_put_text(&body, records);
     if (send(change, &body, true, on_stored) == OK) return change;
     users_change_free(change);
     return NULL;

@@ -5,7 +5,7 @@
 
 /* The leader of range 0 changes users: each request in one transaction, over the pending view. */
 
-enum { META_RANGE = 0, ROOM_EACH = 512 };
+enum { ROOM_EACH = 512 };
 
 struct work {
     struct node *node;
@@ -98,16 +98,16 @@ static enum err delete_users(struct work *work, const struct forward_arguments *
         TRY(node_user_write(work->node, names->argv[i], NULL));
         count++;
     }
-    forward_put_u32(&work->counts, count);
+    codec_put_u32(&work->counts, count);
     return work->counts.failed ? ERR_NOMEM : OK;
 }
 
 /* One that is there stays the same user, so its clients stay connected. */
 static enum err restore_users(struct work *work, struct bytes records)
 {
-    struct forward_reader reader = {.rest = records};
+    struct codec_reader reader = {.rest = records};
     while (reader.rest.size > 0) {
-        struct bytes name = forward_get_text(&reader), bytes = forward_get_text(&reader);
+        struct bytes name = codec_get_text(&reader), bytes = codec_get_text(&reader);
         struct user_record record, here;
         struct acl_user *user;
         if (reader.failed || !user_name_is_legal(name) || !user_record_decode(bytes, &record))
@@ -122,11 +122,11 @@ static enum err restore_users(struct work *work, struct bytes records)
     return OK;
 }
 
-static enum err apply_one(struct work *work, enum users_ask what, struct forward_reader *reader)
+static enum err apply_one(struct work *work, enum users_ask what, struct codec_reader *reader)
 {
     if (what != USERS_SET && what != USERS_DELETE) return ERR_INVALID;
     struct forward_arguments arguments = {0};
-    struct acl_change change = {.all_channels = what == USERS_SET && forward_get_u8(reader) != 0};
+    struct acl_change change = {.all_channels = what == USERS_SET && codec_get_u8(reader) != 0};
     enum err err = forward_get_arguments(reader, &arguments) ? OK : ERR_INVALID;
     if (err == OK && what == USERS_SET) {
         change.name = arguments.argv[0];
@@ -140,15 +140,15 @@ static enum err apply_one(struct work *work, enum users_ask what, struct forward
     return err;
 }
 
-static enum err apply(struct work *work, enum users_ask what, struct forward_reader *reader)
+static enum err apply(struct work *work, enum users_ask what, struct codec_reader *reader)
 {
     if (what == USERS_RESTORE) {
-        struct bytes records = forward_get_text(reader);
+        struct bytes records = codec_get_text(reader);
         return reader->failed ? ERR_INVALID : restore_users(work, records);
     }
     if (what != USERS_MANY) return apply_one(work, what, reader);
     while (reader->rest.size > 0)
-        TRY(apply_one(work, (enum users_ask)forward_get_u8(reader), reader));
+        TRY(apply_one(work, (enum users_ask)codec_get_u8(reader), reader));
     return OK;
 }
 
@@ -169,11 +169,11 @@ static bool fail(struct node_execution *execution, const struct work *work, enum
 }
 
 bool users_execute(
-    struct op_host *host, struct forward_reader *reader, struct node_execution *execution)
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     struct node *node = host->node;
     struct work work = {.node = node};
-    enum users_ask what = (enum users_ask)forward_get_u8(reader);
+    enum users_ask what = (enum users_ask)codec_get_u8(reader);
     uint64_t version = 0;
     if (reader->failed || what > USERS_MANY || execution->range != META_RANGE)
         return execution_malformed(execution);
@@ -181,7 +181,7 @@ bool users_execute(
         return execution_fail(execution, ANSWER_WRONG, USERS_NEED_LEVEL);
     if (what == USERS_SEAL) {
         node_users_seal(node);
-        forward_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u8(execution->reply, FORWARD_DONE);
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
         return true;
     }
@@ -194,8 +194,8 @@ bool users_execute(
     err = apply(&work, what, reader);
     if (err == OK) err = node_users_proposed(node, &version);
     if (err == OK) {
-        forward_put_u8(execution->reply, FORWARD_DONE);
-        forward_put_u64(execution->reply, version);
+        codec_put_u8(execution->reply, FORWARD_DONE);
+        codec_put_u64(execution->reply, version);
         (void)!buffer_append(execution->reply, work.counts.at, work.counts.size); /* ->failed */
         node_remember(node, execution);
         execution->ticket = node_txn_commit(node);

@@ -15,7 +15,7 @@
  *
  * The leader of range 0 is asked for its version as for a bucket: older programs answer that, too, and name none. */
 
-enum { META_RANGE = 0, NEWS_WANTED = 1, NEWS_TAKEN, NEWS_SIZE = 10 };
+enum { NEWS_WANTED = 1, NEWS_TAKEN, NEWS_SIZE = 10 };
 #define AGAIN_NS UINT64_C(50000000) /* until something is said or asked again */
 
 struct member_news {
@@ -95,9 +95,9 @@ static void on_answer(struct node_request *request, enum node_outcome outcome, s
 {
     struct op_host *host = request->ctx;
     struct users_news *news = host->users->news;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     news->asking = false;
-    if (outcome != NODE_REPLIED || forward_get_u8(&reader) != FORWARD_DONE) return;
+    if (outcome != NODE_REPLIED || codec_get_u8(&reader) != FORWARD_DONE) return;
     enum { BEFORE = 2 + 8 + 8 + 1 }; /* what is said of the bucket */
     news->leaders = reader.rest.size >= BEFORE + 8 ? load_u64(reader.rest.at + BEFORE) : 0;
     news->answered = true;
@@ -109,8 +109,8 @@ static void ask_leader(struct op_host *host, struct users_news *news, uint64_t n
     struct buffer body = {0};
     if (news->asking || (news->asked_ns != 0 && now_ns - news->asked_ns < AGAIN_NS)) return;
     forward_put_head(&body, FORWARD_BUCKET);
-    forward_put_u8(&body, BUCKET_FIND);
-    forward_put_text(&body, bytes_of_text("0"));
+    codec_put_u8(&body, BUCKET_FIND);
+    codec_put_text(&body, bytes_of_text("0"));
     news->question = (struct node_request){.done = on_answer, .ctx = host, .read_only = true};
     news->asking = op_request(host, &news->question, META_RANGE, &body) == OK;
     news->asked_ns = now_ns;

@@ -10,8 +10,6 @@
  * serves nobody until it has the version that the leader of range 0 names. If that one cannot be asked, it goes by the
  * users that it last knew, as a node does that is cut off; one that has never known them goes on refusing. */
 
-enum { USERS_WORD = 65 }; /* the first byte of what members tell each other */
-
 /* A member that says nothing for so long is not waited for; a node that has had no turn for half of it is unsure. */
 #define USERS_SILENCE_NS UINT64_C(1000000000)
 

@@ -170,11 +170,11 @@ void channel_free(struct own *own)
 static void on_taken(struct node_request *request, enum node_outcome outcome, struct bytes reply)
 {
     struct lane *lane = request->ctx;
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     ASSERT(lane->active && request == &lane->request);
     lane->active = false;
-    bool done = outcome == NODE_REPLIED && forward_get_u8(&reader) == FORWARD_DONE;
-    uint64_t taken = done ? forward_get_u64(&reader) : 0;
+    bool done = outcome == NODE_REPLIED && codec_get_u8(&reader) == FORWARD_DONE;
+    uint64_t taken = done ? codec_get_u64(&reader) : 0;
     bool sense = done && !reader.failed && taken >= lane->trimmed && taken <= lane->last;
     if (!sense || taken <= lane->taken)
         lane->again_ns = lane->own->now_ns + (uint64_t)AGAIN_MS * 1000000;
@@ -198,15 +198,15 @@ static uint32_t gather(const struct lane *lane, struct buffer *body)
 {
     uint32_t count = 0;
     forward_put_head(body, FORWARD_CHANNEL);
-    forward_put_u16(body, lane->from);
-    forward_put_u64(body, lane->taken + 1);
+    codec_put_u16(body, lane->from);
+    codec_put_u64(body, lane->taken + 1);
     size_t place = body->size;
-    forward_put_u32(body, 0);
+    codec_put_u32(body, 0);
     while (lane->taken + count < lane->last && count < BATCH_COUNT && !body->failed) {
         struct value value;
         enum err err = get_message(lane, lane->taken + 1 + count, &value);
         if (err != OK || (count > 0 && body->size + value.bytes.size > BATCH_BYTES)) break;
-        forward_put_text(body, value.bytes);
+        codec_put_text(body, value.bytes);
         count++;
     }
     if (!body->failed) store_u32(body->at + place, count);
@@ -306,14 +306,14 @@ void channel_check(const struct own *own)
     }
 }
 
-bool own_receive(struct own *own, struct forward_reader *reader, struct node_execution *execution)
+bool own_receive(struct own *own, struct codec_reader *reader, struct node_execution *execution)
 {
     uint8_t at[OWN_LANE_KEY_SIZE];
     struct node *node = own->node;
     struct step *step;
-    uint16_t from = forward_get_u16(reader);
-    uint64_t number = forward_get_u64(reader), taken;
-    uint32_t count = forward_get_u32(reader);
+    uint16_t from = codec_get_u16(reader);
+    uint64_t number = codec_get_u64(reader), taken;
+    uint32_t count = codec_get_u32(reader);
     struct bytes key = own_lane_key(at, OWN_LANE_TAKEN, from, 0);
     enum err err = step_begin(own, execution->range, execution->body.size, &step);
     if (err != OK) return false;
@@ -321,7 +321,7 @@ bool own_receive(struct own *own, struct forward_reader *reader, struct node_exe
     uint64_t before = taken;
     for (uint32_t i = 0; i < count && step->err == OK; i++, number++) {
         struct own_message message;
-        struct bytes text = forward_get_text(reader);
+        struct bytes text = codec_get_text(reader);
         if (number != taken + 1) continue;
         step->err = own_get_message(text, &message);
         if (step->err != OK) break;
@@ -345,7 +345,7 @@ bool own_receive(struct own *own, struct forward_reader *reader, struct node_exe
     }
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u64(execution->reply, taken);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u64(execution->reply, taken);
     return true;
 }

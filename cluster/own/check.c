@@ -43,10 +43,10 @@ static void check_waiters(const struct own_vertex *vertex)
 /* Names of keys are where the right is, or where it is about to arrive. */
 static void check_names(const struct own_vertex *vertex)
 {
-    struct forward_reader names = {.rest = buffer_view(&vertex->names)};
+    struct codec_reader names = {.rest = buffer_view(&vertex->names)};
     for (uint32_t i = 0; i < vertex->name_count; i++)
-        (void)forward_get_text(&names);
-    ASSERT(forward_at_end(&names));
+        (void)codec_get_text(&names);
+    ASSERT(codec_at_end(&names));
     ASSERT_IF(vertex->name_count > 0, directory_role(&vertex->core) != DIRECTORY_IDLE);
 }
 

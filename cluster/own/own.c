@@ -178,9 +178,9 @@ void own_put_ask(struct buffer *body, enum own_ask what, const struct own_object
 {
     ASSERT(what >= OWN_ACQUIRE && what <= OWN_FIND_HELD);
     forward_put_head(body, FORWARD_OWN);
-    forward_put_u8(body, (uint8_t)what);
-    forward_put_u16(body, object->bucket);
-    forward_put_text(body, object->tag);
+    codec_put_u8(body, (uint8_t)what);
+    codec_put_u16(body, object->bucket);
+    codec_put_text(body, object->tag);
 }
 
 struct asked {
@@ -194,10 +194,10 @@ static void answer(
     struct node_execution *execution, enum own_result result, uint64_t epoch, int64_t left_ms)
 {
     ASSERT_IF(result == OWN_WAITS, execution->late && epoch == 0);
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u8(execution->reply, (uint8_t)result);
-    forward_put_u64(execution->reply, epoch);
-    forward_put_u64(execution->reply, left_ms < 0 ? 0 : (uint64_t)left_ms);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, (uint8_t)result);
+    codec_put_u64(execution->reply, epoch);
+    codec_put_u64(execution->reply, left_ms < 0 ? 0 : (uint64_t)left_ms);
 }
 
 /* Whether the client has the right, and until when. */
@@ -288,11 +288,11 @@ static void check(struct own *own, const struct asked *asked, struct node_execut
     answer(execution, state == OWN_HERE ? OWN_GRANTED : OWN_NOT_HELD, asked->id, 0);
 }
 
-bool own_execute(struct own *own, struct forward_reader *reader, struct node_execution *execution)
+bool own_execute(struct own *own, struct codec_reader *reader, struct node_execution *execution)
 {
-    struct asked asked = {.what = (enum own_ask)forward_get_u8(reader)};
-    asked.object.bucket = forward_get_u16(reader);
-    asked.object.tag = forward_get_text(reader);
+    struct asked asked = {.what = (enum own_ask)codec_get_u8(reader)};
+    asked.object.bucket = codec_get_u16(reader);
+    asked.object.tag = codec_get_text(reader);
     enum node_bucket_state state =
         node_bucket_state(own->node, asked.object.bucket, execution->generation);
     if (!reader->failed && state == NODE_BUCKET_UNHEARD) return false;
@@ -300,9 +300,8 @@ bool own_execute(struct own *own, struct forward_reader *reader, struct node_exe
         ? NULL
         : node_bucket_settings(own->node, asked.object.bucket);
     bool known = settings != NULL && settings->mode == BUCKET_DIRECTORY, done = true;
-    if (asked.what < OWN_SHOW) asked.id = forward_get_u64(reader);
-    if (asked.what == OWN_ACQUIRE || asked.what == OWN_RENEW)
-        asked.ttl_ms = forward_get_u32(reader);
+    if (asked.what < OWN_SHOW) asked.id = codec_get_u64(reader);
+    if (asked.what == OWN_ACQUIRE || asked.what == OWN_RENEW) asked.ttl_ms = codec_get_u32(reader);
     enum err err = OK;
     if (!known || reader->failed || asked.object.tag.size > KEY_SIZE_SHORT)
         forward_put_failure(execution->reply, ANSWER_WRONG, "the bucket is not of mode directory");

@@ -107,7 +107,7 @@ void own_put_ask(struct buffer *body, enum own_ask what, const struct own_object
 /* What came of it, as the reply has it behind FORWARD_DONE: u8 result, u64 epoch, u64 ms that are left. */
 enum own_result { OWN_GRANTED = 1, OWN_WAITS, OWN_NOT_HELD };
 /* As op_execute(), for FORWARD_OWN and FORWARD_CHANNEL. */
-bool own_execute(struct own *own, struct forward_reader *reader, struct node_execution *execution);
-bool own_receive(struct own *own, struct forward_reader *reader, struct node_execution *execution);
+bool own_execute(struct own *own, struct codec_reader *reader, struct node_execution *execution);
+bool own_receive(struct own *own, struct codec_reader *reader, struct node_execution *execution);
 
 #endif

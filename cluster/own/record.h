@@ -80,7 +80,7 @@ struct own_message {
 
 /* Keys of OWN_LANE_BUCKET, which is hidden: what a range has sent to others and not heard of yet, and how far it has
  * heard them. `other`: the range at the other end of the lane. */
-enum { OWN_LANE_BUCKET = NODE_BUCKETS_MAX + 1, OWN_LANE_KEY_SIZE = 11 };
+enum { OWN_LANE_KEY_SIZE = 11 };
 enum own_lane_key {
     OWN_LANE_MESSAGE = 'o', /* struct own_message, by its number */
     OWN_LANE_GIVEN = 'n', /* u64: the newest number given to a message */
@@ -103,7 +103,7 @@ struct own_event {
     uint64_t number; /* of who asked at first; or the fence */
 };
 void own_put_event(struct buffer *out, const struct own_event *event);
-void own_get_event(struct forward_reader *reader, struct own_event *event_out);
+void own_get_event(struct codec_reader *reader, struct own_event *event_out);
 
 /* Each appends the stored form; a failed append is remembered by the buffer. */
 void own_put_vertex(struct buffer *out, const struct own_vertex *vertex);

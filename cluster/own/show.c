@@ -34,7 +34,7 @@ static void put_events(
         const struct noted_event *noted = &own->events[(i - 1) % EVENTS];
         if (noted->object == hash && noted->event.from == range) shown[found++] = &noted->event;
     }
-    forward_put_u32(reply, found);
+    codec_put_u32(reply, found);
     while (found > 0)
         own_put_event(reply, shown[--found]);
 }
@@ -64,10 +64,10 @@ static enum err search_held(
     bool done = false;
     TRY(node_walk(own->node, NODE_PENDING, (uint16_t)(NODE_VERTEX_BUCKETS + object->bucket),
         &position, LOOKED_AT, &done, find_held, &search));
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_u8(execution->reply, search.any);
-    forward_put_u8(execution->reply, done);
-    forward_put_text(execution->reply, bytes_of(position.key, position.key_size));
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, search.any);
+    codec_put_u8(execution->reply, done);
+    codec_put_text(execution->reply, bytes_of(position.key, position.key_size));
     return OK;
 }
 
@@ -82,8 +82,8 @@ enum err own_show(struct own *own, enum own_ask what, const struct own_object *o
     enum err err =
         node_get_in(own->node, NODE_PENDING, execution->range, bucket, object->tag, &value);
     if (err != OK && err != ERR_NOT_FOUND) return err;
-    forward_put_u8(execution->reply, FORWARD_DONE);
-    forward_put_text(execution->reply, err == OK ? value.bytes : bytes_of("", 0));
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_text(execution->reply, err == OK ? value.bytes : bytes_of("", 0));
     if (!home) put_events(own, execution->range, object, execution->reply);
     return OK;
 }

@@ -120,9 +120,9 @@ static int64_t values_end_ms(struct step *step)
 {
     ASSERT(step->has_vertex);
     int64_t end_ms = later_end(step, step->object.tag, 0);
-    struct forward_reader names = {.rest = buffer_view(&step->vertex.names)};
+    struct codec_reader names = {.rest = buffer_view(&step->vertex.names)};
     for (uint32_t i = 0; i < step->vertex.name_count && end_ms < INT64_MAX; i++)
-        end_ms = later_end(step, forward_get_text(&names), end_ms);
+        end_ms = later_end(step, codec_get_text(&names), end_ms);
     return end_ms;
 }
 
@@ -234,9 +234,9 @@ static void send_values(struct step *step, uint16_t to)
     struct own_vertex *vertex = &step->vertex;
     ASSERT(step->has_vertex && !vertex->core.owns); /* values leave with the right */
     send_value(step, to, step->object.tag);
-    struct forward_reader names = {.rest = buffer_view(&vertex->names)};
+    struct codec_reader names = {.rest = buffer_view(&vertex->names)};
     for (uint32_t i = 0; i < vertex->name_count && step->err == OK; i++)
-        send_value(step, to, forward_get_text(&names));
+        send_value(step, to, codec_get_text(&names));
     vertex->name_count = 0;
     buffer_reset(&vertex->names, SIZE_MAX);
     vertex->moves++;
@@ -244,9 +244,9 @@ static void send_values(struct step *step, uint16_t to)
 
 static bool has_name(const struct own_vertex *vertex, struct bytes key)
 {
-    struct forward_reader names = {.rest = buffer_view(&vertex->names)};
+    struct codec_reader names = {.rest = buffer_view(&vertex->names)};
     for (uint32_t i = 0; i < vertex->name_count; i++) {
-        if (bytes_equal(forward_get_text(&names), key)) return true;
+        if (bytes_equal(codec_get_text(&names), key)) return true;
     }
     return false;
 }
@@ -257,7 +257,7 @@ static void note_name(struct step *step, struct bytes key)
     struct own_vertex *vertex = &step->vertex;
     ASSERT(step->has_vertex);
     if (bytes_equal(key, step->object.tag) || has_name(vertex, key)) return;
-    forward_put_text(&vertex->names, key);
+    codec_put_text(&vertex->names, key);
     vertex->name_count++;
     if (vertex->names.failed) step_fail(step, ERR_NOMEM);
 }
@@ -266,14 +266,14 @@ static void note_name(struct step *step, struct bytes key)
 static void forget_names(struct step *step)
 {
     struct own_vertex *vertex = &step->vertex;
-    struct forward_reader names = {.rest = buffer_view(&vertex->names)};
+    struct codec_reader names = {.rest = buffer_view(&vertex->names)};
     uint32_t count = vertex->name_count;
     vertex->name_count = 0;
     buffer_reset(&step->message, SIZE_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        struct bytes name = forward_get_text(&names);
+        struct bytes name = codec_get_text(&names);
         if (later_end(step, name, 0) == 0) continue;
-        forward_put_text(&step->message, name);
+        codec_put_text(&step->message, name);
         vertex->name_count++;
     }
     struct bytes left = buffer_view(&step->message);

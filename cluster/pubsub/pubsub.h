@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "base/registry.h"
 
 /* Messages from publishers to subscribers, over all nodes. A core: clock and network are passed in, and nothing is
  * logged or needs a majority.
@@ -32,9 +33,6 @@ struct pubsub_message {
 };
 
 enum peer_state { PEER_NONE, PEER_AWAY, PEER_REACHED };
-
-/* The first byte of what is told to other nodes. */
-enum { PUBSUB_WORD = 64 };
 
 struct pubsub_config {
     void *ctx;

@@ -196,14 +196,14 @@ void ledger_settle(struct ledger *ledger, uint64_t now_ns)
 static void put_amount(struct buffer *out, struct quota_amount amount)
 {
     for (int i = 0; i < QUOTA_MEASURES; i++)
-        forward_put_u64(out, (uint64_t)amount.of[i]);
+        codec_put_u64(out, (uint64_t)amount.of[i]);
 }
 
-static struct quota_amount get_amount(struct forward_reader *reader)
+static struct quota_amount get_amount(struct codec_reader *reader)
 {
     struct quota_amount amount;
     for (int i = 0; i < QUOTA_MEASURES; i++) {
-        uint64_t number = forward_get_u64(reader);
+        uint64_t number = codec_get_u64(reader);
         amount.of[i] = number > QUOTA_MAX ? QUOTA_MAX : (int64_t)number;
     }
     return amount;
@@ -218,27 +218,27 @@ void ledger_write(struct ledger *ledger, const struct ledger_note *note, struct 
         ledger->next_low.of[i] = least(ledger->next_low.of[i], own);
         ledger->next_high.of[i] = most(ledger->next_high.of[i], own);
     }
-    forward_put_u8(out, note->asks);
-    forward_put_u64(out, note->round);
-    forward_put_u64(out, ++ledger->serial);
-    forward_put_u64(out, note->coldest);
+    codec_put_u8(out, note->asks);
+    codec_put_u64(out, note->round);
+    codec_put_u64(out, ++ledger->serial);
+    codec_put_u64(out, note->coldest);
     put_amount(out, note->evict);
-    forward_put_u32(out, ledger->own_count);
+    codec_put_u32(out, ledger->own_count);
     for (struct ledger_range *range = ledger->ranges; range < end_of(ledger); range++) {
         if (!range->own) continue;
-        forward_put_u16(out, (uint16_t)(ledger->first + (range - ledger->ranges)));
-        forward_put_u8(out, range->counted);
-        forward_put_u64(out, range->term);
+        codec_put_u16(out, (uint16_t)(ledger->first + (range - ledger->ranges)));
+        codec_put_u8(out, range->counted);
+        codec_put_u64(out, range->term);
         put_amount(out, range->use);
     }
 }
 
-static void take_range(struct ledger *ledger, struct forward_reader *reader,
+static void take_range(struct ledger *ledger, struct codec_reader *reader,
     const struct ledger_note *note, struct ledger_range said)
 {
-    uint16_t id = forward_get_u16(reader);
-    said.counted = forward_get_u8(reader) != 0;
-    said.term = forward_get_u64(reader);
+    uint16_t id = codec_get_u16(reader);
+    said.counted = codec_get_u8(reader) != 0;
+    said.term = codec_get_u64(reader);
     said.use = get_amount(reader);
     if (id < ledger->first || id > ledger->last) return; /* one has not heard that it is together */
     struct ledger_range *known = ledger_range(ledger, id);
@@ -252,17 +252,17 @@ static void take_range(struct ledger *ledger, struct forward_reader *reader,
     *known = said;
 }
 
-bool ledger_read(struct ledger *ledger, uint16_t from, struct forward_reader *reader,
-    struct ledger_note *note_out)
+bool ledger_read(
+    struct ledger *ledger, uint16_t from, struct codec_reader *reader, struct ledger_note *note_out)
 {
     enum { RANGE_SIZE = 2 + 1 + 8 + 8 * QUOTA_MEASURES };
-    struct ledger_note note = {.asks = forward_get_u8(reader) != 0};
+    struct ledger_note note = {.asks = codec_get_u8(reader) != 0};
     struct ledger_range said = {.speaker = from};
-    note.round = forward_get_u64(reader);
-    said.serial = forward_get_u64(reader);
-    said.coldest = note.coldest = forward_get_u64(reader);
+    note.round = codec_get_u64(reader);
+    said.serial = codec_get_u64(reader);
+    said.coldest = note.coldest = codec_get_u64(reader);
     note.evict = get_amount(reader);
-    uint32_t count = forward_get_u32(reader);
+    uint32_t count = codec_get_u32(reader);
     if (reader->failed || reader->rest.size / RANGE_SIZE < count) return false;
     for (; count > 0; count--)
         take_range(ledger, reader, &note, said);

@@ -88,7 +88,7 @@ void ledger_settle(struct ledger *ledger, uint64_t now_ns);
 /* Appends a message. */
 void ledger_write(struct ledger *ledger, const struct ledger_note *note, struct buffer *out);
 /* Takes in one of another node. False: it makes no sense, and nothing has changed. */
-bool ledger_read(struct ledger *ledger, uint16_t from, struct forward_reader *reader,
+bool ledger_read(struct ledger *ledger, uint16_t from, struct codec_reader *reader,
     struct ledger_note *note_out);
 
 /* The other leader that has the coldest key, and its rank; 0 both: none has any. */

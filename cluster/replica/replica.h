@@ -6,9 +6,9 @@
 #include "base/hybrid_clock.h"
 #include "base/list.h"
 #include "base/logger.h"
+#include "base/registry.h"
 #include "base/ring.h"
 #include "cluster/net/message.h"
-#include "cluster/net/message_type.h"
 #include "cluster/raft/raft.h"
 #include "cluster/replica/entries.h"
 #include "cluster/replica/health.h"
@@ -24,7 +24,6 @@
  * struct replica_hooks only. */
 
 enum {
-    META_RANGE = 0, /* its data is the owner's, who is told of every change */
     HASHES_KEPT = 64, /* rolling hashes of recent indexes, to compare with other replicas */
     HASH_EVERY = 16,
     COPY_FRESH_MS = 4000, /* what others say of their copies is believed for so long */

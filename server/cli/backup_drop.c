@@ -38,7 +38,7 @@ struct bucket_sizes {
 
 struct backup_drops {
     int64_t now_ms;
-    struct bucket_sizes buckets[BACKUP_BUCKETS];
+    struct bucket_sizes buckets[NODE_BUCKETS_MAX];
 };
 
 struct backup_drops *backup_drops_new(int64_t now_ms)
@@ -46,17 +46,17 @@ struct backup_drops *backup_drops_new(int64_t now_ms)
     struct backup_drops *drops = calloc(1, sizeof *drops);
     if (drops == NULL) return NULL;
     drops->now_ms = now_ms;
-    for (uint32_t id = 0; id < BACKUP_BUCKETS; id++)
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
         drops->buckets[id].least = (struct size){UINT64_MAX, UINT64_MAX};
     return drops;
 }
 
 void backup_drops_begin(struct backup_drops *drops)
 {
-    for (uint32_t id = 0; id < BACKUP_BUCKETS; id++) {
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         struct bucket_sizes *bucket = &drops->buckets[id];
         *bucket = (struct bucket_sizes){.least = bucket->least, .kept = bucket->kept};
-        if (id < BACKUP_BUCKETS_NUMBERED) snprintf(bucket->name, sizeof bucket->name, "%u", id);
+        if (id < NODE_BUCKETS_NUMBERED) snprintf(bucket->name, sizeof bucket->name, "%u", id);
     }
 }
 
@@ -65,7 +65,7 @@ static void add_name(struct backup_drops *drops, const struct backup_entry *entr
     struct bytes prefix = bytes_of(BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1);
     struct bucket_record record;
     if (!bytes_have_prefix(entry->key, prefix) ||
-        !bucket_record_decode(entry->value.bytes, &record) || record.id >= BACKUP_BUCKETS)
+        !bucket_record_decode(entry->value.bytes, &record) || record.id >= NODE_BUCKETS_MAX)
         return;
     struct bytes name = bytes_skip(entry->key, prefix.size);
     snprintf(drops->buckets[record.id].name, sizeof drops->buckets->name, "%.*s", (int)name.size,
@@ -77,7 +77,7 @@ enum err backup_drops_add(struct backup_drops *drops, struct bytes entries)
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
-        uint16_t id = load_u16_be(entry.key.at), owner = id % BACKUP_BUCKETS;
+        uint16_t id = load_u16_be(entry.key.at), owner = id % NODE_BUCKETS_MAX;
         int64_t expires_ms = backup_entry_expires(&entry);
         struct size *size = &drops->buckets[owner].here;
         if (entry.range == 0) {
@@ -116,11 +116,11 @@ static bool read_mark(struct backup_drops *drops, const char *mark)
         struct bytes text = bytes_of(line, strcspn(line, "\r\n"));
         uint64_t id;
         if (bytes_have_prefix(text, bytes_of_text(MARK_LINE)) &&
-            bytes_decimal(bytes_skip(text, sizeof MARK_LINE - 1), BACKUP_BUCKETS - 1, &id))
+            bytes_decimal(bytes_skip(text, sizeof MARK_LINE - 1), NODE_BUCKETS_MAX - 1, &id))
             any = drops->buckets[id].dropped = true;
     }
     if (file != NULL) (void)fclose(file);
-    for (uint32_t id = 0; id < BACKUP_BUCKETS && !any; id++)
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX && !any; id++)
         drops->buckets[id].dropped = true;
     return true;
 }
@@ -132,7 +132,7 @@ static void write_mark(const struct backup_drops *drops, const char *mark)
     buffer_printf(&text,
         "# `duramen backup --keep` keeps this backup: these buckets shrank sharply after it.\n"
         "# To let it go, delete the backup and this file.\n");
-    for (uint32_t id = 0; id < BACKUP_BUCKETS; id++) {
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         if (drops->buckets[id].dropped) buffer_printf(&text, MARK_LINE "%u\n", id);
     }
     int fd = text.failed ? -1 : open(mark, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -187,7 +187,7 @@ bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due)
     bool marked = read_mark(drops, mark);
     const struct bucket_sizes *largest = NULL;
     uint32_t buckets = 0;
-    for (uint32_t id = 0; id < BACKUP_BUCKETS; id++) {
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         struct bucket_sizes *bucket = &drops->buckets[id];
         if (bucket->name[0] == '\0') bucket->here = (struct size){0}; /* what a drop has left */
         if (!marked) bucket->dropped = has_dropped(bucket);

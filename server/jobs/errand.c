@@ -22,7 +22,7 @@ enum {
 
 /* What nodes tell each other begins with one of these, and u64 id; smaller words are those of cluster/leaderless. */
 enum errand_word {
-    ERRAND_RUN = 128, /* the order of run_put_order() */
+    ERRAND_RUN = ERRAND_WORDS, /* the order of run_put_order() */
     ERRAND_ASK, /* how does it go? */
     ERRAND_DROP, /* nobody waits for it any more */
     /* the answers */
@@ -77,12 +77,12 @@ static void tell(
 {
     struct errands *errands = server->errands;
     struct buffer head = {0};
-    forward_put_u8(&head, (uint8_t)word);
-    forward_put_u64(&head, id);
+    codec_put_u8(&head, (uint8_t)word);
+    codec_put_u64(&head, id);
     if (!head.failed && to != node_number(server->node)) {
         node_tell(server->node, to, buffer_view(&head), rest);
     } else if (!head.failed && buffer_append(&head, rest.at, rest.size) == OK) {
-        forward_put_text(&errands->own, buffer_view(&head));
+        codec_put_text(&errands->own, buffer_view(&head));
         loop_wake(server->loop);
     }
     buffer_deinit(&head);
@@ -358,9 +358,9 @@ static void on_asked(struct server *server, uint16_t from, enum errand_word word
 static void errands_told(struct op_host *host, uint16_t from, struct bytes message)
 {
     struct server *server = host->ctx;
-    struct forward_reader reader = {.rest = message};
-    enum errand_word word = (enum errand_word)forward_get_u8(&reader);
-    uint64_t id = forward_get_u64(&reader);
+    struct codec_reader reader = {.rest = message};
+    enum errand_word word = (enum errand_word)codec_get_u8(&reader);
+    uint64_t id = codec_get_u64(&reader);
     if (reader.failed || errands_of(server) == NULL) return;
     switch (word) {
     case ERRAND_RUN:
@@ -387,10 +387,10 @@ static void errands_turn(struct op_host *host)
     struct errands *errands = server->errands;
     if (errands == NULL) return;
     struct buffer own = errands->own;
-    struct forward_reader reader = {.rest = buffer_view(&own)};
+    struct codec_reader reader = {.rest = buffer_view(&own)};
     errands->own = (struct buffer){0};
     while (reader.rest.size > 0 && !reader.failed)
-        errands_told(host, node_number(server->node), forward_get_text(&reader));
+        errands_told(host, node_number(server->node), codec_get_text(&reader));
     buffer_deinit(&own);
     LIST_EACH (&errands->guests, struct guest, link, guest)
         guest_turn(server, guest);

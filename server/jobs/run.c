@@ -49,28 +49,28 @@ struct run {
 
 static void put_texts(struct buffer *out, uint32_t count, const struct bytes *texts)
 {
-    forward_put_u32(out, count);
+    codec_put_u32(out, count);
     for (uint32_t i = 0; i < count; i++)
-        forward_put_text(out, texts[i]);
+        codec_put_text(out, texts[i]);
 }
 
-static uint32_t get_texts(struct forward_reader *reader, uint32_t most, struct bytes *texts)
+static uint32_t get_texts(struct codec_reader *reader, uint32_t most, struct bytes *texts)
 {
-    uint32_t count = forward_get_u32(reader);
+    uint32_t count = codec_get_u32(reader);
     if (count > most) reader->failed = true;
     for (uint32_t i = 0; i < count && !reader->failed; i++)
-        texts[i] = forward_get_text(reader);
+        texts[i] = codec_get_text(reader);
     return reader->failed ? 0 : count;
 }
 
 void run_put_order(struct buffer *out, struct bytes name, const struct op_client *client,
     const struct job_input *input)
 {
-    forward_put_u16(out, client->bucket);
-    forward_put_text(out, name);
+    codec_put_u16(out, client->bucket);
+    codec_put_text(out, name);
     put_texts(out, input->key_count, input->keys);
     put_texts(out, input->arg_count, input->args);
-    if (client->generation != 0) forward_put_u32(out, client->generation);
+    if (client->generation != 0) codec_put_u32(out, client->generation);
 }
 
 /* ---- the end ---- */
@@ -165,13 +165,13 @@ struct run *run_new(struct server *server, struct bytes order)
         .name = "",
         .known = true};
     if (buffer_append(&run->order, order.at, order.size) == OK) {
-        struct forward_reader reader = {.rest = buffer_view(&run->order)};
-        run->client.bucket = forward_get_u16(&reader);
-        run->name = forward_get_text(&reader);
+        struct codec_reader reader = {.rest = buffer_view(&run->order)};
+        run->client.bucket = codec_get_u16(&reader);
+        run->name = codec_get_text(&reader);
         run->key_count = get_texts(&reader, JOB_KEYS_MAX, run->keys);
         run->arg_count = get_texts(&reader, JOB_ARGS_MAX, run->args);
-        if (!forward_at_end(&reader)) run->client.generation = forward_get_u32(&reader);
-        if (forward_at_end(&reader) && job_name_is_legal(run->name)) return run;
+        if (!codec_at_end(&reader)) run->client.generation = codec_get_u32(&reader);
+        if (codec_at_end(&reader) && job_name_is_legal(run->name)) return run;
     }
     run_free(run);
     return NULL;

@@ -102,21 +102,21 @@ static bool send_with_reply(struct op_host *host, const struct denial *denial)
     if (!is_remote || host->depth == 0 || node_level(host->node) < LEVEL_REPLY_NOTES ||
         host->denials.size >= REPLY_ENTRIES_BYTES_MAX)
         return false;
-    forward_put_u8(&host->denials, (uint8_t)denial->reason);
-    forward_put_text(&host->denials, cut(denial->object));
+    codec_put_u8(&host->denials, (uint8_t)denial->reason);
+    codec_put_text(&host->denials, cut(denial->object));
     if (host->denials.failed) buffer_deinit(&host->denials);
     return host->denials.size > 0;
 }
 
 void denials_receive(void *server, const struct op_client *client, struct bytes entries)
 {
-    struct forward_reader reader = {.rest = entries};
+    struct codec_reader reader = {.rest = entries};
     struct denial denial = {.context = "lua",
         .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
         .client = client};
     while (reader.rest.size > 0) {
-        uint8_t reason = forward_get_u8(&reader);
-        denial.object = forward_get_text(&reader);
+        uint8_t reason = codec_get_u8(&reader);
+        denial.object = codec_get_text(&reader);
         if (reader.failed || reason >= DENIAL_REASONS) return;
         denial.reason = reason;
         denials_note(server, &denial);

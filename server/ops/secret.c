@@ -14,7 +14,6 @@
  * Any message may be lost. Nothing here repeats an order; the operator's command asks for the next step until there is
  * none, and gets the same one again if a member has not taken it. */
 
-enum { SECRET_WORD = 96 }; /* the first byte of what members tell each other */
 enum { ASK_AGAIN_MS = 100 };
 
 /* The second byte. docs/formats/wire.md has the rest. */

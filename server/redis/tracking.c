@@ -572,11 +572,11 @@ void tracking_derived(struct op_client *client, struct bytes keys)
 {
     struct tracker *tracker = session_of_client(client)->tracker;
     const struct deriving *command = tracker != NULL ? next_deriving(tracker) : NULL;
-    struct forward_reader reader = {.rest = keys};
+    struct codec_reader reader = {.rest = keys};
     if (command == NULL) return;
     bool all_invalid = keys.size == 0;
     while (reader.rest.size > 0 && !all_invalid) {
-        struct bytes name = forward_get_text(&reader);
+        struct bytes name = codec_get_text(&reader);
         if (reader.failed || !may_know(tracker, NULL, name)) {
             all_invalid = true;
         } else if (has_changed_since(tracker, name, command->changes) ||

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 
 #include "base/buffer.h"
+#include "base/registry.h"
 #include "storage/effect.h"
 #include "storage/memtable.h"
 
@@ -32,7 +33,6 @@ enum {
 
 /* Keys of clients are in buckets below; what is behind them are the nodes' own notes. Those from the second number on
  * have names, which range 0 has as keys: this and the name, and the bucket's u16 is what the value begins with. */
-enum { BACKUP_BUCKETS = 1024, BACKUP_BUCKETS_NUMBERED = 16 };
 #define BACKUP_NAME_PREFIX "\0\0bucket/"
 /* Other keys of range 0: this and a user's name; what is noted of all users; the level. */
 #define BACKUP_USER_PREFIX "\0\0user/"

@@ -51,9 +51,9 @@ struct reader {
     uint32_t format;
     struct buffer *last_keys; /* by range: the last one that came */
     int64_t time_ms; /* the latest that a range had at the moment */
-    uint64_t keys[BACKUP_BUCKETS]; /* of clients, by bucket */
+    uint64_t keys[NODE_BUCKETS_MAX]; /* of clients, by bucket */
     uint64_t users;
-    bool named[BACKUP_BUCKETS]; /* the bucket exists */
+    bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
     struct buffer stored, raw;
     struct buffer ranges; /* the content of the block of ranges */
     char *detail;
@@ -145,8 +145,8 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
     if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
         bytes_have_prefix(entry->key, name_prefix())) {
         uint16_t id = load_u16(entry->value.bytes.at);
-        if (id < BACKUP_BUCKETS) reader->named[id] = true;
-    } else if (entry->range != 0 && bucket < BACKUP_BUCKETS) {
+        if (id < NODE_BUCKETS_MAX) reader->named[id] = true;
+    } else if (entry->range != 0 && bucket < NODE_BUCKETS_MAX) {
         reader->keys[bucket] += expires_ms == 0 || expires_ms > reader->time_ms;
     }
 }
@@ -154,8 +154,8 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
 static uint64_t count_keys(const struct reader *reader)
 {
     uint64_t keys = 0;
-    for (uint32_t i = 0; i < BACKUP_BUCKETS; i++)
-        keys += i < BACKUP_BUCKETS_NUMBERED || reader->named[i] ? reader->keys[i] : 0;
+    for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
+        keys += i < NODE_BUCKETS_NUMBERED || reader->named[i] ? reader->keys[i] : 0;
     return keys;
 }
 

@@ -40,11 +40,11 @@ static void commit(struct table *table)
         put(table, key, value, member_program_encode(&decision->changed[i], value));
     }
     if (decision->cluster_changed) {
-        put(table, MEMBERS_CLUSTER_KEY, value,
+        put(table, META_CLUSTER_KEY, value,
             members_cluster_encode(decision->next_number, decision->replicas, value));
     }
     if (decision->level_changed) {
-        put(table, MEMBERS_LEVEL_KEY, value,
+        put(table, META_LEVEL_KEY, value,
             members_level_encode(
                 decision->level, decision->goal, release_with(decision->goal), value));
     }

@@ -106,8 +106,8 @@ static struct own_vertex full_vertex(void)
         cr_assert_not_null(waiter);
         *waiter = (struct own_waiter){.id = 300 + i, .until_ms = 400 + i, .ttl_ms = 500 + i};
     }
-    forward_put_text(&vertex.names, bytes_of_text("{7}cart"));
-    forward_put_text(&vertex.names, bytes_of_text(""));
+    codec_put_text(&vertex.names, bytes_of_text("{7}cart"));
+    codec_put_text(&vertex.names, bytes_of_text(""));
     return vertex;
 }
 

@@ -18,7 +18,7 @@ static void within(struct bytes part, struct bytes whole)
 
 static void check_arguments(struct bytes input)
 {
-    struct forward_reader reader = {.rest = input};
+    struct codec_reader reader = {.rest = input};
     struct forward_arguments arguments = {0};
     (void)forward_get_head(&reader);
     while (forward_get_arguments(&reader, &arguments)) {
@@ -26,23 +26,23 @@ static void check_arguments(struct bytes input)
         for (uint32_t i = 0; i < arguments.argc; i++)
             within(arguments.argv[i], input);
     }
-    ASSERT(!forward_at_end(&reader) || input.size == 0);
+    ASSERT(!codec_at_end(&reader) || input.size == 0);
     forward_arguments_deinit(&arguments);
 }
 
 static void check_key(struct bytes input)
 {
-    struct forward_reader reader = {.rest = input};
+    struct codec_reader reader = {.rest = input};
     struct versioned_request key = {0}, again = {0};
     uint16_t bucket = versioned_v1_get_request(&reader, &key);
     within(key.key, input);
     within(key.value, input);
-    if (!forward_at_end(&reader)) return;
+    if (!codec_at_end(&reader)) return;
     struct buffer out = {0};
     versioned_v1_put_request(&out, bucket, &key);
-    reader = (struct forward_reader){.rest = buffer_view(&out)};
+    reader = (struct codec_reader){.rest = buffer_view(&out)};
     ASSERT(versioned_v1_get_request(&reader, &again) == bucket);
-    ASSERT(forward_at_end(&reader));
+    ASSERT(codec_at_end(&reader));
     ASSERT(key.method == again.method && key.sequence == again.sequence);
     ASSERT(bytes_equal(key.key, again.key) && bytes_equal(key.value, again.value));
     buffer_deinit(&out);
@@ -50,7 +50,7 @@ static void check_key(struct bytes input)
 
 static void check_replies(struct bytes input)
 {
-    struct forward_reader reader = {.rest = input};
+    struct codec_reader reader = {.rest = input};
     struct forward_entry entry;
     struct versioned_answer answer = versioned_v1_get_answer(input);
     if (answer.error != ANSWER_DAMAGED) within(answer.text, input);

@@ -1,8 +1,8 @@
 #ifndef TESTS_NEXT_GROW_H
 #define TESTS_NEXT_GROW_H
 
+#include "base/registry.h"
 #include "cluster/net/message.h"
-#include "cluster/net/message_type.h"
 
 /* Plays what a later version may do: it adds a field at the end of messages. */
 

@@ -73,12 +73,12 @@ static uint64_t asked_ns;
 
 static void on_answered(struct node_request *done, enum node_outcome outcome, struct bytes reply)
 {
-    struct forward_reader reader = {.rest = reply};
+    struct codec_reader reader = {.rest = reply};
     struct answer_failure failure = {0};
     (void)done;
     asks = false;
     if (outcome != NODE_REPLIED) return;
-    if (forward_get_u8(&reader) == FORWARD_DONE) {
+    if (codec_get_u8(&reader) == FORWARD_DONE) {
         log_info("next: a record of a further kind is written", "level=%u", node_level(node));
     } else if (forward_get_failure(&reader, &failure)) {
         log_info("next: refused", "why=\"%s\"", failure.text);
@@ -110,7 +110,7 @@ static bool write_record(struct op_host *host, struct node_execution *execution)
         host->node, execution->range, NEXT_BUCKET, bytes_of_text("next"), sizeof(uint64_t), 0);
     if (at != NULL) store_u64(at, node_wall_ns(host->node, &(uint64_t){0}) < 0);
     execution->ticket = node_txn_commit(host->node);
-    forward_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, FORWARD_DONE);
     return true;
 }
 

@@ -1113,7 +1113,7 @@ static bool execute_flushall(uint32_t generation)
 {
     struct buffer body = {0}, reply = {0};
     forward_put_head(&body, FORWARD_CLEAR);
-    forward_put_u16(&body, 0xffff);
+    codec_put_u16(&body, 0xffff);
     struct node_execution execution = {
         .range = 1, .generation = generation, .body = buffer_view(&body), .reply = &reply};
     bool done = op_execute(&fixture->server.op, &execution);

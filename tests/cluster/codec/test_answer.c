@@ -52,22 +52,22 @@ Test(answer, a_failure_goes_from_node_to_node)
     struct buffer reply = {0};
     struct answer_failure failure;
     char longer[400];
-    forward_put_u64(&reply, 7); /* is replaced */
+    codec_put_u64(&reply, 7); /* is replaced */
     forward_put_failure(&reply, ANSWER_AGAIN, "not now");
-    struct forward_reader reader = {.rest = buffer_view(&reply)};
-    cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
+    struct codec_reader reader = {.rest = buffer_view(&reply)};
+    cr_assert_eq(codec_get_u8(&reader), FORWARD_FAILED);
     cr_assert(forward_get_failure(&reader, &failure));
-    cr_assert(forward_at_end(&reader));
+    cr_assert(codec_at_end(&reader));
     cr_assert_eq(failure.error, ANSWER_AGAIN);
     cr_assert_str_eq(failure.text, "not now");
     memset(longer, 'x', sizeof longer);
     longer[sizeof longer - 1] = '\0';
     forward_put_failure(&reply, ANSWER_UNKNOWN, longer);
-    reader = (struct forward_reader){.rest = bytes_of(reply.at + 1, reply.size - 1)};
+    reader = (struct codec_reader){.rest = bytes_of(reply.at + 1, reply.size - 1)};
     cr_assert(forward_get_failure(&reader, &failure));
     cr_assert_eq(failure.error, ANSWER_UNKNOWN);
     cr_assert_eq(strlen(failure.text), sizeof failure.text - 1);
-    reader = (struct forward_reader){.rest = bytes_of(reply.at + 1, 30)};
+    reader = (struct codec_reader){.rest = bytes_of(reply.at + 1, 30)};
     cr_assert_not(forward_get_failure(&reader, &failure), "the text is cut");
     cr_assert_eq(failure.error, ANSWER_WRONG);
     cr_assert_str_eq(failure.text, "");

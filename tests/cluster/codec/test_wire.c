@@ -12,14 +12,14 @@ Test(forward_wire, arguments_come_back)
     struct buffer body = {0};
     forward_put_head(&body, FORWARD_COMMAND);
     forward_put_arguments(&body, 3, argv);
-    struct forward_reader reader = {.rest = buffer_view(&body)};
+    struct codec_reader reader = {.rest = buffer_view(&body)};
     struct forward_arguments arguments = {0};
     cr_assert_eq(forward_get_head(&reader), FORWARD_COMMAND);
     cr_assert(forward_get_arguments(&reader, &arguments));
     cr_assert_eq(arguments.argc, 3);
     for (int i = 0; i < 3; i++)
         cr_assert(bytes_equal(arguments.argv[i], argv[i]));
-    cr_assert(forward_at_end(&reader));
+    cr_assert(codec_at_end(&reader));
     forward_arguments_deinit(&arguments);
     buffer_deinit(&body);
 }
@@ -31,11 +31,11 @@ Test(forward_wire, every_cut_is_noticed)
     forward_put_arguments(&body, 3, argv);
     struct forward_arguments arguments = {0};
     for (size_t size = 0; size < body.size; size++) {
-        struct forward_reader reader = {.rest = bytes_of(body.at, size)};
+        struct codec_reader reader = {.rest = bytes_of(body.at, size)};
         cr_assert_not(forward_get_arguments(&reader, &arguments), "cut at %zu", size);
         cr_assert(reader.failed);
-        cr_assert_eq(forward_get_u64(&reader), 0);
-        cr_assert_not(forward_at_end(&reader));
+        cr_assert_eq(codec_get_u64(&reader), 0);
+        cr_assert_not(codec_at_end(&reader));
     }
     forward_arguments_deinit(&arguments);
     buffer_deinit(&body);
@@ -44,9 +44,9 @@ Test(forward_wire, every_cut_is_noticed)
 Test(forward_wire, a_count_that_the_body_cannot_hold_costs_no_memory)
 {
     struct buffer body = {0};
-    forward_put_u32(&body, 1 << 19);
-    forward_put_text(&body, bytes_of_text("x"));
-    struct forward_reader reader = {.rest = buffer_view(&body)};
+    codec_put_u32(&body, 1 << 19);
+    codec_put_text(&body, bytes_of_text("x"));
+    struct codec_reader reader = {.rest = buffer_view(&body)};
     struct forward_arguments arguments = {0};
     cr_assert_not(forward_get_arguments(&reader, &arguments));
     cr_assert_null(arguments.argv);
@@ -57,7 +57,7 @@ Test(forward_wire, other_versions_and_kinds_are_refused)
 {
     const uint8_t bodies[][2] = {{0, 1}, {2, 1}, {1, 0}, {1, FORWARD_KIND_LAST + 1}, {255, 255}};
     for (size_t i = 0; i < sizeof bodies / sizeof *bodies; i++) {
-        struct forward_reader reader = {.rest = bytes_of(bodies[i], 2)};
+        struct codec_reader reader = {.rest = bytes_of(bodies[i], 2)};
         cr_assert_eq((int)forward_get_head(&reader), 0);
     }
 }
@@ -74,9 +74,9 @@ Test(forward_wire, a_request_to_a_key_comes_back)
     struct versioned_request back = {0};
     struct buffer body = {0};
     versioned_v1_put_request(&body, 7, &key);
-    struct forward_reader reader = {.rest = buffer_view(&body)};
+    struct codec_reader reader = {.rest = buffer_view(&body)};
     cr_assert_eq(versioned_v1_get_request(&reader, &back), 7);
-    cr_assert(forward_at_end(&reader));
+    cr_assert(codec_at_end(&reader));
     cr_assert_eq(back.method, VERSIONED_PUT);
     cr_assert_eq(back.if_none_match.size, 0);
     cr_assert(bytes_equal(back.if_match, key.if_match));
@@ -85,9 +85,9 @@ Test(forward_wire, a_request_to_a_key_comes_back)
     cr_assert_eq(back.sequence, 5);
     cr_assert(bytes_equal(back.value, key.value));
     for (size_t size = 0; size < body.size; size++) {
-        reader = (struct forward_reader){.rest = bytes_of(body.at, size)};
+        reader = (struct codec_reader){.rest = bytes_of(body.at, size)};
         (void)versioned_v1_get_request(&reader, &back);
-        cr_assert_not(forward_at_end(&reader));
+        cr_assert_not(codec_at_end(&reader));
     }
     buffer_deinit(&body);
 }

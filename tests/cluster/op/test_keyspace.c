@@ -168,8 +168,8 @@ Test(keyspace, a_bucket_is_dropped_on_a_full_disk)
     hear_of_bucket(&leader, BUCKET_DIRECTORY);
     leader.node->admits = ERR_FULL;
     forward_put_head(&body, FORWARD_BUCKET);
-    forward_put_u8(&body, BUCKET_DROP);
-    forward_put_text(&body, bytes_of_text("new"));
+    codec_put_u8(&body, BUCKET_DROP);
+    codec_put_text(&body, bytes_of_text("new"));
     cr_assert(execute(0, &body));
     buffer_deinit(&body);
     cr_assert_null(node_bucket_name(leader.node, NODE_BUCKETS_NUMBERED));
@@ -181,11 +181,11 @@ Test(keyspace, an_older_node_is_not_told_that_a_bucket_without_leaders_is_empty)
     struct answer_failure failure;
     hear_of_bucket(&leader, BUCKET_QUORUM);
     forward_put_head(&body, FORWARD_CLEAR);
-    forward_put_u16(&body, NODE_BUCKETS_NUMBERED);
+    codec_put_u16(&body, NODE_BUCKETS_NUMBERED);
     cr_assert(execute(1, &body));
     buffer_deinit(&body);
-    struct forward_reader reader = {.rest = buffer_view(&out)};
-    cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
+    struct codec_reader reader = {.rest = buffer_view(&out)};
+    cr_assert_eq(codec_get_u8(&reader), FORWARD_FAILED);
     cr_assert(forward_get_failure(&reader, &failure));
     cr_assert_eq(failure.error, ANSWER_NOT_IN_MODE);
 }
@@ -201,9 +201,9 @@ Test(keyspace, who_was_told_that_keys_are_being_deleted_says_so_to_the_next_lead
     node_request_cancel(asker.node, request);
     request->done(request, NODE_REPLIED, bytes_of(begun, sizeof begun));
     cr_assert(execute(request->range, &request->body));
-    struct forward_reader reader = {.rest = buffer_view(&out)};
+    struct codec_reader reader = {.rest = buffer_view(&out)};
     struct answer_failure failure;
-    cr_assert_eq(forward_get_u8(&reader), FORWARD_FAILED);
+    cr_assert_eq(codec_get_u8(&reader), FORWARD_FAILED);
     cr_assert(forward_get_failure(&reader, &failure));
     cr_assert_eq(failure.error, ANSWER_UNKNOWN);
 }

@@ -62,9 +62,9 @@ static void reply(struct buffer *text)
 static void has_as(const char *keys, bool more, uint32_t count)
 {
     struct buffer text = {0};
-    forward_put_u8(&text, FORWARD_DONE);
-    forward_put_u8(&text, more);
-    forward_put_u32(&text, count);
+    codec_put_u8(&text, FORWARD_DONE);
+    codec_put_u8(&text, more);
+    codec_put_u32(&text, count);
     for (; *keys != '\0'; keys++) {
         struct forward_entry entry = {
             .key = bytes_of(keys, 1), .value = bytes_of_text("value"), .version = (uint8_t)*keys};

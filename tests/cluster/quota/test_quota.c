@@ -75,7 +75,7 @@ static void post(struct world *world, uint16_t from, uint16_t to, struct ledger_
 static void deliver(struct world *world)
 {
     struct letter *letter = &world->letters[below(world, LETTERS)];
-    struct forward_reader reader = {.rest = buffer_view(&letter->bytes)};
+    struct codec_reader reader = {.rest = buffer_view(&letter->bytes)};
     struct ledger_note note;
     uint16_t to = letter->to, from = letter->from;
     if (to == 0 || to == world->dead) return;
@@ -183,7 +183,7 @@ Test(ledger, a_message_that_is_cut_changes_nothing)
     add(&world, NODES, 7);
     ledger_write(stock(&world, 1), &note, &message);
     for (size_t size = 0; size <= message.size; size++) {
-        struct forward_reader reader = {.rest = bytes_of(message.at, size)};
+        struct codec_reader reader = {.rest = bytes_of(message.at, size)};
         bool whole = size == message.size;
         cr_assert_eq(ledger_read(stock(&world, 2), 1, &reader, &note), whole);
         cr_assert_eq(world.ledgers[2].others.of[QUOTA_KEYS], whole ? 7 : 0);
