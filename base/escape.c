@@ -80,6 +80,19 @@ size_t escape_json(struct bytes *text, char *target, size_t capacity)
     return (size_t)(at - target);
 }
 
+void escape_quoted(struct buffer *out, struct bytes text)
+{
+    enum { PART = 4096 };
+    (void)!buffer_append(out, "\"", 1); /* out->failed */
+    while (text.size > 0) {
+        size_t room = (text.size < PART ? text.size : PART) + ESCAPE_JSON_MAX;
+        char *at = buffer_reserve(out, room);
+        if (at == NULL) return;
+        buffer_wrote(out, escape_json(&text, at, room));
+    }
+    (void)!buffer_append(out, "\"", 1);
+}
+
 bool escape_needs_quotes(struct bytes value)
 {
     for (size_t i = 0; i < value.size; i++) {

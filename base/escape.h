@@ -18,6 +18,8 @@ enum { ESCAPE_JSON_MAX = 6 }; /* bytes that one character can become */
  * written; no NUL follows. Control characters (C0, DEL, C1) and U+2028 and U+2029, at which some readers end a line,
  * become \uXXXX. A byte that is not UTF-8 becomes U+FFFD. */
 size_t escape_json(struct bytes *text, char *target, size_t capacity);
+/* Appends all of the text so, in quotes. `out` remembers a lack of memory. */
+void escape_quoted(struct buffer *out, struct bytes text);
 /* Whether a logfmt value must be quoted. */
 bool escape_needs_quotes(struct bytes value);
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 #include <wchar.h>
 
-#include "base/escape.h"
+#include "base/json_writer.h"
 #include "base/text.h"
 
 enum { SENTENCE_MAX = 2048, CODE_SIZE = 40, ESCAPE_SIZE = 4 };
@@ -23,15 +23,6 @@ static struct {
     char message[ESCAPE_SIZE * SENTENCE_MAX]; /* UTF-8 without control characters */
 } output;
 
-static void put_string(FILE *out, const char *text)
-{
-    char part[256];
-    fputc('"', out);
-    for (struct bytes rest = bytes_of_text(text); rest.size > 0;)
-        fwrite(part, 1, escape_json(&rest, part, sizeof part), out);
-    fputc('"', out);
-}
-
 static void write_error(int exit_code, void *ctx)
 {
     static const char *const codes[] = {
@@ -43,11 +34,12 @@ static void write_error(int exit_code, void *ctx)
     bool printed = fwide(out, 0) != 0, complained = output.message[0] != '\0';
     if (printed && !(output.stream && complained)) return;
     bool named = exit_code > 0 && (size_t)exit_code < sizeof codes / sizeof *codes;
-    fputs("{\"error\":{\"code\":", out);
-    put_string(out, output.code[0] != '\0' ? output.code : codes[named ? exit_code : 1]);
-    fputs(",\"message\":", out);
-    put_string(out, complained ? output.message : "the command failed; see standard error");
-    fputs("}}\n", out);
+    /* The process may be out of memory. JSON at most doubles the message, so it fits. */
+    static uint8_t memory[3 * sizeof output.message];
+    struct buffer line = buffer_fixed(memory, sizeof memory);
+    json_error_document(&line, output.code[0] != '\0' ? output.code : codes[named ? exit_code : 1],
+        bytes_of_text(complained ? output.message : "the command failed; see standard error"));
+    (void)fwrite(line.at, 1, line.size, out); /* there is no other place to report a failure */
 }
 
 void output_exit_now(int exit_code)
@@ -104,6 +96,16 @@ bool output_close(FILE *file)
 {
     bool written = ferror(file) == 0;
     return (file == output_results() ? fflush(file) : fclose(file)) == 0 && written;
+}
+
+bool output_save(const char *path, struct buffer *text)
+{
+    struct bytes bytes = buffer_view(text);
+    FILE *file = text->failed ? NULL : output_open(path);
+    bool written = file != NULL && fwrite(bytes.at, 1, bytes.size, file) == bytes.size;
+    if (file != NULL && !output_close(file)) written = false;
+    buffer_deinit(text);
+    return written;
 }
 
 bool output_unwritable(const char *command, const char *path)

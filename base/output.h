@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "base/buffer.h"
+
 /* How a command's failure reaches who ran it: as a sentence on standard error, and with --json also as
  *
  *     {"error":{"code":"unreachable","message":"..."}}
@@ -31,6 +33,8 @@ _Noreturn void output_exit_now(int exit_code);
 FILE *output_open(const char *path);
 /* Closes what output_open() gave. False: not all of it was written. */
 bool output_close(FILE *file);
+/* Writes a whole report with these two, and frees `text`. False and errno: not all of it was written. */
+bool output_save(const char *path, struct buffer *text);
 /* Complains that the file cannot be written, by errno. Returns false. */
 bool output_unwritable(const char *command, const char *path);
 /* Before a long run: whether its report could be written there. NULL is no file. Complains. */

@@ -1,154 +1,134 @@
-#include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "base/buffer.h"
+#include "base/json_writer.h"
 #include "base/output.h"
 #include "bench/bench_internal.h"
 #include "cluster/map/release.h"
 
-/* One object, written by hand: the shape is small and fixed, and the bench stays free of a library. */
+/* The report of a run, as one JSON object. */
 
-static void put_text(struct buffer *out, const char *text)
+static void put_latency(
+    struct json_writer *json, const char *name, const struct histogram *histogram)
 {
-    buffer_printf(out, "\"");
-    for (const unsigned char *each = (const unsigned char *)text; *each != 0; each++) {
-        if (*each == '"' || *each == '\\') {
-            buffer_printf(out, "\\%c", *each);
-        } else if (*each < 0x20) {
-            buffer_printf(out, "\\u%04x", *each);
-        } else {
-            buffer_printf(out, "%c", *each);
-        }
-    }
-    buffer_printf(out, "\"");
+    json_begin_object(json, name);
+    json_put_uint(json, "count", histogram->count);
+    json_put_uint(json, "min", histogram->min);
+    json_put_real(json, "mean", histogram_mean(histogram), 1);
+    json_put_uint(json, "p50", histogram_quantile(histogram, 0.5));
+    json_put_uint(json, "p90", histogram_quantile(histogram, 0.9));
+    json_put_uint(json, "p99", histogram_quantile(histogram, 0.99));
+    json_put_uint(json, "p99_9", histogram_quantile(histogram, 0.999));
+    json_put_uint(json, "p99_99", histogram_quantile(histogram, 0.9999));
+    json_put_uint(json, "max", histogram->max);
+    json_end(json);
 }
 
-static void put_latency(struct buffer *out, const struct histogram *histogram)
+static void put_histogram(struct json_writer *json, const struct histogram *histogram)
 {
-    static const struct {
-        const char *name;
-        double quantile;
-    } points[] = {{"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p99_9", 0.999}, {"p99_99", 0.9999}};
-    buffer_printf(out, "{\"count\":%" PRIu64 ",\"min\":%" PRIu64 ",\"mean\":%.1f", histogram->count,
-        histogram->min, histogram_mean(histogram));
-    for (size_t i = 0; i < sizeof points / sizeof points[0]; i++) {
-        buffer_printf(out, ",\"%s\":%" PRIu64, points[i].name,
-            histogram_quantile(histogram, points[i].quantile));
-    }
-    buffer_printf(out, ",\"max\":%" PRIu64 "}", histogram->max);
-}
-
-static void put_histogram(struct buffer *out, const struct histogram *histogram)
-{
-    const char *comma = "";
-    buffer_printf(out, "[");
+    json_begin_array(json, "histogram_ns");
     for (unsigned i = 0; i < HISTOGRAM_SLOTS; i++) {
         if (histogram->slots[i] == 0) continue;
-        buffer_printf(
-            out, "%s[%" PRIu64 ",%" PRIu64 "]", comma, report_slot_top(i), histogram->slots[i]);
-        comma = ",";
+        json_begin_array(json, NULL);
+        json_put_uint(json, NULL, report_slot_top(i));
+        json_put_uint(json, NULL, histogram->slots[i]);
+        json_end(json);
     }
-    buffer_printf(out, "]");
+    json_end(json);
 }
 
 static void put_operations(
-    struct buffer *out, const struct recorder *recorder, struct histogram *room)
+    struct json_writer *json, const struct recorder *recorder, struct histogram *room)
 {
-    const char *comma = "";
-    buffer_printf(out, "{");
+    json_begin_object(json, "by_operation_ns");
     for (int i = 0; i < OPERATION_COUNT; i++) {
         *room = recorder->total[i];
         histogram_merge(room, &recorder->live[i]);
-        if (room->count == 0) continue;
-        buffer_printf(out, "%s\"%s\":", comma, operation_name((enum operation)i));
-        put_latency(out, room);
-        comma = ",";
+        if (room->count > 0) put_latency(json, operation_name((enum operation)i), room);
     }
-    buffer_printf(out, "}");
+    json_end(json);
 }
 
-static void put_timeline(struct buffer *out, const struct recorder *recorder)
+static void put_timeline(struct json_writer *json, const struct recorder *recorder)
 {
-    buffer_printf(out, "{\"interval_ns\":%" PRIu64 ",\"intervals\":[", recorder->interval_ns);
+    json_begin_object(json, "timeline");
+    json_put_uint(json, "interval_ns", recorder->interval_ns);
+    json_begin_array(json, "intervals");
     for (uint32_t i = 0; i < recorder->interval_count; i++) {
         const struct interval *interval = &recorder->intervals[i];
-        buffer_printf(out, "%s[%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64 "]", i == 0 ? "" : ",",
-            interval->operations, interval->p50_ns, interval->p99_ns, interval->max_ns);
+        json_begin_array(json, NULL);
+        json_put_uint(json, NULL, interval->operations);
+        json_put_uint(json, NULL, interval->p50_ns);
+        json_put_uint(json, NULL, interval->p99_ns);
+        json_put_uint(json, NULL, interval->max_ns);
+        json_end(json);
     }
-    buffer_printf(out, "],\"columns\":[\"operations\",\"p50_ns\",\"p99_ns\",\"max_ns\"]}");
+    json_end(json);
+    json_put_raw(
+        json, "columns", bytes_of_text("[\"operations\",\"p50_ns\",\"p99_ns\",\"max_ns\"]"));
+    json_end(json);
 }
 
-static void put_result(struct buffer *out, const struct run_result *result, struct histogram *room)
+static void put_round(
+    struct json_writer *json, const struct run_result *result, struct histogram *room)
 {
     const struct round *round = result->shown;
-    buffer_printf(out, "{\"name\":");
-    put_text(out, result->name);
-    buffer_printf(out, ",\"detail\":");
-    put_text(out, result->detail);
-    buffer_printf(out, ",\"note\":");
-    put_text(out, result->note);
-    buffer_printf(out,
-        ",\"load_per_second\":%.1f,\"file_bytes\":%" PRIu64 ",\"data_bytes\":%" PRIu64,
-        result->load_rate, result->file_bytes, result->data_bytes);
-    if (round != NULL) {
-        const struct recorder *recorder = round->recorder;
-        buffer_printf(out,
-            ",\"operations_per_second\":%.1f,\"operations\":%" PRIu64
-            ",\"seconds\":%.6f,\"misses\":%" PRIu64 ",\"unsent\":%" PRIu64,
-            round->rate, recorder->operations, round->seconds, recorder->misses, round->unsent);
-        buffer_printf(out, ",\"rounds\":[");
-        for (uint32_t i = 0; i < result->round_count; i++)
-            buffer_printf(out, "%s%.1f", i == 0 ? "" : ",", result->rounds[i].rate);
-        buffer_printf(out, "],\"cpu_percent\":{\"self\":%.1f,\"server\":%.1f,\"others\":%.1f}",
-            round->cpu_self, round->cpu_server, round->cpu_other);
-        if (recorder->detailed) {
-            buffer_printf(out, ",\"pause_max_ns\":%" PRIu64, recorder->pause_max_ns);
-        }
-        buffer_printf(out, ",\"errors\":{");
-        for (uint32_t i = 0; i < recorder->error_kinds; i++) {
-            buffer_printf(out, "%s", i == 0 ? "" : ",");
-            put_text(out, recorder->errors[i].name);
-            buffer_printf(out, ":{\"count\":%" PRIu64 ",\"example\":", recorder->errors[i].count);
-            put_text(out, recorder->errors[i].example);
-            buffer_printf(out, "}");
-        }
-        recorder_all(recorder, room);
-        buffer_printf(out, "},\"latency_ns\":");
-        put_latency(out, room);
-        buffer_printf(out, ",\"histogram_ns\":");
-        put_histogram(out, room);
-        buffer_printf(out, ",\"by_operation_ns\":");
-        put_operations(out, recorder, room);
-        if (recorder->lag.count > 0) {
-            buffer_printf(out, ",\"send_lag_ns\":");
-            put_latency(out, &recorder->lag);
-        }
-        buffer_printf(out, ",\"timeline\":");
-        put_timeline(out, recorder);
+    const struct recorder *recorder = round->recorder;
+    json_put_real(json, "operations_per_second", round->rate, 1);
+    json_put_uint(json, "operations", recorder->operations);
+    json_put_real(json, "seconds", round->seconds, 6);
+    json_put_uint(json, "misses", recorder->misses);
+    json_put_uint(json, "unsent", round->unsent);
+    json_begin_array(json, "rounds");
+    for (uint32_t i = 0; i < result->round_count; i++)
+        json_put_real(json, NULL, result->rounds[i].rate, 1);
+    json_end(json);
+    json_begin_object(json, "cpu_percent");
+    json_put_real(json, "self", round->cpu_self, 1);
+    json_put_real(json, "server", round->cpu_server, 1);
+    json_put_real(json, "others", round->cpu_other, 1);
+    json_end(json);
+    if (recorder->detailed) json_put_uint(json, "pause_max_ns", recorder->pause_max_ns);
+    json_begin_object(json, "errors");
+    for (uint32_t i = 0; i < recorder->error_kinds; i++) {
+        json_begin_object(json, recorder->errors[i].name);
+        json_put_uint(json, "count", recorder->errors[i].count);
+        json_put_text(json, "example", recorder->errors[i].example);
+        json_end(json);
     }
-    buffer_printf(out, "}");
+    json_end(json);
+    recorder_all(recorder, room);
+    put_latency(json, "latency_ns", room);
+    put_histogram(json, room);
+    put_operations(json, recorder, room);
+    if (recorder->lag.count > 0) put_latency(json, "send_lag_ns", &recorder->lag);
+    put_timeline(json, recorder);
 }
 
-static void put_settings(struct buffer *out, const struct bench_options *options)
+static void put_settings(struct json_writer *json, const struct bench_options *options)
 {
     char text[512];
     options_describe(options, text, sizeof text);
-    buffer_printf(out, "{\"summary\":");
-    put_text(out, text);
-    buffer_printf(out, ",\"workload\":");
-    put_text(out, options->workload_name);
-    buffer_printf(out,
-        ",\"clients\":%u,\"pipeline\":%u,\"rate\":%.1f,\"seconds\":%.3f,\"warmup\":%.3f"
-        ",\"requests\":%" PRIu64 ",\"threads\":%u,\"in_flight\":%u,\"rounds\":%u,\"busy\":%u",
-        options->clients, options->pipeline, (double)options->rate, options->seconds,
-        options->warmup, options->requests, options->threads, options->in_flight, options->rounds,
-        options->busy);
-    buffer_printf(out,
-        ",\"keys\":%" PRIu64 ",\"value_size\":%u,\"random_values\":%s,\"seed\":%" PRIu64
-        ",\"memory\":%" PRIu64 ",\"checkpoint\":%s,\"dirty_percent\":%u}",
-        options->keys, options->value_size, options->random_values ? "true" : "false",
-        options->mix.seed, options->memory, options->checkpoint ? "true" : "false", options->dirty);
+    json_begin_object(json, "settings");
+    json_put_text(json, "summary", text);
+    json_put_text(json, "workload", options->workload_name);
+    json_put_uint(json, "clients", options->clients);
+    json_put_uint(json, "pipeline", options->pipeline);
+    json_put_real(json, "rate", (double)options->rate, 1);
+    json_put_real(json, "seconds", options->seconds, 3);
+    json_put_real(json, "warmup", options->warmup, 3);
+    json_put_uint(json, "requests", options->requests);
+    json_put_uint(json, "threads", options->threads);
+    json_put_uint(json, "in_flight", options->in_flight);
+    json_put_uint(json, "rounds", options->rounds);
+    json_put_uint(json, "busy", options->busy);
+    json_put_uint(json, "keys", options->keys);
+    json_put_uint(json, "value_size", options->value_size);
+    json_put_bool(json, "random_values", options->random_values);
+    json_put_uint(json, "seed", options->mix.seed);
+    json_put_uint(json, "memory", options->memory);
+    json_put_bool(json, "checkpoint", options->checkpoint);
+    json_put_uint(json, "dirty_percent", options->dirty);
+    json_end(json);
 }
 
 bool report_json(const char *file, const struct bench_options *options,
@@ -159,28 +139,30 @@ bool report_json(const char *file, const struct bench_options *options,
     struct histogram *room = malloc(sizeof *room);
     if (room == NULL) return false;
     machine_describe(&machine);
-    buffer_printf(&out, "{\"program\":\"duramen bench\",\"version\":");
-    put_text(&out, release_own.version);
-    buffer_printf(&out, ",\"settings\":");
-    put_settings(&out, options);
-    buffer_printf(&out,
-        ",\"machine\":{\"cores\":%ld,\"memory_bytes\":%" PRIu64 ",\"cpu\":", machine.cores,
-        machine.memory);
-    put_text(&out, machine.cpu);
-    buffer_printf(&out, ",\"kernel\":");
-    put_text(&out, machine.kernel);
-    buffer_printf(&out, "},\"results\":[");
-    for (uint32_t i = 0; i < count; i++) {
-        buffer_printf(&out, "%s", i == 0 ? "" : ",");
-        put_result(&out, &results[i], room);
+    struct json_writer json = json_begin_document(&out);
+    json_put_text(&json, "program", "duramen bench");
+    json_put_text(&json, "version", release_own.version);
+    put_settings(&json, options);
+    json_begin_object(&json, "machine");
+    json_put_int(&json, "cores", machine.cores);
+    json_put_uint(&json, "memory_bytes", machine.memory);
+    json_put_text(&json, "cpu", machine.cpu);
+    json_put_text(&json, "kernel", machine.kernel);
+    json_end(&json);
+    json_begin_array(&json, "results");
+    for (const struct run_result *result = results; result < results + count; result++) {
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "name", result->name);
+        json_put_text(&json, "detail", result->detail);
+        json_put_text(&json, "note", result->note);
+        json_put_real(&json, "load_per_second", result->load_rate, 1);
+        json_put_uint(&json, "file_bytes", result->file_bytes);
+        json_put_uint(&json, "data_bytes", result->data_bytes);
+        if (result->shown != NULL) put_round(&json, result, room);
+        json_end(&json);
     }
-    enum err last = buffer_printf(&out, "]}\n");
+    json_end(&json);
+    json_end_document(&json);
     free(room);
-
-    bool fine = last == OK;
-    FILE *to = output_open(file);
-    fine = fine && to != NULL && fwrite(out.at, 1, out.size, to) == out.size;
-    fine = to != NULL && output_close(to) && fine;
-    buffer_deinit(&out);
-    return fine;
+    return output_save(file, &out);
 }

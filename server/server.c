@@ -17,6 +17,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
 #include "base/logger.h"
 #include "base/output.h"
 #include "cluster/call/messages.h"
@@ -715,7 +716,6 @@ static void set_limits(struct server *server)
         .unauthenticated = true};
 }
 
-/* The addresses are the system's own texts, with nothing that JSON would escape. */
 static void print_ready(const struct server *server)
 {
     const struct server_tls *tls = server->tls;
@@ -723,19 +723,23 @@ static void print_ready(const struct server *server)
         {"http", "http", server->http_text}, {"peer", "peer", server->peer_text},
         {"tls-resp", "tls_resp", tls != NULL ? tls->resp.text : "off"},
         {"tls-http", "tls_http", tls != NULL ? tls->http.text : "off"}};
-    bool json = output_json();
+    struct buffer line = {0};
     output_begin_stream();
-    fputs(json ? "{\"ready\":true" : "ready", stdout);
-    for (size_t i = 0; i < (json || tls != NULL ? 5u : 3u); i++) {
-        const char *name = addresses[i][json], *address = addresses[i][2];
-        if (json && strcmp(address, "off") == 0) {
-            printf(",\"%s\":null", name);
-        } else {
-            printf(json ? ",\"%s\":\"%s\"" : " %s=%s", name, address);
+    if (output_json()) {
+        struct json_writer json = json_begin_document(&line);
+        json_put_bool(&json, "ready", true);
+        for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+            const char *address = addresses[i][2];
+            json_put_text(&json, addresses[i][1], strcmp(address, "off") == 0 ? NULL : address);
         }
+        json_end_document(&json);
+    } else {
+        buffer_printf(&line, "ready");
+        for (size_t i = 0; i < (tls != NULL ? 5u : 3u); i++)
+            buffer_printf(&line, " %s=%s", addresses[i][0], addresses[i][2]);
+        buffer_printf(&line, "\n");
     }
-    puts(json ? "}" : "");
-    fflush(stdout);
+    output_save("-", &line);
 }
 
 static int serve(struct server *server)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/buffer.h"
+#include "base/json_writer.h"
 #include "base/output.h"
 #include "sim/sim_chord.h"
 
@@ -117,17 +118,6 @@ static void print_table(
         result->broken[0] == '\0' ? "" : " ", result->broken);
 }
 
-static bool write_file(const char *path, struct buffer *text)
-{
-    struct bytes bytes = buffer_view(text);
-    FILE *file = text->failed ? NULL : output_open(path);
-    bool written = file != NULL && fwrite(bytes.at, 1, bytes.size, file) == bytes.size;
-    if (file != NULL && !output_close(file)) written = false;
-    if (!written) output_unwritable("sim", path);
-    buffer_deinit(text);
-    return written;
-}
-
 static uint32_t hops_end(const struct sim_chord_result *result)
 {
     uint32_t end = CHORD_SIM_HOPS;
@@ -140,27 +130,37 @@ static bool write_json(const char *path, const struct sim_chord_options *options
     const struct sim_chord_result *result)
 {
     struct buffer out = {0};
-    buffer_printf(&out,
-        "{\"scenario\":\"chord\",\"seed\":%" PRIu64 ",\"nodes\":%u,\"half_life_s\":%u,"
-        "\"churn_ms\":%" PRIu64 ",\"lookups\":%" PRIu64 ",\"wrong\":%" PRIu64 ",\"late\":%" PRIu64
-        ",\"retried\":%" PRIu64 ",\"abandoned\":%" PRIu64 ",\"right_percent\":%.4f,",
-        options->seed, options->nodes, options->half_life_s, options->churn_ms, result->lookups,
-        result->wrong, result->late, result->retried, result->abandoned, right_percent(result));
-    buffer_printf(&out,
-        "\"hops_mean\":%.4f,\"hops_p99\":%u,\"state_max\":%u,\"state_mean\":%.2f,"
-        "\"messages_per_lookup\":%.3f,\"upkeep_messages_per_node_s\":%.3f,",
-        sim_chord_hops_mean(result), sim_chord_hops_p99(result), result->state_max,
-        result->state_mean, per_lookup(result), upkeep(options, result));
-    buffer_printf(&out,
-        "\"joins\":%" PRIu64 ",\"leaves\":%" PRIu64 ",\"crashes\":%" PRIu64 ",\"steps\":%" PRIu64
-        ",\"converged\":%s,\"converged_ms\":%" PRIu64 ",\"invariant\":%s,\"hops\":[",
-        result->joins, result->leaves, result->crashes, result->steps,
-        result->converged ? "true" : "false", result->converged_ms,
-        result->broken[0] == '\0' ? "true" : "false");
+    struct json_writer json = json_begin_document(&out);
+    json_put_text(&json, "scenario", "chord");
+    json_put_uint(&json, "seed", options->seed);
+    json_put_uint(&json, "nodes", options->nodes);
+    json_put_uint(&json, "half_life_s", options->half_life_s);
+    json_put_uint(&json, "churn_ms", options->churn_ms);
+    json_put_uint(&json, "lookups", result->lookups);
+    json_put_uint(&json, "wrong", result->wrong);
+    json_put_uint(&json, "late", result->late);
+    json_put_uint(&json, "retried", result->retried);
+    json_put_uint(&json, "abandoned", result->abandoned);
+    json_put_real(&json, "right_percent", right_percent(result), 4);
+    json_put_real(&json, "hops_mean", sim_chord_hops_mean(result), 4);
+    json_put_uint(&json, "hops_p99", sim_chord_hops_p99(result));
+    json_put_uint(&json, "state_max", result->state_max);
+    json_put_real(&json, "state_mean", result->state_mean, 2);
+    json_put_real(&json, "messages_per_lookup", per_lookup(result), 3);
+    json_put_real(&json, "upkeep_messages_per_node_s", upkeep(options, result), 3);
+    json_put_uint(&json, "joins", result->joins);
+    json_put_uint(&json, "leaves", result->leaves);
+    json_put_uint(&json, "crashes", result->crashes);
+    json_put_uint(&json, "steps", result->steps);
+    json_put_bool(&json, "converged", result->converged);
+    json_put_uint(&json, "converged_ms", result->converged_ms);
+    json_put_bool(&json, "invariant", result->broken[0] == '\0');
+    json_begin_array(&json, "hops");
     for (uint32_t hops = 0; hops < hops_end(result); hops++)
-        buffer_printf(&out, "%s%" PRIu64, hops == 0 ? "" : ",", result->hops[hops]);
-    buffer_printf(&out, "]}\n");
-    return write_file(path, &out);
+        json_put_uint(&json, NULL, result->hops[hops]);
+    json_end(&json);
+    json_end_document(&json);
+    return output_save(path, &out) || output_unwritable("sim", path);
 }
 
 /* How many lookups took how many hops, as bars, with the mean that was promised. */
@@ -198,7 +198,7 @@ static bool write_plot(const char *path, const struct sim_chord_options *options
         "<text x=\"%.1f\" y=\"%d\" fill=\"#d1495b\">1/2 log2 N + 1</text>\n"
         "<text x=\"%d\" y=\"%d\" text-anchor=\"middle\">nodes asked</text>\n</svg>\n",
         bound, bound, TOP, BOTTOM, bound + 6, TOP + 12, (LEFT + RIGHT) / 2, BOTTOM + 42);
-    return write_file(path, &out);
+    return output_save(path, &out) || output_unwritable("sim", path);
 }
 
 int sim_chord_command(const struct sim_chord_arguments *arguments)

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json_writer.h"
 #include "base/output.h"
 #include "sim/sim_directory.h"
 
@@ -59,22 +60,29 @@ static bool measure(const struct row *row, uint64_t seed, uint32_t vertices,
 static bool write_json(const struct sim_directory_options *options,
     const struct sim_directory_result *result, struct sim_directory_cost costs[ROWS][LOADS])
 {
-    FILE *file = output_open(options->json);
-    if (file == NULL) return false;
-    fprintf(file,
-        "{\"seed\":%" PRIu64 ",\"runs\":%" PRIu32 ",\"grants\":%" PRIu64 ",\"repairs\":%" PRIu64
-        ",\"needless_repairs\":%" PRIu64 ",\"vertices\":%" PRIu32 ",\"costs\":[",
-        options->seed, options->runs, result->grants, result->repairs, result->needless,
-        options->vertices);
+    struct buffer out = {0};
+    struct json_writer json = json_begin_document(&out);
+    json_put_uint(&json, "seed", options->seed);
+    json_put_uint(&json, "runs", options->runs);
+    json_put_uint(&json, "grants", result->grants);
+    json_put_uint(&json, "repairs", result->repairs);
+    json_put_uint(&json, "needless_repairs", result->needless);
+    json_put_uint(&json, "vertices", options->vertices);
+    json_begin_array(&json, "costs");
     for (int i = 0; i < ROWS * LOADS; i++) {
         const struct row *row = &rows[i / LOADS];
         const struct sim_directory_cost *cost = &costs[i / LOADS][i % LOADS];
-        fprintf(file,
-            "%s{\"policy\":\"%s\",\"tree\":\"%s\",\"load\":\"%s\",\"hops\":%.3f,\"way\":%.3f}",
-            i == 0 ? "" : ",", policy_of(row), row->tree, loads[i % LOADS], cost->hops, cost->way);
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "policy", policy_of(row));
+        json_put_text(&json, "tree", row->tree);
+        json_put_text(&json, "load", loads[i % LOADS]);
+        json_put_real(&json, "hops", cost->hops, 3);
+        json_put_real(&json, "way", cost->way, 3);
+        json_end(&json);
     }
-    fprintf(file, "]}\n");
-    return output_close(file);
+    json_end(&json);
+    json_end_document(&json);
+    return output_save(options->json, &out);
 }
 
 static bool print_costs(

@@ -1,47 +1,46 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/json_writer.h"
+#include "base/output.h"
 #include "sim/sim_directory.h"
 
 /* The dashboard goes through such a file as through the history of a key. */
 
-static void put_vertices(FILE *file, const struct sim_directory_trace *trace)
+static void put_machine(struct json_writer *json, const char *name, uint32_t vertex)
 {
-    for (size_t i = 0; i < trace->vertices.count; i++) {
-        const struct directory_vertex *vertex = &trace->vertices.at[i];
-        fprintf(file,
-            "%s{\"group\":%" PRIu32 ",\"machine\":\"v%" PRIu32
-            "\",\"role\":\"%s\",\"link\":%" PRIu32 ",\"held\":%s,\"answered\":true,\"waiting\":0}",
-            i == 0 ? "" : ",\n", vertex->self, vertex->self, vertex->owns ? "owner" : "idle",
-            vertex->parent, vertex->held ? "true" : "false");
-    }
+    char machine[16];
+    snprintf(machine, sizeof machine, "v%" PRIu32, vertex);
+    json_put_text(json, name, machine);
 }
 
-static void put_event(FILE *file, const struct sim_directory_event *event)
+static void put_vertex(struct json_writer *json, const struct directory_vertex *vertex)
 {
-    fprintf(file, "{\"at_ms\":%" PRIu64 ",", event->at_ms);
-    switch (event->kind) {
-    case SIM_ASKED:
-        fprintf(file, "\"by\":%" PRIu64 ",\"from\":%" PRIu32 ",\"to\":%" PRIu32 "}", event->number,
-            event->from, event->to);
-        break;
-    case SIM_GRANTED:
-        fprintf(file, "\"epoch\":%" PRIu64 ",\"group\":%" PRIu32 ",\"machine\":\"v%" PRIu32 "\"}",
-            event->number, event->to, event->to);
-        break;
-    case SIM_MOVED:
-        fprintf(file, "\"from\":%" PRIu32 ",\"to\":%" PRIu32 "}", event->from, event->to);
-        break;
-    }
+    json_begin_object(json, NULL);
+    json_put_uint(json, "group", vertex->self);
+    put_machine(json, "machine", vertex->self);
+    json_put_text(json, "role", vertex->owns ? "owner" : "idle");
+    json_put_uint(json, "link", vertex->parent);
+    json_put_bool(json, "held", vertex->held);
+    json_put_bool(json, "answered", true);
+    json_put_uint(json, "waiting", 0);
+    json_end(json);
 }
 
-static const char *owner_of(const struct sim_directory_trace *trace, char text[16])
+static void put_event(struct json_writer *json, const struct sim_directory_event *event)
 {
-    for (size_t i = 0; i < trace->vertices.count; i++) {
-        const struct directory_vertex *vertex = &trace->vertices.at[i];
-        if (vertex->owns) snprintf(text, 16, "\"v%" PRIu32 "\"", vertex->self);
+    json_begin_object(json, NULL);
+    json_put_uint(json, "at_ms", event->at_ms);
+    if (event->kind == SIM_ASKED) json_put_uint(json, "by", event->number);
+    if (event->kind == SIM_GRANTED) {
+        json_put_uint(json, "epoch", event->number);
+        json_put_uint(json, "group", event->to);
+        put_machine(json, "machine", event->to);
+    } else {
+        json_put_uint(json, "from", event->from);
+        json_put_uint(json, "to", event->to);
     }
-    return text;
+    json_end(json);
 }
 
 bool sim_directory_write_trace(
@@ -50,28 +49,39 @@ bool sim_directory_write_trace(
     static const char *const lists[] = {
         [SIM_ASKED] = "requests", [SIM_GRANTED] = "owners", [SIM_MOVED] = "moves"};
     const struct sim_directory_trace *trace = result->trace;
-    char owner[16] = "null";
-    FILE *file = fopen(path, "w");
-    if (file == NULL) return false;
-    fprintf(file,
-        "{\"key\":\"seed %" PRIu64
-        "\",\"bucket\":\"simulation\",\"policy\":\"%s\",\"state\":\"free\","
-        "\"epoch\":0,\"ttl_ms\":0,\"owner\":%s,\"queue\":[],\"repairs\":%" PRIu64
-        ",\"repairing\":false,\n\"vertices\":[",
-        seed, directory_policy_name(trace->policy), owner_of(trace, owner), result->repairs);
-    put_vertices(file, trace);
-    fprintf(file, "],\n\"history\":{");
-    for (int kind = SIM_ASKED; kind <= SIM_MOVED; kind++) {
-        const char *between = "";
-        fprintf(file, "%s\"%s\":[", kind == SIM_ASKED ? "" : ",\n", lists[kind]);
-        for (size_t i = 0; i < trace->events.count; i++) {
-            if ((int)trace->events.at[i].kind != kind) continue;
-            fprintf(file, "%s", between);
-            put_event(file, &trace->events.at[i]);
-            between = ",\n";
-        }
-        fprintf(file, "]");
+    const struct directory_vertex *owner = NULL;
+    for (size_t i = 0; i < trace->vertices.count; i++) {
+        if (trace->vertices.at[i].owns) owner = &trace->vertices.at[i];
     }
-    fprintf(file, "}}\n");
-    return fclose(file) == 0;
+    char key[32];
+    snprintf(key, sizeof key, "seed %" PRIu64, seed);
+    struct buffer out = {0};
+    struct json_writer json = json_begin_document(&out);
+    json_put_text(&json, "key", key);
+    json_put_text(&json, "bucket", "simulation");
+    json_put_text(&json, "policy", directory_policy_name(trace->policy));
+    json_put_text(&json, "state", "free");
+    json_put_uint(&json, "epoch", 0);
+    json_put_uint(&json, "ttl_ms", 0);
+    if (owner != NULL) put_machine(&json, "owner", owner->self);
+    if (owner == NULL) json_put_null(&json, "owner");
+    json_begin_array(&json, "queue");
+    json_end(&json);
+    json_put_uint(&json, "repairs", result->repairs);
+    json_put_bool(&json, "repairing", false);
+    json_begin_array(&json, "vertices");
+    for (size_t i = 0; i < trace->vertices.count; i++)
+        put_vertex(&json, &trace->vertices.at[i]);
+    json_end(&json);
+    json_begin_object(&json, "history");
+    for (int kind = SIM_ASKED; kind <= SIM_MOVED; kind++) {
+        json_begin_array(&json, lists[kind]);
+        for (size_t i = 0; i < trace->events.count; i++) {
+            if ((int)trace->events.at[i].kind == kind) put_event(&json, &trace->events.at[i]);
+        }
+        json_end(&json);
+    }
+    json_end(&json);
+    json_end_document(&json);
+    return output_save(path, &out);
 }

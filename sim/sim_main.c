@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/io.h"
+#include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/map/map.h"
 #include "cluster/map/place.h"
@@ -307,15 +308,12 @@ static int run_seeds(struct arguments arguments)
 static int write_outcome(const struct arguments *arguments, int code)
 {
     if (arguments->json == NULL) return code;
-    FILE *file = output_open(arguments->json);
-    if (file != NULL) {
-        fprintf(file, "{\"seed\":%" PRIu64 ",\"outcome\":\"%s\"}\n", arguments->seed,
-            code == 0                   ? "ok"
-                : code == EXIT_LIVENESS ? "stuck"
-                                        : "unsafe");
-    }
-    bool written =
-        (file != NULL && output_close(file)) || output_unwritable("sim", arguments->json);
+    struct buffer out = {0};
+    struct json_writer json = json_begin_document(&out);
+    json_put_uint(&json, "seed", arguments->seed);
+    json_put_text(&json, "outcome", code == 0 ? "ok" : code == EXIT_LIVENESS ? "stuck" : "unsafe");
+    json_end_document(&json);
+    bool written = output_save(arguments->json, &out) || output_unwritable("sim", arguments->json);
     return written || code != 0 ? code : EXIT_FAILURE;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/json_writer.h"
 #include "base/output.h"
 #include "cluster/map/place.h"
 
@@ -114,18 +115,22 @@ static void print_row(const char *what, uint32_t nodes, const struct figures *fi
 static bool write_json(const struct sim_placement_options *options, const struct figures *grown,
     const struct figures *joined, const struct figures *left)
 {
-    FILE *file = output_open(options->json);
-    if (file == NULL) return false;
-    fprintf(file,
-        "{\"nodes\":%" PRIu32 ",\"ranges\":%" PRIu32 ",\"replicas\":%" PRIu32
-        ",\"copies_min\":%" PRIu32 ",\"copies_max\":%" PRIu32 ",\"leaders_min\":%" PRIu32
-        ",\"leaders_max\":%" PRIu32 ",\"moved\":%" PRIu64 ",\"moved_ideal\":%" PRIu64
-        ",\"leaders_moved\":%" PRIu64 ",\"leave_moved\":%" PRIu64 ",\"leave_moved_ideal\":%" PRIu64
-        "}\n",
-        options->nodes, options->ranges, options->replicas, grown->copies_min, grown->copies_max,
-        grown->leads_min, grown->leads_max, joined->moved, joined->least, joined->handed_over,
-        left->moved, left->least);
-    return output_close(file);
+    struct buffer out = {0};
+    struct json_writer json = json_begin_document(&out);
+    json_put_uint(&json, "nodes", options->nodes);
+    json_put_uint(&json, "ranges", options->ranges);
+    json_put_uint(&json, "replicas", options->replicas);
+    json_put_uint(&json, "copies_min", grown->copies_min);
+    json_put_uint(&json, "copies_max", grown->copies_max);
+    json_put_uint(&json, "leaders_min", grown->leads_min);
+    json_put_uint(&json, "leaders_max", grown->leads_max);
+    json_put_uint(&json, "moved", joined->moved);
+    json_put_uint(&json, "moved_ideal", joined->least);
+    json_put_uint(&json, "leaders_moved", joined->handed_over);
+    json_put_uint(&json, "leave_moved", left->moved);
+    json_put_uint(&json, "leave_moved_ideal", left->least);
+    json_end_document(&json);
+    return output_save(options->json, &out);
 }
 
 static bool is_even(const struct figures *figures)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/json_writer.h"
 #include "base/output.h"
 #include "base/prng.h"
 #include "cluster/node/join.h"
@@ -445,21 +446,23 @@ void sim_scale_run(const struct sim_scale_options *options, struct sim_scale_res
 static int write_json(
     const struct sim_scale_options *options, const struct sim_scale_result *result)
 {
-    FILE *file = output_open(options->json);
-    if (file == NULL) {
-        output_unwritable("sim", options->json);
-        return 1;
-    }
-    fprintf(file,
-        "{\"nodes\":%u,\"ranges\":%u,\"ok\":%s,\"joined_s\":%.2f,\"frames_per_second\":%.1f,"
-        "\"frames_per_second_most\":%.1f,\"bytes_per_second\":%.0f,\"bytes_per_second_most\":%.0f,"
-        "\"informed\":%u,\"table_copies\":%llu,\"memory\":%llu,\"led_again_s\":%.2f,"
-        "\"known_s\":%.2f}\n",
-        options->nodes, options->ranges, result->outcome == SIM_OK ? "true" : "false",
-        result->joined_s, result->frames_mean, result->frames_most, result->bytes_mean,
-        result->bytes_most, result->informed, (unsigned long long)result->table_copies,
-        (unsigned long long)result->memory, result->led_again_s, result->known_s);
-    return output_close(file) || output_unwritable("sim", options->json) ? 0 : 1;
+    struct buffer out = {0};
+    struct json_writer json = json_begin_document(&out);
+    json_put_uint(&json, "nodes", options->nodes);
+    json_put_uint(&json, "ranges", options->ranges);
+    json_put_bool(&json, "ok", result->outcome == SIM_OK);
+    json_put_real(&json, "joined_s", result->joined_s, 2);
+    json_put_real(&json, "frames_per_second", result->frames_mean, 1);
+    json_put_real(&json, "frames_per_second_most", result->frames_most, 1);
+    json_put_real(&json, "bytes_per_second", result->bytes_mean, 0);
+    json_put_real(&json, "bytes_per_second_most", result->bytes_most, 0);
+    json_put_uint(&json, "informed", result->informed);
+    json_put_uint(&json, "table_copies", result->table_copies);
+    json_put_uint(&json, "memory", result->memory);
+    json_put_real(&json, "led_again_s", result->led_again_s, 2);
+    json_put_real(&json, "known_s", result->known_s, 2);
+    json_end_document(&json);
+    return output_save(options->json, &out) || output_unwritable("sim", options->json) ? 0 : 1;
 }
 
 int sim_scale(const struct sim_scale_options *options)

@@ -83,9 +83,12 @@ static int run_del(const struct command_line *line)
     } while (outcome == CLIENT_UNAVAILABLE && del.done > before);
     free(del.words);
     bool absent = outcome == CLIENT_DONE && del.deleted == 0;
-    if (outcome == CLIENT_DONE && !(absent && output_json())) {
-        buffer_printf(&job->out, output_json() ? "{\"deleted\":%llu}\n" : "%llu\n",
-            (unsigned long long)del.deleted);
+    if (outcome == CLIENT_DONE && !output_json()) {
+        buffer_printf(&job->out, "%llu\n", (unsigned long long)del.deleted);
+    } else if (outcome == CLIENT_DONE && !absent) {
+        struct json_writer json = json_begin_document(&job->out);
+        json_put_uint(&json, "deleted", del.deleted);
+        json_end_document(&json);
     } else if (outcome != CLIENT_DONE && del.done > 0) {
         char *detail = job->resp.detail;
         snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),

@@ -2,7 +2,6 @@
 #include <unistd.h>
 
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 #include "server/http/json_answer.h"
 
@@ -44,7 +43,8 @@ static enum client_outcome read_collection(struct get *get)
     outcome = ask(job, reads[i] + 1);
     if (outcome != CLIENT_DONE) return outcome;
     rest = job->resp.reply;
-    if (json_answer(&get->value, &rest) != OK) return keys_strange(job);
+    if (json_answer(&(struct json_writer){.out = &get->value}, NULL, &rest) != OK)
+        return keys_strange(job);
     /* only a stream can be empty; any other has gone meanwhile */
     bool gone = get->value.size == 2 && strcmp(reads[i][0], "stream") != 0;
     if (!gone) snprintf(get->type, sizeof get->type, "%s", reads[i][0]);
@@ -88,12 +88,11 @@ static void show(struct get *get)
     if (!string) value = text_without_end(value);
     if (get->value.failed) out->failed = true;
     if (output_json()) {
-        buffer_printf(out, "{");
-        json_bytes_member(out, "key", buffer_view(&job->key));
-        keys_put_value(job, bytes_of_text(get->type), value);
-        if (!string) buffer_printf(out, ",\"value\":");
-        if (!string) key_text_put(out, value, FORM_BYTES);
-        buffer_printf(out, "}\n");
+        struct json_writer json = json_begin_document(out);
+        json_put_bytes(&json, "key", buffer_view(&job->key));
+        keys_put_value(job, &json, bytes_of_text(get->type), value);
+        if (!string) json_put_raw(&json, "value", value);
+        json_end_document(&json);
         return;
     }
     enum key_form form = keys_form(job);

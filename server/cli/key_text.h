@@ -16,7 +16,7 @@ enum key_form {
 };
 
 void key_text_put(struct buffer *out, struct bytes bytes, enum key_form form);
-/* Reads a member of json_bytes_member() into `out`, in place of what that had. False: there is none. */
+/* Reads a member of json_put_bytes() into `out`, in place of what that had. False: there is none. */
 bool key_text_get_member(const json_t *object, const char *name, struct buffer *out);
 /* Appends the bytes that pairs of hex digits stand for; white space is skipped. False: that is not what it has. */
 bool key_text_from_hex(struct buffer *out, struct bytes text) MUST_CHECK;

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 
 void keys_take_key(const struct command_line *line, const char *word, struct buffer *out)
 {
@@ -122,15 +121,14 @@ enum key_form keys_form(const struct keys_job *job)
     return job->input->raw ? FORM_BYTES : job->input->hex ? FORM_HEX : FORM_FIELD;
 }
 
-void keys_put_value(struct keys_job *job, struct bytes type, struct bytes value)
+void keys_put_value(
+    struct keys_job *job, struct json_writer *json, struct bytes type, struct bytes value)
 {
     struct buffer *out = &job->out;
     bool string = bytes_is_word(type, "string");
-    if (output_json()) {
-        buffer_printf(out, ",\"type\":");
-        (void)!json_quote(out, type); /* `out` remembers */
-        if (string) buffer_printf(out, ",");
-        if (string) json_bytes_member(out, "value", value);
+    if (json != NULL) {
+        json_put_string(json, "type", type);
+        if (string) json_put_bytes(json, "value", value);
     } else {
         buffer_printf(out, string ? "\t" : "\t(");
         key_text_put(out, string ? value : type, string ? keys_form(job) : FORM_FIELD);

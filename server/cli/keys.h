@@ -1,6 +1,7 @@
 #ifndef SERVER_CLI_KEYS_H
 #define SERVER_CLI_KEYS_H
 
+#include "base/json_writer.h"
 #include "server/cli/key_text.h"
 #include "server/cli/operator.h"
 
@@ -63,8 +64,10 @@ enum client_outcome keys_strange(struct keys_job *job);
 
 /* How the flags want a key or a value in a line. */
 enum key_form keys_form(const struct keys_job *job);
-/* Appends what a key has: with --json members, else a tab and a field. Only a "string" has a `value`. */
-void keys_put_value(struct keys_job *job, struct bytes type, struct bytes value);
+/* Writes what a key has: as members of `json`, or as a tab and a field if that is NULL. Only a "string" has a
+ * `value`. */
+void keys_put_value(
+    struct keys_job *job, struct json_writer *json, struct bytes type, struct bytes value);
 /* Writes `out`. False: that fails, perhaps only because nobody reads any more. */
 bool keys_flush(struct keys_job *job);
 

@@ -13,6 +13,7 @@
 #include "cluster/call/command.h"
 #include "cluster/map/release.h"
 #include "server/cli/cli.h"
+#include "server/cli/result.h"
 #include "server/server.h"
 #include "sim/sim.h"
 
@@ -21,7 +22,8 @@
 static int run_version(const struct command_line *line)
 {
     (void)line;
-    printf(output_json() ? "{\"version\":\"%s\"}\n" : "duramen %s\n", release_own.version);
+    if (output_json()) return result_print(json_pack("{ss}", "version", release_own.version));
+    printf("duramen %s\n", release_own.version);
     return CLI_DONE;
 }
 

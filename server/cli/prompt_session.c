@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
+#include "base/json_writer.h"
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/codec/resp.h"
 
 enum { SLICE_MS = 100, WAITING_SILENCE_S = 10 };
@@ -86,12 +86,10 @@ static enum session_result print_failure(struct prompt_session *session)
     if (session->quiet_errors) return SESSION_FAILED;
     resp_error(&reply, "%s", session->error);
     if (session->style == SHOW_JSON) {
-        buffer_printf(&text, "{\"error\":{\"code\":\"%s\",\"message\":",
-            session->code[0] != '\0' ? session->code : "failed");
         struct buffer plain = {0};
-        text.failed |= !show_reply(&plain, buffer_view(&reply), SHOW_HEX) ||
-            json_quote(&text, text_without_end(buffer_view(&plain))) != OK;
-        buffer_printf(&text, "}}\n");
+        text.failed = !show_reply(&plain, buffer_view(&reply), SHOW_HEX);
+        json_error_document(&text, session->code[0] != '\0' ? session->code : "failed",
+            text_without_end(buffer_view(&plain)));
         buffer_deinit(&plain);
     } else {
         text.failed = !show_reply(&text, buffer_view(&reply), session->style);

@@ -152,7 +152,9 @@ bool show_reply(struct buffer *out, struct bytes reply, enum show_style style)
         put_report(out, piece.text);
         return true;
     }
-    bool good = style == SHOW_JSON ? json_answer(out, &reply) == OK : put_typed(out, &reply, 0, 0);
+    struct json_writer json = {.out = out};
+    bool good =
+        style == SHOW_JSON ? json_answer(&json, NULL, &reply) == OK : put_typed(out, &reply, 0, 0);
     buffer_printf(out, "\n");
     return good;
 }

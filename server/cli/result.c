@@ -3,7 +3,6 @@
 #include <stdarg.h>
 
 #include "base/escape.h"
-#include "cluster/codec/json_quote.h"
 #include "server/cli/cli.h"
 #include "storage/archive/backup.h"
 
@@ -11,7 +10,8 @@ json_t *result_text(const char *text)
 {
     if (text == NULL) return json_null();
     struct buffer quoted = {0};
-    json_t *string = json_quote(&quoted, bytes_of_text(text)) == OK
+    escape_quoted(&quoted, bytes_of_text(text));
+    json_t *string = !quoted.failed
         ? json_loadb((const char *)quoted.at, quoted.size, JSON_DECODE_ANY, NULL)
         : NULL;
     buffer_deinit(&quoted);

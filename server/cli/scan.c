@@ -1,7 +1,6 @@
 #include <stdio.h>
 
 #include "base/base64.h"
-#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
 /* `duramen scan`: a page at a time, each behind the last key that was printed; so any node can go on, through either
@@ -27,11 +26,17 @@ static void show(struct scan *scan, struct bytes key, struct bytes type, struct 
 {
     struct keys_job *job = &scan->job;
     if (page_keys(scan) == 0) return;
-    if (output_json()) buffer_printf(&job->out, "{");
-    if (output_json()) json_bytes_member(&job->out, "key", key);
-    if (!output_json()) key_text_put(&job->out, key, keys_form(job));
-    if (job->input->values) keys_put_value(job, type, value);
-    buffer_printf(&job->out, output_json() ? "}\n" : "\n");
+    struct json_writer json = {.out = &job->out};
+    if (output_json()) {
+        json_begin_object(&json, NULL);
+        json_put_bytes(&json, "key", key);
+        if (job->input->values) keys_put_value(job, &json, type, value);
+        json_end(&json);
+    } else {
+        key_text_put(&job->out, key, keys_form(job));
+        if (job->input->values) keys_put_value(job, NULL, type, value);
+    }
+    buffer_printf(&job->out, "\n");
     scan->count++;
     buffer_reset(&scan->last, KEY_SIZE_MAX);
     key_text_put(&scan->last, key, FORM_BYTES);

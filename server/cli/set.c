@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "base/input.h"
-#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
 /* `duramen set` and `duramen put`. The write goes to another node only if it is certain that the first has not applied
@@ -140,9 +139,10 @@ static int run_set(const struct command_line *line)
             nodes->bucket, nodes->bucket);
     }
     if (outcome == CLIENT_DONE && output_json()) {
-        buffer_printf(&job->out, "{");
-        json_bytes_member(&job->out, "key", buffer_view(&job->key));
-        buffer_printf(&job->out, ",\"bytes\":%zu}\n", set.value.size);
+        struct json_writer json = json_begin_document(&job->out);
+        json_put_bytes(&json, "key", buffer_view(&job->key));
+        json_put_uint(&json, "bytes", set.value.size);
+        json_end_document(&json);
     } else if (outcome == CLIENT_DONE) {
         buffer_printf(&job->out, "OK\n");
     }

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "server/cli/keys.h"
 
 /* `duramen watch`: a changefeed (docs/WATCH.md) as lines.
@@ -72,17 +71,14 @@ static bool is(const struct event *event, const char *name)
 
 static void put_json(struct keys_job *job, const struct event *event, bool change)
 {
-    struct buffer *out = &job->out;
-    buffer_printf(out, "{");
-    json_bytes_member(out, "event", event->name);
-    buffer_printf(out, ",");
-    if (change) json_bytes_member(out, "key", event->key);
-    if (change) buffer_printf(out, ",\"version\":%lld", (long long)event->version);
-    if (is(event, "put")) keys_put_value(job, event->type, event->value);
-    if (is(event, "reset")) json_bytes_member(out, "reason", event->reason);
-    if (!is(event, "position")) buffer_printf(out, ",");
-    json_bytes_member(out, "position", event->position);
-    buffer_printf(out, "}\n");
+    struct json_writer json = json_begin_document(&job->out);
+    json_put_bytes(&json, "event", event->name);
+    if (change) json_put_bytes(&json, "key", event->key);
+    if (change) json_put_int(&json, "version", event->version);
+    if (is(event, "put")) keys_put_value(job, &json, event->type, event->value);
+    if (is(event, "reset")) json_put_bytes(&json, "reason", event->reason);
+    json_put_bytes(&json, "position", event->position);
+    json_end_document(&json);
 }
 
 static void put_text(struct keys_job *job, const struct event *event)
@@ -93,7 +89,7 @@ static void put_text(struct keys_job *job, const struct event *event)
         if (!is(event, "clear")) buffer_printf(out, "\t");
         if (is(event, "reset")) key_text_put(out, event->reason, FORM_FIELD);
         if (is(event, "put") || is(event, "delete")) key_text_put(out, event->key, keys_form(job));
-        if (is(event, "put")) keys_put_value(job, event->type, event->value);
+        if (is(event, "put")) keys_put_value(job, NULL, event->type, event->value);
         buffer_printf(out, "\n");
     }
     if (!job->input->positions) return;

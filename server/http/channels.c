@@ -24,8 +24,9 @@ void request_publish(struct request *request)
     } else if (piece.type == ANSWER_ERROR) {
         request->outcome = outcome_of_reply(request, piece.text);
     } else {
-        (void)buffer_printf(&request->value, "{\"receivers\":%lld}\n", (long long)piece.number);
-        request->outcome = outcome_page(request);
+        struct json_writer json = json_begin_document(&request->value);
+        json_put_int(&json, "receivers", piece.number);
+        request_end_json(request, &json);
     }
 }
 
@@ -48,17 +49,12 @@ static enum err write_message(struct buffer *out, struct bytes message)
     struct answer_piece array, word;
     if (!resp_format(2)->take(&message, &array) || !resp_format(2)->take(&message, &word))
         return ERR_INVALID;
-    TRY(buffer_append(out, "{", 1));
-    if (array.number == 4) {
-        TRY(buffer_printf(out, "\"pattern\":"));
-        TRY(json_answer(out, &message));
-        TRY(buffer_append(out, ",", 1));
-    }
-    TRY(buffer_printf(out, "\"channel\":"));
-    TRY(json_answer(out, &message));
-    TRY(buffer_printf(out, ",\"message\":"));
-    TRY(json_answer(out, &message));
-    return buffer_append(out, "}", 1);
+    struct json_writer json = json_begin_document(out);
+    if (array.number == 4) TRY(json_answer(&json, "pattern", &message));
+    TRY(json_answer(&json, "channel", &message));
+    TRY(json_answer(&json, "message", &message));
+    json_end(&json);
+    return out->failed ? ERR_NOMEM : OK;
 }
 
 static void on_push(struct op_client *client, struct bytes message)

@@ -1,7 +1,6 @@
 #include <stdio.h>
 
 #include "base/base64.h"
-#include "base/text.h"
 #include "cluster/codec/versioned.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/op/once.h"
@@ -199,7 +198,7 @@ static struct outcome outcome_of_key(struct request *request, const struct versi
 static void write_collection(struct request *request, struct bytes elements)
 {
     struct buffer json = {0};
-    enum err err = json_answer(&json, &elements);
+    enum err err = json_answer(&(struct json_writer){.out = &json}, NULL, &elements);
     if (err != OK) request->outcome = outcome_err(err);
     if (err == OK && request_has_room(request, json.size, json.size)) {
         request->value = json;
@@ -249,14 +248,10 @@ void request_run_key(struct request *request)
 /* {"done":"sentence"}, and "warning" if there is one. */
 static void take_done(struct request *request, const char *warning)
 {
-    buffer_printf(&request->value, "{\"done\":");
-    (void)!json_quote(&request->value, bytes_of_text(request->message)); /* value.failed */
-    if (warning != NULL) {
-        buffer_printf(&request->value, ",\"warning\":");
-        (void)!json_quote(&request->value, bytes_of_text(warning));
-    }
-    buffer_printf(&request->value, "}\n");
-    request->outcome = request->value.failed
+    struct json_writer json = json_begin_document(&request->value);
+    json_put_text(&json, "done", request->message);
+    if (warning != NULL) json_put_text(&json, "warning", warning);
+    request->outcome = json_end_document(&json) != OK
         ? outcome_of(503, "no_memory", "done, but memory is used up")
         : outcome_page(request);
 }
@@ -416,12 +411,11 @@ void request_compact(struct request *request)
 /* ---- lists of keys ---- */
 
 struct listing {
-    struct buffer out;
+    struct json_writer json;
     uint64_t count;
     int64_t now_ms;
     bool names_only;
     bool merges; /* the sets of such a bucket have always had an empty value here */
-    enum err err;
     uint8_t last[KEY_SIZE_MAX];
     size_t last_size;
 };
@@ -429,64 +423,50 @@ struct listing {
 /* No base64; an empty cursor is the start. With a number behind it, it is a cursor of SCAN: this node has the key. */
 static const char cursor_of_empty_key[] = ".";
 
-static enum err append_entry(struct listing *listing, struct bytes key, const struct value *value)
+static void put_entry(struct listing *listing, struct bytes key, const struct value *value)
 {
-    struct buffer *out = &listing->out;
-    TRY(buffer_append(out, listing->count > 0 ? ",{" : "{", listing->count > 0 ? 2 : 1));
-    if (text_is_utf8(key)) {
-        TRY(buffer_append(out, "\"key\":", 6));
-        TRY(json_quote(out, key));
-    } else {
-        TRY(buffer_append(out, "\"key_base64\":\"", 14));
-        TRY(base64_append(out, key, false));
-        TRY(buffer_append(out, "\"", 1));
+    struct json_writer *json = &listing->json;
+    json_begin_object(json, NULL);
+    json_put_bytes(json, "key", key);
+    if (!listing->names_only) {
+        bool string = value->flags == TYPE_STRING;
+        int64_t left = value->expires_ms - listing->now_ms;
+        if (!string) json_put_text(json, "type", type_name(value->flags));
+        if (string || listing->merges) json_put_base64(json, "value_base64", value->bytes);
+        json_put_uint(json, "version", value->version);
+        json_put_uint_or_null(
+            json, "ttl_ms", value->expires_ms != 0, left > 0 ? (uint64_t)left : 0);
     }
-    if (listing->names_only) return buffer_append(out, "}", 1);
-    if (value->flags != TYPE_STRING)
-        TRY(buffer_printf(out, ",\"type\":\"%s\"", type_name(value->flags)));
-    if (value->flags == TYPE_STRING || listing->merges) {
-        TRY(buffer_append(out, ",\"value_base64\":\"", 17));
-        TRY(base64_append(out, value->bytes, false));
-        TRY(buffer_append(out, "\"", 1));
-    }
-    TRY(buffer_printf(out, ",\"version\":%llu,\"ttl_ms\":", (unsigned long long)value->version));
-    if (value->expires_ms == 0) return buffer_append(out, "null}", 5);
-    int64_t left = value->expires_ms - listing->now_ms;
-    return buffer_printf(out, "%lld}", (long long)(left > 0 ? left : 0));
+    json_end(json);
 }
 
 static bool each_entry(void *ctx, struct bytes key, const struct value *value)
 {
     struct listing *listing = ctx;
-    if (listing->count > 0 && listing->out.size + value->bytes.size / 3 * 4 > PAGE_BYTES_MAX)
-        return false;
-    listing->err = append_entry(listing, key, value);
-    if (listing->err != OK) return false;
+    const struct buffer *out = listing->json.out;
+    if (listing->count > 0 && out->size + value->bytes.size / 3 * 4 > PAGE_BYTES_MAX) return false;
+    put_entry(listing, key, value);
+    if (out->failed) return false;
     listing->count++;
     listing->last_size = key.size;
     if (key.size > 0) memcpy(listing->last, key.at, key.size);
     return true;
 }
 
-static enum err end_page(struct listing *listing, bool more)
+/* Appends the cursor of a page that is not the last; nothing if the page has made no progress. */
+static enum err make_cursor(
+    struct request *request, const struct listing *listing, struct buffer *cursor)
 {
-    struct buffer *out = &listing->out;
-    TRY(buffer_append(out, "],\"cursor\":", 11));
-    if (!more || listing->count == 0) return buffer_append(out, "null}\n", 6);
-    TRY(buffer_append(out, "\"", 1));
-    if (listing->last_size == 0) TRY(buffer_append(out, cursor_of_empty_key, 1));
-    TRY(base64_append(out, bytes_of(listing->last, listing->last_size), true));
-    return buffer_append(out, "\"}\n", 3);
-}
-
-/* A page without entries that is not the last. The key that it has got to is not for its client to know. */
-static enum err end_empty_page(struct request *request, struct buffer *out)
-{
+    if (listing->count > 0 && listing->last_size == 0)
+        return buffer_append(cursor, cursor_of_empty_key, 1);
+    if (listing->count > 0)
+        return base64_append(cursor, bytes_of(listing->last, listing->last_size), true);
+    if (page_passed(request->page).size == 0) return OK;
+    /* the page has only skipped keys that the client may not see, so the cursor must not reveal the last one */
     struct node_position position = node_position_behind(0, page_passed(request->page));
     uint64_t id = cursor_keep(&request->http->server->op, request->bucket, &position);
     if (id == 0) return ERR_NOMEM;
-    return buffer_printf(
-        out, "],\"cursor\":\"%s%llu\"}\n", cursor_of_empty_key, (unsigned long long)id);
+    return buffer_printf(cursor, "%s%llu", cursor_of_empty_key, (unsigned long long)id);
 }
 
 /* False: it is none, or not known here. */
@@ -517,16 +497,19 @@ static void write_listing(struct request *request)
 {
     bool more = false;
     struct node *node = request->http->server->node;
-    struct listing listing = {.now_ms = node_now_ms(node),
+    struct buffer cursor = {0};
+    struct listing listing = {.json = json_begin_document(&request->value),
+        .now_ms = node_now_ms(node),
         .names_only = lists_objects(request),
         .merges = leaderless_merges(node, request->bucket)};
-    enum err err = buffer_append(&listing.out, "{\"entries\":[", 12);
-    if (err == OK) err = page_read(request->page, each_entry, &listing, &more);
-    if (err == OK) err = listing.err;
-    bool passed = more && listing.count == 0 && page_passed(request->page).size > 0;
-    if (err == OK) err = passed ? end_empty_page(request, &listing.out) : end_page(&listing, more);
-    request->value = listing.out;
-    request->outcome = (struct outcome){.status = 200, .page = true};
+    json_begin_array(&listing.json, "entries");
+    enum err err = page_read(request->page, each_entry, &listing, &more);
+    json_end(&listing.json);
+    if (err == OK && more) err = make_cursor(request, &listing, &cursor);
+    if (cursor.size > 0) json_put_string(&listing.json, "cursor", buffer_view(&cursor));
+    if (cursor.size == 0) json_put_null(&listing.json, "cursor");
+    buffer_deinit(&cursor);
+    request_end_json(request, &listing.json);
     if (err != OK) request->outcome = outcome_err(err);
     request_count_bytes(request);
     page_free(request->page);

@@ -1,10 +1,10 @@
 #ifndef SERVER_HTTP_INTERNAL_H
 #define SERVER_HTTP_INTERNAL_H
 
+#include "base/json_writer.h"
 #include "base/list.h"
 #include "cluster/call/users.h"
 #include "cluster/call/waiter.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/node/backup.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/fill.h"
@@ -381,6 +381,8 @@ static inline void request_fail(
 
 /* 200 with the JSON in request->value, unless writing that has failed. */
 struct outcome outcome_page(const struct request *request);
+/* Ends the document that `json` has written into request->value, and makes that page the outcome. */
+void request_end_json(struct request *request, struct json_writer *json);
 struct outcome outcome_err(enum err err);
 struct outcome outcome_error(enum node_outcome outcome, bool writes);
 struct outcome outcome_no_bucket(void);

@@ -1,11 +1,9 @@
 #include "server/http/json_answer.h"
 
-#include "base/base64.h"
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/codec/resp_answer.h"
 
-static enum err write_value(struct buffer *out, struct bytes *rest, int depth);
+static enum err write_value(struct json_writer *json, struct bytes *rest, int depth);
 
 static bool take(struct bytes *rest, struct answer_piece *piece_out)
 {
@@ -22,95 +20,104 @@ static bool is_readable(struct bytes bytes)
     return controls <= SOME + bytes.size / 4 && text_is_utf8(bytes);
 }
 
-static enum err write_bytes(struct buffer *out, struct bytes bytes)
+static void write_bytes(struct json_writer *json, struct bytes bytes)
 {
-    if (is_readable(bytes)) return json_quote(out, bytes);
-    TRY(buffer_append(out, "{\"base64\":\"", 11));
-    TRY(base64_append(out, bytes, false));
-    return buffer_append(out, "\"}", 2);
+    if (is_readable(bytes)) {
+        json_put_string(json, NULL, bytes);
+        return;
+    }
+    json_begin_object(json, NULL);
+    json_put_base64(json, "base64", bytes);
+    json_end(json);
 }
 
 /* RESP writes finite numbers as JSON does, and only these end with a digit. */
-static enum err write_real(struct buffer *out, struct bytes text)
+static void write_real(struct json_writer *json, struct bytes text)
 {
     uint8_t last = text.at[text.size - 1];
-    if (last < '0' || last > '9') return json_quote(out, text);
-    return buffer_append(out, text.at, text.size);
+    (last >= '0' && last <= '9' ? json_put_raw : json_put_string)(json, NULL, text);
 }
 
-static enum err write_array(struct buffer *out, struct bytes *rest, int64_t count, int depth)
+static enum err write_array(struct json_writer *json, struct bytes *rest, int64_t count, int depth)
 {
-    TRY(buffer_append(out, "[", 1));
-    for (int64_t i = 0; i < count; i++) {
-        if (i > 0) TRY(buffer_append(out, ",", 1));
-        TRY(write_value(out, rest, depth + 1));
-    }
-    return buffer_append(out, "]", 1);
+    json_begin_array(json, NULL);
+    for (int64_t i = 0; i < count; i++)
+        TRY(write_value(json, rest, depth + 1));
+    json_end(json);
+    return OK;
 }
 
 /* ERR_MISMATCH: a name is no text. */
-static enum err write_object(struct buffer *out, struct bytes *rest, int64_t pairs, int depth)
+static enum err write_object(struct json_writer *json, struct bytes *rest, int64_t pairs, int depth)
 {
-    TRY(buffer_append(out, "{", 1));
+    json_begin_object(json, NULL);
     for (int64_t i = 0; i < pairs; i++) {
         struct answer_piece name;
         if (!take(rest, &name)) return ERR_INVALID;
         if ((name.type != ANSWER_BYTES && name.type != ANSWER_STATUS) || !is_readable(name.text))
             return ERR_MISMATCH;
-        if (i > 0) TRY(buffer_append(out, ",", 1));
-        TRY(json_quote(out, name.text));
-        TRY(buffer_append(out, ":", 1));
-        TRY(write_value(out, rest, depth + 1));
+        json_put_name(json, name.text);
+        TRY(write_value(json, rest, depth + 1));
     }
-    return buffer_append(out, "}", 1);
+    json_end(json);
+    return OK;
 }
 
-static enum err write_map(struct buffer *out, struct bytes *rest, int64_t pairs, int depth)
+static enum err write_map(struct json_writer *json, struct bytes *rest, int64_t pairs, int depth)
 {
     struct bytes all = *rest;
-    size_t before = buffer_view(out).size;
-    enum err err = write_object(out, rest, pairs, depth);
+    struct json_writer before = *json;
+    size_t size_before = buffer_view(json->out).size;
+    enum err err = write_object(json, rest, pairs, depth);
     if (err != ERR_MISMATCH) return err;
     *rest = all;
-    out->size = out->head + before;
-    TRY(buffer_append(out, "[", 1));
-    for (int64_t i = 0; i < pairs; i++) {
-        if (i > 0) TRY(buffer_append(out, ",", 1));
-        TRY(write_array(out, rest, 2, depth));
-    }
-    return buffer_append(out, "]", 1);
+    *json = before;
+    json->out->size = json->out->head + size_before;
+    json_begin_array(json, NULL);
+    for (int64_t i = 0; i < pairs; i++)
+        TRY(write_array(json, rest, 2, depth));
+    json_end(json);
+    return OK;
 }
 
 /* Only those of scripts may be deeper. A map may be written twice, so the work doubles with each level. */
-static enum err write_value(struct buffer *out, struct bytes *rest, int depth)
+static enum err write_value(struct json_writer *json, struct bytes *rest, int depth)
 {
     enum { DEPTH_MAX = 8 };
     struct answer_piece piece;
+    if (json->out->failed) return ERR_NOMEM;
     if (depth > DEPTH_MAX || !take(rest, &piece)) return ERR_INVALID;
     switch (piece.type) {
     case ANSWER_NOTHING:
-        return buffer_append(out, "null", 4);
+        json_put_null(json, NULL);
+        break;
     case ANSWER_INTEGER:
-        return buffer_printf(out, "%lld", (long long)piece.number);
+        json_put_int(json, NULL, piece.number);
+        break;
     case ANSWER_REAL:
-        return write_real(out, piece.text);
+        write_real(json, piece.text);
+        break;
     case ANSWER_STATUS:
     case ANSWER_BYTES:
-        return write_bytes(out, piece.text);
+        write_bytes(json, piece.text);
+        break;
     case ANSWER_ARRAY:
     case ANSWER_SET:
-        return write_array(out, rest, piece.number, depth);
+        return write_array(json, rest, piece.number, depth);
     case ANSWER_MAP:
-        return write_map(out, rest, piece.number, depth);
+        return write_map(json, rest, piece.number, depth);
     case ANSWER_ERROR:
+        json_begin_object(json, NULL);
+        json_put_string(json, "error", piece.text);
+        json_end(json);
         break;
     }
-    TRY(buffer_append(out, "{\"error\":", 9));
-    TRY(json_quote(out, piece.text));
-    return buffer_append(out, "}", 1);
+    return OK;
 }
 
-enum err json_answer(struct buffer *out, struct bytes *rest)
+enum err json_answer(struct json_writer *json, const char *name, struct bytes *rest)
 {
-    return write_value(out, rest, 0);
+    if (name != NULL) json_put_name(json, bytes_of_text(name));
+    TRY(write_value(json, rest, 0));
+    return json->out->failed ? ERR_NOMEM : OK;
 }

@@ -36,15 +36,11 @@ static enum err tell(struct http *http)
 {
     struct buffer report = {0};
     http->live->told_ns = http->server->now_ns;
-    enum err err = report_status(http->server, &report);
-    if (err == OK) {
-        while (report.at[report.size - 1] != '}') /* a line break */
-            report.size--;
-        report.size--;
-        err = buffer_printf(
-            &report, ",\"log_sync_p99_us\":%llu}", (unsigned long long)sync_p99_us(http));
-    }
-    if (err == OK) err = news_tell(http->live->news, buffer_view(&report));
+    struct json_writer json = json_begin_document(&report);
+    report_status_members(http->server, &json);
+    json_put_uint(&json, "log_sync_p99_us", sync_p99_us(http));
+    json_end(&json);
+    enum err err = report.failed ? ERR_NOMEM : news_tell(http->live->news, buffer_view(&report));
     buffer_deinit(&report);
     return err;
 }

@@ -23,6 +23,12 @@ struct outcome outcome_page(const struct request *request)
                                  : (struct outcome){.status = 200, .page = true};
 }
 
+void request_end_json(struct request *request, struct json_writer *json)
+{
+    json_end_document(json);
+    request->outcome = outcome_page(request);
+}
+
 struct outcome outcome_no_bucket(void)
 {
     return outcome_of(404, "bucket_not_found", "there is no such bucket");

@@ -36,50 +36,23 @@ static struct outcome outcome_of_failure(
 
 /* ---- buckets ---- */
 
-/* NULL: null */
-static void put_string(struct buffer *out, const char *text)
+static void put_kind(struct json_writer *json, const struct bucket_settings *settings)
 {
-    if (text == NULL)
-        buffer_printf(out, "null");
-    else
-        (void)!json_quote(out, bytes_of_text(text)); /* out->failed */
+    json_put_text(json, "protocol", bucket_protocol_name(settings->policy));
+    json_put_text(json, "policy", directory_policy_name(settings->policy));
+    json_put_text(json, "tree", own_tree_name(settings->tree));
 }
 
-static void put_text(struct buffer *out, const char *name, const char *text)
-{
-    buffer_printf(out, "\"%s\":", name);
-    put_string(out, text);
-}
-
-static void put_kind(struct buffer *out, const struct bucket_settings *settings)
-{
-    put_text(out, "protocol", bucket_protocol_name(settings->policy));
-    buffer_printf(out, ",");
-    put_text(out, "policy", directory_policy_name(settings->policy));
-    buffer_printf(out, ",");
-    put_text(out, "tree", own_tree_name(settings->tree));
-}
-
-static void put_bucket(struct request *request, uint16_t bucket)
+/* Writes the members of a bucket's object. */
+static void put_bucket(struct json_writer *json, struct request *request, uint16_t bucket)
 {
     struct server *server = request->http->server;
-    struct buffer *out = &request->value;
     struct sight sight = sight_of(request_client(request), NULL, bucket);
-    const struct node *node = server->node;
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    buffer_printf(out, "{");
-    put_text(out, "name", node_bucket_name(node, bucket));
-    buffer_printf(out, ",");
-    put_text(out, "mode", bucket_mode_name(settings->mode));
-    if (settings->mode == BUCKET_DIRECTORY) {
-        buffer_printf(out, ",");
-        put_kind(out, settings);
-    }
-    if (sight_has_all_keys(&sight)) {
-        buffer_printf(out, ",");
-        report_bucket(server, bucket, out);
-    }
-    buffer_printf(out, "}");
+    const struct bucket_settings *settings = node_bucket_settings(server->node, bucket);
+    json_put_text(json, "name", node_bucket_name(server->node, bucket));
+    json_put_text(json, "mode", bucket_mode_name(settings->mode));
+    if (settings->mode == BUCKET_DIRECTORY) put_kind(json, settings);
+    if (sight_has_all_keys(&sight)) report_bucket(server, bucket, json);
 }
 
 static void on_all_heard(void *ctx, const struct answer_failure *failure)
@@ -100,19 +73,18 @@ void request_list_buckets(struct request *request)
     }
     struct server *server = request->http->server;
     const struct node *node = server->node;
-    struct buffer *out = &request->value;
-    bool any = false;
-    buffer_printf(out, "{\"buckets\":[");
+    struct json_writer json = json_begin_document(&request->value);
+    json_begin_array(&json, "buckets");
     for (uint32_t id = 0; id < node_bucket_count(node); id++) {
         if (!bucket_is_listed(node, (uint16_t)id) ||
             !client_may_know_bucket(request_client(request), sight_bucket(node, (uint16_t)id)))
             continue;
-        if (any) buffer_printf(out, ",");
-        put_bucket(request, (uint16_t)id);
-        any = true;
+        json_begin_object(&json, NULL);
+        put_bucket(&json, request, (uint16_t)id);
+        json_end(&json);
     }
-    buffer_printf(out, "]}\n");
-    request->outcome = outcome_page(request);
+    json_end(&json);
+    request_end_json(request, &json);
 }
 
 static struct outcome bad_settings(const char *message)
@@ -266,9 +238,9 @@ void request_run_bucket(struct request *request)
     } else if (request->method == METHOD_DELETE) {
         drop_bucket(request);
     } else {
-        put_bucket(request, request->bucket);
-        buffer_printf(&request->value, "\n");
-        request->outcome = outcome_page(request);
+        struct json_writer json = json_begin_document(&request->value);
+        put_bucket(&json, request, request->bucket);
+        request_end_json(request, &json);
     }
 }
 
@@ -293,23 +265,24 @@ static void on_own_done(
     void *ctx, const struct answer_failure *failure, uint64_t epoch, uint64_t left_ms)
 {
     struct request *request = ctx;
-    struct buffer *out = &request->value;
     const char *text;
     bool acquires = request->own_acquires;
     if (failure != NULL) {
         request->outcome = outcome_of_failure(request, failure);
     } else if (!request_changes_state(request)) {
-        buffer_printf(out, "{\"held\":%s}\n", epoch != 0 ? "true" : "false");
-        request->outcome = outcome_page(request);
+        struct json_writer json = json_begin_document(&request->value);
+        json_put_bool(&json, "held", epoch != 0);
+        request_end_json(request, &json);
     } else if (epoch == 0) {
         enum answer_error error = own_state_error(acquires ? OWN_AWAY : OWN_FENCED, &text);
         request->outcome = outcome_of_answer(request, error, bytes_of_text(text));
     } else if (request->method == METHOD_DELETE) {
         request->outcome = (struct outcome){.status = 204};
     } else {
-        buffer_printf(out, "{\"epoch\":%llu,\"ttl_ms\":%llu}\n", (unsigned long long)epoch,
-            (unsigned long long)left_ms);
-        request->outcome = outcome_page(request);
+        struct json_writer json = json_begin_document(&request->value);
+        json_put_uint(&json, "epoch", epoch);
+        json_put_uint(&json, "ttl_ms", left_ms);
+        request_end_json(request, &json);
     }
     finish(request);
 }
@@ -389,103 +362,88 @@ void request_stop_waiting(struct request *request)
 
 /* ---- how it stands ---- */
 
-static void put_vertex(struct buffer *out, const struct node *node, const struct own_view *view,
-    const struct own_view_vertex *vertex)
+static void put_vertex(struct json_writer *json, const struct node *node,
+    const struct own_view *view, const struct own_view_vertex *vertex)
 {
     uint32_t waiting = vertex->late;
     for (uint32_t i = 0; i < vertex->turn_count; i++)
         waiting += vertex->turns[i].clients;
-    const char *role = vertex->owns ? "owner" : waiting > 0 ? "waiter" : "idle";
-    bool held = vertex == view->owner && view->epoch != 0;
-    buffer_printf(out, "{\"group\":%u,", vertex->range);
-    put_text(out, "machine", own_view_machine(node, vertex->range));
-    buffer_printf(out,
-        ",\"role\":\"%s\",\"link\":%u,\"held\":%s,\"answered\":%s,\"waiting\":%u,\"grants\":%llu,"
-        "\"moves\":%llu}",
-        role, vertex->parent, held ? "true" : "false", vertex->answered ? "true" : "false", waiting,
-        (unsigned long long)vertex->grants, (unsigned long long)vertex->moves);
+    json_begin_object(json, NULL);
+    json_put_uint(json, "group", vertex->range);
+    json_put_text(json, "machine", own_view_machine(node, vertex->range));
+    json_put_text(json, "role", vertex->owns ? "owner" : waiting > 0 ? "waiter" : "idle");
+    json_put_uint(json, "link", vertex->parent);
+    json_put_bool(json, "held", vertex == view->owner && view->epoch != 0);
+    json_put_bool(json, "answered", vertex->answered);
+    json_put_uint(json, "waiting", waiting);
+    json_put_uint(json, "grants", vertex->grants);
+    json_put_uint(json, "moves", vertex->moves);
+    json_end(json);
 }
 
-static void put_event(struct buffer *out, const struct node *node, const struct own_event *event)
+static void put_events(struct json_writer *json, const struct node *node,
+    const struct own_view *view, const char *name, enum own_event_kind kind)
 {
-    buffer_printf(out, "{\"at_ms\":%lld,", (long long)event->at_ms);
-    switch (event->kind) {
-    case OWN_EVENT_ASKED:
-        buffer_printf(out, "\"by\":%llu,\"from\":%u,\"to\":%u}", (unsigned long long)event->number,
-            event->from, event->to);
-        return;
-    case OWN_EVENT_MOVED:
-        buffer_printf(out, "\"from\":%u,\"to\":%u}", event->from, event->to);
-        return;
-    case OWN_EVENT_GRANTED:
-        break;
-    }
-    buffer_printf(out, "\"epoch\":%llu,\"group\":%u,",
-        (unsigned long long)own_epoch(node, event->to, event->number), event->to);
-    put_text(out, "machine", own_view_machine(node, event->to));
-    buffer_printf(out, "}");
-}
-
-static void put_events(struct buffer *out, const struct node *node, const struct own_view *view,
-    const char *name, enum own_event_kind kind)
-{
-    bool any = false;
-    buffer_printf(out, "\"%s\":[", name);
+    json_begin_array(json, name);
     for (size_t i = 0; i < view->events.count; i++) {
-        if (view->events.at[i].kind != kind) continue;
-        if (any) buffer_printf(out, ",");
-        put_event(out, node, &view->events.at[i]);
-        any = true;
+        const struct own_event *event = &view->events.at[i];
+        if (event->kind != kind) continue;
+        json_begin_object(json, NULL);
+        json_put_int(json, "at_ms", event->at_ms);
+        if (kind == OWN_EVENT_ASKED) json_put_uint(json, "by", event->number);
+        if (kind == OWN_EVENT_GRANTED) {
+            json_put_uint(json, "epoch", own_epoch(node, event->to, event->number));
+            json_put_uint(json, "group", event->to);
+            json_put_text(json, "machine", own_view_machine(node, event->to));
+        } else {
+            json_put_uint(json, "from", event->from);
+            json_put_uint(json, "to", event->to);
+        }
+        json_end(json);
     }
-    buffer_printf(out, "]");
+    json_end(json);
 }
 
-static void put_right(struct buffer *out, const struct node *node, const struct own_view *view)
+static void put_right(
+    struct json_writer *json, const struct node *node, const struct own_view *view)
 {
     const struct own_view_vertex *owner = view->owner;
-    buffer_printf(out, ",\"state\":\"%s\",\"epoch\":%llu,\"ttl_ms\":%lld,", own_view_state(view),
-        (unsigned long long)view->epoch, (long long)(view->epoch == 0 ? 0 : owner->left_ms));
-    put_text(out, "owner", owner == NULL ? NULL : own_view_machine(node, owner->range));
-    buffer_printf(out, ",\"queue\":[");
-    for (size_t i = 0; i < view->queue.count; i++) {
-        if (i > 0) buffer_printf(out, ",");
-        put_string(out, own_view_machine(node, view->queue.at[i]));
-    }
+    json_put_text(json, "state", own_view_state(view));
+    json_put_uint(json, "epoch", view->epoch);
+    json_put_int(json, "ttl_ms", view->epoch == 0 ? 0 : owner->left_ms);
+    json_put_text(json, "owner", owner == NULL ? NULL : own_view_machine(node, owner->range));
+    json_begin_array(json, "queue");
+    for (size_t i = 0; i < view->queue.count; i++)
+        json_put_text(json, NULL, own_view_machine(node, view->queue.at[i]));
+    json_end(json);
     uint16_t missing[16];
     uint32_t missing_count = own_view_missing(view, node, missing, 16);
-    buffer_printf(out, "],\"missing\":[");
-    for (uint32_t i = 0; i < missing_count; i++) {
-        if (i > 0) buffer_printf(out, ",");
-        put_string(out, node_member_name(node, missing[i]));
-    }
-    /* the first tree is none */
-    buffer_printf(out, "],\"repairs\":%u,\"repairing\":%s", view->repairs,
-        view->repairing ? "true" : "false");
+    json_begin_array(json, "missing");
+    for (uint32_t i = 0; i < missing_count; i++)
+        json_put_text(json, NULL, node_member_name(node, missing[i]));
+    json_end(json);
+    json_put_uint(json, "repairs", view->repairs);
+    json_put_bool(json, "repairing", view->repairing);
 }
 
 static void put_view(struct request *request, const struct own_view *view)
 {
     const struct node *node = request->http->server->node;
-    struct buffer *out = &request->value;
-    buffer_printf(out, "{\"key\":");
-    (void)!json_quote(out, bytes_of(request->key, request->key_size)); /* out->failed */
-    buffer_printf(out, ",");
-    put_text(out, "bucket", node_bucket_name(node, request->bucket));
-    buffer_printf(out, ",");
-    put_kind(out, node_bucket_settings(node, request->bucket));
-    put_right(out, node, view);
-    buffer_printf(out, ",\"vertices\":[");
-    for (uint32_t i = 0; i < view->count; i++) {
-        if (i > 0) buffer_printf(out, ",");
-        put_vertex(out, node, view, &view->vertices[i]);
-    }
-    buffer_printf(out, "],\"history\":{");
-    put_events(out, node, view, "requests", OWN_EVENT_ASKED);
-    buffer_printf(out, ",");
-    put_events(out, node, view, "owners", OWN_EVENT_GRANTED);
-    buffer_printf(out, ",");
-    put_events(out, node, view, "moves", OWN_EVENT_MOVED);
-    buffer_printf(out, "}}\n");
+    struct json_writer json = json_begin_document(&request->value);
+    json_put_string(&json, "key", bytes_of(request->key, request->key_size));
+    json_put_text(&json, "bucket", node_bucket_name(node, request->bucket));
+    put_kind(&json, node_bucket_settings(node, request->bucket));
+    put_right(&json, node, view);
+    json_begin_array(&json, "vertices");
+    for (uint32_t i = 0; i < view->count; i++)
+        put_vertex(&json, node, view, &view->vertices[i]);
+    json_end(&json);
+    json_begin_object(&json, "history");
+    put_events(&json, node, view, "requests", OWN_EVENT_ASKED);
+    put_events(&json, node, view, "owners", OWN_EVENT_GRANTED);
+    put_events(&json, node, view, "moves", OWN_EVENT_MOVED);
+    json_end(&json);
+    request_end_json(request, &json);
 }
 
 static void on_viewed(void *ctx, const struct answer_failure *failure, const struct own_view *view)
@@ -493,7 +451,6 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
     struct request *request = ctx;
     if (failure == NULL) {
         put_view(request, view);
-        request->outcome = outcome_page(request);
     } else {
         request->outcome = outcome_of_failure(request, failure);
     }

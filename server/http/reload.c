@@ -1,6 +1,5 @@
 /* POST /admin/reload: this node reads its certificate and other such files again. */
 
-#include "cluster/codec/json_quote.h"
 #include "server/http/internal.h"
 
 void request_reload(struct request *request)
@@ -13,9 +12,13 @@ void request_reload(struct request *request)
     }
     bool good = server->reload(server, &said);
     /* what is said has paths in it, and is too long for the message of an outcome */
-    buffer_printf(out, good ? "{\"done\":" : "{\"error\":{\"code\":\"refused\",\"message\":");
-    (void)!json_quote(out, buffer_view(&said)); /* `out` remembers */
-    buffer_printf(out, good ? "}\n" : "}}\n");
+    if (good) {
+        struct json_writer json = json_begin_document(out);
+        json_put_string(&json, "done", buffer_view(&said));
+        json_end_document(&json);
+    } else {
+        json_error_document(out, "refused", buffer_view(&said));
+    }
     request->outcome = (struct outcome){.status = good ? 200 : 409, .page = true};
     if (out->failed || said.failed) request->outcome = outcome_err(ERR_NOMEM);
     buffer_deinit(&said);

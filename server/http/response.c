@@ -186,13 +186,8 @@ static void answer_plain(struct request *request)
     struct buffer *body = &request->value;
     const char *type = outcome->type != NULL ? outcome->type : JSON;
     if (!outcome->page) buffer_deinit(body);
-    if (outcome->code != NULL) {
-        put(body, "{\"error\":{\"code\":\"");
-        put(body, outcome->code);
-        put(body, "\",\"message\":");
-        (void)!json_quote(body, bytes_of_text(outcome->message)); /* body->failed */
-        put(body, "}}\n");
-    }
+    if (outcome->code != NULL)
+        json_error_document(body, outcome->code, bytes_of_text(outcome->message));
     struct buffer *out = begin_head(request, outcome->status, outcome->version);
     out->failed |= body->failed;
     put_field(out, "Allow: ", outcome->allow);
@@ -240,12 +235,13 @@ void request_stream(
 void response_refusal(struct buffer *out, unsigned status, const char *reason)
 {
     const struct status *row = status_of(status);
-    char body[256];
+    struct buffer body = {0};
     ASSERT(row->code != NULL);
-    int size = snprintf(
-        body, sizeof body, "{\"error\":{\"code\":\"%s\",\"message\":\"%s\"}}\n", row->code, reason);
+    json_error_document(&body, row->code, bytes_of_text(reason));
     buffer_printf(out,
         "HTTP/1.1 %u %s\r\nContent-Type: " JSON "\r\nX-Content-Type-Options: nosniff\r\n"
-        "Content-Length: %d\r\nConnection: close\r\n\r\n%s",
-        status, row->phrase, size, body);
+        "Content-Length: %zu\r\nConnection: close\r\n\r\n",
+        status, row->phrase, body.size);
+    out->failed |= body.failed || buffer_append(out, body.at, body.size) != OK;
+    buffer_deinit(&body);
 }

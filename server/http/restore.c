@@ -54,8 +54,9 @@ static void bad_query(struct request *request)
 /* {"name":N} */
 static void take_number(struct request *request, const char *name, uint64_t number)
 {
-    buffer_printf(&request->value, "{\"%s\":%llu}\n", name, (unsigned long long)number);
-    request->outcome = outcome_page(request);
+    struct json_writer json = json_begin_document(&request->value);
+    json_put_uint(&json, name, number);
+    request_end_json(request, &json);
 }
 
 static void take_failure(struct request *request, const struct answer_failure *failure)

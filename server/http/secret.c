@@ -29,19 +29,12 @@ static bool has_answers(struct request *request)
     return false;
 }
 
-static void answer_with_members(struct request *request)
-{
-    buffer_printf(&request->value, "\"members\":");
-    secret_show(request->http->server, request->began_ns, &request->value);
-    buffer_printf(&request->value, "}\n");
-    request->outcome = outcome_page(request);
-}
-
 void request_show_secret(struct request *request)
 {
     if (!has_answers(request)) return;
-    buffer_printf(&request->value, "{");
-    answer_with_members(request);
+    struct json_writer json = json_begin_document(&request->value);
+    secret_show(request->http->server, request->began_ns, &json);
+    request_end_json(request, &json);
 }
 
 static bool read_query(struct request *request, struct secret_wish *wish)
@@ -69,9 +62,11 @@ static void take_step(struct request *request, const struct secret_wish *wish)
         request_fail(request, 409, "refused", request->message);
         return;
     }
-    buffer_printf(&request->value, "{\"step\":\"%s\",\"to\":\"%s\",", step_words[order.step],
-        secret_name(order.to, name));
-    answer_with_members(request);
+    struct json_writer json = json_begin_document(&request->value);
+    json_put_text(&json, "step", step_words[order.step]);
+    json_put_text(&json, "to", secret_name(order.to, name));
+    secret_show(request->http->server, request->began_ns, &json);
+    request_end_json(request, &json);
 }
 
 static void rotate(struct request *request)

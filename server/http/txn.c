@@ -316,10 +316,12 @@ static void finish(struct txn *txn)
     struct buffer *out = &request->value;
     struct bytes rest = buffer_view(&request->commands.reply);
     bool whole = txn->step == TXN_EXEC;
-    enum err err = buffer_printf(out, "{\"succeeded\":%s,\"answers\":%s",
-        txn->failed_comparison ? "false" : "true", whole ? "" : "[");
-    if (err == OK) err = json_answer(out, &rest);
-    if (err == OK) err = buffer_printf(out, "%s}\n", whole ? "" : "]");
+    struct json_writer json = json_begin_document(out);
+    json_put_bool(&json, "succeeded", !txn->failed_comparison);
+    if (!whole) json_begin_array(&json, "answers");
+    enum err err = json_answer(&json, whole ? "answers" : NULL, &rest);
+    if (err == OK && !whole) json_end(&json);
+    if (err == OK) err = json_end_document(&json);
     request->outcome =
         (struct outcome){.status = 200, .page = true, .whatever_it_takes = txn->writes};
     if (err == OK) return;

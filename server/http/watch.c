@@ -1,6 +1,5 @@
 /* GET /watch: a changefeed as server-sent events. They are made as the client takes them. */
 
-#include "cluster/codec/json_quote.h"
 #include "cluster/op/changefeed.h"
 #include "server/http/internal.h"
 
@@ -8,17 +7,16 @@ enum { AHEAD_BYTES = 64 << 10 };
 
 static void put_change(struct buffer *out, const struct change *change)
 {
-    (void)!buffer_append(out, "{", 1);
-    json_bytes_member(out, "key", change->key);
-    buffer_printf(out, ",\"event\":\"%s\",\"version\":%llu", change_name(change),
-        (unsigned long long)change->place.index);
+    struct json_writer json = json_begin_document(out);
+    json_put_bytes(&json, "key", change->key);
+    json_put_text(&json, "event", change_name(change));
+    json_put_uint(&json, "version", change->place.index);
     if (change->kind == CHANGE_PUT && change->type != TYPE_STRING) {
-        buffer_printf(out, ",\"type\":\"%s\"", type_name(change->type));
+        json_put_text(&json, "type", type_name(change->type));
     } else if (change->kind == CHANGE_PUT) {
-        (void)!buffer_append(out, ",", 1);
-        json_bytes_member(out, "value", change->value);
+        json_put_bytes(&json, "value", change->value);
     }
-    (void)!buffer_append(out, "}", 1);
+    json_end(&json);
 }
 
 /* Without memory for an event the response ends before it, and the client resumes. */
@@ -29,8 +27,12 @@ static void put_event(struct request *request, const struct changefeed_event *ev
     size_t size = event->change.value.size;
     bool room = size <= CLIENT_LITTLE || size <= clients_room(request->http->server) / 2;
     if (event->kind == EVENT_CHANGE && room) put_change(data, &event->change);
-    if (event->reason != NULL)
-        buffer_printf(data, "{\"event\":\"%s\",\"reason\":\"%s\"}", name, event->reason);
+    if (event->reason != NULL) {
+        struct json_writer json = json_begin_document(data);
+        json_put_text(&json, "event", name);
+        json_put_text(&json, "reason", event->reason);
+        json_end(&json);
+    }
     room = room && !data->failed;
     if (room) {
         request_put_event(

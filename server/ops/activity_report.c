@@ -1,11 +1,9 @@
+#include "base/json_writer.h"
 #include "server/ops/activity.h"
 
 #include <stdlib.h>
 
-#include "base/base64.h"
 #include "base/escape.h"
-#include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/op/rights.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/slowlog.h"
@@ -18,7 +16,7 @@ enum { LISTED_MAX = 64, RANGES_LISTED_MAX = 256, SLOW_LISTED_MAX = 16, SLOW_AGE_
 struct report {
     struct server *server;
     const struct activity *activity;
-    struct buffer *out;
+    struct json_writer *json;
     double seconds; /* that the slices cover */
 };
 
@@ -42,21 +40,16 @@ static int by_rank(const void *left, const void *right)
 static struct row *rows_for(const struct report *report, size_t count)
 {
     struct row *rows = calloc(count + 1, sizeof *rows);
-    if (rows == NULL) report->out->failed = true;
+    if (rows == NULL) report->json->out->failed = true;
     return rows;
-}
-
-static void put_text(struct buffer *out, const char *before, const char *name, struct bytes text)
-{
-    buffer_printf(out, "%s\"%s\":", before, name);
-    (void)!json_quote(out, text); /* `out` remembers */
 }
 
 /* Ends the object, too. */
 static void put_rates(const struct report *report, struct hits hits)
 {
-    buffer_printf(report->out, ",\"per_second\":%.1f,\"writes_per_second\":%.1f}",
-        (double)hits.all / report->seconds, (double)hits.writes / report->seconds);
+    json_put_real(report->json, "per_second", (double)hits.all / report->seconds, 1);
+    json_put_real(report->json, "writes_per_second", (double)hits.writes / report->seconds, 1);
+    json_end(report->json);
 }
 
 /* Takes a text and its NUL off a name in a summary. */
@@ -67,34 +60,28 @@ static struct bytes take_text(struct bytes *name)
     return text;
 }
 
-static void put_key(struct buffer *out, struct bytes name)
+static void put_key(struct json_writer *json, struct bytes name)
 {
-    put_text(out, "{", "bucket", take_text(&name));
-    if (text_is_utf8(name)) {
-        put_text(out, ",", "key", name);
-        return;
-    }
-    buffer_printf(out, ",\"key_base64\":\"");
-    (void)!base64_append(out, name, false); /* `out` remembers */
-    buffer_printf(out, "\"");
+    json_put_string(json, "bucket", take_text(&name));
+    json_put_bytes(json, "key", name);
 }
 
-static void put_client(struct buffer *out, struct bytes name)
+static void put_client(struct json_writer *json, struct bytes name)
 {
-    put_text(out, "{", "protocol", take_text(&name));
-    put_text(out, ",", "address", take_text(&name));
-    put_text(out, ",", "user", take_text(&name));
-    put_text(out, ",", "name", name);
+    json_put_string(json, "protocol", take_text(&name));
+    json_put_string(json, "address", take_text(&name));
+    json_put_string(json, "user", take_text(&name));
+    json_put_string(json, "name", name);
 }
 
 static void list_hitters(const struct report *report, const struct hitters *slices,
-    void (*put)(struct buffer *out, struct bytes name))
+    void (*put)(struct json_writer *json, struct bytes name))
 {
     struct hitter_sum top[LISTED_MAX];
     size_t count = hitters_top(slices, ACTIVITY_SLICES, LISTED_MAX, top);
     for (size_t i = 0; i < count; i++) {
-        if (i > 0) buffer_printf(report->out, ",");
-        put(report->out, top[i].name);
+        json_begin_object(report->json, NULL);
+        put(report->json, top[i].name);
         put_rates(report, top[i].hits);
     }
 }
@@ -124,7 +111,8 @@ static void list_ranges(const struct report *report)
     }
     qsort(rows, activity->range_count, sizeof *rows, by_rank);
     for (size_t i = 0; i < RANGES_LISTED_MAX && rows[i].rank > 0; i++) {
-        buffer_printf(report->out, "%s{\"range\":%u", i > 0 ? "," : "", rows[i].id);
+        json_begin_object(report->json, NULL);
+        json_put_uint(report->json, "range", rows[i].id);
         put_rates(report, rows[i].hits);
     }
     free(rows);
@@ -148,29 +136,32 @@ static void list_commands(const struct report *report)
     qsort(rows, activity->command_count, sizeof *rows, by_rank);
     for (size_t i = 0; i < LISTED_MAX && rows[i].rank > 0; i++) {
         const struct command_time *time = &rows[i].time;
-        put_text(report->out, i > 0 ? ",{" : "{", "name",
-            bytes_of_text(activity->table[rows[i].id].name));
-        buffer_printf(report->out, ",\"per_second\":%.1f,\"mean_us\":%.1f,\"max_us\":%.1f}",
-            (double)time->calls / report->seconds, (double)time->ns / (double)time->calls / 1e3,
-            (double)time->longest_ns / 1e3);
+        json_begin_object(report->json, NULL);
+        json_put_text(report->json, "name", activity->table[rows[i].id].name);
+        json_put_real(report->json, "per_second", (double)time->calls / report->seconds, 1);
+        json_put_real(report->json, "mean_us", (double)time->ns / (double)time->calls / 1e3, 1);
+        json_put_real(report->json, "max_us", (double)time->longest_ns / 1e3, 1);
+        json_end(report->json);
     }
     free(rows);
 }
 
-static void put_slow(struct buffer *out, const struct slowlog_entry *entry, int64_t age_s)
+static void put_slow(struct json_writer *json, const struct slowlog_entry *entry, int64_t age_s)
 {
     struct buffer line = {0};
     for (uint32_t i = 0; i < entry->argc; i++) {
         if (i > 0) buffer_printf(&line, " ");
         escape_word(&line, entry->argv[i]);
     }
-    buffer_printf(out, "{\"at_ms\":%lld,\"age_seconds\":%lld,\"duration_us\":%llu",
-        (long long)entry->wall_s * 1000, (long long)age_s, U(entry->duration_us));
-    put_text(out, ",", "command", buffer_view(&line));
-    put_text(out, ",", "address", bytes_of_text(entry->address));
-    put_text(out, ",", "name", bytes_of_text(entry->name));
-    buffer_printf(out, "}");
-    out->failed |= line.failed;
+    json_begin_object(json, NULL);
+    json_put_int(json, "at_ms", entry->wall_s * 1000);
+    json_put_int(json, "age_seconds", age_s);
+    json_put_uint(json, "duration_us", entry->duration_us);
+    json_put_string(json, "command", buffer_view(&line));
+    json_put_text(json, "address", entry->address);
+    json_put_text(json, "name", entry->name);
+    json_end(json);
+    json->out->failed |= line.failed;
     buffer_deinit(&line);
 }
 
@@ -190,8 +181,7 @@ static void list_slow(const struct report *report)
     qsort(rows, count, sizeof *rows, by_rank);
     for (size_t i = 0; i < count && i < SLOW_LISTED_MAX; i++) {
         int64_t age_s = now_s - rows[i].entry->wall_s;
-        if (i > 0) buffer_printf(report->out, ",");
-        put_slow(report->out, rows[i].entry, age_s > 0 ? age_s : 0);
+        put_slow(report->json, rows[i].entry, age_s > 0 ? age_s : 0);
     }
     free(rows);
 }
@@ -226,24 +216,22 @@ enum err report_activity(struct server *server, const struct op_client *client, 
         if (slice->began_ns != 0 && slice->began_ns < began_ns) began_ns = slice->began_ns;
         commands += sampler_count(&slice->sampler);
     }
+    struct json_writer json = json_begin_document(out);
     struct report report = {
-        server, activity, out, (double)(activity->asked_ns - began_ns + 1) / 1e9};
-    put_text(out, "{", "node", bytes_of_text(node_name(server->node)));
-    buffer_printf(out,
-        ",\"seconds\":%.3f,\"commands_per_second\":%.1f,\"slow_threshold_us\":", report.seconds,
-        (double)commands / report.seconds);
-    if (server->config.slowlog_us == UINT64_MAX || server->config.slowlog_max == 0) {
-        buffer_printf(out, "null");
-    } else {
-        buffer_printf(out, "%llu", U(server->config.slowlog_us));
-    }
+        server, activity, &json, (double)(activity->asked_ns - began_ns + 1) / 1e9};
+    bool logs_slow = server->config.slowlog_us != UINT64_MAX && server->config.slowlog_max != 0;
+    json_put_text(&json, "node", node_name(server->node));
+    json_put_real(&json, "seconds", report.seconds, 3);
+    json_put_real(&json, "commands_per_second", (double)commands / report.seconds, 1);
+    json_put_uint_or_null(&json, "slow_threshold_us", logs_slow, server->config.slowlog_us);
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
-        bool shown = lists[i].needs == NULL || may_run(client, lists[i].needs);
-        buffer_printf(out, ",\"%s\":%s", lists[i].name, shown ? "[" : "null");
-        if (!shown) continue;
+        if (lists[i].needs != NULL && !may_run(client, lists[i].needs)) {
+            json_put_null(&json, lists[i].name);
+            continue;
+        }
+        json_begin_array(&json, lists[i].name);
         lists[i].list(&report);
-        buffer_printf(out, "]");
+        json_end(&json);
     }
-    buffer_printf(out, "}\n");
-    return out->failed ? ERR_NOMEM : OK;
+    return json_end_document(&json);
 }

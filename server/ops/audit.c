@@ -8,8 +8,8 @@
 
 #include "base/escape.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
 #include "base/rate.h"
-#include "cluster/codec/json_quote.h"
 #include "server/ops/audit_sink.h"
 
 /* A budget is kept as the time at which it is full again. Users and sources share a fixed number of them by a seeded
@@ -41,37 +41,47 @@ static const char *const kind_names[] = {"login", "login-failed", "refused", "ch
 
 /* ---- lines ---- */
 
-static void put_field(struct buffer *line, bool json, const char *name, struct bytes text)
+/* Writes a member of `json`, or a logfmt field if that is NULL. */
+static void put_field(
+    struct buffer *line, struct json_writer *json, const char *name, struct bytes text)
 {
-    buffer_printf(line, json ? ",\"%s\":" : " %s=", name);
-    bool plain = !json && text.size <= TEXT_MAX && !escape_needs_quotes(text);
+    bool plain = text.size <= TEXT_MAX && !escape_needs_quotes(text);
     uint8_t cut[TEXT_MAX];
     if (text.size > TEXT_MAX) {
         struct bytes mark = bytes_of_text(AUDIT_CUT);
         memcpy(mempcpy(cut, text.at, TEXT_MAX - mark.size), mark.at, mark.size);
         text = bytes_of(cut, TEXT_MAX);
     }
-    (void)!(plain ? buffer_append(line, text.at, text.size) : json_quote(line, text)); /* failed */
+    if (json != NULL) {
+        json_put_string(json, name, text);
+        return;
+    }
+    buffer_printf(line, "%s%s=", line->size > 0 ? " " : "", name);
+    if (plain) (void)!buffer_append(line, text.at, text.size); /* line->failed */
+    if (!plain) escape_quoted(line, text);
 }
 
 static void write_line(struct server *server, const struct audit_event *event)
 {
-    bool json = server->config.log_json;
     int64_t now_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     char stamp[32] = "";
     struct tm day;
     if (gmtime_r(&(time_t){now_ms / 1000}, &day) != NULL)
         (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &day);
+    size_t used = strlen(stamp);
+    snprintf(stamp + used, sizeof stamp - used, ".%03dZ", (int)(now_ms % 1000));
     struct buffer line = {0};
-    buffer_printf(
-        &line, json ? "{\"time\":\"%s.%03dZ\"" : "time=%s.%03dZ", stamp, (int)(now_ms % 1000));
+    struct json_writer writer = {.out = &line}, *json = server->config.log_json ? &writer : NULL;
+    if (json != NULL) json_begin_object(json, NULL);
+    put_field(&line, json, "time", bytes_of_text(stamp));
     put_field(&line, json, "event", bytes_of_text(kind_names[event->kind]));
     put_field(&line, json, "user", event->user);
     put_field(&line, json, "address", bytes_of_text(event->address != NULL ? event->address : ""));
     struct bytes cause = server->audit->cause;
     put_field(&line, json, "request", cause.size > 0 ? cause : event->request);
     put_field(&line, json, "result", event->result);
-    buffer_printf(&line, json ? "}\n" : "\n");
+    if (json != NULL) json_end(json);
+    buffer_printf(&line, "\n");
     audit_sink_put(&server->audit->sink, &line, event->kind >= AUDIT_CHANGE);
     buffer_deinit(&line);
 }

@@ -1,5 +1,4 @@
-#include <stdio.h>
-
+#include "base/json_writer.h"
 #include "cluster/call/quota.h"
 #include "cluster/op/together.h"
 #include "server/ops/report_internal.h"
@@ -56,35 +55,42 @@ void buckets_tell(struct server *server, double seconds)
     node_set_busy(server->node, busiest, count);
 }
 
-static void report_quota(const struct quota_figures *figures, struct buffer *out)
+static void report_quota(const struct quota_figures *figures, struct json_writer *json)
 {
     const struct bucket_quota *quota = &figures->quota;
-    if (quota_is_set(quota))
-        buffer_printf(out, ",\"max_keys\":%llu,\"max_bytes\":%llu,\"eviction\":\"%s\"",
-            U(quota->most.of[QUOTA_KEYS]), U(quota->most.of[QUOTA_BYTES]),
-            quota_policy_name(quota->policy));
-    if (quota_limits(quota))
-        buffer_printf(out, ",\"bytes\":%llu,\"quota_refusals\":%llu,\"evicted_keys\":%llu",
-            U(figures->use.of[QUOTA_BYTES]), U(figures->refusals), U(figures->evictions));
+    if (quota_is_set(quota)) {
+        json_put_int(json, "max_keys", quota->most.of[QUOTA_KEYS]);
+        json_put_int(json, "max_bytes", quota->most.of[QUOTA_BYTES]);
+        json_put_text(json, "eviction", quota_policy_name(quota->policy));
+    }
+    if (quota_limits(quota)) {
+        json_put_int(json, "bytes", figures->use.of[QUOTA_BYTES]);
+        json_put_uint(json, "quota_refusals", figures->refusals);
+        json_put_uint(json, "evicted_keys", figures->evictions);
+    }
 }
 
-void report_bucket(struct server *server, uint16_t bucket, struct buffer *out)
+void report_bucket(struct server *server, uint16_t bucket, struct json_writer *json)
 {
     const struct bucket_settings *settings = node_bucket_settings(server->node, bucket);
     struct node_busy busy = node_busy(server->node, bucket);
     struct quota_figures figures = quota_figures(&server->op, bucket);
     report_count_keys(server);
-    buffer_printf(out,
-        "\"keys\":%llu,\"replicas\":%u,\"reads_per_second\":%u,\"writes_per_second\":%u,"
-        "\"errors_per_second\":%u",
-        quota_limits(&figures.quota) ? U(figures.use.of[QUOTA_KEYS])
-                                     : U(server->report.keys[bucket]),
-        server->report.replicas, busy.reads, busy.writes, busy.errors);
-    report_quota(&figures, out);
+    json_put_uint(json, "keys",
+        quota_limits(&figures.quota) ? U(figures.use.of[QUOTA_KEYS]) : server->report.keys[bucket]);
+    json_put_uint(json, "replicas", server->report.replicas);
+    json_put_uint(json, "reads_per_second", busy.reads);
+    json_put_uint(json, "writes_per_second", busy.writes);
+    json_put_uint(json, "errors_per_second", busy.errors);
+    report_quota(&figures, json);
     uint16_t range = node_bucket_range(server->node, bucket);
-    if (range != 0)
-        buffer_printf(out, ",\"together\":true,\"range\":%u,\"cost\":\"" TOGETHER_COST "\"", range);
+    if (range != 0) {
+        json_put_bool(json, "together", true);
+        json_put_uint(json, "range", range);
+        json_put_text(json, "cost", TOGETHER_COST);
+    }
     if (settings == NULL || settings->mode != BUCKET_GOSSIP) return;
     uint64_t hints = node_hints(server->node);
-    buffer_printf(out, ",\"hints\":%llu,\"replicas_differ\":%s", U(hints), BOOL(hints > 0));
+    json_put_uint(json, "hints", hints);
+    json_put_bool(json, "replicas_differ", hints > 0);
 }

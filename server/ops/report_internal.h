@@ -10,7 +10,6 @@
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 #define U(value) ((unsigned long long)(value)) /* for %llu */
-#define BOOL(value) ((value) ? "true" : "false")
 #define SECOND UINT64_C(1000000000) /* in ns */
 
 /* What the kernel and the engine say, gathered once a report. */

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/call/module.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/net/nng.h"
 #include "server/ops/secret_file.h"
 
@@ -355,47 +355,45 @@ static const char *name_of(const struct server *server, const struct answer_of *
     return name == NULL ? "?" : name;
 }
 
-static void show_secrets(const struct rotation_member *has, struct buffer *out)
+static void show_secrets(const struct rotation_member *has, struct json_writer *json)
 {
     char name[SECRET_NAME_SIZE];
-    buffer_printf(out, "\"uses\":\"%s\"", secret_name(has->used, name));
+    json_put_text(json, "uses", secret_name(has->used, name));
     if (has->stage != SECRETS_ONE)
-        buffer_printf(out, ",\"%s\":\"%s\"", other_word(has->stage), secret_name(has->other, name));
+        json_put_text(json, other_word(has->stage), secret_name(has->other, name));
 }
 
-void secret_show(struct server *server, uint64_t since_ns, struct buffer *out)
+void secret_show(struct server *server, uint64_t since_ns, struct json_writer *json)
 {
     const struct secret_state *state = server->secret;
-    buffer_printf(out, "[");
+    json_begin_array(json, "members");
     for (size_t i = 0; i < state->count; i++) {
         const struct answer_of *answer = &state->answers[i];
-        buffer_printf(out, "%s{\"name\":", i == 0 ? "" : ",");
-        (void)!json_quote(out, bytes_of_text(name_of(server, answer))); /* `out` remembers */
-        if (answer->asked_ns < since_ns) {
-            buffer_printf(out, ",\"away\":true}");
-            continue;
+        bool away = answer->asked_ns < since_ns;
+        json_begin_object(json, NULL);
+        json_put_text(json, "name", name_of(server, answer));
+        json_put_bool(json, "away", away);
+        if (!away) {
+            show_secrets(&answer->has, json);
+            json_put_bool(json, "settled", answer->has.settled);
+            json_put_bool(json, "writable", answer->writable);
+            json_put_text(json, "trouble", answer->trouble);
         }
-        buffer_printf(out, ",\"away\":false,");
-        show_secrets(&answer->has, out);
-        buffer_printf(out,
-            ",\"settled\":%s,\"writable\":%s,\"trouble\":", answer->has.settled ? "true" : "false",
-            answer->writable ? "true" : "false");
-        (void)!json_quote(out, bytes_of_text(answer->trouble));
-        buffer_printf(out, "}");
+        json_end(json);
     }
-    buffer_printf(out, "]");
+    json_end(json);
 }
 
-void secret_status(const struct server *server, struct buffer *out)
+void secret_status(const struct server *server, struct json_writer *json)
 {
     if (server->secret == NULL) return;
     struct rotation_member own = own_secrets(server);
-    buffer_printf(out, ",\"secret\":{");
-    show_secrets(&own, out);
-    buffer_printf(out, "}");
+    json_begin_object(json, "secret");
+    show_secrets(&own, json);
+    json_end(json);
 }
 
-void secret_status_member(const struct server *server, uint16_t number, struct buffer *out)
+void secret_status_member(const struct server *server, uint16_t number, struct json_writer *json)
 {
     static const char *const words[] = {[NET_KEYS_DOWN] = "down",
         [NET_KEYS_NONE] = "none",
@@ -404,10 +402,10 @@ void secret_status_member(const struct server *server, uint16_t number, struct b
     char name[SECRET_NAME_SIZE];
     if (server->io.net.ctx == NULL || number == node_number(server->node)) return;
     struct net_nng_protection protection = net_nng_protection(&server->io.net, number);
-    buffer_printf(out, ",\"link\":{\"keys\":\"%s\"", words[protection.keys]);
-    if (protection.secret != 0)
-        buffer_printf(out, ",\"secret\":\"%s\"", secret_name(protection.secret, name));
-    buffer_printf(out, "}");
+    json_begin_object(json, "link");
+    json_put_text(json, "keys", words[protection.keys]);
+    if (protection.secret != 0) json_put_text(json, "secret", secret_name(protection.secret, name));
+    json_end(json);
 }
 
 /* ---- the next step ---- */

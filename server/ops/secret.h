@@ -19,16 +19,16 @@ void secret_told(struct server *server, uint16_t from, struct bytes message);
 extern struct module secret_module;
 
 /* For /status, as further members of a JSON object: of this node; of its connections to a member. */
-void secret_status(const struct server *server, struct buffer *out);
-void secret_status_member(const struct server *server, uint16_t number, struct buffer *out);
+void secret_status(const struct server *server, struct json_writer *json);
+void secret_status_member(const struct server *server, uint16_t number, struct json_writer *json);
 
 /* Why this node cannot learn what the members have; NULL: it can. */
 const char *secret_hindrance(const struct server *server);
 /* Asks the members what they have. True: all have answered a question from `since_ns` or later. To be called again
  * and again until then. */
 bool secret_survey(struct server *server, uint64_t since_ns);
-/* Appends these answers as a JSON array. */
-void secret_show(struct server *server, uint64_t since_ns, struct buffer *out);
+/* Writes these answers as the member "members". */
+void secret_show(struct server *server, uint64_t since_ns, struct json_writer *json);
 
 struct secret_wish {
     uint64_t

@@ -19,6 +19,7 @@ struct folder;
 struct command;
 struct peers;
 struct errands;
+struct json_writer;
 struct settings;
 
 /* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
@@ -290,6 +291,11 @@ bool clients_may_push(const struct server *server, uint64_t waiting, size_t more
 /* server/ops/report.c: what INFO, /metrics and /status are made of. */
 enum err report_metrics(struct server *server, struct buffer *out) MUST_CHECK;
 enum err report_status(struct server *server, struct buffer *out) MUST_CHECK;
+/* Writes the members of /status into an open object. */
+void report_status_members(struct server *server, struct json_writer *json);
+/* Writes a member's name, or "#NUMBER" if this node does not know the name. */
+void report_node_name(
+    struct json_writer *json, const char *field, const struct node *node, uint16_t number);
 /* Why /health/ready says no; NULL: ready. */
 const char *report_unready(struct server *server, bool for_writes);
 /* In bytes, but for the keys that this node has. */
@@ -307,7 +313,7 @@ void report_tick(struct server *server);
 void buckets_ran(struct server *server, uint16_t bucket, bool writes);
 void buckets_failed(struct server *server, uint16_t bucket);
 /* Appends what is to be told of a bucket beside its name and kind, as members of a JSON object. */
-void report_bucket(struct server *server, uint16_t bucket, struct buffer *out);
+void report_bucket(struct server *server, uint16_t bucket, struct json_writer *json);
 /* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones.
  * What is said of maxmemory is about the client's bucket. ERR_AGAIN: the call, an INFO, is to be run again. */
 enum err report_info(struct server *server, struct call *call, struct buffer *out) MUST_CHECK;

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/codec/json_quote.h"
+#include "base/json_writer.h"
 
 /* Times are kept by the monotonic clock, so that all of the past moves with a wall clock that is set. */
 
@@ -273,39 +273,41 @@ void timeline_note(struct timeline *timeline, const struct timeline_look *look)
     timeline->member_count = look->member_count;
 }
 
-/* ---- JSON; the buffer remembers a failure ---- */
+/* ---- JSON ---- */
 
-static void write_sample(const struct sample *sample, int64_t at_ms, struct buffer *out)
+static void write_sample(const struct sample *sample, int64_t at_ms, struct json_writer *json)
 {
-    buffer_printf(out,
-        "{\"at_ms\":%" PRId64 ",\"state\":\"%s\",\"commands_per_second\":%" PRIu64
-        ",\"p99_us\":%u,\"move_bytes_per_second\":%" PRIu64 ",\"members\":{",
-        at_ms, sample->state, sample->commands / sample->looks, sample->p99_us,
-        sample->moved / sample->looks);
+    json_begin_object(json, NULL);
+    json_put_int(json, "at_ms", at_ms);
+    json_put_text(json, "state", sample->state);
+    json_put_uint(json, "commands_per_second", sample->commands / sample->looks);
+    json_put_uint(json, "p99_us", sample->p99_us);
+    json_put_uint(json, "move_bytes_per_second", sample->moved / sample->looks);
+    json_begin_object(json, "members");
     for (uint32_t i = 0; i < sample->member_count; i++) {
         const struct figures *figures = &sample->members[i];
         const struct node_load *load = &figures->load;
-        if (i > 0) buffer_printf(out, ",");
-        (void)!json_quote(out, bytes_of_text(figures->name));
-        buffer_printf(out,
-            ":{\"commands_per_second\":%" PRIu64
-            ",\"p50_us\":%u,\"p99_us\":%u,\"disk_free\":%" PRIu64 ",\"store_bytes\":%" PRIu64,
-            figures->commands / figures->looks, load->p50_us, load->p99_us, load->disk_free,
-            load->store_bytes);
-        if (load->memory_bytes != 0)
-            buffer_printf(out, ",\"memory_bytes\":%" PRIu64, load->memory_bytes);
-        buffer_printf(out, "}");
+        json_begin_object(json, figures->name);
+        json_put_uint(json, "commands_per_second", figures->commands / figures->looks);
+        json_put_uint(json, "p50_us", load->p50_us);
+        json_put_uint(json, "p99_us", load->p99_us);
+        json_put_uint(json, "disk_free", load->disk_free);
+        json_put_uint(json, "store_bytes", load->store_bytes);
+        if (load->memory_bytes != 0) json_put_uint(json, "memory_bytes", load->memory_bytes);
+        json_end(json);
     }
-    buffer_printf(out, "}}");
+    json_end(json);
+    json_end(json);
 }
 
-static void write_event(const struct event *event, int64_t at_ms, struct buffer *out)
+static void write_event(const struct event *event, int64_t at_ms, struct json_writer *json)
 {
     static const char *const levels[] = {"info", "warning", "error"};
-    buffer_printf(
-        out, "{\"at_ms\":%" PRId64 ",\"level\":\"%s\",\"text\":", at_ms, levels[event->level]);
-    (void)!json_quote(out, bytes_of_text(event->text));
-    buffer_printf(out, "}");
+    json_begin_object(json, NULL);
+    json_put_int(json, "at_ms", at_ms);
+    json_put_text(json, "level", levels[event->level]);
+    json_put_text(json, "text", event->text);
+    json_end(json);
 }
 
 static uint64_t oldest_kept(uint64_t count, uint64_t capacity)
@@ -318,27 +320,24 @@ enum err timeline_write(
 {
     int64_t to_wall = to_wall_ms(timeline, now);
     int64_t hour_ago = now.monotonic_ms - (int64_t)TIMELINE_SAMPLES * STEP_MS;
-    const char *comma = "";
-    buffer_printf(out, "{\"now_ms\":%" PRId64 ",\"step_seconds\":%d,\"samples\":[",
-        now.monotonic_ms + to_wall, TIMELINE_STEP_S);
+    struct json_writer json = json_begin_document(out);
+    json_put_int(&json, "now_ms", now.monotonic_ms + to_wall);
+    json_put_uint(&json, "step_seconds", TIMELINE_STEP_S);
+    json_begin_array(&json, "samples");
     uint64_t count = timeline->sample_count;
     for (uint64_t i = oldest_kept(count, TIMELINE_SAMPLES); i < count; i++) {
         const struct sample *sample = &timeline->samples[i % TIMELINE_SAMPLES];
         if (sample->at_ms < hour_ago || sample->at_ms + to_wall <= since_ms) continue;
-        buffer_printf(out, "%s", comma);
-        write_sample(sample, sample->at_ms + to_wall, out);
-        comma = ",";
+        write_sample(sample, sample->at_ms + to_wall, &json);
     }
-    buffer_printf(out, "],\"events\":[");
-    comma = "";
+    json_end(&json);
+    json_begin_array(&json, "events");
     count = timeline->event_count;
     for (uint64_t i = oldest_kept(count, TIMELINE_EVENTS); i < count; i++) {
         const struct event *event = &timeline->events[i % TIMELINE_EVENTS];
         if (event->at_ms + to_wall <= since_ms) continue;
-        buffer_printf(out, "%s", comma);
-        write_event(event, event->at_ms + to_wall, out);
-        comma = ",";
+        write_event(event, event->at_ms + to_wall, &json);
     }
-    buffer_printf(out, "]}\n");
-    return out->failed ? ERR_NOMEM : OK;
+    json_end(&json);
+    return json_end_document(&json);
 }

@@ -7,8 +7,8 @@
 
 #include "base/base64.h"
 #include "base/check.h"
+#include "base/escape.h"
 #include "base/text.h"
-#include "cluster/codec/json_quote.h"
 #include "cluster/codec/versioned.h"
 #include "server/http/parse.h"
 
@@ -110,7 +110,8 @@ static void check_small(struct bytes input)
         buffer_deinit(&out);
     }
     struct buffer json = {0};
-    ASSERT(json_quote(&json, input) == OK);
+    escape_quoted(&json, input);
+    ASSERT(!json.failed);
     ASSERT(text_is_utf8(buffer_view(&json)));
     buffer_deinit(&json);
 }

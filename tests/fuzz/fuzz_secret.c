@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
 #include "server/ops/secret.h"
@@ -191,7 +192,8 @@ static void rotate(struct server *server, uint8_t wish)
 static void survey(struct server *server)
 {
     struct buffer shown = {0};
-    secret_show(server, 1, &shown);
+    struct json_writer json = json_begin_document(&shown);
+    secret_show(server, 1, &json);
     buffer_deinit(&shown);
     (void)secret_survey(server, now_ns);
 }

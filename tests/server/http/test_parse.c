@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/base64.h"
-#include "cluster/codec/json_quote.h"
+#include "base/escape.h"
 #include "cluster/codec/wire.h"
 #include "server/http/parse.h"
 
@@ -297,7 +297,7 @@ Test(http_base64, both_alphabets_there_and_back)
 Test(http_json, strings_are_escaped)
 {
     struct buffer out = {0};
-    cr_assert_eq(json_quote(&out, bytes_of("a\"\\\n\0\x7f\xc3\xa4\xff", 9)), OK);
+    escape_quoted(&out, bytes_of("a\"\\\n\0\x7f\xc3\xa4\xff", 9));
     cr_assert(bytes_equal(
         buffer_view(&out), of("\"a\\\"\\\\\\u000a\\u0000\\u007f\xc3\xa4\xef\xbf\xbd\"")));
     buffer_deinit(&out);
