@@ -57,8 +57,10 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
         sim_cluster_violation(machine->cluster,
             "m%u answers a command with damage although none of its values was damaged",
             machine->index);
-    if (machine->cluster->expiry != NULL && (call->command->flags & COMMAND_KEYS) != 0)
-        expiry_evaluated(machine->cluster->expiry, machine, call->argv[call->command->first_key],
+    struct key_list keys;
+    if (machine->cluster->expiry != NULL && command_has(call->command, COMMAND_KEYS) &&
+        command_keys(call->command, call->argc, call->argv, &keys))
+        expiry_evaluated(machine->cluster->expiry, machine, key_list_at(&keys, 0),
             (call->command->flags & COMMAND_WRITE) != 0);
 }
 

@@ -1,90 +1,72 @@
 #ifndef CLUSTER_CALL_COMMAND_H
 #define CLUSTER_CALL_COMMAND_H
 
+#include "cluster/call/key_spec.h"
 #include "cluster/codec/answer.h"
 #include "cluster/node/node.h"
 
-/* The command table. A row says all that is needed to check a command and to bring it to its keys: nothing on the way
- * looks at its name. */
+/* The command table. A row describes its command whole: the code that checks, routes and documents commands reads the
+ * row, and knows neither the name nor the grammar of any command. */
 
 enum command_flags {
-    COMMAND_WRITE = 1 << 0,
-    COMMAND_READ = 1 << 1,
-    COMMAND_FAST = 1 << 2,
-    COMMAND_ADMIN = 1 << 3,
-    COMMAND_NO_AUTH = 1 << 4, /* allowed before AUTH */
-    COMMAND_LOADING = 1 << 5,
-    COMMAND_MANY = 1 << 6, /* takes any number of arguments, though they are not keys */
-    COMMAND_CONTAINS = 1 << 7, /* has subcommands, although it has a run() of its own */
+    COMMAND_WRITE = 1 << 0, /* may change data */
+    COMMAND_READ = 1 << 1, /* reads data and changes none */
+    COMMAND_FAST = 1 << 2, /* takes constant or logarithmic time */
+    COMMAND_ADMIN = 1 << 3, /* is for operators; MONITOR does not show it */
+    COMMAND_NO_AUTH = 1 << 4, /* is allowed before AUTH, and needs no permission */
+    COMMAND_LOADING = 1 << 5, /* COMMAND INFO reports Redis' flag `loading` */
+    COMMAND_MANY = 1 << 6, /* takes any number of arguments that are not keys */
 
     /* keys */
-    COMMAND_KEYS = 1 << 8, /* has keys, at first_key..last_key by step */
-    COMMAND_COUNTED = 1 << 9, /* its keys follow their number, which stands before first_key */
-    COMMAND_SPREADS = 1 << 10, /* its keys may be in several ranges: each does its part */
-    COMMAND_NAMES = 1 << 11, /* its keys are names, in no bucket of the client's */
-    /* A further key takes its result. With COMMAND_COUNTED: argument 1. Else the one behind the last STORE or STOREDIST
-     * among its options, which begin at argument `step`. */
-    COMMAND_STORES = 1 << 12,
-    COMMAND_REMOVES = 1 << 13, /* a write that can only remove: a full disk does not refuse it */
-    COMMAND_DELETES = 1 << 14, /* deletes the keys that exist: this needs no leader */
-    COMMAND_KEYSPACE = 1 << 15, /* is about all keys: see call.scatters */
-    COMMAND_ALL_BUCKETS = 1 << 16, /* and about those of all buckets */
-    COMMAND_COUNTS = 1 << 17, /* node_counted() has said yes when it runs */
-    COMMAND_FOLLOWS = 1 << 18, /* sees only committed state: waits for its client's writes */
+    COMMAND_KEYS = 1 << 7, /* has a SPEC_KEY; set by command_table_add() */
+    COMMAND_SPREADS = 1 << 8, /* its keys may be in several ranges, each of which runs its part */
+    COMMAND_NAMES = 1 << 9, /* works on names of jobs or scripts, not on the client's bucket */
+    COMMAND_REMOVES = 1 << 10, /* only removes data, so a full disk does not refuse it */
+    COMMAND_DELETES = 1 << 11, /* deletes whole keys, which needs no leader */
+    COMMAND_KEYSPACE = 1 << 12, /* works on all keys of the bucket: see call.scatters */
+    COMMAND_ALL_BUCKETS = 1 << 13, /* concerns all buckets, not only the selected one */
+    COMMAND_COUNTS = 1 << 14, /* needs the number of keys: waits for node_counted() */
+    COMMAND_FOLLOWS = 1 << 15, /* sees only committed state, so it waits for its client's writes */
+    COMMAND_BLOCKS = 1 << 16, /* may block until one of its keys changes */
 
-    /* transactions */
-    COMMAND_NO_MULTI = 1 << 19, /* refused inside MULTI */
-    COMMAND_IN_MULTI = 1 << 20, /* runs at once inside MULTI instead of being queued */
-    COMMAND_SETS_STATE = 1 << 21, /* changes only the state of its connection: op_sets_state() */
-    COMMAND_EXEC = 1 << 22, /* runs the queued commands */
-    COMMAND_SELECTS = 1 << 23, /* changes the bucket of the commands behind it */
+    /* connections and transactions */
+    COMMAND_NO_MULTI = 1 << 17, /* is refused inside MULTI */
+    COMMAND_IN_MULTI = 1 << 18, /* runs at once inside MULTI instead of being queued */
+    COMMAND_SETS_STATE = 1 << 19, /* changes only the state of its connection */
+    COMMAND_EXEC = 1 << 20, /* runs the queued commands */
+    COMMAND_SELECTS = 1 << 21, /* changes the bucket of the commands that follow */
+    COMMAND_VERSIONED = 1 << 22, /* is internal: only nodes and a client_is_versioned() see it */
 
-    /* commands that run others */
-    COMMAND_WRAPS = 1 << 24, /* runs the command that starts at argument `step`, with its keys */
-    COMMAND_FENCES = 1 << 25, /* if the epoch in its first argument has the right to these */
-    COMMAND_JOB = 1 << 26, /* names a job in its argument JOB_NAME */
-    COMMAND_JOB_RUN = 1 << 27, /* and runs it now, whatever it does */
+    /* commands that run other commands */
+    COMMAND_WRAPS = 1 << 23, /* runs the command at argument `inner_at`, and has its keys */
+    COMMAND_JOB = 1 << 24, /* runs or submits the job that its argument JOB_NAME names */
+    COMMAND_SCRIPT = 1 << 25, /* runs a script, which may use undeclared keys */
+    COMMAND_IN_SCRIPT = 1 << 26, /* is allowed in scripts although it has no keys */
+    COMMAND_CATALOG = 1 << 27, /* reads or changes the stored scripts and functions */
 
-    COMMAND_VERSIONED =
-        1 << 28, /* only for nodes and a client_is_versioned(); others do not see the row */
-    COMMAND_CURSOR = 1 << 29, /* takes the cursor of a scan: behind its key, if it has one */
-    COMMAND_WHOLE_VALUE =
-        1 << 30, /* gives its second key the value of its first: cluster/call/large_copy.h */
+    /* pub/sub */
+    COMMAND_PUBSUB = 1 << 28, /* works on channels */
+    COMMAND_PUBLISHES = 1 << 29, /* publishes a message when its transaction commits */
+    COMMAND_SUBSCRIBED = 1 << 30, /* is allowed for a subscribed RESP 2 client */
 };
 
-/* Further flags, for which an enum is too narrow. */
-#define COMMAND_BLOCKS (UINT64_C(1) << 32) /* may wait for one of its keys to change */
+/* Properties that only a few commands have, and that exclude each other. */
+enum command_kind {
+    KIND_PLAIN,
+    KIND_SCAN, /* takes a cursor: after its key, if it has one */
+    KIND_COPY, /* copies the value of its first key to the second: cluster/call/large_copy.h */
+    KIND_RENAME, /* moves that value */
+    KIND_SORT, /* may read keys that it derives from patterns */
+    KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */
+    KIND_FENCE, /* a wrapper whose first argument is an epoch of ownership */
+    KIND_JOB_RUN, /* runs its job at once, and allows it to write */
+    KIND_SCRIPT_TEXT, /* has the text of a script as an argument */
+    KIND_FUNCTION_CALL, /* its script is a function of a library */
+    KIND_SCRIPT_FLUSH, /* drops all scripts */
+    KIND_FUNCTION_FLUSH, /* drops all functions */
+};
 
-#define COMMAND_STREAMS                                                                            \
-    (UINT64_C(1) << 36) /* its keys are the first half of what follows STREAMS */
-
-#define COMMAND_SCRIPT (UINT64_C(1) << 40) /* runs a script, which may use further keys */
-#define COMMAND_NO_SCRIPT (UINT64_C(1) << 41) /* refused in scripts, although it has keys */
-#define COMMAND_IN_SCRIPT (UINT64_C(1) << 42) /* allowed there, although it has none */
-#define COMMAND_TEXT (UINT64_C(1) << 43) /* brings the text of a script */
-#define COMMAND_FUNCTION (UINT64_C(1) << 44) /* its script is a function of a library */
-#define COMMAND_CATALOG (UINT64_C(1) << 45) /* is about the data of cluster/op/catalog.h */
-enum { CATALOG_RANGE = 1 };
-
-#define COMMAND_PUBLISHES (UINT64_C(1) << 48) /* what it says leaves if its transaction commits */
-#define COMMAND_PUBSUB (UINT64_C(1) << 49) /* is about channels */
-#define COMMAND_SUBSCRIBED (UINT64_C(1) << 50) /* a subscriber may give it, also in RESP 2 */
-#define COMMAND_SHARD (UINT64_C(1) << 51) /* cluster clients take its channels for keys */
-
-/* Rights (cluster/op/rights.h). Without these a command needs the right to read its keys, or, with COMMAND_WRITE, to
- * read and write them; COMMAND_KEYSPACE needs that for all keys. */
-#define COMMAND_PEEKS (UINT64_C(1) << 52) /* tells no value: either right will do */
-#define COMMAND_BLIND (UINT64_C(1) << 53) /* writes, and tells no value: it need not read */
-#define COMMAND_INTO_FIRST (UINT64_C(1) << 54) /* its further keys are only read */
-#define COMMAND_COPIES (UINT64_C(1) << 55) /* its first key is only read, the other only written */
-#define COMMAND_MOVES (UINT64_C(1) << 56) /* its second key is only written */
-#define COMMAND_VARIES (UINT64_C(1) << 57) /* options decide, as of SET or BITFIELD */
-#define COMMAND_PATTERNS (UINT64_C(1) << 58) /* takes patterns for keys or channels */
-#define COMMAND_SUBSCRIBES (UINT64_C(1) << 59) /* its arguments are channels */
-#define COMMAND_LISTS (UINT64_C(1) << 60) /* shows any keys, but only those in its client's sight */
-#define COMMAND_ALL_KEYS (UINT64_C(1) << 61) /* as COMMAND_KEYSPACE, for rights alone */
-#define COMMAND_OF_KEY (UINT64_C(1) << 62) /* argument 1 is a key, for rights alone */
-#define COMMAND_OF_BUCKET (UINT64_C(1) << 63) /* argument 2 names the bucket that it is about */
+enum { CATALOG_RANGE = 1 }; /* where a COMMAND_CATALOG runs */
 
 enum { COMMAND_NAME_MAX = 33 };
 
@@ -93,18 +75,42 @@ enum { COMMAND_OPTIONS_MAX = 256 };
 
 struct acl_table; /* cluster/acl/acl.h */
 struct call; /* cluster/call/call.h */
+struct command_hooks;
+struct permission_check; /* cluster/op/rights.h */
 
 struct command {
     const char *name; /* lower case; "client|setname" for subcommands */
     int arity; /* as Redis: negative is "at least" */
-    uint64_t flags;
-    int first_key, last_key, step;
-    void (*run)(struct call *call);
-    const char *group; /* string, generic, transactions, connection, server */
+    uint32_t flags;
+    struct key_spec specs[KEY_SPECS_MAX];
+    void (*run)(struct call *call); /* NULL: it only has subcommands */
+    /* The arguments, for help and COMMAND DOCS. A word in lower case is a value, any other stands for itself. [a] is
+     * optional, a... repeats, and a|b is a choice that reaches to the enclosing brackets or parentheses. */
+    const char *syntax;
+    const char *group; /* as in COMMAND DOCS: string, generic, server, ... */
     const char *since;
     const char *complexity;
     const char *summary;
-    const char *categories; /* "@read @string @fast" */
+
+    /* The following fields are optional; a row sets them by name. */
+    enum command_kind kind;
+    uint32_t inner_at; /* see COMMAND_WRAPS */
+    /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
+    const char *categories;
+    /* Completes keys->runs where the specs are not enough: finds the keys among the options, or lowers an access
+     * that depends on options. False: the arguments are malformed. */
+    bool (*find_keys)(const struct command *command, struct key_list *keys);
+    /* For a COMMAND_BLOCKS that blocks only with a certain option: whether the arguments have it. */
+    bool (*may_block)(uint32_t argc, const struct bytes *argv);
+    /* Replaces rights_check_specs() for a command whose options reach further keys or buckets. */
+    bool (*check_permissions)(const struct permission_check *check);
+    /* ACL rules cannot name a COMMAND_VERSIONED: it is allowed if this command is. */
+    const char *permitted_as;
+    const struct command_hooks *hooks; /* what its module does before the command runs */
+
+    /* Set by command_table_add(): */
+    uint32_t only_key; /* the position of the key, if the command always has exactly one; else 0 */
+    uint32_t subcommands; /* how many it has */
 };
 
 /* Adds a family: rows up to one with a NULL name. Called before any other thread looks at the table. */
@@ -119,13 +125,17 @@ uint32_t command_place(const struct command *command);
  * number of arguments. NULL: Redis's error for it (unknown command or subcommand, arity) was answered. */
 const struct command *command_resolve(
     uint32_t argc, const struct bytes *argv, struct answer *answer);
+enum command_lookup { LOOKUP_FOUND, LOOKUP_UNKNOWN, LOOKUP_ARITY, LOOKUP_TOO_MANY };
+/* As command_resolve(), and tells why it returns NULL. */
+const struct command *command_lookup(
+    uint32_t argc, const struct bytes *argv, struct answer *answer, enum command_lookup *why_out);
 /* Answers that there is no such command. Returns NULL. */
 const struct command *command_refuse_unknown(
     uint32_t argc, const struct bytes *argv, struct answer *answer);
 bool command_is_subcommand_of(const struct command *command, const struct command *container);
 bool command_is_top_level(const struct command *command);
 
-static inline bool command_has(const struct command *command, uint64_t flags)
+static inline bool command_has(const struct command *command, uint32_t flags)
 {
     return (command->flags & flags) != 0;
 }
@@ -133,11 +143,20 @@ static inline bool command_has(const struct command *command, uint64_t flags)
  * argument where it begins. */
 const struct command *command_inner(
     const struct command *command, uint32_t argc, const struct bytes *argv, uint32_t *skipped_out);
-/* Where the keys are among the arguments, one every *step_out, but for command_skipped(); false: it has none. */
+/* Finds the keys of a command, or of the command that it wraps. False: it has none, or they are malformed. */
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
-    uint32_t *first_out, uint32_t *last_out, uint32_t *step_out);
-/* The argument between its keys that is none, but their number; 0: there is none such. */
-uint32_t command_skipped(const struct command *command, uint32_t argc, const struct bytes *argv);
+    struct key_list *keys_out);
+/* Whether the command must have keys, but its arguments name none. It then only replies with an error. */
+static inline bool command_miscounts_keys(
+    const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    struct key_list keys;
+    return command->only_key == 0 && command_has(command, COMMAND_KEYS) &&
+        !command_has(command, COMMAND_JOB | COMMAND_SCRIPT) &&
+        !command_keys(command, argc, argv, &keys);
+}
+/* Whether the command, or the one that it wraps, may block with these arguments. */
+bool command_may_block(const struct command *command, uint32_t argc, const struct bytes *argv);
 /* It is about keys and their values, or names, whoever runs it; others are about a connection, or this node. */
 bool command_is_of_keys(const struct command *command);
 /* No key of the command is over `most` bytes. */
@@ -161,6 +180,8 @@ static inline bool argument_is(struct bytes argument, const char *word)
 {
     return bytes_is_word(argument, word);
 }
+/* Whether one of the arguments from position `from` on is this lower-case word. */
+bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, const char *word);
 
 #define WRONG_TYPE_TEXT "Operation against a key holding the wrong kind of value"
 #define KEY_TOO_LONG_TEXT "key is longer than 4096 bytes"

@@ -124,8 +124,8 @@ bool call_awaits_cursor(const struct call *call)
 {
     struct op_host *host = call->host;
     uint64_t id;
-    if (!command_has(call->command, COMMAND_CURSOR)) return false;
-    struct bytes argument = call->argv[command_has(call->command, COMMAND_KEYS) ? 2 : 1];
+    if (call->command->kind != KIND_SCAN) return false;
+    struct bytes argument = call->argv[call->command->only_key + 1];
     uint16_t issuer = bytes_decimal(argument, CURSOR_ID_MAX, &id) ? issuer_of(host->node, id) : 0;
     if (issuer == 0) return false;
     uint64_t now_ns = host->turn_ns(host->ctx);

@@ -168,10 +168,10 @@ static void advance(struct large_copy *copy)
 static bool names_key(
     const struct command *command, uint32_t argc, const struct bytes *argv, struct bytes key)
 {
-    uint32_t first, last, step;
-    if (!command_keys(command, argc, argv, &first, &last, &step)) return false;
-    for (uint32_t i = first; i <= last; i += step) {
-        if (bytes_equal(argv[i], key)) return true;
+    struct key_list keys;
+    if (!command_keys(command, argc, argv, &keys)) return false;
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (bytes_equal(key_list_at(&keys, i), key)) return true;
     }
     return false;
 }
@@ -292,7 +292,7 @@ bool large_copy_prepare(
     struct node *node = client->host->node;
     struct value value;
     struct request request = {client, bucket, bucket, queued->argv[1], queued->argv[2], &value};
-    bool keeps_parts = command_has(queued->command, COMMAND_MOVES) &&
+    bool keeps_parts = queued->command->kind == KIND_RENAME &&
         node_slot_of(node, bucket, request.from) == node_slot_of(node, bucket, request.to);
     bool names_database = queued->argc > 4;
     if (keeps_parts || names_database || !node_alone(node) ||

@@ -13,24 +13,25 @@
  * stream in a group notes what is pending: without either a full bucket could not be emptied. */
 bool quota_concerns(const struct command *command)
 {
-    const uint64_t never = COMMAND_REMOVES | COMMAND_STREAMS | COMMAND_NAMES;
-    return command_has(command, COMMAND_WRITE) &&
-        (!command_has(command, never) || command_has(command, COMMAND_SCRIPT));
+    bool never =
+        command_has(command, COMMAND_REMOVES | COMMAND_NAMES) || command->kind == KIND_STREAM_READ;
+    return command_has(command, COMMAND_WRITE) && (!never || command_has(command, COMMAND_SCRIPT));
 }
 
 void quota_before(struct call *call, struct quota_mark *mark_out)
 {
     struct op_host *host = call->host;
     /* the commands that these run are judged; a wrapper is judged as well, with the reply that it stores */
-    const uint64_t runs_others = COMMAND_EXEC | COMMAND_SCRIPT | COMMAND_FENCES;
+    bool runs_others = command_has(call->command, COMMAND_EXEC | COMMAND_SCRIPT) ||
+        call->command->kind == KIND_FENCE;
     uint32_t skipped;
     if (host->depth == 0 && call->scripts_ns == NULL) host->quotas->write++;
     host->quotas->peeks = false;
     mark_out->outbox = host->outbox.size;
     mark_out->answer = answer_size(&call->answer);
     mark_out->keys_found = host->keys_found;
-    mark_out->judged = call->staged == NULL && quota_concerns(call->command) &&
-        !command_has(call->command, runs_others) && node_txn_mark(call->node, &mark_out->node);
+    mark_out->judged = call->staged == NULL && quota_concerns(call->command) && !runs_others &&
+        node_txn_mark(call->node, &mark_out->node);
     const struct command *inner = mark_out->judged && command_has(call->command, COMMAND_WRAPS)
         ? command_inner(call->command, call->argc, call->argv, &skipped)
         : NULL;
@@ -40,14 +41,15 @@ void quota_before(struct call *call, struct quota_mark *mark_out)
 static void touch_keys(struct call *call, struct evictor *evictor, const struct quota_mark *mark)
 {
     const struct command *command = call->command;
-    uint32_t first, last, step;
+    struct key_list keys;
     bool writes = command_has(command, COMMAND_WRITE);
     if (command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES | COMMAND_DELETES) ||
         (!writes && (call->host->keys_found == mark->keys_found || call->host->quotas->peeks)) ||
-        !command_keys(command, call->argc, call->argv, &first, &last, &step))
+        !command_keys(command, call->argc, call->argv, &keys))
         return;
-    for (uint32_t i = first; i <= last; i += step) {
-        if (call->argv[i].size <= KEY_SIZE_MAX) evictor_touch(evictor, call->argv[i], writes);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        struct bytes key = key_list_at(&keys, i);
+        if (key.size <= KEY_SIZE_MAX) evictor_touch(evictor, key, writes);
     }
 }
 

@@ -42,7 +42,7 @@ struct call client_call(struct op_client *client, const struct command *command,
 const struct command *call_fenced(const struct call *call)
 {
     uint32_t skipped;
-    if (!command_has(call->command, COMMAND_FENCES)) return call->command;
+    if (call->command->kind != KIND_FENCE) return call->command;
     const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
     return inner != NULL ? inner : call->command;
 }
@@ -204,7 +204,7 @@ void call_run_limited(struct call *call)
 
 void call_run_inner(struct call *call, const struct command *inner)
 {
-    uint32_t skipped = (uint32_t)call->command->step;
+    uint32_t skipped = call->command->inner_at;
     ASSERT(command_has(call->command, COMMAND_WRAPS) && skipped < call->argc);
     struct call one = *call;
     one.command = inner;

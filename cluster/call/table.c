@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "cluster/acl/acl.h"
@@ -11,10 +12,11 @@
  * never change. Names are hashed as folded to lower case; the table is at most a quarter full, so most look-ups compare
  * one name. */
 
-enum { COMMANDS_MAX = ACL_COMMANDS_MAX, SLOTS = 2048 };
+enum { COMMANDS_MAX = ACL_COMMANDS_MAX, SLOTS = 2048, CATEGORIES_SIZE = 80 };
 
 struct command_index {
     struct command commands[COMMANDS_MAX];
+    char categories[COMMANDS_MAX][CATEGORIES_SIZE]; /* of the rows that state none */
     uint32_t count;
     uint16_t slots[SLOTS]; /* position in commands + 1 */
     struct acl_table for_rules;
@@ -41,19 +43,76 @@ static uint32_t slot_of(const char *name, size_t size)
     return (hash ^ (hash >> 16)) % SLOTS;
 }
 
+static const char *category_of_group(const char *group)
+{
+    static const char *const categories[][2] = {{"string", "@string "}, {"bitmap", "@bitmap "},
+        {"hash", "@hash "}, {"list", "@list "}, {"set", "@set "}, {"sorted-set", "@sortedset "},
+        {"stream", "@stream "}, {"geo", "@geo "}, {"hyperloglog", "@hyperloglog "},
+        {"pubsub", "@pubsub "}};
+    for (size_t i = 0; i < sizeof categories / sizeof *categories; i++) {
+        if (strcmp(group, categories[i][0]) == 0) return categories[i][1];
+    }
+    return "";
+}
+
+/* Writes the ACL categories that follow from a command's flags and group, in Redis' order. */
+static void derive_categories(const struct command *command, char text_out[CATEGORIES_SIZE])
+{
+    const char *group = command->run != NULL ? command->group : ""; /* a container is only @slow */
+    bool admin = command_has(command, COMMAND_ADMIN);
+    snprintf(text_out, CATEGORIES_SIZE, "%s%s%s%s%s%s%s%s%s",
+        strcmp(group, "generic") == 0 ? "@keyspace " : "",
+        command_has(command, COMMAND_READ) ? "@read " : "",
+        command_has(command, COMMAND_WRITE) ? "@write " : "", category_of_group(group),
+        admin ? "@admin " : "", command_has(command, COMMAND_FAST) ? "@fast" : "@slow",
+        command_has(command, COMMAND_BLOCKS) ? " @blocking" : "", admin ? " @dangerous" : "",
+        strcmp(group, "connection") == 0 ? " @connection" : "");
+}
+
+/* Checks a row's specs, and fills in what follows from them. */
+static void derive_keys(struct command *command)
+{
+    const struct key_spec *specs = command->specs;
+    ASSERT(!command_has(command, COMMAND_KEYS) && command->only_key == 0);
+    ASSERT(!command_has(command, COMMAND_KEYSPACE) || specs[0].target == SPEC_ALL_KEYS ||
+        specs[0].target == SPEC_VISIBLE_KEYS);
+    if (specs[0].target != SPEC_KEY) return;
+    command->flags |= COMMAND_KEYS;
+    for (uint32_t i = 0; i < KEY_SPECS_MAX && specs[i].target != SPEC_NONE; i++) {
+        ASSERT(specs[i].target == SPEC_KEY && specs[i].first > 0 && specs[i].step > 0);
+        ASSERT(specs[i].search == SEARCH_OPTION ? command->find_keys != NULL : i < KEY_RUNS_MAX);
+        ASSERT((specs[i].access & ACCESS_WRITE) == 0 || command_has(command, COMMAND_WRITE));
+    }
+    if (specs[0].search == SEARCH_RANGE && specs[0].last == specs[0].first &&
+        specs[1].target == SPEC_NONE)
+        command->only_key = specs[0].first;
+    ASSERT(command->only_key < (uint32_t)abs(command->arity));
+}
+
 void command_table_add(const struct command *family)
 {
     for (; family->name != NULL; family++) {
         size_t size = strlen(family->name);
-        ASSERT(command_has(family, COMMAND_KEYS) == (family->first_key > 0));
         ASSERT(command_find(bytes_of(family->name, size)) == NULL);
         ASSERT(command_index.count < COMMANDS_MAX && size <= COMMAND_NAME_MAX);
+        ASSERT(command_has(family, COMMAND_WRAPS) == (family->inner_at > 0));
+        ASSERT(command_has(family, COMMAND_VERSIONED) == (family->permitted_as != NULL));
+        if (!command_is_top_level(family) && !command_has(family, COMMAND_VERSIONED)) {
+            struct bytes container = bytes_of(family->name, strcspn(family->name, "|"));
+            command_index.commands[command_place(command_find(container))].subcommands++;
+        }
+        struct command *command = &command_index.commands[command_index.count];
+        *command = *family;
+        derive_keys(command);
+        if (command->categories == NULL) {
+            derive_categories(command, command_index.categories[command_index.count]);
+            command->categories = command_index.categories[command_index.count];
+        }
         uint32_t slot = slot_of(family->name, size);
         while (command_index.slots[slot] != 0)
             slot = (slot + 1) % SLOTS;
-        command_index.commands[command_index.count++] = *family;
-        command_index.slots[slot] = (uint16_t)command_index.count;
-        acl_table_add(&command_index.for_rules, family->name, family->categories);
+        command_index.slots[slot] = (uint16_t)++command_index.count;
+        acl_table_add(&command_index.for_rules, command->name, command->categories);
     }
 }
 
@@ -132,18 +191,23 @@ const struct command *command_refuse_unknown(
 /* As many as a command can have at all. */
 static bool takes_many(const struct command *command)
 {
-    return command->last_key < 0 || command_has(command, COMMAND_WRAPS | COMMAND_MANY);
+    for (const struct key_spec *spec = command->specs; spec < command->specs + KEY_SPECS_MAX;
+         spec++) {
+        if (spec->last < 0 || spec->search == SEARCH_COUNTED) return true;
+    }
+    return command_has(command, COMMAND_WRAPS | COMMAND_MANY);
 }
 
-const struct command *command_resolve(
-    uint32_t argc, const struct bytes *argv, struct answer *answer)
+const struct command *command_lookup(
+    uint32_t argc, const struct bytes *argv, struct answer *answer, enum command_lookup *why_out)
 {
     ASSERT(argc > 0);
+    *why_out = LOOKUP_UNKNOWN;
     const struct command *command = command_find(argv[0]);
     if (command == NULL ||
         !(command_is_top_level(command) || command_has(command, COMMAND_VERSIONED)))
         return command_refuse_unknown(argc, argv, answer);
-    if (argc > 1 && (command->run == NULL || command_has(command, COMMAND_CONTAINS))) {
+    if (command->subcommands > 0 && argc > 1) {
         char name[2 * COMMAND_NAME_MAX + 1];
         size_t size = strlen(command->name);
         const struct command *sub = NULL;
@@ -166,19 +230,29 @@ const struct command *command_resolve(
     }
     int64_t count = argc;
     if (count > COMMAND_OPTIONS_MAX && !takes_many(command)) {
+        *why_out = LOOKUP_TOO_MANY;
         refuse(answer, ANSWER_WRONG, "too many arguments for '%s' command: it takes up to %d",
             command->name, (int)COMMAND_OPTIONS_MAX);
         return NULL;
     }
     bool fits = command->arity >= 0 ? count == command->arity : count >= -(int64_t)command->arity;
     if (!fits || command->run == NULL) {
+        *why_out = LOOKUP_ARITY;
         bool exec = command_has(command, COMMAND_EXEC);
         refuse(answer, exec ? ANSWER_DISCARDED : ANSWER_WRONG,
             "%swrong number of arguments for '%s' command", exec ? DISCARDED_BECAUSE : "",
             command->name);
         return NULL;
     }
+    *why_out = LOOKUP_FOUND;
     return command;
+}
+
+const struct command *command_resolve(
+    uint32_t argc, const struct bytes *argv, struct answer *answer)
+{
+    enum command_lookup why;
+    return command_lookup(argc, argv, answer, &why);
 }
 
 size_t arguments_size(uint32_t argc, const struct bytes *argv)
@@ -199,95 +273,64 @@ void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv)
     }
 }
 
+bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, const char *word)
+{
+    for (uint32_t i = from; i < argc; i++) {
+        if (argument_is(argv[i], word)) return true;
+    }
+    return false;
+}
+
 const struct command *command_inner(
     const struct command *command, uint32_t argc, const struct bytes *argv, uint32_t *skipped_out)
 {
-    bool wraps = command_has(command, COMMAND_WRAPS);
-    uint32_t skipped = *skipped_out = wraps ? (uint32_t)command->step : 0;
-    if (!wraps) return command;
+    uint32_t skipped = *skipped_out = command->inner_at;
+    if (skipped == 0) return command;
     return argc > skipped ? command_resolve(argc - skipped, argv + skipped, NULL) : NULL;
 }
 
-/* Keys that follow their number; behind those of a job there is nothing but ARGS and what belongs to it. */
-static bool counted_keys(const struct command *command, uint32_t first, uint32_t argc,
-    const struct bytes *argv, uint32_t *last_out)
+bool key_spec_apply(
+    const struct key_spec *spec, uint32_t argc, const struct bytes *argv, struct key_run *run_out)
 {
-    int64_t count;
-    if (first >= argc || !bytes_integer(argv[first - 1], &count)) return false;
-    if (count < 1 || count > (int64_t)argc - first) return false;
-    *last_out = first + (uint32_t)count - 1;
-    return !command_has(command, COMMAND_JOB) || *last_out + 1 == argc ||
-        argument_is(argv[*last_out + 1], "args");
-}
-
-/* The key that the options from `from` on name for the result; 0: none. */
-static uint32_t stored_key(uint32_t from, uint32_t argc, const struct bytes *argv)
-{
-    uint32_t key = 0;
-    for (uint32_t i = from; i + 1 < argc; i++) {
-        if (argument_is(argv[i], "store") || argument_is(argv[i], "storedist")) {
-            key = ++i;
-        } else if (argument_is(argv[i], "by") || argument_is(argv[i], "get")) {
-            i++; /* a pattern, whatever it says */
-        }
+    *run_out = (struct key_run){.first = spec->first, .step = spec->step, .access = spec->access};
+    if (spec->target == SPEC_NONE || spec->search == SEARCH_OPTION) return true;
+    if (spec->search == SEARCH_COUNTED) {
+        int64_t count;
+        if (spec->first >= argc || !bytes_integer(argv[spec->first], &count)) return false;
+        if (count < 1 || count >= (int64_t)argc - spec->first) return false;
+        run_out->first++;
+        run_out->count = (uint32_t)count;
+        return true;
     }
-    return key;
-}
-
-/* The first half of what follows STREAMS, which is among the options from `from` on. */
-static bool stream_keys(
-    uint32_t from, uint32_t argc, const struct bytes *argv, uint32_t *first_out, uint32_t *last_out)
-{
-    while (from < argc && !argument_is(argv[from], "streams")) {
-        /* names may be any word; other options have none, or a number */
-        from += argument_is(argv[from], "group") ? 3 : 1;
-    }
-    if (from + 1 >= argc || (argc - from) % 2 == 0) return false;
-    *first_out = from + 1;
-    *last_out = from + (argc - from) / 2;
+    int64_t last = spec->last < 0 ? (int64_t)argc + spec->last : spec->last;
+    if (last >= argc) last = (int64_t)argc - 1;
+    if (last >= spec->first) run_out->count = (uint32_t)(last - spec->first) / spec->step + 1;
     return true;
 }
 
 bool command_keys(const struct command *command, uint32_t argc, const struct bytes *argv,
-    uint32_t *first_out, uint32_t *last_out, uint32_t *step_out)
+    struct key_list *keys_out)
 {
     uint32_t skipped;
     command = command_inner(command, argc, argv, &skipped);
     if (command == NULL || !command_has(command, COMMAND_KEYS)) return false;
-    if (command_has(command, COMMAND_STREAMS)) {
-        *step_out = 1;
-        return stream_keys(skipped + 1, argc, argv, first_out, last_out);
+    keys_out->argc = argc - skipped;
+    keys_out->argv = argv + skipped;
+    for (uint32_t i = 0; i < KEY_RUNS_MAX; i++) {
+        if (!key_spec_apply(&command->specs[i], keys_out->argc, keys_out->argv, &keys_out->runs[i]))
+            return false;
     }
-    if (command_has(command, COMMAND_COUNTED)) {
-        *first_out = skipped + (uint32_t)command->first_key;
-        *step_out = 1;
-        bool counted = counted_keys(command, *first_out, argc, argv, last_out);
-        if (command_has(command, COMMAND_STORES)) *first_out = skipped + 1;
-        return counted;
-    }
-    if (command_has(command, COMMAND_STORES)) {
-        uint32_t stored = stored_key(skipped + (uint32_t)command->step, argc, argv);
-        *first_out = skipped + (uint32_t)command->first_key;
-        *last_out = stored != 0 ? stored : *first_out;
-        *step_out = stored != 0 ? stored - *first_out : 1;
-        return *first_out < argc;
-    }
-    int64_t last = command->last_key < 0 ? (int64_t)argc + command->last_key
-                                         : (int64_t)skipped + command->last_key;
-    if (last >= argc) last = (int64_t)argc - 1;
-    *first_out = skipped + (uint32_t)command->first_key;
-    *step_out = command->step > 0 ? (uint32_t)command->step : 1;
-    if (last < *first_out) return false;
-    *last_out = (uint32_t)last;
-    return true;
+    if (command->find_keys != NULL && !command->find_keys(command, keys_out)) return false;
+    keys_out->count = keys_out->runs[0].count + keys_out->runs[1].count;
+    return keys_out->count > 0;
 }
 
-uint32_t command_skipped(const struct command *command, uint32_t argc, const struct bytes *argv)
+bool command_may_block(const struct command *command, uint32_t argc, const struct bytes *argv)
 {
-    uint32_t skipped, both = COMMAND_COUNTED | COMMAND_STORES;
+    uint32_t skipped;
     command = command_inner(command, argc, argv, &skipped);
-    if (command == NULL || (command->flags & both) != both) return 0;
-    return skipped + (uint32_t)command->first_key - 1;
+    return command != NULL && command_has(command, COMMAND_BLOCKS) &&
+        (command->may_block == NULL || command->may_block(argc - skipped, argv + skipped));
 }
 
 bool command_takes_names(const struct command *command, uint32_t argc, const struct bytes *argv)
@@ -300,20 +343,23 @@ bool command_takes_names(const struct command *command, uint32_t argc, const str
 bool command_range(struct node *node, uint16_t bucket, const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t *range_out)
 {
-    uint32_t first, last, step;
+    if (command->only_key != 0) {
+        if (command_has(command, COMMAND_NAMES)) bucket = NODE_SPREAD;
+        *range_out = node_range_of(node, bucket, argv[command->only_key]);
+        return true;
+    }
+    struct key_list keys;
     *range_out = 0;
-    if (!command_keys(command, argc, argv, &first, &last, &step)) {
+    if (!command_keys(command, argc, argv, &keys)) {
         if (command_has(command, COMMAND_SCRIPT)) *range_out = node_bucket_range(node, bucket);
         if (command_has(command, COMMAND_CATALOG) && node_level(node) >= LEVEL_PROGRAMS)
             *range_out = CATALOG_RANGE;
         return true;
     }
     if (command_takes_names(command, argc, argv)) bucket = NODE_SPREAD;
-    uint32_t skipped = first == last ? 0 : command_skipped(command, argc, argv);
-    for (uint32_t i = first; i <= last; i += step) {
-        if (i == skipped) continue;
-        uint16_t range = node_range_of(node, bucket, argv[i]);
-        if (i > first && range != *range_out) return false;
+    for (uint32_t i = 0; i < keys.count; i++) {
+        uint16_t range = node_range_of(node, bucket, key_list_at(&keys, i));
+        if (i > 0 && range != *range_out) return false;
         *range_out = range;
     }
     return true;
@@ -328,10 +374,11 @@ bool command_is_of_keys(const struct command *command)
 bool command_keys_fit(
     const struct command *command, uint32_t argc, const struct bytes *argv, size_t most)
 {
-    uint32_t first, last, step;
-    if (!command_keys(command, argc, argv, &first, &last, &step)) return true;
-    for (uint32_t i = first; i <= last; i += step) {
-        if (argv[i].size > most) return false;
+    struct key_list keys;
+    if (command->only_key != 0) return argv[command->only_key].size <= most;
+    if (!command_keys(command, argc, argv, &keys)) return true;
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (key_list_at(&keys, i).size > most) return false;
     }
     return true;
 }

@@ -480,29 +480,37 @@ static void run_bitfield(struct call *call)
     }
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
-#define READ (COMMAND_READ | COMMAND_KEYS)
-#define BITMAP_WRITE "@write @bitmap @slow"
-#define BITMAP_READ "@read @bitmap @slow"
-#define BITMAP_READ_FAST "@read @bitmap @fast"
+/* BITFIELD writes only with SET or INCRBY. */
+static bool find_bitfield_key(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    if (!arguments_have(keys->argc, keys->argv, 2, "set") &&
+        !arguments_have(keys->argc, keys->argv, 2, "incrby"))
+        keys->runs[0].access = ACCESS_READ;
+    return true;
+}
 
 const struct command commands_bitmap[] = {
-    {"bitcount", -2, READ, 1, 1, 1, run_bitcount, "bitmap", "2.6.0", "O(size of the part)",
-        "Count the bits that are set in a string", BITMAP_READ},
-    {"bitfield", -2, WRITE | COMMAND_MANY | COMMAND_VARIES, 1, 1, 1, run_bitfield, "bitmap",
-        "3.2.0", "O(size of the new value)",
-        "Get, set and increment integers among the bits of a string", BITMAP_WRITE},
-    {"bitfield_ro", -2, READ | COMMAND_FAST | COMMAND_MANY, 1, 1, 1, run_bitfield, "bitmap",
-        "6.0.0", "O(1) for each integer", "Get integers among the bits of a string",
-        BITMAP_READ_FAST},
-    {"bitop", -4, WRITE | COMMAND_BLIND | COMMAND_INTO_FIRST, 2, -1, 1, run_bitop, "bitmap",
-        "2.6.0", "O(size of all sources)", "Combine strings bit by bit and store the result",
-        BITMAP_WRITE},
-    {"bitpos", -3, READ, 1, 1, 1, run_bitpos, "bitmap", "2.8.7", "O(size of the part)",
-        "Find the first bit of a string that is set, or clear", BITMAP_READ},
-    {"getbit", 3, READ | COMMAND_FAST, 1, 1, 1, run_getbit, "bitmap", "2.2.0", "O(1)",
-        "Get one bit of a string", BITMAP_READ_FAST},
-    {"setbit", 4, WRITE, 1, 1, 1, run_setbit, "bitmap", "2.2.0", "O(size of the new value)",
-        "Set or clear one bit of a string", BITMAP_WRITE},
+    {"bitcount", -2, COMMAND_READ, ONE_KEY(READ), run_bitcount, "key [first last [BYTE|BIT]]",
+        "bitmap", "2.6.0", "O(size of the part)", "Count the bits that are set in a string"},
+    {"bitfield", -2, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(READ_WRITE), run_bitfield,
+        "key [GET type offset|SET type offset value|INCRBY type offset amount|OVERFLOW "
+        "(WRAP|SAT|FAIL)]...",
+        "bitmap", "3.2.0", "O(size of the new value)",
+        "Get, set and increment integers among the bits of a string",
+        .find_keys = find_bitfield_key},
+    {"bitfield_ro", -2, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_bitfield,
+        "key [GET type offset]...", "bitmap", "6.0.0", "O(1) for each integer",
+        "Get integers among the bits of a string"},
+    {"bitop", -4, COMMAND_WRITE, SPECS(KEY_AT(2, OVERWRITE), KEY_RANGE(3, -1, READ)), run_bitop,
+        "(AND|OR|XOR|NOT) target key...", "bitmap", "2.6.0", "O(size of all sources)",
+        "Combine strings bit by bit and store the result"},
+    {"bitpos", -3, COMMAND_READ, ONE_KEY(READ), run_bitpos, "key bit [first [last [BYTE|BIT]]]",
+        "bitmap", "2.8.7", "O(size of the part)",
+        "Find the first bit of a string that is set, or clear"},
+    {"getbit", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_getbit, "key offset", "bitmap",
+        "2.2.0", "O(1)", "Get one bit of a string"},
+    {"setbit", 4, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_setbit, "key offset bit", "bitmap",
+        "2.2.0", "O(size of the new value)", "Set or clear one bit of a string"},
     {.name = NULL},
 };

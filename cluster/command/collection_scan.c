@@ -165,15 +165,17 @@ static void run_zscan(struct call *call)
     scan_collection(call, TYPE_ZSET);
 }
 
-#define READ (COMMAND_READ | COMMAND_KEYS | COMMAND_CURSOR)
 #define PAGE "O(log N + COUNT) for each call"
 
 const struct command commands_collection_scan[] = {
-    {"hscan", -3, READ, 1, 1, 1, run_hscan, "hash", "2.8.0", PAGE,
-        "Incrementally iterate the fields and values of a hash", "@read @hash @slow"},
-    {"sscan", -3, READ, 1, 1, 1, run_sscan, "set", "2.8.0", PAGE,
-        "Incrementally iterate the members of a set", "@read @set @slow"},
-    {"zscan", -3, READ, 1, 1, 1, run_zscan, "sorted-set", "2.8.0", PAGE,
-        "Incrementally iterate the members and scores of a sorted set", "@read @sortedset @slow"},
+    {"hscan", -3, COMMAND_READ, ONE_KEY(READ), run_hscan,
+        "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "hash", "2.8.0", PAGE,
+        "Incrementally iterate the fields and values of a hash", .kind = KIND_SCAN},
+    {"sscan", -3, COMMAND_READ, ONE_KEY(READ), run_sscan,
+        "key cursor [MATCH pattern] [COUNT count]", "set", "2.8.0", PAGE,
+        "Incrementally iterate the members of a set", .kind = KIND_SCAN},
+    {"zscan", -3, COMMAND_READ, ONE_KEY(READ), run_zscan,
+        "key cursor [MATCH pattern] [COUNT count]", "sorted-set", "2.8.0", PAGE,
+        "Incrementally iterate the members and scores of a sorted set", .kind = KIND_SCAN},
     {.name = NULL},
 };

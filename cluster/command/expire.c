@@ -124,32 +124,30 @@ static void run_time(struct call *call)
     }
 }
 
-#define WRITE_FAST COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST
-#define READ_FAST COMMAND_READ | COMMAND_KEYS | COMMAND_FAST
-#define KEY_WRITE "@keyspace @write @fast"
-#define KEY_READ "@keyspace @read @fast"
-
 const struct command commands_expire[] = {
-    {"expire", -3, WRITE_FAST | COMMAND_BLIND, 1, 1, 1, run_expire, "generic", "1.0.0",
-        "O(size of the value)", "Set a key's time to live in seconds", KEY_WRITE},
-    {"expireat", -3, WRITE_FAST | COMMAND_BLIND, 1, 1, 1, run_expireat, "generic", "1.2.0",
-        "O(size of the value)", "Set the expiration for a key as a UNIX timestamp", KEY_WRITE},
-    {"expiretime", 2, READ_FAST, 1, 1, 1, run_expiretime, "generic", "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key", KEY_READ},
-    {"persist", 2, WRITE_FAST | COMMAND_BLIND, 1, 1, 1, run_persist, "generic", "2.2.0",
-        "O(size of the value)", "Remove the expiration from a key", KEY_WRITE},
-    {"pexpire", -3, WRITE_FAST | COMMAND_BLIND, 1, 1, 1, run_pexpire, "generic", "2.6.0",
-        "O(size of the value)", "Set a key's time to live in milliseconds", KEY_WRITE},
-    {"pexpireat", -3, WRITE_FAST | COMMAND_BLIND, 1, 1, 1, run_pexpireat, "generic", "2.6.0",
-        "O(size of the value)",
-        "Set the expiration for a key as a UNIX timestamp specified in milliseconds", KEY_WRITE},
-    {"pexpiretime", 2, READ_FAST, 1, 1, 1, run_pexpiretime, "generic", "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key in milliseconds", KEY_READ},
-    {"pttl", 2, READ_FAST, 1, 1, 1, run_pttl, "generic", "2.6.0", "O(1)",
-        "Get the time to live for a key in milliseconds", KEY_READ},
-    {"time", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, 0, 0, 0, run_time, "server",
-        "2.6.0", "O(1)", "Return the current server time", "@fast"},
-    {"ttl", 2, READ_FAST, 1, 1, 1, run_ttl, "generic", "1.0.0", "O(1)",
-        "Get the time to live for a key in seconds", KEY_READ},
+    {"expire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
+        "key seconds [NX|XX|GT|LT]", "generic", "1.0.0", "O(size of the value)",
+        "Set a key's time to live in seconds"},
+    {"expireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expireat,
+        "key time [NX|XX|GT|LT]", "generic", "1.2.0", "O(size of the value)",
+        "Set the expiration for a key as a UNIX timestamp"},
+    {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_expiretime, "key", "generic",
+        "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key"},
+    {"persist", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_persist, "key", "generic",
+        "2.2.0", "O(size of the value)", "Remove the expiration from a key"},
+    {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpire,
+        "key ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
+        "Set a key's time to live in milliseconds"},
+    {"pexpireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpireat,
+        "key time-ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
+        "Set the expiration for a key as a UNIX timestamp specified in milliseconds"},
+    {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pexpiretime, "key",
+        "generic", "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key in milliseconds"},
+    {"pttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pttl, "key", "generic", "2.6.0",
+        "O(1)", "Get the time to live for a key in milliseconds"},
+    {"time", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_time, "", "server",
+        "2.6.0", "O(1)", "Return the current server time"},
+    {"ttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic", "1.0.0",
+        "O(1)", "Get the time to live for a key in seconds"},
     {.name = NULL},
 };

@@ -378,32 +378,36 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define CATALOG (COMMAND_CATALOG | COMMAND_NAMES)
-#define READS (CATALOG | COMMAND_READ)
-#define WRITES (CATALOG | COMMAND_WRITE)
 #define ALL "O(N) with the size of all libraries"
-#define SCRIPTING "@slow @scripting"
 
 const struct command commands_function[] = {
-    {"function", -2, 0, 0, 0, 0, NULL, "scripting", "7.0.0", "Depends on subcommand",
-        "A container for commands about functions", "@slow"},
-    {"function|delete", 3, WRITES | COMMAND_REMOVES, 0, 0, 0, run_delete, "scripting", "7.0.0", ALL,
-        "Delete a library and its functions", "@write " SCRIPTING},
-    {"function|dump", 2, READS, 0, 0, 0, run_dump, "scripting", "7.0.0", ALL,
-        "Dump all libraries into a serialized payload", SCRIPTING},
-    {"function|flush", -2, WRITES | COMMAND_REMOVES, 0, 0, 0, run_flush, "scripting", "7.0.0", ALL,
-        "Delete all libraries and functions", "@write " SCRIPTING},
-    {"function|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "scripting", "7.0.0", "O(1)",
-        "Return helpful text about the different subcommands", SCRIPTING},
-    {"function|kill", 2, 0, 0, 0, 0, reply_not_busy, "scripting", "7.0.0", "O(1)",
-        "Say that no function is running", SCRIPTING},
-    {"function|list", -2, READS, 0, 0, 0, run_list, "scripting", "7.0.0", ALL,
-        "List the libraries and their functions", SCRIPTING},
-    {"function|load", -3, WRITES, 0, 0, 0, run_load, "scripting", "7.0.0", ALL, "Create a library",
-        "@write " SCRIPTING},
-    {"function|restore", -3, WRITES, 0, 0, 0, run_restore, "scripting", "7.0.0", ALL,
-        "Restore the libraries of a payload", "@write " SCRIPTING},
-    {"function|stats", 2, READS, 0, 0, 0, run_stats, "scripting", "7.0.0", ALL,
-        "Count the libraries and functions", SCRIPTING},
+    {"function", -2, 0, NO_KEYS, NULL, "", "scripting", "7.0.0", "Depends on subcommand",
+        "A container for commands about functions"},
+    {"function|delete", 3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_REMOVES | COMMAND_CATALOG,
+        NO_KEYS, run_delete, "library", "scripting", "7.0.0", ALL,
+        "Delete a library and its functions", .categories = "@write @slow @scripting"},
+    {"function|dump", 2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_dump, "",
+        "scripting", "7.0.0", ALL, "Dump all libraries into a serialized payload",
+        .categories = "@slow @scripting"},
+    {"function|flush", -2, COMMAND_WRITE | COMMAND_NAMES | COMMAND_REMOVES | COMMAND_CATALOG,
+        NO_KEYS, run_flush, "[ASYNC|SYNC]", "scripting", "7.0.0", ALL,
+        "Delete all libraries and functions", .kind = KIND_FUNCTION_FLUSH,
+        .categories = "@write @slow @scripting"},
+    {"function|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "scripting", "7.0.0", "O(1)",
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
+    {"function|kill", 2, 0, NO_KEYS, reply_not_busy, "", "scripting", "7.0.0", "O(1)",
+        "Say that no function is running", .categories = "@slow @scripting"},
+    {"function|list", -2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_list,
+        "[LIBRARYNAME pattern] [WITHCODE]", "scripting", "7.0.0", ALL,
+        "List the libraries and their functions", .categories = "@slow @scripting"},
+    {"function|load", -3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_load,
+        "[REPLACE] code", "scripting", "7.0.0", ALL, "Create a library",
+        .categories = "@write @slow @scripting"},
+    {"function|restore", -3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_restore,
+        "dump [FLUSH|APPEND|REPLACE]", "scripting", "7.0.0", ALL,
+        "Restore the libraries of a payload", .categories = "@write @slow @scripting"},
+    {"function|stats", 2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_stats, "",
+        "scripting", "7.0.0", ALL, "Count the libraries and functions",
+        .categories = "@slow @scripting"},
     {.name = NULL},
 };

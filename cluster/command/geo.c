@@ -500,36 +500,45 @@ static void run_geosearchstore(struct call *call)
     run_search(call, SEARCH | SEARCH_STORE);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
-#define READ (COMMAND_READ | COMMAND_KEYS)
-#define MANY COMMAND_MANY
-#define GEO_WRITE "@write @geo @slow"
-#define GEO_READ "@read @geo @slow"
 #define OF_EACH "O(log(N)) for each member"
 #define OF_AREA "O(log(N)+M) where M is the number of places in and near the shape"
 
 const struct command commands_geo[] = {
-    {"geoadd", -5, WRITE | MANY | COMMAND_BLIND, 1, 1, 1, run_geoadd, "geo", "3.2.0", OF_EACH,
-        "Add places to a sorted set", GEO_WRITE},
-    {"geodist", -4, READ, 1, 1, 1, run_geodist, "geo", "3.2.0", "O(log(N))",
-        "Get the distance between two places", GEO_READ},
-    {"geohash", -2, READ | MANY, 1, 1, 1, run_geohash, "geo", "3.2.0", OF_EACH,
-        "Get places as geohash strings", GEO_READ},
-    {"geopos", -2, READ | MANY, 1, 1, 1, run_geopos, "geo", "3.2.0", OF_EACH,
-        "Get the longitude and latitude of places", GEO_READ},
-    {"georadius", -6, WRITE | COMMAND_STORES | COMMAND_COPIES, 1, 1, 6, run_georadius, "geo",
-        "3.2.0", OF_AREA, "Get or store the places within a distance of a point", GEO_WRITE},
-    {"georadius_ro", -6, READ, 1, 1, 1, run_georadius_ro, "geo", "3.2.10", OF_AREA,
-        "Get the places within a distance of a point", GEO_READ},
-    {"georadiusbymember", -5, WRITE | COMMAND_STORES | COMMAND_COPIES, 1, 1, 5,
-        run_georadiusbymember, "geo", "3.2.0", OF_AREA,
-        "Get or store the places within a distance of a member", GEO_WRITE},
-    {"georadiusbymember_ro", -5, READ, 1, 1, 1, run_georadiusbymember_ro, "geo", "3.2.10", OF_AREA,
-        "Get the places within a distance of a member", GEO_READ},
-    {"geosearch", -7, READ | MANY, 1, 1, 1, run_geosearch, "geo", "6.2.0", OF_AREA,
-        "Get the places within a circle, a box or a polygon", GEO_READ},
-    {"geosearchstore", -8, WRITE | MANY | COMMAND_BLIND | COMMAND_INTO_FIRST, 1, 2, 1,
-        run_geosearchstore, "geo", "6.2.0", OF_AREA,
-        "Store the places within a circle, a box or a polygon", GEO_WRITE},
+    {"geoadd", -5, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(WRITE), run_geoadd,
+        "key [NX|XX] [CH] longitude latitude member [longitude latitude member]...", "geo", "3.2.0",
+        OF_EACH, "Add places to a sorted set"},
+    {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist, "key member member [M|KM|FT|MI]",
+        "geo", "3.2.0", "O(log(N))", "Get the distance between two places"},
+    {"geohash", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geohash, "key [member]...",
+        "geo", "3.2.0", OF_EACH, "Get places as geohash strings"},
+    {"geopos", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geopos, "key [member]...", "geo",
+        "3.2.0", OF_EACH, "Get the longitude and latitude of places"},
+    {"georadius", -6, COMMAND_WRITE,
+        SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 6, OVERWRITE, .last = 0),
+            KEY_OPTION("STOREDIST", 6, OVERWRITE, .last = 0)),
+        run_georadius, "key longitude latitude radius (M|KM|FT|MI) [option]...", "geo", "3.2.0",
+        OF_AREA, "Get or store the places within a distance of a point",
+        .find_keys = find_store_key},
+    {"georadius_ro", -6, COMMAND_READ, ONE_KEY(READ), run_georadius_ro,
+        "key longitude latitude radius (M|KM|FT|MI) [option]...", "geo", "3.2.10", OF_AREA,
+        "Get the places within a distance of a point"},
+    {"georadiusbymember", -5, COMMAND_WRITE,
+        SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 5, OVERWRITE, .last = 0),
+            KEY_OPTION("STOREDIST", 5, OVERWRITE, .last = 0)),
+        run_georadiusbymember, "key member radius (M|KM|FT|MI) [option]...", "geo", "3.2.0",
+        OF_AREA, "Get or store the places within a distance of a member",
+        .find_keys = find_store_key},
+    {"georadiusbymember_ro", -5, COMMAND_READ, ONE_KEY(READ), run_georadiusbymember_ro,
+        "key member radius (M|KM|FT|MI) [option]...", "geo", "3.2.10", OF_AREA,
+        "Get the places within a distance of a member"},
+    {"geosearch", -7, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geosearch,
+        "key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width "
+        "height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+        "geo", "6.2.0", OF_AREA, "Get the places within a circle, a box or a polygon"},
+    {"geosearchstore", -8, COMMAND_WRITE | COMMAND_MANY,
+        SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_geosearchstore,
+        "target source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius "
+        "unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]",
+        "geo", "6.2.0", OF_AREA, "Store the places within a circle, a box or a polygon"},
     {.name = NULL},
 };

@@ -186,47 +186,42 @@ static void run_hincrbyfloat(struct call *call)
     answer_bytes(&call->answer, field.value);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST)
-#define READ (COMMAND_READ | COMMAND_KEYS)
-#define FAST COMMAND_FAST
-#define MANY COMMAND_MANY
-#define HASH_WRITE "@write @hash @fast"
-#define HASH_READ "@read @hash @slow"
-#define HASH_READ_FAST "@read @hash @fast"
 #define ONE "O(log N) with N fields"
 #define EACH "O(log N) for each field"
 #define ALL "O(N) with N fields"
 
 const struct command commands_hash[] = {
-    {"hdel", -3, WRITE | MANY | COMMAND_REMOVES | COMMAND_BLIND, 1, 1, 1, run_hdel, "hash", "2.0.0",
-        EACH, "Delete fields of a hash", HASH_WRITE},
-    {"hexists", 3, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_hexists, "hash", "2.0.0", ONE,
-        "Determine whether a hash has a field", HASH_READ_FAST},
-    {"hget", 3, READ | FAST, 1, 1, 1, run_hget, "hash", "2.0.0", ONE, "Get the value of a field",
-        HASH_READ_FAST},
-    {"hgetall", 2, READ, 1, 1, 1, run_hgetall, "hash", "2.0.0", ALL,
-        "Get all fields and values of a hash", HASH_READ},
-    {"hincrby", 4, WRITE, 1, 1, 1, run_hincrby, "hash", "2.0.0", ONE,
-        "Increment the integer value of a field by the given amount", HASH_WRITE},
-    {"hincrbyfloat", 4, WRITE, 1, 1, 1, run_hincrbyfloat, "hash", "2.6.0", ONE,
-        "Increment the float value of a field by the given amount", HASH_WRITE},
-    {"hkeys", 2, READ, 1, 1, 1, run_hkeys, "hash", "2.0.0", ALL, "Get all fields of a hash",
-        HASH_READ},
-    {"hlen", 2, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_hlen, "hash", "2.0.0", "O(1)",
-        "Get the number of fields of a hash", HASH_READ_FAST},
-    {"hmget", -3, READ | FAST | MANY, 1, 1, 1, run_hmget, "hash", "2.0.0", EACH,
-        "Get the values of the given fields", HASH_READ_FAST},
-    {"hmset", -4, WRITE | MANY | COMMAND_BLIND, 1, 1, 1, run_hmset, "hash", "2.0.0", EACH,
-        "Set the values of fields", HASH_WRITE},
-    {"hrandfield", -2, READ, 1, 1, 1, run_hrandfield, "hash", "6.2.0", EACH,
-        "Get fields of a hash at random", HASH_READ},
-    {"hset", -4, WRITE | MANY | COMMAND_BLIND, 1, 1, 1, run_hset, "hash", "2.0.0", EACH,
-        "Set the values of fields", HASH_WRITE},
-    {"hsetnx", 4, WRITE | COMMAND_BLIND, 1, 1, 1, run_hsetnx, "hash", "2.0.0", ONE,
-        "Set the value of a field, only if the field does not exist", HASH_WRITE},
-    {"hstrlen", 3, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_hstrlen, "hash", "3.2.0", ONE,
-        "Get the length of the value of a field", HASH_READ_FAST},
-    {"hvals", 2, READ, 1, 1, 1, run_hvals, "hash", "2.0.0", ALL, "Get all values of a hash",
-        HASH_READ},
+    {"hdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_hdel, "key field...", "hash", "2.0.0", EACH, "Delete fields of a hash"},
+    {"hexists", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hexists, "key field", "hash",
+        "2.0.0", ONE, "Determine whether a hash has a field"},
+    {"hget", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_hget, "key field", "hash", "2.0.0",
+        ONE, "Get the value of a field"},
+    {"hgetall", 2, COMMAND_READ, ONE_KEY(READ), run_hgetall, "key", "hash", "2.0.0", ALL,
+        "Get all fields and values of a hash"},
+    {"hincrby", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_hincrby,
+        "key field amount", "hash", "2.0.0", ONE,
+        "Increment the integer value of a field by the given amount"},
+    {"hincrbyfloat", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_hincrbyfloat,
+        "key field amount", "hash", "2.6.0", ONE,
+        "Increment the float value of a field by the given amount"},
+    {"hkeys", 2, COMMAND_READ, ONE_KEY(READ), run_hkeys, "key", "hash", "2.0.0", ALL,
+        "Get all fields of a hash"},
+    {"hlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hlen, "key", "hash", "2.0.0",
+        "O(1)", "Get the number of fields of a hash"},
+    {"hmget", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_hmget,
+        "key field...", "hash", "2.0.0", EACH, "Get the values of the given fields"},
+    {"hmset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hmset,
+        "key field value [field value]...", "hash", "2.0.0", EACH, "Set the values of fields"},
+    {"hrandfield", -2, COMMAND_READ, ONE_KEY(READ), run_hrandfield, "key [count [WITHVALUES]]",
+        "hash", "6.2.0", EACH, "Get fields of a hash at random"},
+    {"hset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hset,
+        "key field value [field value]...", "hash", "2.0.0", EACH, "Set the values of fields"},
+    {"hsetnx", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_hsetnx, "key field value",
+        "hash", "2.0.0", ONE, "Set the value of a field, only if the field does not exist"},
+    {"hstrlen", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hstrlen, "key field", "hash",
+        "3.2.0", ONE, "Get the length of the value of a field"},
+    {"hvals", 2, COMMAND_READ, ONE_KEY(READ), run_hvals, "key", "hash", "2.0.0", ALL,
+        "Get all values of a hash"},
     {.name = NULL},
 };

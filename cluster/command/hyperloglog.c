@@ -151,22 +151,21 @@ static void run_pfselftest(struct call *call)
     reply_ok(call);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_hyperloglog[] = {
-    {"pfadd", -2, WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_BLIND, 1, 1, 1, run_pfadd,
-        "hyperloglog", "2.8.9", "O(1) for each element", "Add elements to a HyperLogLog",
-        "@write @hyperloglog @fast"},
-    {"pfcount", -2, COMMAND_READ | COMMAND_KEYS, 1, -1, 1, run_pfcount, "hyperloglog", "2.8.9",
-        PER_KEY, "Estimate how many different elements HyperLogLogs have seen",
-        "@read @hyperloglog @slow"},
-    {"pfdebug", 3, WRITE | COMMAND_ADMIN, 2, 2, 1, run_pfdebug, "hyperloglog", "2.8.9", "O(1)",
-        "Look into a HyperLogLog", "@write @hyperloglog @admin @slow @dangerous"},
-    {"pfmerge", -2, WRITE | COMMAND_INTO_FIRST, 1, -1, 1, run_pfmerge, "hyperloglog", "2.8.9",
-        PER_KEY, "Merge HyperLogLogs into one", "@write @hyperloglog @slow"},
-    {"pfselftest", 1, COMMAND_ADMIN, 0, 0, 0, run_pfselftest, "hyperloglog", "2.8.9", "O(1)",
-        "Check the encodings and the estimator of HyperLogLogs",
-        "@hyperloglog @admin @slow @dangerous"},
+    {"pfadd", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_pfadd,
+        "key [element]...", "hyperloglog", "2.8.9", "O(1) for each element",
+        "Add elements to a HyperLogLog"},
+    {"pfcount", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_pfcount, "key...",
+        "hyperloglog", "2.8.9", PER_KEY,
+        "Estimate how many different elements HyperLogLogs have seen"},
+    {"pfdebug", 3, COMMAND_WRITE | COMMAND_ADMIN, SPECS(KEY_AT(2, READ_WRITE)), run_pfdebug,
+        "subcommand key", "hyperloglog", "2.8.9", "O(1)", "Look into a HyperLogLog"},
+    {"pfmerge", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_RANGE(2, -1, READ)),
+        run_pfmerge, "target [key]...", "hyperloglog", "2.8.9", PER_KEY,
+        "Merge HyperLogLogs into one"},
+    {"pfselftest", 1, COMMAND_ADMIN, NO_KEYS, run_pfselftest, "", "hyperloglog", "2.8.9", "O(1)",
+        "Check the encodings and the estimator of HyperLogLogs"},
     {.name = NULL},
 };

@@ -279,40 +279,55 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define NAMES COMMAND_NAMES | COMMAND_NO_MULTI
-#define NAME NAMES | COMMAND_KEYS
-#define RUNS COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY | COMMAND_JOB
-#define JOB_KEY JOB_NAME + 3 /* behind KEYS and their number */
+/* Only ARGS and the job's arguments may follow the keys. */
+static bool find_job_keys(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    uint32_t end = keys->runs[0].first + keys->runs[0].count;
+    return end == keys->argc || argument_is(keys->argv[end], "args");
+}
 
 const struct command commands_job[] = {
-    {"job", -2, 0, 0, 0, 0, NULL, "generic", "1.0.0", "Depends on subcommand",
-        "A container for commands about jobs", "@slow"},
-    {"job|cancel", 3, COMMAND_WRITE | NAME, JOB_NAME, JOB_NAME, 1, job_run_cancel, "generic",
-        "1.0.0", "O(1)", "Cancel a job that has not run yet", "@write @slow @scripting"},
-    {"job|define", 4, COMMAND_WRITE | NAME, JOB_NAME, JOB_NAME, 1, run_define, "generic", "1.0.0",
+    {"job", -2, 0, NO_KEYS, NULL, "", "generic", "1.0.0", "Depends on subcommand",
+        "A container for commands about jobs"},
+    {"job|cancel", 3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_NO_MULTI,
+        SPECS(KEY_AT(JOB_NAME, READ_WRITE)), job_run_cancel, "id", "generic", "1.0.0", "O(1)",
+        "Cancel a job that has not run yet", .categories = "@write @slow @scripting"},
+    {"job|define", 4, COMMAND_WRITE | COMMAND_NAMES | COMMAND_NO_MULTI,
+        SPECS(KEY_AT(JOB_NAME, READ_WRITE)), run_define, "name program", "generic", "1.0.0",
         "O(N) with the length of the text", "Store a program under a name",
-        "@write @slow @scripting"},
-    {"job|drop", 3, COMMAND_WRITE | COMMAND_REMOVES | NAME, JOB_NAME, JOB_NAME, 1, run_drop,
-        "generic", "1.0.0", "O(1)", "Delete a program", "@write @slow @scripting"},
-    {"job|help", 2, 0, 0, 0, 0, run_help, "generic", "1.0.0", "O(1)",
-        "Return helpful text about the different subcommands", "@slow @scripting"},
-    {"job|list", 2, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_list, "generic", "1.0.0",
-        "O(N) with the jobs", "All submitted jobs with their states", "@read @slow @scripting"},
-    {"job|names", 2, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_names, "generic", "1.0.0",
-        "O(N) with the programs", "All programs", "@read @slow @scripting"},
-    {"job|read", -5, COMMAND_READ | RUNS, JOB_KEY, JOB_KEY, 1, run_run, "generic", "1.0.0",
-        "That of the program", "Run a program that only reads", "@read @slow @scripting"},
-    {"job|result", 3, COMMAND_READ | NAME, JOB_NAME, JOB_NAME, 1, job_run_result, "generic",
-        "1.0.0", "O(1)", "Get the state of a submitted job", "@read @slow @scripting"},
-    {"job|run", -5, COMMAND_WRITE | COMMAND_JOB_RUN | RUNS, JOB_KEY, JOB_KEY, 1, run_run, "generic",
-        "1.0.0", "That of the program", "Run a program where its keys are",
-        "@write @slow @scripting"},
-    {"job|show", 3, COMMAND_READ | NAME, JOB_NAME, JOB_NAME, 1, run_show, "generic", "1.0.0",
-        "O(1)", "The text of a program", "@read @slow @scripting"},
-    {"job|submit", -5, COMMAND_WRITE | RUNS, JOB_KEY, JOB_KEY, 1, job_run_submit, "generic",
-        "1.0.0", "O(1)", "Submit a program to run once in the background",
-        "@write @slow @scripting"},
-    {"job|wait", 4, NAMES | COMMAND_FOLLOWS, 0, 0, 0, run_wait, "generic", "1.0.0", "O(1)",
-        "Wait for the end of a submitted job", "@read @slow @blocking @scripting"},
+        .categories = "@write @slow @scripting"},
+    {"job|drop", 3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_REMOVES | COMMAND_NO_MULTI,
+        SPECS(KEY_AT(JOB_NAME, READ_WRITE)), run_drop, "name", "generic", "1.0.0", "O(1)",
+        "Delete a program", .categories = "@write @slow @scripting"},
+    {"job|help", 2, 0, NO_KEYS, run_help, "", "generic", "1.0.0", "O(1)",
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
+    {"job|list", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_list, "",
+        "generic", "1.0.0", "O(N) with the jobs", "All submitted jobs with their states",
+        .categories = "@read @slow @scripting"},
+    {"job|names", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_names, "",
+        "generic", "1.0.0", "O(N) with the programs", "All programs",
+        .categories = "@read @slow @scripting"},
+    {"job|read", -5, COMMAND_READ | COMMAND_JOB, SPECS(KEYS_COUNTED(JOB_NAME + 2, READ)), run_run,
+        "name KEYS count key... [ARGS argument...]", "generic", "1.0.0", "That of the program",
+        "Run a program that only reads", .find_keys = find_job_keys,
+        .categories = "@read @slow @scripting"},
+    {"job|result", 3, COMMAND_READ | COMMAND_NAMES | COMMAND_NO_MULTI,
+        SPECS(KEY_AT(JOB_NAME, READ)), job_run_result, "id", "generic", "1.0.0", "O(1)",
+        "Get the state of a submitted job", .categories = "@read @slow @scripting"},
+    {"job|run", -5, COMMAND_WRITE | COMMAND_JOB, SPECS(KEYS_COUNTED(JOB_NAME + 2, READ_WRITE)),
+        run_run, "name KEYS count key... [ARGS argument...]", "generic", "1.0.0",
+        "That of the program", "Run a program where its keys are", .kind = KIND_JOB_RUN,
+        .find_keys = find_job_keys, .categories = "@write @slow @scripting"},
+    {"job|show", 3, COMMAND_READ | COMMAND_NAMES | COMMAND_NO_MULTI, SPECS(KEY_AT(JOB_NAME, READ)),
+        run_show, "name", "generic", "1.0.0", "O(1)", "The text of a program",
+        .categories = "@read @slow @scripting"},
+    {"job|submit", -5, COMMAND_WRITE | COMMAND_JOB, SPECS(KEYS_COUNTED(JOB_NAME + 2, READ_WRITE)),
+        job_run_submit, "name KEYS count key... [ARGS argument...]", "generic", "1.0.0", "O(1)",
+        "Submit a program to run once in the background", .find_keys = find_job_keys,
+        .categories = "@write @slow @scripting"},
+    {"job|wait", 4, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_wait, "id ms",
+        "generic", "1.0.0", "O(1)", "Wait for the end of a submitted job",
+        .categories = "@read @slow @blocking @scripting"},
     {.name = NULL},
 };

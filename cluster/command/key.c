@@ -1,6 +1,7 @@
 #include "cluster/call/collections.h"
 #include "cluster/call/quota.h"
 #include "cluster/command/families.h"
+#include "cluster/op/rights.h"
 
 /* Commands on keys of any type. */
 
@@ -218,45 +219,55 @@ static void run_object_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define WRITE COMMAND_WRITE | COMMAND_KEYS
-#define READ COMMAND_READ | COMMAND_KEYS
-#define DELETES COMMAND_REMOVES | COMMAND_DELETES | COMMAND_SPREADS
-#define RENAMES COMMAND_MOVES | COMMAND_WHOLE_VALUE
-#define FAST COMMAND_FAST
-#define KEY_WRITE "@keyspace @write @slow"
-#define KEY_WRITE_FAST "@keyspace @write @fast"
-#define KEY_READ "@keyspace @read @slow"
-#define KEY_READ_FAST "@keyspace @read @fast"
+/* COPY ... DB also needs permission for the target bucket. */
+static bool check_copy(const struct permission_check *check)
+{
+    if (!rights_check_specs(check)) return false;
+    for (uint32_t i = 3; i + 1 < check->attempt.argc; i++) {
+        if (argument_is(check->attempt.argv[i], "db") && !rights_check_bucket(check, ++i))
+            return false;
+    }
+    return true;
+}
+
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_key[] = {
-    {"copy", -3, WRITE | COMMAND_COPIES | COMMAND_WHOLE_VALUE, 1, 2, 1, run_copy, "generic",
-        "6.2.0", "O(size of the value)", "Copy a key", KEY_WRITE},
-    {"del", -2, WRITE | DELETES | COMMAND_BLIND, 1, -1, 1, run_del, "generic", "1.0.0", PER_KEY,
-        "Delete a key", KEY_WRITE},
-    {"exists", -2, READ | FAST | COMMAND_SPREADS | COMMAND_PEEKS, 1, -1, 1, run_exists, "generic",
-        "1.0.0", PER_KEY, "Determine if a key exists", KEY_READ_FAST},
-    {"object", -2, 0, 0, 0, 0, NULL, "generic", "2.2.3", "Depends on subcommand.",
-        "A container for object introspection commands", "@slow"},
-    {"object|encoding", 3, READ | COMMAND_PEEKS, 2, 2, 1, run_object_encoding, "generic", "2.2.3",
-        "O(1)", "Inspect the internal encoding of an object", KEY_READ},
-    {"object|freq", 3, READ | COMMAND_PEEKS, 2, 2, 1, run_object_freq, "generic", "4.0.0", "O(1)",
-        "Get the logarithmic access frequency counter of an object", KEY_READ},
-    {"object|help", 2, COMMAND_LOADING, 0, 0, 0, run_object_help, "generic", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", "@keyspace @slow"},
-    {"object|idletime", 3, READ | COMMAND_PEEKS, 2, 2, 1, run_object_idletime, "generic", "2.2.3",
-        "O(1)", "Get the time since an object was last accessed", KEY_READ},
-    {"object|refcount", 3, READ | COMMAND_PEEKS, 2, 2, 1, run_object_refcount, "generic", "2.2.3",
-        "O(1)", "Get the number of references to the value of the key", KEY_READ},
-    {"rename", 3, WRITE | RENAMES, 1, 2, 1, run_rename, "generic", "1.0.0", "O(size of the value)",
-        "Rename a key", KEY_WRITE},
-    {"renamenx", 3, WRITE | FAST | RENAMES, 1, 2, 1, run_renamenx, "generic", "1.0.0",
-        "O(size of the value)", "Rename a key, only if the new key does not exist", KEY_WRITE_FAST},
-    {"touch", -2, READ | FAST | COMMAND_SPREADS | COMMAND_PEEKS, 1, -1, 1, run_exists, "generic",
-        "3.2.1", PER_KEY, "Return the number of those of the given keys that exist", KEY_READ_FAST},
-    {"type", 2, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_type, "generic", "1.0.0", "O(1)",
-        "Determine the type stored at key", KEY_READ_FAST},
-    {"unlink", -2, WRITE | FAST | DELETES | COMMAND_BLIND, 1, -1, 1, run_del, "generic", "4.0.0",
-        PER_KEY, "Delete a key", KEY_WRITE_FAST},
+    {"copy", -3, COMMAND_WRITE, SPECS(KEY_AT(1, READ), KEY_AT(2, OVERWRITE)), run_copy,
+        "source target [DB bucket] [REPLACE]", "generic", "6.2.0", "O(size of the value)",
+        "Copy a key", .kind = KIND_COPY, .check_permissions = check_copy},
+    {"del", -2, COMMAND_WRITE | COMMAND_SPREADS | COMMAND_REMOVES | COMMAND_DELETES,
+        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "generic", "1.0.0", PER_KEY,
+        "Delete a key"},
+    {"exists", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
+        run_exists, "key...", "generic", "1.0.0", PER_KEY, "Determine if a key exists"},
+    {"object", -2, 0, NO_KEYS, NULL, "", "generic", "2.2.3", "Depends on subcommand.",
+        "A container for object introspection commands"},
+    {"object|encoding", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_encoding, "key",
+        "generic", "2.2.3", "O(1)", "Inspect the internal encoding of an object"},
+    {"object|freq", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_freq, "key", "generic",
+        "4.0.0", "O(1)", "Get the logarithmic access frequency counter of an object"},
+    {"object|help", 2, COMMAND_LOADING, NO_KEYS, run_object_help, "", "generic", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands"},
+    {"object|idletime", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_idletime, "key",
+        "generic", "2.2.3", "O(1)", "Get the time since an object was last accessed"},
+    {"object|refcount", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_refcount, "key",
+        "generic", "2.2.3", "O(1)", "Get the number of references to the value of the key"},
+    {"rename", 3, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, OVERWRITE)), run_rename,
+        "source target", "generic", "1.0.0", "O(size of the value)", "Rename a key",
+        .kind = KIND_RENAME},
+    {"renamenx", 3, COMMAND_WRITE | COMMAND_FAST,
+        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, OVERWRITE)), run_renamenx, "source target",
+        "generic", "1.0.0", "O(size of the value)",
+        "Rename a key, only if the new key does not exist", .kind = KIND_RENAME},
+    {"touch", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
+        run_exists, "key...", "generic", "3.2.1", PER_KEY,
+        "Return the number of those of the given keys that exist"},
+    {"type", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_type, "key", "generic", "1.0.0",
+        "O(1)", "Determine the type stored at key"},
+    {"unlink", -2,
+        COMMAND_WRITE | COMMAND_FAST | COMMAND_SPREADS | COMMAND_REMOVES | COMMAND_DELETES,
+        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "generic", "4.0.0", PER_KEY,
+        "Delete a key"},
     {.name = NULL},
 };

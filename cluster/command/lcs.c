@@ -173,8 +173,8 @@ static void run_lcs(struct call *call)
 }
 
 const struct command commands_lcs[] = {
-    {"lcs", -3, COMMAND_READ | COMMAND_KEYS, 1, 2, 1, run_lcs, "string", "7.0.0",
-        "O(product of the sizes)", "Find the longest common subsequence of two strings",
-        "@read @string @slow"},
+    {"lcs", -3, COMMAND_READ, SPECS(KEY_RANGE(1, 2, READ)), run_lcs,
+        "key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "string", "7.0.0",
+        "O(product of the sizes)", "Find the longest common subsequence of two strings"},
     {.name = NULL},
 };

@@ -303,23 +303,28 @@ static void run_fence(struct call *call)
     if (inner != NULL) call_run_inner(call, inner);
 }
 
-#define OWN COMMAND_FAST | COMMAND_NO_MULTI | COMMAND_FOLLOWS
-
 const struct command commands_own[] = {
-    {"own", -2, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_own, "generic", "1.0.0", "O(1)",
-        "Wait for the exclusive right to a key of a directory bucket",
-        "@keyspace @write @fast @blocking"},
-    {"own.check", 3, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_check, "generic", "1.0.0",
-        "O(1)", "Whether an epoch has the right to a key now", "@keyspace @read @fast"},
-    {"own.info", 2, OWN | COMMAND_PEEKS | COMMAND_OF_KEY, 0, 0, 0, run_info, "generic", "1.0.0",
+    {"own", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_own, "key [TTL ms] [WAIT ms]", "generic",
+        "1.0.0", "O(1)", "Wait for the exclusive right to a key of a directory bucket",
+        .categories = "@keyspace @write @fast @blocking"},
+    {"own.check", 3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_check, "key epoch", "generic", "1.0.0",
+        "O(1)", "Whether an epoch has the right to a key now",
+        .categories = "@keyspace @read @fast"},
+    {"own.info", 2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_info, "key", "generic", "1.0.0",
         "O(N) with the nodes that use it", "Get the owner and the state of the right to a key",
-        "@keyspace @read @slow"},
-    {"own.release", -2, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_release, "generic",
-        "1.0.0", "O(1)", "Release the right to a key", "@keyspace @write @fast"},
-    {"own.renew", -3, OWN | COMMAND_BLIND | COMMAND_OF_KEY, 0, 0, 0, run_renew, "generic", "1.0.0",
-        "O(1)", "Renew the right to a key", "@keyspace @write @fast"},
-    {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS | COMMAND_FENCES, 0, 0, FENCE_WRAPPED, run_fence,
+        .categories = "@keyspace @read @slow"},
+    {"own.release", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_release, "key [epoch]", "generic", "1.0.0",
+        "O(1)", "Release the right to a key", .categories = "@keyspace @write @fast"},
+    {"own.renew", -3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_renew, "key epoch [TTL ms]", "generic",
+        "1.0.0", "O(1)", "Renew the right to a key", .categories = "@keyspace @write @fast"},
+    {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS, NO_KEYS, run_fence, "epoch command [argument]...",
         "generic", "1.0.0", "That of the command",
-        "Run a command only if the epoch has the right to its keys", "@keyspace @write @fast"},
+        "Run a command only if the epoch has the right to its keys", .kind = KIND_FENCE,
+        .inner_at = FENCE_WRAPPED, .categories = "@keyspace @write @fast"},
     {.name = NULL},
 };

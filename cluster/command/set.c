@@ -334,50 +334,47 @@ static void run_spop(struct call *call)
     }
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
-#define READ (COMMAND_READ | COMMAND_KEYS)
-#define FAST COMMAND_FAST
-#define MANY COMMAND_MANY
-#define SET_WRITE "@write @set @slow"
-#define SET_WRITE_FAST "@write @set @fast"
-#define SET_READ "@read @set @slow"
-#define SET_READ_FAST "@read @set @fast"
 #define ONE "O(log N) with N members"
 #define EACH "O(log N) for each member"
 #define ALL "O(N) with N members in all sets"
 #define SMALLEST "O(N * M) with N members in the smallest of M sets"
 
 const struct command commands_set[] = {
-    {"sadd", -3, WRITE | FAST | MANY | COMMAND_BLIND, 1, 1, 1, run_sadd, "set", "1.0.0", EACH,
-        "Add members to a set", SET_WRITE_FAST},
-    {"scard", 2, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_scard, "set", "1.0.0", "O(1)",
-        "Get the number of members of a set", SET_READ_FAST},
-    {"sdiff", -2, READ, 1, -1, 1, run_sdiff, "set", "1.0.0", ALL, "Subtract sets from the first",
-        SET_READ},
-    {"sdiffstore", -3, WRITE | COMMAND_BLIND | COMMAND_INTO_FIRST, 1, -1, 1, run_sdiffstore, "set",
-        "1.0.0", ALL, "Subtract sets from the first and store the result", SET_WRITE},
-    {"sinter", -2, READ, 1, -1, 1, run_sinter, "set", "1.0.0", SMALLEST, "Intersect sets",
-        SET_READ},
-    {"sintercard", -3, READ | COMMAND_COUNTED, 2, -1, 1, run_sintercard, "set", "7.0.0", SMALLEST,
-        "Count the members of the intersection of sets", SET_READ},
-    {"sinterstore", -3, WRITE | COMMAND_BLIND | COMMAND_INTO_FIRST, 1, -1, 1, run_sinterstore,
-        "set", "1.0.0", SMALLEST, "Intersect sets and store the result", SET_WRITE},
-    {"sismember", 3, READ | FAST | COMMAND_PEEKS, 1, 1, 1, run_sismember, "set", "1.0.0", ONE,
-        "Determine whether a set has a member", SET_READ_FAST},
-    {"smembers", 2, READ, 1, 1, 1, run_smembers, "set", "1.0.0", "O(N) with N members",
-        "Get all members of a set", SET_READ},
-    {"smismember", -3, READ | FAST | MANY, 1, 1, 1, run_smismember, "set", "6.2.0", EACH,
-        "Determine which of the given members a set has", SET_READ_FAST},
-    {"smove", 4, WRITE | FAST | COMMAND_MOVES, 1, 2, 1, run_smove, "set", "1.0.0", ONE,
-        "Move a member from one set to another", SET_WRITE_FAST},
-    {"spop", -2, WRITE | FAST | COMMAND_REMOVES, 1, 1, 1, run_spop, "set", "1.0.0", EACH,
-        "Remove and get members of a set at random", SET_WRITE_FAST},
-    {"srandmember", -2, READ, 1, 1, 1, run_srandmember, "set", "1.0.0", EACH,
-        "Get members of a set at random", SET_READ},
-    {"srem", -3, WRITE | FAST | MANY | COMMAND_REMOVES | COMMAND_BLIND, 1, 1, 1, run_srem, "set",
-        "1.0.0", EACH, "Remove members from a set", SET_WRITE_FAST},
-    {"sunion", -2, READ, 1, -1, 1, run_sunion, "set", "1.0.0", ALL, "Unite sets", SET_READ},
-    {"sunionstore", -3, WRITE | COMMAND_BLIND | COMMAND_INTO_FIRST, 1, -1, 1, run_sunionstore,
-        "set", "1.0.0", ALL, "Unite sets and store the result", SET_WRITE},
+    {"sadd", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_sadd,
+        "key member...", "set", "1.0.0", EACH, "Add members to a set"},
+    {"scard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_scard, "key", "set", "1.0.0",
+        "O(1)", "Get the number of members of a set"},
+    {"sdiff", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sdiff, "key...", "set", "1.0.0",
+        ALL, "Subtract sets from the first"},
+    {"sdiffstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sdiffstore, "target key...", "set", "1.0.0", ALL,
+        "Subtract sets from the first and store the result"},
+    {"sinter", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sinter, "key...", "set",
+        "1.0.0", SMALLEST, "Intersect sets"},
+    {"sintercard", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_sintercard,
+        "key-count key... [LIMIT count]", "set", "7.0.0", SMALLEST,
+        "Count the members of the intersection of sets"},
+    {"sinterstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sinterstore, "target key...", "set", "1.0.0", SMALLEST,
+        "Intersect sets and store the result"},
+    {"sismember", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_sismember, "key member",
+        "set", "1.0.0", ONE, "Determine whether a set has a member"},
+    {"smembers", 2, COMMAND_READ, ONE_KEY(READ), run_smembers, "key", "set", "1.0.0",
+        "O(N) with N members", "Get all members of a set"},
+    {"smismember", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_smismember,
+        "key member...", "set", "6.2.0", EACH, "Determine which of the given members a set has"},
+    {"smove", 4, COMMAND_WRITE | COMMAND_FAST, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)),
+        run_smove, "source target member", "set", "1.0.0", ONE,
+        "Move a member from one set to another"},
+    {"spop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_spop,
+        "key [count]", "set", "1.0.0", EACH, "Remove and get members of a set at random"},
+    {"srandmember", -2, COMMAND_READ, ONE_KEY(READ), run_srandmember, "key [count]", "set", "1.0.0",
+        EACH, "Get members of a set at random"},
+    {"srem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_srem, "key member...", "set", "1.0.0", EACH, "Remove members from a set"},
+    {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sunion, "key...", "set",
+        "1.0.0", ALL, "Unite sets"},
+    {"sunionstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sunionstore, "target key...", "set", "1.0.0", ALL, "Unite sets and store the result"},
     {.name = NULL},
 };

@@ -1,5 +1,6 @@
 #include "cluster/command/families.h"
 #include "cluster/command/zset.h"
+#include "cluster/op/rights.h"
 
 /* SORT: the elements of a list, a set or a sorted set, in the order of their own or of other keys' values. ALPHA
  * compares bytes, not by a locale: all nodes must come to the same order. */
@@ -118,7 +119,7 @@ static bool read_options(struct sort *sort)
                 !integer_argument(call, call->argv[++i], &sort->limit))
                 return false;
         } else if (left >= 1 && argument_is(word, "store") &&
-            command_has(call->command, COMMAND_STORES)) {
+            command_has(call->command, COMMAND_WRITE)) {
             sort->destination = &call->argv[++i];
         } else if (left >= 1 && argument_is(word, "by")) {
             sort->by = pattern_of(call->argv[++i]);
@@ -294,15 +295,48 @@ static void run_sort(struct call *call)
     }
 }
 
+bool find_store_key(const struct command *command, struct key_list *keys)
+{
+    for (uint32_t i = command->specs[1].first; i + 1 < keys->argc; i++) {
+        struct bytes word = keys->argv[i];
+        if (argument_is(word, "store") || argument_is(word, "storedist")) {
+            keys->runs[1].first = ++i;
+            keys->runs[1].count = 1;
+        } else if (argument_is(word, "by") || argument_is(word, "get")) {
+            i++; /* a pattern, whatever it says */
+        }
+    }
+    return true;
+}
+
+/* Stored data decides which keys a pattern leads to, so a pattern needs permission to read all keys. */
+static bool check_sort(const struct permission_check *check)
+{
+    if (!rights_check_specs(check)) return false;
+    for (uint32_t i = 2; i + 1 < check->attempt.argc; i++) {
+        struct bytes word = check->attempt.argv[i], pattern = check->attempt.argv[i + 1];
+        bool by = argument_is(word, "by"), names = by || argument_is(word, "get");
+        if (names && pattern.size > 0 && memchr(pattern.at, '*', pattern.size) != NULL)
+            return rights_check_any_key(check, by ? "BY" : "GET", i);
+        i += names || argument_is(word, "store");
+    }
+    return true;
+}
+
 #define OF_ALL "O(N*log(N)) where N is the number of elements"
-#define CATEGORIES " @set @sortedset @list @slow @dangerous"
 
 const struct command commands_sort[] = {
-    {"sort", -2, COMMAND_WRITE | COMMAND_KEYS | COMMAND_STORES | COMMAND_COPIES | COMMAND_PATTERNS,
-        1, 1, 2, run_sort, "generic", "1.0.0", OF_ALL,
-        "Sort the elements of a list, set or sorted set, and get or store them",
-        "@write" CATEGORIES},
-    {"sort_ro", -2, COMMAND_READ | COMMAND_KEYS | COMMAND_PATTERNS, 1, 1, 1, run_sort, "generic",
-        "7.0.0", OF_ALL, "Sort the elements of a list, set or sorted set", "@read" CATEGORIES},
+    {"sort", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ), KEY_OPTION(NULL, 2, OVERWRITE, .last = 0)),
+        run_sort,
+        "key [BY pattern] [LIMIT offset count] [GET pattern]... [ASC|DESC] [ALPHA] [STORE target]",
+        "generic", "1.0.0", OF_ALL,
+        "Sort the elements of a list, set or sorted set, and get or store them", .kind = KIND_SORT,
+        .check_permissions = check_sort, .find_keys = find_store_key,
+        .categories = "@write @set @sortedset @list @slow @dangerous"},
+    {"sort_ro", -2, COMMAND_READ, ONE_KEY(READ), run_sort,
+        "key [BY pattern] [LIMIT offset count] [GET pattern]... [ASC|DESC] [ALPHA]", "generic",
+        "7.0.0", OF_ALL, "Sort the elements of a list, set or sorted set", .kind = KIND_SORT,
+        .check_permissions = check_sort,
+        .categories = "@read @set @sortedset @list @slow @dangerous"},
     {.name = NULL},
 };

@@ -223,15 +223,14 @@ static void run_xrevrange(struct call *call)
     range(call, WALK_BACK);
 }
 
-#define READ (COMMAND_READ | COMMAND_KEYS)
-
 const struct command commands_stream[] = {
-    {"xlen", 2, READ | COMMAND_FAST | COMMAND_PEEKS, 1, 1, 1, run_xlen, "stream", "5.0.0", "O(1)",
-        "Get the number of entries of a stream", "@read @stream @fast"},
-    {"xrange", -4, READ, 1, 1, 1, run_xrange, "stream", "5.0.0", "O(log N + entries returned)",
-        "Get the entries of a stream between two ids", STREAM_READ},
-    {"xrevrange", -4, READ, 1, 1, 1, run_xrevrange, "stream", "5.0.0",
-        "O(log N + entries returned)", "Get the entries of a stream between two ids, newest first",
-        STREAM_READ},
+    {"xlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_xlen, "key", "stream", "5.0.0",
+        "O(1)", "Get the number of entries of a stream"},
+    {"xrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key first last [COUNT count]",
+        "stream", "5.0.0", "O(log N + entries returned)",
+        "Get the entries of a stream between two ids"},
+    {"xrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrevrange, "key last first [COUNT count]",
+        "stream", "5.0.0", "O(log N + entries returned)",
+        "Get the entries of a stream between two ids, newest first"},
     {.name = NULL},
 };

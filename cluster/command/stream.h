@@ -6,10 +6,6 @@
 
 /* What the commands on streams share. False, NULL: an error is answered, or will be. */
 
-#define STREAM_READ "@read @stream @slow"
-#define STREAM_WRITE "@write @stream @slow"
-#define STREAM_WRITE_FAST "@write @stream @fast"
-
 /* A name for "%.*s" in an error. */
 #define NAME_SHOWN(name) (int)((name).size < 400 ? (name).size : 400), (const char *)(name).at
 

@@ -144,23 +144,23 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
-
 const struct command commands_stream_group[] = {
-    {"xgroup", -2, 0, 0, 0, 0, NULL, "stream", "5.0.0", "Depends on subcommand.",
-        "A container for commands on the groups of a stream", "@slow"},
-    {"xgroup|create", -5, WRITE | COMMAND_BLIND, 2, 2, 1, run_create, "stream", "5.0.0", "O(log N)",
-        "Create a group", STREAM_WRITE},
-    {"xgroup|createconsumer", 5, WRITE | COMMAND_BLIND, 2, 2, 1, run_createconsumer, "stream",
-        "6.2.0", "O(log N)", "Add a consumer to a group", STREAM_WRITE},
-    {"xgroup|delconsumer", 5, WRITE | COMMAND_REMOVES | COMMAND_BLIND, 2, 2, 1, run_delconsumer,
-        "stream", "5.0.0", "O(log N) for each of its pending entries",
-        "Remove a consumer from a group", STREAM_WRITE},
-    {"xgroup|destroy", 4, WRITE | COMMAND_REMOVES | COMMAND_BLIND, 2, 2, 1, run_destroy, "stream",
-        "5.0.0", "O(log N)", "Remove a group", STREAM_WRITE},
-    {"xgroup|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "stream", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", "@stream @slow"},
-    {"xgroup|setid", -5, WRITE | COMMAND_BLIND, 2, 2, 1, run_setid, "stream", "5.0.0", "O(log N)",
-        "Set the last id that a group was given", STREAM_WRITE},
+    {"xgroup", -2, 0, NO_KEYS, NULL, "", "stream", "5.0.0", "Depends on subcommand.",
+        "A container for commands on the groups of a stream"},
+    {"xgroup|create", -5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_create,
+        "key group (id|$) [MKSTREAM] [ENTRIESREAD count]", "stream", "5.0.0", "O(log N)",
+        "Create a group"},
+    {"xgroup|createconsumer", 5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_createconsumer,
+        "key group consumer", "stream", "6.2.0", "O(log N)", "Add a consumer to a group"},
+    {"xgroup|delconsumer", 5, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, WRITE)),
+        run_delconsumer, "key group consumer", "stream", "5.0.0",
+        "O(log N) for each of its pending entries", "Remove a consumer from a group"},
+    {"xgroup|destroy", 4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, WRITE)), run_destroy,
+        "key group", "stream", "5.0.0", "O(log N)", "Remove a group"},
+    {"xgroup|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "stream", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands"},
+    {"xgroup|setid", -5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_setid,
+        "key group (id|$) [ENTRIESREAD count]", "stream", "5.0.0", "O(log N)",
+        "Set the last id that a group was given"},
     {.name = NULL},
 };

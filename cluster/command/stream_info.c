@@ -249,18 +249,17 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define READ (COMMAND_READ | COMMAND_KEYS)
-
 const struct command commands_stream_info[] = {
-    {"xinfo", -2, 0, 0, 0, 0, NULL, "stream", "5.0.0", "Depends on subcommand.",
-        "A container for commands that describe a stream", "@slow"},
-    {"xinfo|consumers", 4, READ, 2, 2, 1, run_consumers, "stream", "5.0.0",
-        "O(log N) for each consumer", "Get the consumers of a group", STREAM_READ},
-    {"xinfo|groups", 3, READ, 2, 2, 1, run_groups, "stream", "5.0.0", "O(log N) for each group",
-        "Get the groups of a stream", STREAM_READ},
-    {"xinfo|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "stream", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", "@stream @slow"},
-    {"xinfo|stream", -3, READ, 2, 2, 1, run_stream, "stream", "5.0.0", "O(log N)",
-        "Get information about a stream", STREAM_READ},
+    {"xinfo", -2, 0, NO_KEYS, NULL, "", "stream", "5.0.0", "Depends on subcommand.",
+        "A container for commands that describe a stream"},
+    {"xinfo|consumers", 4, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_consumers, "key group",
+        "stream", "5.0.0", "O(log N) for each consumer", "Get the consumers of a group"},
+    {"xinfo|groups", 3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_groups, "key", "stream", "5.0.0",
+        "O(log N) for each group", "Get the groups of a stream"},
+    {"xinfo|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "stream", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands"},
+    {"xinfo|stream", -3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_stream,
+        "key [FULL [COUNT count]]", "stream", "5.0.0", "O(log N)",
+        "Get information about a stream"},
     {.name = NULL},
 };

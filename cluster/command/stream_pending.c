@@ -312,17 +312,19 @@ static void run_xautoclaim(struct call *call)
     end_claim(call, &claim);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS | COMMAND_FAST)
-
 const struct command commands_stream_pending[] = {
-    {"xack", -4, WRITE | COMMAND_MANY | COMMAND_REMOVES | COMMAND_BLIND, 1, 1, 1, run_xack,
-        "stream", "5.0.0", "O(log N) for each id",
-        "Acknowledge entries, so that they are no longer pending", STREAM_WRITE_FAST},
-    {"xautoclaim", -6, WRITE, 1, 1, 1, run_xautoclaim, "stream", "6.2.0", "O(log N) for each entry",
-        "Give a consumer entries that have been pending for long", STREAM_WRITE_FAST},
-    {"xclaim", -6, WRITE | COMMAND_MANY, 1, 1, 1, run_xclaim, "stream", "5.0.0",
-        "O(log N) for each id", "Give pending entries to another consumer", STREAM_WRITE_FAST},
-    {"xpending", -3, COMMAND_READ | COMMAND_KEYS, 1, 1, 1, run_xpending, "stream", "5.0.0",
-        "O(log N) for each entry or consumer", "Get the pending entries of a group", STREAM_READ},
+    {"xack", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xack, "key group id...", "stream", "5.0.0", "O(log N) for each id",
+        "Acknowledge entries, so that they are no longer pending"},
+    {"xautoclaim", -6, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_xautoclaim,
+        "key group consumer idle-ms first [COUNT count] [JUSTID]", "stream", "6.2.0",
+        "O(log N) for each entry", "Give a consumer entries that have been pending for long"},
+    {"xclaim", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ_WRITE), run_xclaim,
+        "key group consumer idle-ms id... [IDLE ms] [TIME time-ms] [RETRYCOUNT count] [FORCE] "
+        "[JUSTID]",
+        "stream", "5.0.0", "O(log N) for each id", "Give pending entries to another consumer"},
+    {"xpending", -3, COMMAND_READ, ONE_KEY(READ), run_xpending,
+        "key group [[IDLE ms] first last count [consumer]]", "stream", "5.0.0",
+        "O(log N) for each entry or consumer", "Get the pending entries of a group"},
     {.name = NULL},
 };

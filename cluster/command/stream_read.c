@@ -340,16 +340,39 @@ static void run_xreadgroup(struct call *call)
     read_streams(call, true);
 }
 
-#define READS_STREAMS (COMMAND_KEYS | COMMAND_STREAMS | COMMAND_BLOCKS)
+/* The keys are the first half of what follows STREAMS. */
+static bool find_stream_keys(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    uint32_t at = 1;
+    while (at < keys->argc && !argument_is(keys->argv[at], "streams")) {
+        /* names may be any word; other options have none, or a number */
+        at += argument_is(keys->argv[at], "group") ? 3 : 1;
+    }
+    if (at + 1 >= keys->argc || (keys->argc - at) % 2 == 0) return false;
+    keys->runs[0].first = at + 1;
+    keys->runs[0].count = (keys->argc - at) / 2;
+    return true;
+}
+
+static bool has_block_option(uint32_t argc, const struct bytes *argv)
+{
+    enum { OPTIONS_END = 9 }; /* BLOCK comes before this position */
+    return arguments_have(argc < OPTIONS_END ? argc : OPTIONS_END, argv, 1, "block");
+}
 
 const struct command commands_stream_read[] = {
-    {"xread", -4, COMMAND_READ | READS_STREAMS, 1, -1, 1, run_xread, "stream", "5.0.0",
+    {"xread", -4, COMMAND_READ | COMMAND_BLOCKS,
+        SPECS(KEY_OPTION("STREAMS", 1, READ, .last = -1, .limit = 2)), run_xread,
+        "[COUNT count] [BLOCK ms] STREAMS key... id...", "stream", "5.0.0",
         "O(log N + entries returned) for each stream",
         "Get the entries of streams after the given ids, or wait for some",
-        STREAM_READ " @blocking"},
-    {"xreadgroup", -7, COMMAND_WRITE | READS_STREAMS, 4, -1, 1, run_xreadgroup, "stream", "5.0.0",
-        "O(log N) for each entry",
+        .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
+    {"xreadgroup", -7, COMMAND_WRITE | COMMAND_BLOCKS,
+        SPECS(KEY_OPTION("STREAMS", 4, READ_WRITE, .last = -1, .limit = 2)), run_xreadgroup,
+        "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key... id...", "stream",
+        "5.0.0", "O(log N) for each entry",
         "Get new or pending entries of streams for a consumer of a group, or wait for some",
-        STREAM_WRITE " @blocking"},
+        .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
     {.name = NULL},
 };

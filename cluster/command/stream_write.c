@@ -435,23 +435,25 @@ static void run_xackdel(struct call *call)
     delete_entries(call, &call->argv[2]);
 }
 
-#define WRITE (COMMAND_WRITE | COMMAND_KEYS)
-#define REMOVE_MANY (WRITE | COMMAND_REMOVES | COMMAND_MANY | COMMAND_FAST)
-
 const struct command commands_stream_write[] = {
-    {"xackdel", -6, REMOVE_MANY | COMMAND_BLIND, 1, 1, 1, run_xackdel, "stream", "8.2.0",
-        "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
-        STREAM_WRITE_FAST},
-    {"xadd", -5, WRITE | COMMAND_MANY | COMMAND_FAST | COMMAND_BLIND, 1, 1, 1, run_xadd, "stream",
-        "5.0.0", "O(log N)", "Append an entry to a stream", STREAM_WRITE_FAST},
-    {"xdel", -3, REMOVE_MANY | COMMAND_BLIND, 1, 1, 1, run_xdel, "stream", "5.0.0",
-        "O(log N) for each id", "Delete entries from a stream", STREAM_WRITE_FAST},
-    {"xdelex", -5, REMOVE_MANY | COMMAND_BLIND, 1, 1, 1, run_xdelex, "stream", "8.2.0",
-        "O(log N) for each id", "Delete entries from a stream, with regard to its groups",
-        STREAM_WRITE_FAST},
-    {"xsetid", -3, WRITE | COMMAND_FAST | COMMAND_BLIND, 1, 1, 1, run_xsetid, "stream", "5.0.0",
-        "O(log N)", "Set the last id of a stream", STREAM_WRITE_FAST},
-    {"xtrim", -4, WRITE | COMMAND_REMOVES | COMMAND_BLIND, 1, 1, 1, run_xtrim, "stream", "5.0.0",
-        "O(log N)", "Remove the oldest entries of a stream", STREAM_WRITE},
+    {"xackdel", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xackdel, "key group [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
+        "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream"},
+    {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
+        "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field "
+        "value]...",
+        "stream", "5.0.0", "O(log N)", "Append an entry to a stream"},
+    {"xdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xdel, "key id...", "stream", "5.0.0", "O(log N) for each id",
+        "Delete entries from a stream"},
+    {"xdelex", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xdelex, "key [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
+        "O(log N) for each id", "Delete entries from a stream, with regard to its groups"},
+    {"xsetid", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xsetid,
+        "key id [ENTRIESADDED count] [MAXDELETEDID id]", "stream", "5.0.0", "O(log N)",
+        "Set the last id of a stream"},
+    {"xtrim", -4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_xtrim,
+        "key (MAXLEN|MINID) [=|~] bound [LIMIT count]", "stream", "5.0.0", "O(log N)",
+        "Remove the oldest entries of a stream"},
     {.name = NULL},
 };

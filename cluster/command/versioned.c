@@ -5,6 +5,7 @@
 #include "cluster/call/score.h"
 #include "cluster/command/families.h"
 #include "cluster/command/stream.h"
+#include "cluster/op/rights.h"
 
 /* Get, put and delete of one key on conditions about its version: the commands of doors that speak of versions, as HTTP
  * does. Only keys that stay with one leader have versions. */
@@ -202,17 +203,30 @@ static void run_delete(struct call *call)
     reply(call, exists ? VERSIONED_DONE : VERSIONED_ABSENT, NULL);
 }
 
-#define VERSIONED (COMMAND_VERSIONED | COMMAND_KEYS | COMMAND_FAST)
+/* A request that creates its bucket needs permission for that bucket, not for the selected one. */
+static bool check_request(const struct permission_check *check)
+{
+    struct permission_check actual = *check;
+    struct versioned_request request;
+    if (check->attempt.argc == VERSIONED_ARITY &&
+        versioned_get_request(check->attempt.argc, check->attempt.argv, &request) &&
+        request.new_bucket.size > 0)
+        actual.attempt.bucket = request.new_bucket;
+    return rights_check_specs(&actual);
+}
 
 const struct command commands_versioned[] = {
-    {"kv|get", VERSIONED_ARITY, VERSIONED | COMMAND_READ, 1, 1, 1, run_get, "string", "1.0.0",
-        "O(1)", "Get the value of a key with its version", "@read @string @fast"},
-    {"kv|put", VERSIONED_ARITY, VERSIONED | COMMAND_WRITE | COMMAND_BLIND, 1, 1, 1, run_put,
-        "string", "1.0.0", "O(1)", "Set the value of a key, if its version is as expected",
-        "@write @string @fast"},
+    {"kv|get", VERSIONED_ARITY, COMMAND_READ | COMMAND_FAST | COMMAND_VERSIONED, ONE_KEY(READ),
+        run_get, "", "string", "1.0.0", "O(1)", "Get the value of a key with its version",
+        .check_permissions = check_request, .permitted_as = "get"},
+    {"kv|put", VERSIONED_ARITY, COMMAND_WRITE | COMMAND_FAST | COMMAND_VERSIONED,
+        ONE_KEY(OVERWRITE), run_put, "", "string", "1.0.0", "O(1)",
+        "Set the value of a key, if its version is as expected", .check_permissions = check_request,
+        .permitted_as = "set"},
     {"kv|delete", VERSIONED_ARITY,
-        VERSIONED | COMMAND_WRITE | COMMAND_REMOVES | COMMAND_DELETES | COMMAND_BLIND, 1, 1, 1,
-        run_delete, "generic", "1.0.0", "O(1)", "Delete a key, if its version is as expected",
-        "@keyspace @write @fast"},
+        COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES | COMMAND_DELETES | COMMAND_VERSIONED,
+        ONE_KEY(WRITE), run_delete, "", "generic", "1.0.0", "O(1)",
+        "Delete a key, if its version is as expected", .check_permissions = check_request,
+        .permitted_as = "del"},
     {.name = NULL},
 };

@@ -43,11 +43,7 @@ bool sort_within(struct work *work, void *items, size_t count, size_t size, size
 /* Brings them into the order of a sorted set. */
 bool sort_scored(struct work *work, struct scored *members, size_t count);
 
-/* ---- for rows ---- */
-
-#define ZSET_READ "@read @sortedset @slow"
-#define ZSET_READ_FAST "@read @sortedset @fast"
-#define ZSET_WRITE "@write @sortedset @slow"
-#define ZSET_WRITE_FAST "@write @sortedset @fast"
+/* The find_keys() of SORT and GEORADIUS: their second key follows the last STORE or STOREDIST. */
+bool find_store_key(const struct command *command, struct key_list *keys);
 
 #endif

@@ -265,28 +265,31 @@ static void run_zdiffstore(struct call *call)
     combine(call, DIFFERENCE, STORED);
 }
 
-#define KEYS (COMMAND_KEYS | COMMAND_COUNTED | COMMAND_MANY)
-#define READ (COMMAND_READ | KEYS)
-#define STORE (COMMAND_WRITE | COMMAND_STORES | KEYS)
 #define OF_ALL "O(N*log(N)) where N is the number of members of all inputs"
 #define OF_SMALLEST "O(N*K*log(M)) for K inputs, the smallest of N members and the largest of M"
 #define OF_FIRST "O(N*K*log(M)) for K inputs, the first of N members and the largest of M"
 
 const struct command commands_zset_combine[] = {
-    {"zdiff", -3, READ, 2, 2, 1, run_zdiff, "sorted-set", "6.2.0", OF_FIRST,
-        "Get the members of a sorted set that others do not have", ZSET_READ},
-    {"zdiffstore", -4, STORE | COMMAND_BLIND | COMMAND_INTO_FIRST, 3, 3, 1, run_zdiffstore,
-        "sorted-set", "6.2.0", OF_FIRST,
-        "Store the members of a sorted set that others do not have", ZSET_WRITE},
-    {"zinter", -3, READ, 2, 2, 1, run_zinter, "sorted-set", "6.2.0", OF_SMALLEST,
-        "Get the intersection of sorted sets", ZSET_READ},
-    {"zintercard", -3, READ, 2, 2, 1, run_zintercard, "sorted-set", "7.0.0", OF_SMALLEST,
-        "Count the members of the intersection of sorted sets", ZSET_READ},
-    {"zinterstore", -4, STORE | COMMAND_BLIND | COMMAND_INTO_FIRST, 3, 3, 1, run_zinterstore,
-        "sorted-set", "2.0.0", OF_SMALLEST, "Store the intersection of sorted sets", ZSET_WRITE},
-    {"zunion", -3, READ, 2, 2, 1, run_zunion, "sorted-set", "6.2.0", OF_ALL,
-        "Get the union of sorted sets", ZSET_READ},
-    {"zunionstore", -4, STORE | COMMAND_BLIND | COMMAND_INTO_FIRST, 3, 3, 1, run_zunionstore,
-        "sorted-set", "2.0.0", OF_ALL, "Store the union of sorted sets", ZSET_WRITE},
+    {"zdiff", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zdiff,
+        "key-count key... [WITHSCORES]", "sorted-set", "6.2.0", OF_FIRST,
+        "Get the members of a sorted set that others do not have"},
+    {"zdiffstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
+        run_zdiffstore, "target key-count key...", "sorted-set", "6.2.0", OF_FIRST,
+        "Store the members of a sorted set that others do not have"},
+    {"zinter", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zinter,
+        "key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", "sorted-set",
+        "6.2.0", OF_SMALLEST, "Get the intersection of sorted sets"},
+    {"zintercard", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zintercard,
+        "key-count key... [LIMIT count]", "sorted-set", "7.0.0", OF_SMALLEST,
+        "Count the members of the intersection of sorted sets"},
+    {"zinterstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
+        run_zinterstore, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
+        "sorted-set", "2.0.0", OF_SMALLEST, "Store the intersection of sorted sets"},
+    {"zunion", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zunion,
+        "key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", "sorted-set",
+        "6.2.0", OF_ALL, "Get the union of sorted sets"},
+    {"zunionstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
+        run_zunionstore, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
+        "sorted-set", "2.0.0", OF_ALL, "Store the union of sorted sets"},
     {.name = NULL},
 };

@@ -21,7 +21,6 @@ enum {
     SLOT_SHIFT = 22, /* a slot of the wheel has 4 ms */
     SLOTS = 1024,
     KEY_BYTES = 200, /* that a key's place and queue take at the leader */
-    OPTIONS_MAX = 9, /* arguments in which BLOCK may be */
 };
 
 /* Longer ones last for ever. */
@@ -125,15 +124,8 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
 
 bool block_concerns(const struct call *call)
 {
-    uint32_t skipped;
-    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
-    if (command == NULL || !command_has(command, COMMAND_BLOCKS)) return false;
-    if (call->client->door->waits == NULL) return false;
-    if (!command_has(command, COMMAND_STREAMS)) return true;
-    for (uint32_t i = skipped; i < call->argc && i < skipped + OPTIONS_MAX; i++) {
-        if (argument_is(call->argv[i], "block")) return true;
-    }
-    return false;
+    return call->client->door->waits != NULL &&
+        command_may_block(call->command, call->argc, call->argv);
 }
 
 static void stop_waiting(struct block *block)

@@ -111,10 +111,10 @@ static bool is_in_reach(struct run *run, struct call *one)
 
 static bool is_for_scripts(const struct command *command)
 {
-    const uint64_t never = COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_WRAPS |
-        COMMAND_NAMES | COMMAND_JOB | COMMAND_SCRIPT | COMMAND_VERSIONED;
+    const uint32_t never = COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_WRAPS | COMMAND_NAMES |
+        COMMAND_JOB | COMMAND_SCRIPT | COMMAND_VERSIONED;
     /* most others are about a connection, which may be another node's */
-    const uint64_t fit =
+    const uint32_t fit =
         COMMAND_KEYS | COMMAND_KEYSPACE | COMMAND_SELECTS | COMMAND_PUBLISHES | COMMAND_IN_SCRIPT;
     return command_has(command, fit) && !command_has(command, never);
 }
@@ -219,13 +219,13 @@ static bool is_declared(const struct run *run, struct bytes key)
 
 static void note_reads(const struct run *run, const struct call *one)
 {
-    uint32_t first, last, step;
+    struct key_list keys;
     if (!command_has(one->command, COMMAND_READ) ||
-        !command_keys(one->command, one->argc, one->argv, &first, &last, &step))
+        !command_keys(one->command, one->argc, one->argv, &keys))
         return;
-    uint32_t skipped = command_skipped(one->command, one->argc, one->argv);
-    for (uint32_t i = first; i <= last; i += step) {
-        if (i != skipped && !is_declared(run, one->argv[i])) call_note_derived(one, one->argv[i]);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        struct bytes key = key_list_at(&keys, i);
+        if (!is_declared(run, key)) call_note_derived(one, key);
     }
 }
 
@@ -274,7 +274,7 @@ static bool run_command(
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->written += writes ? one.size : 0;
     if (reply->error == ANSWER_WRONG_TYPE && command_has(one.command, COMMAND_BLOCKS) &&
-        !command_has(one.command, COMMAND_STREAMS)) {
+        one.command->kind != KIND_STREAM_READ) {
         /* Redis 7.0 refuses these in any case, and later ones name the type: both are recognised */
         answer_back(reply, 0);
         answer_error(
@@ -448,7 +448,7 @@ static bool take_keys(struct call *call, struct script_run *what)
     const char *text = NULL;
     int64_t count;
     if (!bytes_integer(call->argv[2], &count)) {
-        text = command_has(call->command, COMMAND_FUNCTION)
+        text = call->command->kind == KIND_FUNCTION_CALL
             ? "Bad number of keys provided"
             : "value is not an integer or out of range";
     } else if (count > (int64_t)call->argc - FIRST_KEY) {
@@ -469,9 +469,9 @@ static bool take_keys(struct call *call, struct script_run *what)
 
 static bool take_source(struct call *call, struct script_run *what, struct source *source_out)
 {
-    if (command_has(call->command, COMMAND_FUNCTION))
+    if (call->command->kind == KIND_FUNCTION_CALL)
         return find_function(call, source_out) && take_keys(call, what);
-    if (!command_has(call->command, COMMAND_TEXT)) {
+    if (call->command->kind != KIND_SCRIPT_TEXT) {
         return call->argv[1].size == SCRIPT_SHA_SIZE
             ? take_keys(call, what) && find_script(call, source_out)
             : find_script(call, source_out);
@@ -483,10 +483,10 @@ static bool take_source(struct call *call, struct script_run *what, struct sourc
 static bool take_script(struct run *run, const struct source *source, struct script_run *what)
 {
     struct call *call = run->call;
-    bool of_library = command_has(call->command, COMMAND_FUNCTION);
+    bool of_library = call->command->kind == KIND_FUNCTION_CALL;
     bool reads = !command_has(call->command, COMMAND_WRITE);
     enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
-    if (!command_has(call->command, COMMAND_TEXT))
+    if (call->command->kind != KIND_SCRIPT_TEXT)
         what->script = script_find(call->host->scripts->interpreter, kind, sha_bytes(&source->sha));
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;

@@ -24,7 +24,8 @@ enum eval_state {
 /* The command, or the one that it wraps, has to do with scripts. */
 static inline bool eval_concerns(const struct command *command)
 {
-    return command_has(command, COMMAND_SCRIPT | COMMAND_TEXT | COMMAND_CATALOG | COMMAND_WRAPS);
+    return command_has(command, COMMAND_SCRIPT | COMMAND_CATALOG | COMMAND_WRAPS) ||
+        command->kind == KIND_SCRIPT_TEXT;
 }
 /* For such a command: when it is taken from its client, once the node knows the cluster's level, and before it runs
  * here. The latter is also for EXEC. */

@@ -252,7 +252,7 @@ static enum eval_state check_level(
     struct call *call, const struct command *command, struct answer_failure *failure_out)
 {
     if (node_level(call->node) >= LEVEL_PROGRAMS) return EVAL_READY;
-    if (strcmp(command->name, "function|flush") == 0) return EVAL_READY;
+    if (command->kind == KIND_FUNCTION_FLUSH) return EVAL_READY;
     failure_out->error = ANSWER_WRONG;
     snprintf(failure_out->text, sizeof failure_out->text,
         "scripts and functions cannot be used until all members run %s or newer",
@@ -311,11 +311,11 @@ enum eval_state eval_receive(struct call *call, struct answer_failure *failure_o
     if (state != EVAL_READY) return state;
     if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
-    if (strcmp(command->name, "script|flush") == 0 && !call->client->in_multi) {
+    if (command->kind == KIND_SCRIPT_FLUSH && !call->client->in_multi) {
         script_forget(call->host->scripts->interpreter, SCRIPT_PLAIN);
         copy_forget_scripts(call->host->scripts->copy);
     }
-    if (!command_has(command, COMMAND_TEXT)) return EVAL_READY;
+    if (command->kind != KIND_SCRIPT_TEXT) return EVAL_READY;
     bool loaded = !command_has(command, COMMAND_SCRIPT);
     return add_text(call, argv[loaded ? 2 : 1], loaded, failure_out);
 }
@@ -342,11 +342,11 @@ static enum eval_state prepare(struct call *call, const struct command *command,
     struct script_use use = {.called = argv[1], .argc = argc, .argv = argv};
     if (exec && time_to_wait(call->host, &scripts->time, use) > 0 && eval_rest(call, use))
         return EVAL_LATER;
-    if (command_has(command, COMMAND_TEXT) || eval_reads_catalog(call)) return EVAL_READY;
+    if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return EVAL_READY;
     struct copy_need need = need_of(call);
     enum copy_state state = COPY_READY;
     struct sha sha;
-    if (command_has(command, COMMAND_FUNCTION)) {
+    if (command->kind == KIND_FUNCTION_CALL) {
         state = copy_need_function(scripts->copy, argv[1], &need);
     } else if (sha_of_argument(argv[1], &sha)) {
         state = copy_need_script(scripts->copy, &sha, &need);

@@ -53,10 +53,11 @@ static void sort_keys(struct gather *gather, const struct call *call, uint16_t *
 struct gather *gather_new(const struct call *call)
 {
     ASSERT(command_has(call->command, COMMAND_SPREADS));
-    uint32_t first, last, step, ranges = node_ranges(call->node) + 1;
-    bool has_keys = command_keys(call->command, call->argc, call->argv, &first, &last, &step);
-    ASSERT(has_keys);
-    uint32_t count = (last - first) / step + 1;
+    struct key_list keys;
+    uint32_t ranges = node_ranges(call->node) + 1;
+    bool has_keys = command_keys(call->command, call->argc, call->argv, &keys);
+    ASSERT(has_keys && keys.count == keys.runs[0].count);
+    uint32_t count = keys.count;
     struct gather *gather = calloc(1, sizeof *gather + count * sizeof gather->keys[0]);
     uint16_t *part_of = malloc(ranges * sizeof *part_of);
     struct gather_part *parts = calloc(ranges, sizeof *parts);
@@ -68,8 +69,8 @@ struct gather *gather_new(const struct call *call)
     }
     memset(part_of, 0xff, ranges * sizeof *part_of);
     gather->command = call->command;
-    gather->first = first;
-    gather->step = step;
+    gather->first = keys.runs[0].first;
+    gather->step = keys.runs[0].step;
     gather->key_count = count;
     gather->parts = parts;
     sort_keys(gather, call, part_of);

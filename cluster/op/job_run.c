@@ -51,22 +51,23 @@ bool job_is_keyless(const struct call *call)
 
 bool job_is_executable(const struct call *call)
 {
-    return call->host->run_executable != NULL && command_has(call->command, COMMAND_JOB_RUN) &&
+    return call->host->run_executable != NULL && call->command->kind == KIND_JOB_RUN &&
         job_name_is_legal(call->argv[JOB_NAME]);
 }
 
 bool job_input_of(struct call *call, struct job_input *input_out)
 {
-    uint32_t first = FIRST_KEY, last = FIRST_KEY - 1, step;
+    struct key_list keys = {0};
     struct job_input input = {0};
     if (!job_is_keyless(call) &&
         (!argument_is(call->argv[KEYS_WORD], "keys") ||
-            !command_keys(call->command, call->argc, call->argv, &first, &last, &step)))
+            !command_keys(call->command, call->argc, call->argv, &keys)))
         return refuse(call,
             "after the job's name write KEYS, the number of keys, the keys, and optionally ARGS "
             "and the arguments");
-    input.keys = call->argv + first;
-    input.key_count = last - first + 1;
+    uint32_t last = FIRST_KEY + keys.count - 1;
+    input.keys = call->argv + FIRST_KEY;
+    input.key_count = keys.count;
     if (last + 1 < call->argc) { /* ARGS */
         input.args = call->argv + last + 2;
         input.arg_count = call->argc - last - 2;
@@ -320,14 +321,14 @@ bool job_prefers_copy(const struct call *call)
         [HERE] = {.queue = job_queue_length(call->host)}, [LEADER] = {0}};
     const uint32_t replicas[] = {HERE, LEADER};
     struct node_load load;
-    uint32_t first, last, step;
+    struct key_list keys;
     uint16_t leader = node_range_leader(node, call->range);
     enum node_state state = node_member_state(node, leader, &load);
     bool reached = leader != 0 && state <= NODE_STATE_SUSPECT;
     nodes[LEADER].queue = load.jobs;
     nodes[LEADER].suspect = !node_reaches(node, leader);
-    if (!command_keys(call->command, call->argc, call->argv, &first, &last, &step)) return true;
-    for (uint32_t i = first; i <= last; i++)
+    if (!command_keys(call->command, call->argc, call->argv, &keys)) return true;
+    for (uint32_t i = 0; i < keys.count; i++)
         schedule_add_key(nodes, replicas, reached ? 2 : 1, LEADER, true);
     /* what is known of the leader's queue is a second old: waiting would not say more */
     return schedule_choose(nodes, 2, SCHEDULE_WAIT_MS) == HERE;

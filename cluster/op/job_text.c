@@ -174,7 +174,7 @@ static void look_whether_it_reads(struct job_found *found, struct call *call)
     struct bytes name, text;
     struct job_program *program;
     struct job_fault fault;
-    if (!call->client->takes_stale || !command_has(call->command, COMMAND_JOB_RUN) ||
+    if (!call->client->takes_stale || call->command->kind != KIND_JOB_RUN ||
         !job_get_text(buffer_view(&found->text), &name, &text) ||
         job_compile(text, &program, &fault) != OK)
         return;

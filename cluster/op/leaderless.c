@@ -245,10 +245,10 @@ static void on_done(struct leaderless_request *request, enum node_outcome outcom
 /* A copy, as the client's own memory goes on to its next command. NULL: no memory. */
 static struct leaderless_command *command_new(const struct call *call)
 {
-    uint32_t first, last, step;
-    bool has_keys = command_keys(call->command, call->argc, call->argv, &first, &last, &step);
+    struct key_list keys;
+    bool has_keys = command_keys(call->command, call->argc, call->argv, &keys);
     ASSERT(has_keys);
-    uint32_t count = (last - first) / step + 1;
+    uint32_t count = keys.count;
     size_t size = sizeof(struct leaderless_command) + count * sizeof(struct staged_key);
     size_t arguments = arguments_size(call->argc, call->argv);
     size += call->argc * sizeof *call->argv + arguments;
@@ -262,8 +262,9 @@ static struct leaderless_command *command_new(const struct call *call)
     command->argc = call->argc;
     command->staged = (struct staged_keys){
         .at = command->keys, .arguments = bytes_of(command->argv[0].at, arguments), .bytes = size};
-    for (uint32_t i = first; i <= last; i += step) {
-        if (staged_add(call->host, &command->staged, command->argv[i], count == 1)) continue;
+    for (uint32_t i = 0; i < keys.count; i++) {
+        struct bytes key = command->argv[key_list_position(&keys, i)];
+        if (staged_add(call->host, &command->staged, key, count == 1)) continue;
         waiter_end(&command->waiter);
         return NULL;
     }
@@ -274,7 +275,7 @@ static struct leaderless_command *command_new(const struct call *call)
 static enum answer_error refusal_of(const struct call *call, const char **text_out)
 {
     const struct command *command = call->command;
-    uint32_t first, last, step;
+    struct key_list keys;
     if (command_has(command, COMMAND_WRAPS)) {
         *text_out = "exactly once and fences need a leader: use a bucket of another mode";
     } else if (command_has(command, COMMAND_JOB)) {
@@ -285,8 +286,7 @@ static enum answer_error refusal_of(const struct call *call, const char **text_o
         *text_out = "transactions need a leader: use a bucket of mode leader or directory";
     } else {
         *text_out = "too many keys for a bucket without leaders: the limit is 4096";
-        bool many = command_keys(command, call->argc, call->argv, &first, &last, &step) &&
-            (last - first) / step >= KEYS_MAX;
+        bool many = command_keys(command, call->argc, call->argv, &keys) && keys.count > KEYS_MAX;
         return many ? ANSWER_WRONG : ANSWER_SOUND;
     }
     return ANSWER_NOT_IN_MODE;
@@ -294,20 +294,21 @@ static enum answer_error refusal_of(const struct call *call, const char **text_o
 
 bool leaderless_command_joins(const struct call *call)
 {
-    uint32_t first, last, step, count = 0;
+    struct key_list keys;
+    uint32_t count = 0;
     uint32_t most = reads_first(call->command) ? READS_MAX : TOGETHER_MAX;
-    if (!command_keys(call->command, call->argc, call->argv, &first, &last, &step) ||
+    if (!command_keys(call->command, call->argc, call->argv, &keys) ||
         !pipeline_takes(call->client, call->size))
         return false;
     LIST_EACH (&call->client->waiters, struct waiter, of_client, waiter) {
         if (waiter->kind != &waits) continue;
         const struct leaderless_command *other = (const struct leaderless_command *)waiter;
         count += other->staged.count;
-        if (count + (last - first) / step >= most) return false;
+        if (count + keys.count > most) return false;
         if (((other->command->flags | call->command->flags) & COMMAND_WRITE) == 0) continue;
         for (uint32_t i = 0; i < other->staged.count; i++) {
-            for (uint32_t k = first; k <= last; k += step)
-                if (bytes_equal(other->keys[i].key, call->argv[k])) return false;
+            for (uint32_t k = 0; k < keys.count; k++)
+                if (bytes_equal(other->keys[i].key, key_list_at(&keys, k))) return false;
         }
     }
     return true;

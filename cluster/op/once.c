@@ -149,7 +149,7 @@ static void run_once(struct call *call)
 {
     struct bytes client = call->argv[1];
     int64_t sequence;
-    uint32_t first, last, step;
+    struct key_list keys;
     ASSERT(call->view == NODE_PENDING && call->staged == NULL);
     if (client.size == 0 || client.size > ONCE_CLIENT_MAX) {
         answer_error(
@@ -162,14 +162,14 @@ static void run_once(struct call *call)
     }
     const struct command *inner = wrapped(call);
     if (inner == NULL) return;
-    if (!command_keys(call->command, call->argc, call->argv, &first, &last, &step)) {
+    if (!command_keys(call->command, call->argc, call->argv, &keys)) {
         answer_error(&call->answer, ANSWER_WRONG, NEEDS_KEYS);
         return;
     }
     uint8_t at[KEY_SIZE_MAX];
     uint16_t range = call->range,
              bucket = command_has(inner, COMMAND_NAMES) ? NODE_SPREAD : call->bucket;
-    if (range == 0) range = node_range_of(call->node, bucket, call->argv[first]);
+    if (range == 0) range = node_range_of(call->node, bucket, key_list_at(&keys, 0));
     struct bytes key = record_key(call, range, client, at);
     struct value value = {0};
     struct bytes reply = {0};
@@ -200,9 +200,9 @@ static void run_once(struct call *call)
 }
 
 const struct command commands_once[] = {
-    {"duramen.once", -5, COMMAND_WRITE | COMMAND_WRAPS | COMMAND_NO_MULTI, 0, 0, ONCE_WRAPPED,
-        run_once, "generic", "1.0.0", "That of the command",
+    {"duramen.once", -5, COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_WRAPS, NO_KEYS, run_once,
+        "client sequence command [argument]...", "generic", "1.0.0", "That of the command",
         "Run a command that writes once for a client and sequence number, however often it is sent",
-        "@keyspace @write @slow"},
+        .inner_at = ONCE_WRAPPED},
     {.name = NULL},
 };

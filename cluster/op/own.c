@@ -85,10 +85,10 @@ void own_remember(struct op_client *client, const struct own_object *object, uin
 static enum answer_error use_keys(const struct command *command, uint32_t argc,
     const struct bytes *argv, uint16_t bucket, struct own_use *use, const char **text_out)
 {
-    uint32_t first, last, step;
+    struct key_list keys;
     if (command_has(command, COMMAND_WRAPS)) {
         int64_t epoch;
-        if (!command_has(command, COMMAND_FENCES)) {
+        if (command->kind != KIND_FENCE) {
             *text_out = "DURAMEN.ONCE cannot be used in a directory bucket";
             return ANSWER_NOT_IN_MODE;
         }
@@ -105,19 +105,18 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
             "WATCH is not needed in a directory bucket, where only a key's owner can change it";
         return ANSWER_NOT_IN_MODE;
     }
-    if (!command_keys(command, argc, argv, &first, &last, &step)) {
+    if (!command_keys(command, argc, argv, &keys)) {
         *text_out = "this command has no keys that could be owned";
         return ANSWER_NOT_IN_MODE;
     }
-    uint32_t number = command_skipped(command, argc, argv);
-    for (uint32_t i = first; i <= last; i += step) {
+    for (uint32_t i = 0; i < keys.count; i++) {
         struct own_object object;
-        if (i == number) continue;
-        if (argv[i].size > KEY_SIZE_SHORT) {
+        struct bytes key = key_list_at(&keys, i);
+        if (key.size > KEY_SIZE_SHORT) {
             *text_out = KEY_NOT_OWNED_TEXT;
             return ANSWER_BAD_KEY;
         }
-        if (!own_object_of(bucket, argv[i], &object)) {
+        if (!own_object_of(bucket, key, &object)) {
             *text_out = "in a directory bucket a hash tag must be at the beginning of the key";
             return ANSWER_BAD_KEY;
         }

@@ -11,15 +11,14 @@ bool redirect_may_be_stale(const struct call *call)
 bool redirect_command(const struct call *call, char text_out[CLIENT_PLACE_MAX])
 {
     const struct op_client *client = call->client;
-    uint32_t first, last, step;
+    struct key_list keys;
     if (!client->direct || call->range == 0 || node_serves(call->node, call->range)) return false;
     /* where keys do not go by their slots, it would learn something wrong about a slot */
     if (redirect_may_be_stale(call) || node_bucket_range(call->node, call->bucket) != 0)
         return false;
     uint16_t leader = node_leader_elsewhere(call->node, call->range);
-    return leader != 0 &&
-        command_keys(call->command, call->argc, call->argv, &first, &last, &step) &&
-        client->door->place(client, leader, call->argv[first], text_out);
+    return leader != 0 && command_keys(call->command, call->argc, call->argv, &keys) &&
+        client->door->place(client, leader, key_list_at(&keys, 0), text_out);
 }
 
 bool redirect_transaction(struct call *call, char text_out[CLIENT_PLACE_MAX])

@@ -4,12 +4,11 @@
 
 #include "base/check.h"
 #include "cluster/call/waiter.h"
-#include "cluster/codec/versioned.h"
 
-/* A row that says nothing of rights needs the most that it could: a command that writes needs both rights to its keys,
- * one on all keys needs the right to all. Flags only ever take away from that, or name what is no key of the row. */
+/* A selector must allow the command, its bucket, and each key or channel that the specs of its row select. */
 
-enum { BUCKET_AT = 2 }; /* the argument that names the bucket of a COMMAND_OF_BUCKET */
+_Static_assert(
+    (int)ACCESS_READ == ACL_READ && (int)ACCESS_WRITE == ACL_WRITE, "see permission_for()");
 
 #define ALL bytes_of_text("*")
 
@@ -23,32 +22,9 @@ static bool lacks(struct refusal *refusal, enum lack lack, struct bytes object, 
 
 /* ---- what a command needs ---- */
 
-static bool has_option(const struct attempt *attempt, uint32_t from, const char *word)
+static enum acl_access permission_for(enum key_access access)
 {
-    for (uint32_t i = from; i < attempt->argc; i++) {
-        if (argument_is(attempt->argv[i], word)) return true;
-    }
-    return false;
-}
-
-/* The right that it needs to its first key, or to another one. */
-static enum acl_access access_of(const struct attempt *attempt, bool is_first)
-{
-    const struct command *command = attempt->command;
-    if (command_has(command, COMMAND_PEEKS)) return ACL_ANY;
-    if (command_has(command, COMMAND_COPIES)) return is_first ? ACL_READ : ACL_WRITE;
-    if (command_has(command, COMMAND_MOVES)) return is_first ? ACL_READ_WRITE : ACL_WRITE;
-    if (command_has(command, COMMAND_INTO_FIRST) && !is_first) return ACL_READ;
-    if (command_has(command, COMMAND_BLIND)) {
-        /* SET key value GET */
-        bool gets = command_has(command, COMMAND_VARIES) && has_option(attempt, 3, "get");
-        return gets ? ACL_READ_WRITE : ACL_WRITE;
-    }
-    if (!command_has(command, COMMAND_WRITE)) return ACL_READ;
-    /* BITFIELD key GET ... */
-    bool reads = command_has(command, COMMAND_VARIES) && !has_option(attempt, 2, "set") &&
-        !has_option(attempt, 2, "incrby");
-    return reads ? ACL_READ : ACL_READ_WRITE;
+    return (enum acl_access)(access & ACCESS_READ_WRITE);
 }
 
 /* The name by which rules know the bucket that an argument names, whether there is one or not. */
@@ -59,121 +35,111 @@ static struct bytes bucket_named(struct node *node, struct bytes argument)
     return node_bucket_find(node, argument, &bucket) == OK ? sight_bucket(node, bucket) : argument;
 }
 
-static struct bytes bucket_used(struct node *node, const struct attempt *attempt)
-{
-    const struct command *command = attempt->command;
-    struct versioned_request request;
-    if (attempt->everywhere || command_has(command, COMMAND_ALL_BUCKETS)) return EVERY_BUCKET;
-    if (command_has(command, COMMAND_SELECTS)) return bucket_named(node, attempt->argv[1]);
-    if (command_has(command, COMMAND_OF_BUCKET))
-        return bucket_named(node, attempt->argv[BUCKET_AT]);
-    bool makes = command_has(command, COMMAND_VERSIONED) && attempt->argc == VERSIONED_ARITY &&
-        versioned_get_request(attempt->argc, attempt->argv, &request) &&
-        request.new_bucket.size > 0;
-    return makes ? request.new_bucket : attempt->bucket;
-}
-
-/* Rules do not know the commands that only doors give: these count as GET, SET and DEL. */
-static const struct command *known_as(const struct command *command)
-{
-    if (!command_has(command, COMMAND_VERSIONED)) return command;
-    if (command_has(command, COMMAND_READ)) return command_find(bytes_of_text("get"));
-    return command_find(bytes_of_text(command_has(command, COMMAND_DELETES) ? "del" : "set"));
-}
-
 /* ---- one selector ---- */
 
-static bool has_bucket(
-    const struct acl_selector *selector, struct bytes bucket, struct refusal *refusal)
+static bool has_bucket(const struct permission_check *check, struct bytes bucket)
 {
-    return selector_has_bucket(selector, bucket) ||
-        lacks(refusal, LACKS_BUCKET, bucket.at != NULL ? bucket : ALL, 0);
+    return selector_has_bucket(check->selector, bucket) ||
+        lacks(check->refusal, LACKS_BUCKET, bucket.at != NULL ? bucket : ALL, 0);
 }
 
-static bool has_keys(
-    const struct acl_selector *selector, const struct attempt *attempt, struct refusal *refusal)
+static bool has_all_keys(const struct permission_check *check, enum key_access access)
 {
-    const struct command *command = attempt->command;
-    uint32_t first = 1, last = 1, step = 1;
-    /* one whose keys cannot be told does nothing but say so */
-    if (!command_has(command, COMMAND_OF_KEY) &&
-        !command_keys(command, attempt->argc, attempt->argv, &first, &last, &step))
+    return acl_has_all_keys(check->selector, permission_for(access)) ||
+        lacks(check->refusal, LACKS_ALL_KEYS, ALL, 0);
+}
+
+static bool has_key(const struct permission_check *check, uint32_t position, enum key_access access)
+{
+    if (check->attempt.everywhere) return has_all_keys(check, access);
+    struct bytes key = check->attempt.argv[position];
+    return acl_may_use_key(check->selector, key, permission_for(access)) ||
+        lacks(check->refusal, LACKS_KEY, key, position);
+}
+
+static bool has_keys(const struct permission_check *check)
+{
+    const struct attempt *attempt = &check->attempt;
+    struct key_list keys = {0};
+    /* a command whose keys are malformed only replies with an error */
+    if (!command_keys(attempt->command, attempt->argc, attempt->argv, &keys))
+        return !attempt->everywhere || has_all_keys(check, keys.runs[0].access);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (!has_key(check, key_list_position(&keys, i), key_list_access(&keys, i))) return false;
+    }
+    return true;
+}
+
+static bool has_channels(const struct permission_check *check, const struct key_spec *spec)
+{
+    const struct bytes *argv = check->attempt.argv;
+    struct key_run run;
+    bool is_range = key_spec_apply(spec, check->attempt.argc, argv, &run) && run.step == 1;
+    ASSERT(is_range);
+    for (uint32_t i = run.first; i < run.first + run.count; i++) {
+        if (!acl_may_use_channel(check->selector, argv[i], spec->target == SPEC_CHANNEL_PATTERN))
+            return lacks(check->refusal, LACKS_CHANNEL, argv[i], i);
+    }
+    return true;
+}
+
+static bool has_bucket_of_command(const struct permission_check *check)
+{
+    const struct attempt *attempt = &check->attempt;
+    const struct key_spec *spec = attempt->command->specs;
+    if (attempt->everywhere || command_has(attempt->command, COMMAND_ALL_BUCKETS))
+        return has_bucket(check, EVERY_BUCKET);
+    return spec->target == SPEC_BUCKET ? rights_check_bucket(check, spec->first)
+                                       : has_bucket(check, attempt->bucket);
+}
+
+static bool has_target(const struct permission_check *check, const struct key_spec *spec)
+{
+    switch (spec->target) {
+    case SPEC_NONE:
         return true;
-    uint32_t skipped = command_skipped(command, attempt->argc, attempt->argv);
-    enum acl_access access = access_of(attempt, true), further = access_of(attempt, false);
-    for (uint32_t i = first; i <= last; i += step, access = further) {
-        if (i != skipped && !acl_may_use_key(selector, attempt->argv[i], access))
-            return lacks(refusal, LACKS_KEY, attempt->argv[i], i);
+    case SPEC_KEY: /* covers the further specs as well */
+        return has_bucket_of_command(check) && has_keys(check);
+    case SPEC_UNROUTED_KEY:
+        return has_bucket_of_command(check) && has_key(check, spec->first, spec->access);
+    case SPEC_ALL_KEYS:
+        return has_bucket_of_command(check) && has_all_keys(check, spec->access);
+    case SPEC_VISIBLE_KEYS:
+        return has_bucket_of_command(check);
+    case SPEC_BUCKET:
+        return has_bucket_of_command(check) && has_target(check, spec + 1);
+    case SPEC_CHANNEL:
+    case SPEC_SHARD_CHANNEL:
+    case SPEC_CHANNEL_PATTERN:
+        return spec->access == ACCESS_METADATA || has_channels(check, spec);
     }
-    return true;
+    UNREACHABLE();
 }
 
-/* Which keys the patterns of SORT lead to depends on what is stored. */
-static bool has_keys_of_patterns(
-    const struct acl_selector *selector, const struct attempt *attempt, struct refusal *refusal)
+bool rights_check_specs(const struct permission_check *check)
 {
-    if (acl_has_all_keys(selector, ACL_READ)) return true;
-    for (uint32_t i = 2; i + 1 < attempt->argc; i++) {
-        struct bytes word = attempt->argv[i], pattern = attempt->argv[i + 1];
-        bool by = argument_is(word, "by"), names = by || argument_is(word, "get");
-        if (names && pattern.size > 0 && memchr(pattern.at, '*', pattern.size) != NULL)
-            return lacks(refusal, LACKS_KEYS_OF_PATTERN, bytes_of_text(by ? "BY" : "GET"), i);
-        i += names || argument_is(word, "store");
-    }
-    return true;
+    const struct command *command = check->attempt.command;
+    return command_has(command, COMMAND_NAMES) || has_target(check, command->specs);
 }
 
-/* COPY source destination DB number */
-static bool has_target_bucket(struct node *node, const struct acl_selector *selector,
-    const struct attempt *attempt, struct refusal *refusal)
+bool rights_check_bucket(const struct permission_check *check, uint32_t position)
 {
-    for (uint32_t i = 3; i + 1 < attempt->argc; i++) {
-        if (argument_is(attempt->argv[i], "db") &&
-            !has_bucket(selector, bucket_named(node, attempt->argv[++i]), refusal))
-            return false;
-    }
-    return true;
+    return has_bucket(check, bucket_named(check->node, check->attempt.argv[position]));
 }
 
-static bool has_channels(
-    const struct acl_selector *selector, const struct attempt *attempt, struct refusal *refusal)
+bool rights_check_any_key(
+    const struct permission_check *check, const char *option, uint32_t position)
 {
-    uint32_t end = command_has(attempt->command, COMMAND_PUBLISHES) ? 2 : attempt->argc;
-    bool patterns = command_has(attempt->command, COMMAND_PATTERNS);
-    for (uint32_t i = 1; i < end; i++) {
-        if (!acl_may_use_channel(selector, attempt->argv[i], patterns))
-            return lacks(refusal, LACKS_CHANNEL, attempt->argv[i], i);
-    }
-    return true;
-}
-
-static bool has_data(struct node *node, const struct acl_selector *selector,
-    const struct attempt *attempt, struct refusal *refusal)
-{
-    const struct command *command = attempt->command;
-    const uint64_t named = COMMAND_KEYS | COMMAND_OF_KEY;
-    const uint64_t all = COMMAND_KEYSPACE | COMMAND_ALL_KEYS;
-    if (command_has(command, COMMAND_NAMES) ||
-        !command_has(command, named | all | COMMAND_LISTS | COMMAND_SELECTS | COMMAND_OF_BUCKET))
-        return true;
-    if (!has_bucket(selector, bucket_used(node, attempt), refusal)) return false;
-    if (command_has(command, COMMAND_LISTS)) return true;
-    if (command_has(command, all) || (attempt->everywhere && command_has(command, named))) {
-        return acl_has_all_keys(selector, access_of(attempt, true)) ||
-            lacks(refusal, LACKS_ALL_KEYS, ALL, 0);
-    }
-    if (!command_has(command, named)) return true;
-    if (!has_keys(selector, attempt, refusal)) return false;
-    if (command_has(command, COMMAND_PATTERNS))
-        return has_keys_of_patterns(selector, attempt, refusal);
-    return !command_has(command, COMMAND_COPIES) || command_has(command, COMMAND_STORES) ||
-        has_target_bucket(node, selector, attempt, refusal);
+    return acl_has_all_keys(check->selector, ACL_READ) ||
+        lacks(check->refusal, LACKS_KEYS_OF_PATTERN, bytes_of_text(option), position);
 }
 
 static bool has_command(
     const struct acl_selector *selector, const struct attempt *attempt, struct refusal *refusal)
 {
-    const struct command *command = refusal->command = known_as(attempt->command);
+    const struct command *command = attempt->command;
+    if (command->permitted_as != NULL) command = command_find(bytes_of_text(command->permitted_as));
+    refusal->command = command;
     const struct bytes *first = attempt->argc > 1 ? &attempt->argv[1] : NULL;
     return command_has(command, COMMAND_NO_AUTH) ||
         acl_may_run(selector, command_place(command), first) ||
@@ -185,10 +151,12 @@ static bool selector_allows(struct node *node, const struct acl_selector *select
 {
     uint32_t skipped;
     while (has_command(selector, &attempt, refusal)) {
-        if (command_has(attempt.command, COMMAND_PUBLISHES | COMMAND_SUBSCRIBES))
-            return has_channels(selector, &attempt, refusal);
-        if (!command_has(attempt.command, COMMAND_WRAPS))
-            return has_data(node, selector, &attempt, refusal);
+        if (!command_has(attempt.command, COMMAND_WRAPS)) {
+            struct permission_check check = {node, selector, attempt, refusal};
+            return attempt.command->check_permissions != NULL
+                ? attempt.command->check_permissions(&check)
+                : rights_check_specs(&check);
+        }
         attempt.command = command_inner(attempt.command, attempt.argc, attempt.argv, &skipped);
         if (attempt.command == NULL) return true; /* it wraps none, and will say so */
         attempt.argc -= skipped;
@@ -269,10 +237,10 @@ __attribute__((noinline)) static bool judge_in_full(
  * while. Both rights are enough for any key. */
 bool rights_judge_call(const struct call *call, struct refusal *refusal_out)
 {
-    const uint64_t more = COMMAND_COUNTED | COMMAND_STORES | COMMAND_PATTERNS | COMMAND_VERSIONED;
     const struct command *command = call->command;
     const struct acl_selector *selector = call->client->user->acl->selectors.at;
-    if (command->last_key == 1 && !command_has(command, more) && !selector->buckets_named &&
+    if (command->only_key == 1 && command->check_permissions == NULL &&
+        !command_has(command, COMMAND_VERSIONED) && !selector->buckets_named &&
         acl_may_run_on_key(selector, command_place(command), call->argv[1],
             command_has(command, COMMAND_WRITE) ? ACL_READ_WRITE : ACL_READ,
             &call->client->key_pattern))

@@ -47,6 +47,24 @@ void rights_explain(const struct refusal *refusal, struct buffer *out);
 /* A client is refused: tells op_host.forbidden(), and returns the error for it. */
 struct answer_failure rights_refuse(const struct op_client *client, const struct refusal *refusal);
 
+/* ---- for the check_permissions() of a row; false: *check->refusal says what is missing ---- */
+
+/* A command that is being checked against one selector of its user. */
+struct permission_check {
+    struct node *node;
+    const struct acl_selector *selector;
+    struct attempt attempt;
+    struct refusal *refusal;
+};
+
+/* Checks the bucket, keys and channels that the specs of the row select. */
+bool rights_check_specs(const struct permission_check *check);
+/* Checks the bucket that the argument at `position` names. */
+bool rights_check_bucket(const struct permission_check *check, uint32_t position);
+/* Checks for an option that may read any key of the bucket. */
+bool rights_check_any_key(
+    const struct permission_check *check, const char *option, uint32_t position);
+
 /* ---- on the ways of a command; all take a client of any user, or of none ---- */
 
 bool rights_judge_call(const struct call *call, struct refusal *refusal_out);
@@ -72,8 +90,8 @@ struct bytes rights_owner(const struct op_client *client);
 /* Where the command runs, it matters whose it is. */
 static inline bool rights_travel_with(const struct command *command)
 {
-    return command_has(
-        command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES | COMMAND_LISTS);
+    return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
+        command->specs[0].target == SPEC_VISIBLE_KEYS;
 }
 /* Begins the body of a request with FORWARD_AS_USER, unless the client is `default` and may do everything. */
 void rights_put_user(struct buffer *body, const struct op_client *client);

@@ -243,9 +243,9 @@ static bool run_scattered(struct call *call)
 /* Every key has what belongs to it. */
 static bool is_complete(const struct call *call)
 {
-    uint32_t first, last, step;
-    return !command_keys(call->command, call->argc, call->argv, &first, &last, &step) ||
-        (call->argc - first) % step == 0;
+    struct key_list keys;
+    return !command_keys(call->command, call->argc, call->argv, &keys) ||
+        (call->argc - keys.runs[0].first) % keys.runs[0].step == 0;
 }
 
 static bool refuse_spread(struct call *call)
@@ -632,25 +632,16 @@ static bool join_flight(struct call *call)
 /* The client would not see there what it has written right before. */
 static bool overtakes(const struct call *call)
 {
-    uint64_t flags = call->command->flags;
+    uint32_t flags = call->command->flags;
     bool asks = (flags & COMMAND_KEYSPACE) != 0 && !node_alone(call->node);
     return call->client->awaits_own &&
         (asks || (flags & COMMAND_FOLLOWS) != 0 || job_is_executable(call));
 }
 
-/* The number of its keys makes no sense: it will say so, in a bucket of any mode. */
-static bool miscounts_keys(const struct call *call)
-{
-    uint32_t first, last, step;
-    return command_has(call->command, COMMAND_COUNTED | COMMAND_STREAMS) &&
-        !command_has(call->command, COMMAND_JOB | COMMAND_SCRIPT) &&
-        !command_keys(call->command, call->argc, call->argv, &first, &last, &step);
-}
-
 /* It may publish, and other nodes are not ready for that. */
 static bool outruns_channels(const struct call *call)
 {
-    const uint64_t publishes = COMMAND_PUBLISHES | COMMAND_SCRIPT;
+    const uint32_t publishes = COMMAND_PUBLISHES | COMMAND_SCRIPT;
     if (!command_has(call->command, publishes | COMMAND_EXEC) || messages_may_publish(call->host))
         return false;
     return command_has(call->command, publishes) || transaction_has(call->client, publishes);
@@ -705,7 +696,8 @@ static bool dispatch(struct call *call)
         return uses(call, is_overdue) && refuse(call, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     if (is_held(call)) return false;
     if (job_is_executable(call)) return run_executable(call);
-    if (job_is_keyless(call) || miscounts_keys(call)) return run_here(call);
+    if (job_is_keyless(call) || command_miscounts_keys(call->command, call->argc, call->argv))
+        return run_here(call);
     if (is_owned(call)) return run_in_directory(call);
     bool done;
     if (run_leaderless(call, &done)) return done;

@@ -143,7 +143,7 @@ static void run_unwatch(struct call *call)
     reply_ok(call);
 }
 
-bool transaction_has(const struct op_client *client, uint64_t flags)
+bool transaction_has(const struct op_client *client, uint32_t flags)
 {
     for (const struct queued_command *queued = client->queue; queued != NULL;
          queued = queued->next) {
@@ -198,7 +198,8 @@ bool transaction_prepare(struct op_client *client)
          queued = queued->next) {
         if (host->quotas != NULL && quota_concerns(queued->command) && !quota_is_open(host, bucket))
             return false;
-        if (copies > 0 && command_has(queued->command, COMMAND_WHOLE_VALUE))
+        if (copies > 0 &&
+            (queued->command->kind == KIND_COPY || queued->command->kind == KIND_RENAME))
             copies -= large_copy_prepare(client, bucket, queued);
         bucket = transaction_bucket_behind(host->node, queued, bucket);
     }
@@ -336,22 +337,23 @@ static void run_exec(struct call *call)
     free_queue(queue);
 }
 
-#define TRANSACTION "@fast @transaction"
-#define SETS_STATE (COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE)
-
 const struct command commands_transaction[] = {
-    {"discard", 1, SETS_STATE | COMMAND_IN_MULTI, 0, 0, 0, run_discard, "transactions", "2.0.0",
-        "O(N), when N is the number of queued commands", "Discard all commands issued after MULTI",
-        TRANSACTION},
-    {"exec", 1, COMMAND_WRITE | COMMAND_EXEC | COMMAND_IN_MULTI | COMMAND_LOADING, 0, 0, 0,
-        run_exec, "transactions", "1.2.0", "Depends on commands in the transaction",
-        "Execute all commands issued after MULTI", "@slow @transaction"},
-    {"multi", 1, SETS_STATE | COMMAND_IN_MULTI, 0, 0, 0, run_multi, "transactions", "1.2.0", "O(1)",
-        "Mark the start of a transaction block", TRANSACTION},
-    {"unwatch", 1, SETS_STATE, 0, 0, 0, run_unwatch, "transactions", "2.2.0", "O(1)",
-        "Forget about all watched keys", TRANSACTION},
-    {"watch", -2, COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_KEYS | COMMAND_LOADING | COMMAND_PEEKS,
-        1, -1, 1, run_watch, "transactions", "2.2.0", "O(N) where N is the number of keys to watch",
-        "Watch the given keys to determine execution of the MULTI/EXEC block", TRANSACTION},
+    {"discard", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE, NO_KEYS,
+        run_discard, "", "transactions", "2.0.0", "O(N), when N is the number of queued commands",
+        "Discard all commands issued after MULTI", .categories = "@fast @transaction"},
+    {"exec", 1, COMMAND_WRITE | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_EXEC, NO_KEYS,
+        run_exec, "", "transactions", "1.2.0", "Depends on commands in the transaction",
+        "Execute all commands issued after MULTI", .categories = "@slow @transaction"},
+    {"multi", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE, NO_KEYS,
+        run_multi, "", "transactions", "1.2.0", "O(1)", "Mark the start of a transaction block",
+        .categories = "@fast @transaction"},
+    {"unwatch", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_unwatch, "",
+        "transactions", "2.2.0", "O(1)", "Forget about all watched keys",
+        .categories = "@fast @transaction"},
+    {"watch", -2, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
+        SPECS(KEY_RANGE(1, -1, METADATA)), run_watch, "key...", "transactions", "2.2.0",
+        "O(N) where N is the number of keys to watch",
+        "Watch the given keys to determine execution of the MULTI/EXEC block",
+        .categories = "@fast @transaction"},
     {.name = NULL},
 };

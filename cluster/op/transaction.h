@@ -24,7 +24,7 @@ void transaction_note_watch(struct op_client *client, uint32_t argc, const struc
 void transaction_note_refusal(
     struct op_client *client, const struct command *command, enum answer_error error);
 /* One of the queued commands has one of the flags. */
-bool transaction_has(const struct op_client *client, uint64_t flags);
+bool transaction_has(const struct op_client *client, uint32_t flags);
 /* A queued command that writes: one that may store, if there is such, else one that removes. NULL: all read. */
 const struct command *transaction_writer(const struct op_client *client);
 /* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */

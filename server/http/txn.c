@@ -239,7 +239,7 @@ static bool submit_command(struct txn *txn)
     const struct command *command =
         command_resolve((uint32_t)json_array_size(list), txn->argv, NULL);
     if (command != NULL && !command_is_of_keys(command) &&
-        !command_has(command, COMMAND_PUBLISHES | COMMAND_TEXT)) {
+        !command_has(command, COMMAND_PUBLISHES) && command->kind != KIND_SCRIPT_TEXT) {
         snprintf(txn->request->message, sizeof txn->request->message,
             "'%s' is not about keys; send it over a Redis (RESP) connection", command->name);
         txn->request->outcome = bad_txn(txn->request->message);

@@ -72,19 +72,17 @@ static void count_keys(struct server *server, const struct call *call,
     const struct command *command, uint64_t weight, bool writes)
 {
     const struct op_client *client = call->client;
-    uint32_t first, last, step;
-    if (!command_keys(command, call->argc, call->argv, &first, &last, &step) ||
+    struct key_list keys;
+    if (!command_keys(command, call->argc, call->argv, &keys) ||
         command_takes_names(command, call->argc, call->argv))
         return;
     uint16_t bucket = client->bucket;
     if (client->queued_select != NULL)
         bucket = transaction_bucket_behind(server->node, client->queued_select, bucket);
-    uint32_t skipped = first == last ? 0 : command_skipped(command, call->argc, call->argv);
-    uint32_t every = (last - first) / step / KEYS_PICKED_MAX + 1;
-    first += step * (uint32_t)prng_below(&server->activity->now->sampler.random, every);
-    for (uint32_t i = first; i <= last; i += step * every) {
-        if (i != skipped) count_key(server, bucket, call->argv[i], weight * every, writes);
-    }
+    uint32_t every = (keys.count - 1) / KEYS_PICKED_MAX + 1;
+    uint32_t first = (uint32_t)prng_below(&server->activity->now->sampler.random, every);
+    for (uint32_t i = first; i < keys.count; i += every)
+        count_key(server, bucket, key_list_at(&keys, i), weight * every, writes);
 }
 
 /* Not inlined: on_given() is to save no registers for it. */

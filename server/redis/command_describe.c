@@ -14,31 +14,48 @@ static void reply_words(struct call *call, const char *const *words, uint64_t co
         resp_simple(call->answer.out, words[i]);
 }
 
+/* The number of specs that clients route by. */
+static uint32_t count_specs(const struct command *command)
+{
+    uint32_t count = 0;
+    while (count < KEY_SPECS_MAX &&
+        (command->specs[count].target == SPEC_KEY ||
+            command->specs[count].target == SPEC_SHARD_CHANNEL))
+        count++;
+    return count;
+}
+
+static bool has_movable_keys(const struct command *command)
+{
+    return command->specs[0].search != SEARCH_RANGE || command->specs[1].search != SEARCH_RANGE;
+}
+
 static void reply_flags(struct call *call, const struct command *command)
 {
     static const struct {
-        uint64_t flag;
+        uint32_t flag;
         const char *word;
     } known[] = {
         {COMMAND_WRITE, "write"},
         {COMMAND_READ, "readonly"},
         {COMMAND_ADMIN, "admin"},
         {COMMAND_PUBSUB, "pubsub"},
-        {COMMAND_SCRIPT | COMMAND_TEXT | COMMAND_CATALOG, "noscript"},
+        {COMMAND_SCRIPT | COMMAND_CATALOG, "noscript"},
         {COMMAND_LOADING, "loading"},
         {COMMAND_BLOCKS, "blocking"},
         {COMMAND_FAST, "fast"},
         {COMMAND_NO_AUTH, "no_auth"},
         {COMMAND_SCRIPT, "no_mandatory_keys"},
         {COMMAND_NO_MULTI, "no_multi"},
-        {COMMAND_COUNTED | COMMAND_STORES | COMMAND_STREAMS, "movablekeys"},
     };
-    const char *words[sizeof known / sizeof *known];
-    uint64_t count = 0, flags = command->flags;
-    if (command_has(command, COMMAND_SCRIPT)) flags &= ~(uint64_t)COMMAND_WRITE; /* it may not */
+    const char *words[sizeof known / sizeof *known + 1];
+    uint32_t count = 0, flags = command->flags;
+    if (command_has(command, COMMAND_SCRIPT)) flags &= ~(uint32_t)COMMAND_WRITE; /* it may not */
+    if (command->kind == KIND_SCRIPT_TEXT) flags |= COMMAND_CATALOG;
     for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
         if ((flags & known[i].flag) != 0) words[count++] = known[i].word;
     }
+    if (has_movable_keys(command)) words[count++] = "movablekeys";
     reply_words(call, words, count);
 }
 
@@ -68,14 +85,22 @@ static void reply_categories(struct call *call, const struct command *command)
 
 /* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
 
-enum key_use { KEYS_READ, KEYS_CHANGED, KEYS_OVERWRITTEN };
-
-static void begin_key_spec(struct call *call, enum key_use use)
+static void reply_access(
+    struct call *call, const struct command *command, const struct key_spec *spec)
 {
-    static const char *const flags[][2] = {{"RO", "access"}, {"RW", "update"}, {"OW", "update"}};
-    resp_map(call->answer.out, call_version(call), 3);
-    answer_text(&call->answer, "flags");
-    reply_words(call, flags[use], 2);
+    const char *words[4] = {"not_key"};
+    uint32_t count = 1;
+    if (spec->target == SPEC_KEY) {
+        bool writes = (spec->access & ACCESS_WRITE) != 0,
+             deletes = command_has(command, COMMAND_DELETES);
+        words[0] = writes ? "RW" : "RO";
+        if (spec->access == ACCESS_OVERWRITE) words[0] = "OW";
+        if (deletes) words[0] = "RM";
+        if ((spec->access & ACCESS_READ) != 0) words[count++] = "access";
+        if (writes) words[count++] = deletes ? "delete" : "update";
+        if (command->only_key != 0 && command->find_keys != NULL) words[count++] = "variable_flags";
+    }
+    reply_words(call, words, count);
 }
 
 /* So many fields follow. */
@@ -86,89 +111,52 @@ static void begin_search(struct call *call, const char *name, const char *type, 
     reply_map_field(call, "spec", fields);
 }
 
-static void begin_key_spec_at(struct call *call, enum key_use use, int index)
+static void reply_key_spec(
+    struct call *call, const struct command *command, const struct key_spec *spec)
 {
-    begin_key_spec(call, use);
-    begin_search(call, "begin_search", "index", 1);
-    reply_integer_field(call, "index", index);
-}
-
-/* `last` is counted from the first key, unless from the end. With a `limit` only that fraction of them are keys. */
-static void reply_key_range_limited(struct call *call, int last, int step, int limit)
-{
-    begin_search(call, "find_keys", "range", 3);
-    reply_integer_field(call, "lastkey", last);
-    reply_integer_field(call, "keystep", step);
-    reply_integer_field(call, "limit", limit);
-}
-
-static void reply_key_range(struct call *call, int last, int step)
-{
-    reply_key_range_limited(call, last, step, 0);
-}
-
-static void begin_key_spec_behind(
-    struct call *call, enum key_use use, const char *keyword, int from)
-{
-    begin_key_spec(call, use);
-    begin_search(call, "begin_search", "keyword", 2);
-    reply_text_field(call, "keyword", keyword);
-    reply_integer_field(call, "startfrom", from);
-}
-
-static void reply_counted_specs(struct call *call, const struct command *command, enum key_use use)
-{
-    bool stores = command_has(command, COMMAND_STORES);
-    resp_set(call->answer.out, call_version(call), stores ? 2 : 1);
-    if (stores) {
-        begin_key_spec_at(call, KEYS_OVERWRITTEN, 1);
-        reply_key_range(call, 0, 1);
-    }
-    begin_key_spec_at(call, stores ? KEYS_READ : use, command->first_key - 1);
-    begin_search(call, "find_keys", "keynum", 3);
-    reply_integer_field(call, "keynumidx", 0);
-    reply_integer_field(call, "firstkey", 1);
-    reply_integer_field(call, "keystep", 1);
-}
-
-/* For a destination that an option names. A pattern of SORT may look like that option, so there clients are told to ask
- * COMMAND GETKEYS. */
-static void reply_storing_specs(struct call *call, const struct command *command)
-{
-    static const char *const keywords[] = {"STORE", "STOREDIST"};
-    bool by_keyword = strcmp(command->group, "geo") == 0;
-    resp_set(call->answer.out, call_version(call), by_keyword ? 3 : 2);
-    begin_key_spec_at(call, KEYS_READ, command->first_key);
-    reply_key_range(call, 0, 1);
-    for (size_t i = 0; by_keyword && i < sizeof keywords / sizeof *keywords; i++) {
-        begin_key_spec_behind(call, KEYS_OVERWRITTEN, keywords[i], command->step);
-        reply_key_range(call, 0, 1);
-    }
-    if (by_keyword) return;
-    begin_key_spec(call, KEYS_OVERWRITTEN);
-    begin_search(call, "begin_search", "unknown", 0);
-    begin_search(call, "find_keys", "unknown", 0);
-}
-
-static void reply_key_specs(struct call *call, const struct command *command)
-{
-    enum key_use use = command_has(command, COMMAND_WRITE) ? KEYS_CHANGED : KEYS_READ;
-    int first = command->first_key, last = command->last_key;
-    if (command_has(command, COMMAND_COUNTED)) {
-        reply_counted_specs(call, command, use);
-    } else if (command_has(command, COMMAND_STORES)) {
-        reply_storing_specs(call, command);
-    } else if (command_has(command, COMMAND_STREAMS)) {
-        resp_set(call->answer.out, call_version(call), 1);
-        begin_key_spec_behind(call, use, "STREAMS", first);
-        reply_key_range_limited(call, -1, 1, 2);
-    } else if (first == 0) {
-        resp_set(call->answer.out, call_version(call), 0);
+    resp_map(call->answer.out, call_version(call), 3);
+    answer_text(&call->answer, "flags");
+    reply_access(call, command, spec);
+    if (spec->search != SEARCH_OPTION) {
+        begin_search(call, "begin_search", "index", 1);
+        reply_integer_field(call, "index", spec->first);
+    } else if (spec->keyword != NULL) {
+        begin_search(call, "begin_search", "keyword", 2);
+        reply_text_field(call, "keyword", spec->keyword);
+        reply_integer_field(call, "startfrom", spec->first);
     } else {
-        resp_set(call->answer.out, call_version(call), 1);
-        begin_key_spec_at(call, use, first);
-        reply_key_range(call, last < 0 ? last : last - first, command->step);
+        begin_search(call, "begin_search", "unknown", 0);
+        begin_search(call, "find_keys", "unknown", 0);
+        return;
     }
+    if (spec->search == SEARCH_COUNTED) {
+        begin_search(call, "find_keys", "keynum", 3);
+        reply_integer_field(call, "keynumidx", 0);
+        reply_integer_field(call, "firstkey", 1);
+        reply_integer_field(call, "keystep", spec->step);
+    } else {
+        begin_search(call, "find_keys", "range", 3);
+        reply_integer_field(
+            call, "lastkey", spec->last > 0 ? spec->last - spec->first : spec->last);
+        reply_integer_field(call, "keystep", spec->step);
+        reply_integer_field(call, "limit", spec->limit);
+    }
+}
+
+/* First key, last key and step, for clients from before key specs. These cover only keys at fixed positions. */
+static void reply_key_range(struct call *call, const struct command *command)
+{
+    int first = 0, last = 0, step = 0;
+    for (uint32_t i = 0; i < count_specs(command) && command->specs[i].search == SEARCH_RANGE;
+         i++) {
+        if (i == 0) first = command->specs[i].first;
+        last = (int)command->specs[i].last;
+        step = command->specs[i].step;
+    }
+    resp_integer(call->answer.out, first);
+    resp_integer(call->answer.out, last);
+    /* a wrapper reports where its command begins */
+    resp_integer(call->answer.out, step + (int)command->inner_at);
 }
 
 /* Returns a command that connections have. */
@@ -195,45 +183,34 @@ static uint64_t each_below(struct call *call, const struct command *container,
     return found;
 }
 
-static uint64_t count_below(const struct command *container)
+static uint64_t count_top_level(void)
 {
-    return each_below(NULL, container, NULL);
+    return each_below(NULL, NULL, NULL);
 }
 
 static void reply_info(struct call *call, const struct command *command)
 {
-    uint64_t subcommands = count_below(command);
-    struct command shard;
-    if (command_has(command, COMMAND_SHARD)) {
-        shard = *command;
-        shard.first_key = shard.step = 1;
-        shard.last_key = command->arity > 0 ? 1 : -1;
-        command = &shard;
-    }
     resp_array(call->answer.out, 10);
     answer_text(&call->answer, command->name);
     resp_integer(call->answer.out, command->arity);
     reply_flags(call, command);
-    /* keys that are not always in the same place are found by the specifications alone */
-    bool stores = command_has(command, COMMAND_STORES);
-    bool moves = stores || command_has(command, COMMAND_COUNTED | COMMAND_STREAMS);
-    resp_integer(call->answer.out, moves ? stores : command->first_key);
-    resp_integer(call->answer.out, moves ? stores : command->last_key);
-    resp_integer(call->answer.out, moves ? stores : command->step);
+    reply_key_range(call, command);
     reply_categories(call, command);
     resp_set(call->answer.out, call_version(call), 0);
-    reply_key_specs(call, command);
-    if (subcommands == 0) {
+    resp_set(call->answer.out, call_version(call), count_specs(command));
+    for (uint32_t i = 0; i < count_specs(command); i++)
+        reply_key_spec(call, command, &command->specs[i]);
+    if (command->subcommands == 0) {
         resp_set(call->answer.out, call_version(call), 0);
     } else {
-        resp_array(call->answer.out, subcommands);
+        resp_array(call->answer.out, command->subcommands);
         each_below(call, command, reply_info);
     }
 }
 
 static void reply_docs(struct call *call, const struct command *command)
 {
-    uint64_t subcommands = count_below(command);
+    uint64_t subcommands = command->subcommands;
     answer_text(&call->answer, command->name);
     resp_map(call->answer.out, call_version(call), subcommands == 0 ? 4 : 5);
     reply_text_field(call, "summary", command->summary);
@@ -248,13 +225,13 @@ static void reply_docs(struct call *call, const struct command *command)
 
 static void run_command_all(struct call *call)
 {
-    resp_array(call->answer.out, count_below(NULL));
+    resp_array(call->answer.out, count_top_level());
     each_below(call, NULL, reply_info);
 }
 
 static void run_command_count(struct call *call)
 {
-    resp_integer(call->answer.out, (int64_t)count_below(NULL));
+    resp_integer(call->answer.out, (int64_t)count_top_level());
 }
 
 static void run_command_info(struct call *call)
@@ -277,7 +254,7 @@ static void run_command_info(struct call *call)
 static void run_command_docs(struct call *call)
 {
     if (call->argc == 2) {
-        resp_map(call->answer.out, call_version(call), count_below(NULL));
+        resp_map(call->answer.out, call_version(call), count_top_level());
         each_below(call, NULL, reply_docs);
         return;
     }
@@ -336,13 +313,13 @@ static void run_command_getkeys(struct call *call)
     uint32_t argc = call->argc - 2;
     const struct bytes *argv = call->argv + 2;
     const struct command *command = find_listed(argv[0]);
-    if (command != NULL && argc > 1 && count_below(command) > 0)
+    if (command != NULL && argc > 1 && command->subcommands > 0)
         command = command_resolve(argc, argv, NULL);
     if (command == NULL) {
         resp_error(call->answer.out, "ERR Invalid command specified");
         return;
     }
-    if (command->first_key == 0 && (command->flags & COMMAND_WRAPS) == 0) {
+    if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) {
         resp_error(call->answer.out, "ERR The command has no key arguments");
         return;
     }
@@ -351,23 +328,20 @@ static void run_command_getkeys(struct call *call)
         resp_error(call->answer.out, "ERR Invalid number of arguments specified for command");
         return;
     }
-    uint32_t first, last, step;
-    if (!command_keys(command, argc, argv, &first, &last, &step)) {
+    struct key_list keys;
+    if (!command_keys(command, argc, argv, &keys)) {
         if (command_has(command, COMMAND_SCRIPT)) {
             resp_array(call->answer.out, 0);
             return;
         }
         resp_error(call->answer.out,
-            command_has(command, COMMAND_COUNTED | COMMAND_STREAMS)
-                ? "ERR Invalid arguments specified for command"
-                : "ERR The command has no key arguments");
+            command_has(command, COMMAND_KEYS) ? "ERR Invalid arguments specified for command"
+                                               : "ERR The command has no key arguments");
         return;
     }
-    uint32_t skipped = command_skipped(command, argc, argv);
-    resp_array(call->answer.out, (last - first) / step + (skipped == 0));
-    for (uint32_t i = first; i <= last; i += step) {
-        if (i != skipped) resp_bulk(call->answer.out, argv[i]);
-    }
+    resp_array(call->answer.out, keys.count);
+    for (uint32_t i = 0; i < keys.count; i++)
+        resp_bulk(call->answer.out, key_list_at(&keys, i));
 }
 
 static void run_command_help(struct call *call)
@@ -392,27 +366,29 @@ static void run_command_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define ANY_TIME COMMAND_LOADING
-#define CONNECTION "@slow @connection"
-
 const struct command commands_describe[] = {
-    {"command", -1, ANY_TIME | COMMAND_CONTAINS, 0, 0, 0, run_command_all, "server", "2.8.13",
-        "O(N) where N is the total number of commands", "Get array of command details", CONNECTION},
-    {"command|count", 2, ANY_TIME | COMMAND_IN_SCRIPT, 0, 0, 0, run_command_count, "server",
-        "2.8.13", "O(1)", "Get total number of commands", CONNECTION},
-    {"command|docs", -2, ANY_TIME, 0, 0, 0, run_command_docs, "server", "7.0.0",
-        "O(N) where N is the number of commands to look up",
-        "Get array of specific command documentation", CONNECTION},
-    {"command|getkeys", -4, ANY_TIME | COMMAND_MANY, 0, 0, 0, run_command_getkeys, "server",
-        "2.8.13", "O(N) where N is the number of arguments to the command",
-        "Extract keys given a full command", CONNECTION},
-    {"command|help", 2, ANY_TIME, 0, 0, 0, run_command_help, "server", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", CONNECTION},
-    {"command|info", -2, ANY_TIME, 0, 0, 0, run_command_info, "server", "2.8.13",
-        "O(N) where N is the number of commands to look up",
-        "Get array of specific command details, or all when no argument is given.", CONNECTION},
-    {"command|list", -2, ANY_TIME, 0, 0, 0, run_command_list, "server", "7.0.0",
+    {"command", -1, COMMAND_LOADING, NO_KEYS, run_command_all, "", "server", "2.8.13",
+        "O(N) where N is the total number of commands", "Get array of command details",
+        .categories = "@slow @connection"},
+    {"command|count", 2, COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_command_count, "",
+        "server", "2.8.13", "O(1)", "Get total number of commands",
+        .categories = "@slow @connection"},
+    {"command|docs", -2, COMMAND_LOADING, NO_KEYS, run_command_docs, "[command]...", "server",
+        "7.0.0", "O(N) where N is the number of commands to look up",
+        "Get array of specific command documentation", .categories = "@slow @connection"},
+    {"command|getkeys", -4, COMMAND_LOADING | COMMAND_MANY, NO_KEYS, run_command_getkeys,
+        "command [argument]...", "server", "2.8.13",
+        "O(N) where N is the number of arguments to the command",
+        "Extract keys given a full command", .categories = "@slow @connection"},
+    {"command|help", 2, COMMAND_LOADING, NO_KEYS, run_command_help, "", "server", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .categories = "@slow @connection"},
+    {"command|info", -2, COMMAND_LOADING, NO_KEYS, run_command_info, "[command]...", "server",
+        "2.8.13", "O(N) where N is the number of commands to look up",
+        "Get array of specific command details, or all when no argument is given.",
+        .categories = "@slow @connection"},
+    {"command|list", -2, COMMAND_LOADING, NO_KEYS, run_command_list,
+        "[FILTERBY (ACLCAT category|PATTERN pattern)]", "server", "7.0.0",
         "O(N) where N is the total number of commands", "Get an array of command names",
-        CONNECTION},
+        .categories = "@slow @connection"},
     {.name = NULL},
 };

@@ -231,25 +231,23 @@ static void run_help(struct call *call)
     reply_help(call, lines);
 }
 
-#define OF(run, since) COMMAND_ADMIN | COMMAND_LOADING, 0, 0, 0, run, "server", since
-#define ADMIN_SLOW "@admin @slow @dangerous"
-
 const struct command commands_latency[] = {
-    {"latency", -2, 0, 0, 0, 0, NULL, "server", "2.8.13", "Depends on subcommand.",
-        "A container for latency diagnostics commands", "@slow"},
-    {"latency|doctor", 2, OF(run_doctor, "2.8.13"), "O(1)",
-        "Return a human readable latency analysis report", ADMIN_SLOW},
-    {"latency|graph", 3, OF(run_graph, "2.8.13"), "O(1)", "Return a latency graph for the event",
-        ADMIN_SLOW},
-    {"latency|help", 2, COMMAND_LOADING, 0, 0, 0, run_help, "server", "2.8.13", "O(1)",
-        "Show helpful text about the different subcommands", "@slow"},
-    {"latency|histogram", -2, OF(run_histogram, "7.0.0"), "O(N) where N is the number of commands",
-        "Return the cumulative distribution of latencies of some commands or all", ADMIN_SLOW},
-    {"latency|history", 3, OF(run_history, "2.8.13"), "O(1)",
-        "Return timestamp-latency samples for the event", ADMIN_SLOW},
-    {"latency|latest", 2, OF(run_latest, "2.8.13"), "O(1)",
-        "Return the latest latency samples for all events", ADMIN_SLOW},
-    {"latency|reset", -2, OF(run_reset, "2.8.13"), "O(1)",
-        "Reset latency data for one or more events", ADMIN_SLOW},
+    {"latency", -2, 0, NO_KEYS, NULL, "", "server", "2.8.13", "Depends on subcommand.",
+        "A container for latency diagnostics commands"},
+    {"latency|doctor", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_doctor, "", "server",
+        "2.8.13", "O(1)", "Return a human readable latency analysis report"},
+    {"latency|graph", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_graph, "event", "server",
+        "2.8.13", "O(1)", "Return a latency graph for the event"},
+    {"latency|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "server", "2.8.13", "O(1)",
+        "Show helpful text about the different subcommands"},
+    {"latency|histogram", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_histogram,
+        "[command]...", "server", "7.0.0", "O(N) where N is the number of commands",
+        "Return the cumulative distribution of latencies of some commands or all"},
+    {"latency|history", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_history, "event", "server",
+        "2.8.13", "O(1)", "Return timestamp-latency samples for the event"},
+    {"latency|latest", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_latest, "", "server",
+        "2.8.13", "O(1)", "Return the latest latency samples for all events"},
+    {"latency|reset", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_reset, "[event]...",
+        "server", "2.8.13", "O(1)", "Reset latency data for one or more events"},
     {.name = NULL},
 };

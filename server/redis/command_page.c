@@ -160,9 +160,10 @@ static void run_page(struct call *call)
 }
 
 const struct command commands_page[] = {
-    {"duramen.page", -2, COMMAND_NO_MULTI | COMMAND_FOLLOWS | COMMAND_LISTS, 0, 0, 0, run_page,
-        "generic", "0.7.0", "O(N) where N is the number of ranges and of keys in the page",
+    {"duramen.page", -2, COMMAND_FOLLOWS | COMMAND_NO_MULTI, SPECS(VISIBLE_KEYS), run_page,
+        "prefix [COUNT count] [NOVALUES] [AFTER key|CURSOR id]", "generic", "0.7.0",
+        "O(N) where N is the number of ranges and of keys in the page",
         "Get the next keys with a prefix and their values, in the order of keys",
-        "@slow @keyspace @read"},
+        .categories = "@slow @keyspace @read"},
     {.name = NULL},
 };

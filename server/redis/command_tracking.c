@@ -262,19 +262,18 @@ static void run_trackinginfo(struct call *call)
         answer_bytes(answer, buffer_view(&tracker->prefixes.at[i].prefix));
 }
 
-#define OF_CONNECTION (COMMAND_LOADING | COMMAND_NO_SCRIPT)
-
 const struct command commands_tracking[] = {
-    {"client|caching", 3, OF_CONNECTION | COMMAND_SETS_STATE, 0, 0, 0, run_caching, "connection",
-        "6.0.0", "O(1)", "Instruct the server about tracking or not keys in the next request",
-        "@slow @connection"},
-    {"client|getredir", 2, OF_CONNECTION, 0, 0, 0, run_getredir, "connection", "6.0.0", "O(1)",
-        "Get tracking notifications redirection client ID if any", "@slow @connection"},
-    {"client|tracking", -3, OF_CONNECTION, 0, 0, 0, run_tracking, "connection", "6.0.0",
-        "O(1). Some options may introduce additional complexity.",
-        "Enable or disable server assisted client side caching support", "@slow @connection"},
-    {"client|trackinginfo", 2, OF_CONNECTION, 0, 0, 0, run_trackinginfo, "connection", "6.2.0",
-        "O(1)", "Return information about server assisted client side caching for the connection",
-        "@slow @connection"},
+    {"client|caching", 3, COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_caching, "YES|NO",
+        "connection", "6.0.0", "O(1)",
+        "Instruct the server about tracking or not keys in the next request"},
+    {"client|getredir", 2, COMMAND_LOADING, NO_KEYS, run_getredir, "", "connection", "6.0.0",
+        "O(1)", "Get tracking notifications redirection client ID if any"},
+    {"client|tracking", -3, COMMAND_LOADING, NO_KEYS, run_tracking,
+        "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix]... [OPTIN|OPTOUT] [NOLOOP]", "connection",
+        "6.0.0", "O(1). Some options may introduce additional complexity.",
+        "Enable or disable server assisted client side caching support"},
+    {"client|trackinginfo", 2, COMMAND_LOADING, NO_KEYS, run_trackinginfo, "", "connection",
+        "6.2.0", "O(1)",
+        "Return information about server assisted client side caching for the connection"},
     {.name = NULL},
 };

@@ -496,26 +496,24 @@ static void track_keys(
 {
     const struct op_client *client = &tracker->session->client;
     bool unknown = leaderless_concerns(client->host->node, client->bucket);
-    uint32_t first, last, step;
+    struct key_list keys;
     if (!wants_keys(tracker) || (!unknown && (tracker->flags & TRACKER_BCAST) != 0) ||
-        command_takes_names(command, argc, argv) ||
-        !command_keys(command, argc, argv, &first, &last, &step))
+        command_takes_names(command, argc, argv) || !command_keys(command, argc, argv, &keys))
         return;
-    uint32_t skipped = command_skipped(command, argc, argv);
-    for (uint32_t i = first; i <= last; i += step) {
-        if (i == skipped || argv[i].size > KEY_SIZE_MAX) continue;
-        if (!client_may_know_key(client, NULL, argv[i])) continue; /* it will be refused */
-        if (unknown || !track(tracker, argv[i], tracker->taken, false))
-            invalidate_key(tracker, tracker->taken, argv[i]);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        struct bytes key = key_list_at(&keys, i);
+        if (key.size > KEY_SIZE_MAX) continue;
+        if (!client_may_know_key(client, NULL, key)) continue; /* it will be refused */
+        if (unknown || !track(tracker, key, tracker->taken, false))
+            invalidate_key(tracker, tracker->taken, key);
     }
 }
 
-static bool is_one_of(
-    const struct command *command, uint32_t argc, const struct bytes *argv, uint64_t flags)
+static bool may_read(const struct command *command, uint32_t argc, const struct bytes *argv)
 {
     uint32_t skipped;
     const struct command *inner = command_inner(command, argc, argv, &skipped);
-    return inner != NULL && command_has(inner, flags);
+    return inner != NULL && command_has(inner, COMMAND_READ | COMMAND_SCRIPT);
 }
 
 static bool name_begins(const struct command *command, const char *text)
@@ -529,7 +527,7 @@ static bool track_command(
 {
     const struct op_client *client = &tracker->session->client;
     if (!client->in_multi) {
-        bool reads = is_one_of(command, argc, argv, COMMAND_READ | COMMAND_SCRIPT);
+        bool reads = may_read(command, argc, argv);
         if (reads) track_keys(tracker, command, argc, argv);
         return reads;
     }
@@ -538,7 +536,7 @@ static bool track_command(
         /* it will run only when the reads behind it have */
         if (name_begins(at->command, "client|caching") && (tracker->flags & TRACKER_OPTIN) != 0)
             tracker->flags |= TRACKER_CACHING;
-        if (is_one_of(at->command, at->argc, at->argv, COMMAND_READ | COMMAND_SCRIPT))
+        if (may_read(at->command, at->argc, at->argv))
             track_keys(tracker, at->command, at->argc, at->argv);
     }
     return true;
@@ -548,9 +546,11 @@ static bool track_command(
 static bool expect_derived(
     struct tracker *tracker, const struct command *command, uint32_t argc, const struct bytes *argv)
 {
+    uint32_t skipped;
+    const struct command *inner = command_inner(command, argc, argv, &skipped);
     bool derives = tracker->session->client.in_multi
         ? command_has(command, COMMAND_EXEC)
-        : is_one_of(command, argc, argv, COMMAND_SCRIPT | COMMAND_PATTERNS);
+        : inner != NULL && (command_has(inner, COMMAND_SCRIPT) || inner->kind == KIND_SORT);
     if (!derives || !wants_keys(tracker) || (tracker->flags & TRACKER_BCAST) != 0) return false;
     struct deriving *added = RING_ADD(&tracker->deriving);
     if (added == NULL) {

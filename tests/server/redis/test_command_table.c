@@ -70,11 +70,13 @@ Test(command_table, entries_are_complete_and_consistent)
         cr_assert_not_null(command->complexity);
         cr_assert_not_null(command->group);
         cr_assert_eq(command->categories[0], '@', "%s", command->name);
-        cr_assert_eq(
-            (command->flags & COMMAND_KEYS) != 0, command->first_key > 0, "%s", command->name);
+        cr_assert_not_null(command->syntax);
+        cr_assert_eq(command_has(command, COMMAND_KEYS), command->specs[0].target == SPEC_KEY, "%s",
+            command->name);
         cr_assert((command->flags & COMMAND_WRITE) == 0 || (command->flags & COMMAND_READ) == 0,
             "%s", command->name);
-        if (command->first_key > 0) cr_assert_gt(command->step, 0, "%s", command->name);
+        if (command_has(command, COMMAND_KEYS))
+            cr_assert_gt(command->specs[0].step, 0, "%s", command->name);
     }
 }
 
