@@ -21,7 +21,15 @@ struct refusal; /* cluster/op/rights.h */
 enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
 #define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
 
-enum { MODULES_MAX = 32 };
+enum { MODULES_MAX = 32, TIMER_SLOTS = 1024 };
+
+/* The waiters that sleep: cluster/call/waiter.c. */
+struct timers {
+    uint64_t due_ns; /* no deadline is earlier */
+    uint64_t table_seen; /* node_table_version() at the last pass */
+    uint64_t slot; /* of the last pass, not yet modulo TIMER_SLOTS */
+    struct list wheel[TIMER_SLOTS];
+};
 
 struct op_host {
     struct node *node;
@@ -73,9 +81,7 @@ struct op_host {
     uint64_t walk_until_ns;
     uint64_t keys_found, keys_missed;
     uint64_t throttled; /* times that a command had to wait for room */
-    struct list waiters, sleepers; /* cluster/call/waiter.c's, as are: */
-    uint64_t sleepers_due_ns; /* no deadline is earlier */
-    uint64_t table_seen; /* node_table_version() when they were last looked at */
+    struct list waiters; /* cluster/call/waiter.h */
     uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
     struct prng random; /* op_random()'s */
     struct table cursors; /* of SCAN, by their ids, */
@@ -105,6 +111,7 @@ struct op_host {
     struct tail *tail; /* cluster/op/tail.c's; NULL: nobody reads changes */
     struct job_queue *jobs; /* cluster/op/job_queue.c's */
     void *module_states[MODULES_MAX]; /* cluster/call/module.h */
+    struct timers timers;
 };
 
 static inline uint64_t op_clock_ns(const struct op_host *host)

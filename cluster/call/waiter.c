@@ -41,37 +41,56 @@ void waiter_end(struct waiter *waiter)
     if (waiter->allocated) free(waiter);
 }
 
-/* ---- sleeping ---- */
+/* ---- timers ----
+ *
+ * Sleeping waiters lie in a hashed timer wheel, so setting and cancelling a timer take constant time. A deadline more
+ * than one revolution ahead stays in its slot until a later pass. A timer fires in the first turn that is due. */
+
+enum { SLOT_SHIFT = 22 }; /* a slot covers 4 ms */
 
 void waiter_sleep(struct waiter *waiter, uint64_t deadline_ns, uint64_t awaits)
 {
-    struct op_host *host = waiter->host;
+    struct timers *timers = &waiter->host->timers;
     ASSERT(waiter->kind != NULL && waiter->kind->wake != NULL);
+    uint64_t slot = deadline_ns >> SLOT_SHIFT;
     waiter->deadline_ns = deadline_ns;
     waiter->awaits = awaits;
     list_remove(&waiter->asleep);
-    list_append(&host->sleepers, &waiter->asleep);
-    if (deadline_ns < host->sleepers_due_ns) host->sleepers_due_ns = deadline_ns;
+    if (slot < timers->slot) slot = timers->slot;
+    list_append(&timers->wheel[slot % TIMER_SLOTS], &waiter->asleep);
+    if (deadline_ns < timers->due_ns) timers->due_ns = deadline_ns;
 }
 
-/* Thousands may sleep, and the host has thousands of turns a second: they are looked at only when one can be due. */
+/* Moves the waiters that must wake from one slot to `due`. */
+static void collect_due(
+    struct timers *timers, uint64_t slot, uint64_t now_ns, bool table_changed, struct list *due)
+{
+    LIST_EACH (&timers->wheel[slot % TIMER_SLOTS], struct waiter, asleep, waiter) {
+        if (waiter->deadline_ns <= now_ns || (table_changed && waiter->awaits == AWAITS_TABLE)) {
+            list_remove(&waiter->asleep);
+            list_append(due, &waiter->asleep);
+        } else if (waiter->deadline_ns < timers->due_ns) {
+            timers->due_ns = waiter->deadline_ns;
+        }
+    }
+}
+
 void waiters_turn(struct op_host *host)
 {
-    if (host->sleepers.count == 0) return;
+    if (host->waiters.count == 0) return;
+    struct timers *timers = &host->timers;
     uint64_t now_ns = host->turn_ns(host->ctx);
     uint64_t table = node_table_version(host->node);
-    bool changed = table != host->table_seen;
-    if (!changed && now_ns < host->sleepers_due_ns) return;
+    bool changed = table != timers->table_seen;
+    if (!changed && now_ns < timers->due_ns) return;
     struct list due = {0};
-    host->table_seen = table;
-    host->sleepers_due_ns = UINT64_MAX;
-    LIST_EACH (&host->sleepers, struct waiter, asleep, waiter) {
-        if (waiter->deadline_ns <= now_ns || (changed && waiter->awaits == AWAITS_TABLE)) {
-            list_remove(&waiter->asleep);
-            list_append(&due, &waiter->asleep);
-        } else if (waiter->deadline_ns < host->sleepers_due_ns) {
-            host->sleepers_due_ns = waiter->deadline_ns;
-        }
+    uint64_t first = timers->slot, last = now_ns >> SLOT_SHIFT;
+    timers->table_seen = table;
+    timers->slot = last;
+    timers->due_ns = (last + 1) << SLOT_SHIFT;
+    if (changed || last - first >= TIMER_SLOTS) last = first + TIMER_SLOTS - 1;
+    for (uint64_t slot = first; slot <= last; slot++) {
+        collect_due(timers, slot, now_ns, changed, &due);
     }
     /* a client that goes on may end any other waiter, which then leaves this list */
     while (due.first != NULL) {
@@ -193,6 +212,13 @@ void client_end_waiters(struct op_client *client)
     }
 }
 
+void client_end_command(struct op_client *client)
+{
+    LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
+        if (waiter->kind->per_command) waiter_end(waiter);
+    }
+}
+
 void waiters_close(struct op_host *host)
 {
     while (host->waiters.first != NULL) {
@@ -200,7 +226,6 @@ void waiters_close(struct op_host *host)
         if (waiter->client != NULL) waiter->client->closing = true;
         waiter_end(waiter);
     }
-    ASSERT(host->sleepers.count == 0);
 }
 /* NOLINTEND(clang-analyzer-unix.Malloc) */
 

@@ -26,6 +26,9 @@ struct waiter_kind {
      * the command so that rights_review() can check it again. */
     bool is_long;
     bool may_have_written; /* ending the waiter early leaves the outcome of its command unknown */
+    /* The waiter keeps what a command needs while that is submitted again and again; client_end_command() ends it.
+     * end() must not end another waiter of the client. */
+    bool per_command;
 };
 
 /* A copy of the command that a long waiter serves; one allocation. */
@@ -97,6 +100,8 @@ size_t client_waiter_bytes(const struct op_client *client);
 /* One of its waiters `is_long`. */
 bool client_waits_long(const struct op_client *client);
 void client_end_waiters(struct op_client *client);
+/* The client's command has its reply, or was given up: ends the waiters that are `per_command`. */
+void client_end_command(struct op_client *client);
 /* Wakes those that are due; in every turn. */
 void waiters_turn(struct op_host *host);
 extern struct module timer_module;

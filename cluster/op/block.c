@@ -13,15 +13,9 @@
  * other.
  *
  * When the time is over, the leader is asked to end the wait, and its reply is the answer: the element if it was
- * faster, else that there is nothing. A time-out never races with a pop.
- *
- * Times are kept in a wheel: with thousands of them some are due in every turn. */
+ * faster, else that there is nothing. A time-out never races with a pop. */
 
-enum {
-    SLOT_SHIFT = 22, /* a slot of the wheel has 4 ms */
-    SLOTS = 1024,
-    KEY_BYTES = 200, /* that a key's place and queue take at the leader */
-};
+enum { KEY_BYTES = 200 }; /* that a key's place and queue take at the leader */
 
 /* Longer ones last for ever. */
 #define TIMEOUT_MAX_MS (UINT64_MAX / 4 / 1000000)
@@ -29,15 +23,12 @@ enum {
 struct blocks {
     uint64_t count;
     uint64_t arrival; /* the last that was given out */
-    uint64_t slot; /* the last that was looked at, not yet modulo SLOTS */
-    struct list wheel[SLOTS];
 };
 
 struct block {
     struct waiter waiter;
     struct node_request request;
-    struct list_link timed; /* in the wheel */
-    uint64_t began_ns, due_ns;
+    uint64_t began_ns;
     uint32_t argc;
     bool active; /* the request is under way */
     bool waits; /* it has stayed, and was not ended */
@@ -132,7 +123,6 @@ static void stop_waiting(struct block *block)
 {
     if (block->waits) block->waiter.host->blocks->count--;
     block->waits = false;
-    list_remove(&block->timed);
 }
 
 static void on_end(struct waiter *waiter)
@@ -178,23 +168,24 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
     forward_arguments_deinit(&arguments);
 }
 
-static const struct waiter_kind waits = {.end = on_end, .review = on_review, .bytes = on_bytes};
+static void on_timeout(struct waiter *waiter)
+{
+    (void)block_end(waiter->client, BLOCK_TIMES_OUT);
+}
+
+static const struct waiter_kind waits = {
+    .end = on_end, .wake = on_timeout, .review = on_review, .bytes = on_bytes};
 
 static void on_stays(struct node_request *request)
 {
     struct block *block = request->ctx;
     struct op_client *client = block->waiter.client;
-    struct blocks *blocks = client->host->blocks;
     struct codec_reader reader;
     uint64_t timeout_ms = head_of(block, &reader).timeout_ms;
     block->waits = true;
-    blocks->count++;
-    if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS) {
-        block->due_ns = block->began_ns + timeout_ms * 1000000;
-        uint64_t slot = block->due_ns >> SLOT_SHIFT;
-        if (slot < blocks->slot) slot = blocks->slot;
-        list_append(&blocks->wheel[(slot + 1) % SLOTS], &block->timed);
-    }
+    client->host->blocks->count++;
+    if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS)
+        waiter_sleep(&block->waiter, block->began_ns + timeout_ms * 1000000, AWAITS_NOTHING);
     on_review(&block->waiter, NULL); /* rights may have changed on its way */
     client->door->waits(client);
 }
@@ -315,20 +306,6 @@ uint64_t block_count(const struct op_host *host)
     return host->blocks == NULL ? 0 : host->blocks->count;
 }
 
-static void blocks_turn(struct op_host *host)
-{
-    struct blocks *blocks = host->blocks;
-    if (blocks == NULL) return;
-    uint64_t now_ns = host->turn_ns(host->ctx), slot = now_ns >> SLOT_SHIFT;
-    if (slot - blocks->slot > SLOTS) blocks->slot = slot - SLOTS;
-    while (blocks->slot < slot) {
-        blocks->slot++;
-        LIST_EACH (&blocks->wheel[blocks->slot % SLOTS], struct block, timed, block) {
-            if (block->due_ns <= now_ns) (void)block_end(block->waiter.client, BLOCK_TIMES_OUT);
-        }
-    }
-}
-
 static void blocks_close(struct op_host *host)
 {
     ASSERT(block_count(host) == 0);
@@ -336,4 +313,4 @@ static void blocks_close(struct op_host *host)
     host->blocks = NULL;
 }
 
-struct module block_module = {.turn = blocks_turn, .close = blocks_close};
+struct module block_module = {.close = blocks_close};

@@ -1180,7 +1180,10 @@ static struct prng chance;
 static bool go_on(void)
 {
     struct op_host *host = &fixture->server.op;
-    bool waits = fake_node_go_on(fixture->node, host, &chance) || host->sleepers.first != NULL;
+    bool waits = fake_node_go_on(fixture->node, host, &chance);
+    LIST_EACH (&host->waiters, struct waiter, of_host, waiter) {
+        waits = waits || list_is_linked(&waiter->asleep);
+    }
     waiters_turn(host);
     sessions_on_tickets(&fixture->server);
     turn();

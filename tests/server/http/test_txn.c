@@ -141,7 +141,7 @@ static const char *heard(int fd)
     for (int quiet = 0; quiet < 10; turn()) {
         ssize_t got = recv(fd, text + size, sizeof text - 1 - size, MSG_DONTWAIT);
         const struct op_host *host = &fixture->server.op;
-        bool slices = host->sleepers.count > 0 && host->sleepers_due_ns == 0; /* are being taken */
+        bool slices = host->waiters.count > 0 && host->timers.due_ns == 0; /* are being taken */
         quiet = got > 0 || slices ? 0 : quiet + 1;
         if (got > 0) size += (size_t)got;
     }
