@@ -44,7 +44,7 @@ layer(cluster_call
 layer(cluster_op
   SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/watch_slices.c op/once.c op/execution.c
     op/execute.c op/execute_range.c op/route.c op/redirect.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/key_counts.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/structure.c op/clear.c
-    op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/leaderless_module.c op/own.c op/own_module.c op/own_request.c op/own_view.c
+    op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/leaderless_mode.c op/leaderless_module.c op/own.c op/own_module.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c
     op/users_change.c op/users_execute.c op/users_news.c

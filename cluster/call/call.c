@@ -2,12 +2,11 @@
 
 #include "base/check.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
-#include "cluster/call/staged.h"
 #include "cluster/call/watch.h"
-#include "cluster/own/own.h"
 
-/* The keys of a call, in the range that they hash to, in the one that has their right, or staged. */
+/* The keys of a call, in the range that they hash to, or where the mode of their bucket has them. */
 
 /* Routing has hashed the keys already; on a node alone the first one is
  * hashed here, once. */
@@ -22,15 +21,19 @@ uint16_t call_range_of(struct call *call, struct bytes key)
     return call->first_range;
 }
 
+bool call_spans_ranges(const struct call *call)
+{
+    return call->range == 0 && node_alone(call->node);
+}
+
 bool call_reaches(struct call *call, struct bytes key)
 {
-    if (call->place != 0 || call->staged != NULL) {
+    if (!call_has(call, MODE_UNNAMED_KEYS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a command can read keys that it does not name only in a bucket of mode leader");
         return false;
     }
-    if (node_bucket_range(call->node, call->bucket) != 0) return true;
-    if (call->range == 0 && node_alone(call->node)) return true;
+    if (node_bucket_range(call->node, call->bucket) != 0 || call_spans_ranges(call)) return true;
     /* inside EXEC the call's range is not looked up */
     if (node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]))
         return true;
@@ -65,7 +68,7 @@ void count_lookup(struct call *call, struct bytes key, enum err found)
 enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= KEY_SIZE_MAX);
-    if (call->staged != NULL) return staged_get(call, key, value_out);
+    if (call_mode(call)->get != NULL) return call_mode(call)->get(call, key, value_out);
     return node_get_in(
         call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
 }
@@ -113,42 +116,13 @@ void call_refuse_no_room(struct call *call, enum err err)
     }
 }
 
-/* Notes a put at the vertex `place`. ERR_TOO_LARGE, ERR_FULL: the value could not travel with the right, because of its
- * size, or because too many keys share their hash tag. */
-static enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
-    size_t size, int64_t expires_ms)
+uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value)
 {
-    struct own_object object;
-    bool shared = own_object_of(bucket, key, &object) && !bytes_equal(object.tag, key);
-    if (size > (shared ? OWN_SHARED_VALUE_MAX : OWN_VALUE_MAX)) return ERR_TOO_LARGE;
-    if (shared) TRY(own_note_key(host->own, place, &object, key));
-    return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
-}
-
-static enum err own_deletes(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key)
-{
-    struct own_object object;
-    (void)own_object_of(bucket, key, &object);
-    return own_note_end(host->own, place, &object, 0);
-}
-
-/* Where the right to the key is; NULL: an error is answered. */
-static uint8_t *put_owned(struct call *call, struct bytes key, const struct value *value)
-{
-    enum err err =
-        own_puts(call->host, call->place, call->bucket, key, value->bytes.size, value->expires_ms);
-    uint8_t *at = err != OK ? NULL : node_put_as(call->node, call->place, call->bucket, key, value);
-    if (err == ERR_TOO_LARGE || err == ERR_FULL) {
-        call->abort = true;
-        answer_error(&call->answer, err == ERR_FULL ? ANSWER_TOO_MANY_KEYS : ANSWER_TOO_LARGE,
-            err == ERR_FULL
-                ? "no more than %d keys of a directory bucket can share a hash tag"
-                : "string exceeds maximum allowed size (%d bytes in a directory bucket, "
-                  "64 KiB with a hash tag)",
-            err == ERR_FULL ? (int)OWN_KEYS_MAX : (int)OWN_VALUE_MAX);
-    } else if (at == NULL) {
-        call_refuse_no_room(call, err);
-    }
+    ASSERT(call->view == NODE_PENDING);
+    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags);
+    watch_touch(call->host, call->bucket, key);
+    uint8_t *at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
+    if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     return at;
 }
 
@@ -156,29 +130,16 @@ static uint8_t *put_owned(struct call *call, struct bytes key, const struct valu
 static uint8_t *put_begin(struct call *call, struct bytes key, const struct value *value)
 {
     size_t size = value->bytes.size;
-    ASSERT(call->staged != NULL || call->view == NODE_PENDING);
     /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
      * EXPIRE of a big one): it is asked for here. */
     enum { ASKED_FOR = 4096 };
     enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
-    uint8_t *at = NULL;
-    if (call->staged != NULL && size > LEADERLESS_VALUE_MAX) {
-        answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "string exceeds maximum allowed size (%d bytes in a bucket without leaders)",
-            (int)LEADERLESS_VALUE_MAX);
+    if (err != OK) {
+        call_refuse_no_room(call, err);
         return NULL;
     }
-    if (call->staged != NULL) {
-        if (err == OK) at = staged_put(call, key, size, value->expires_ms);
-        if (at == NULL) call_refuse_no_room(call, err);
-        return at;
-    }
-    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags);
-    if (err == OK && call->place != 0) return put_owned(call, key, value);
-    watch_touch(call->host, call->bucket, key);
-    if (err == OK) at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
-    if (at == NULL) call_refuse_no_room(call, err);
-    return at;
+    const struct mode *mode = call_mode(call);
+    return mode->put != NULL ? mode->put(call, key, value) : call_put_in_range(call, key, value);
 }
 
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
@@ -188,7 +149,7 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
 
 bool call_allows_collections(struct call *call)
 {
-    if (call->staged != NULL) {
+    if (!call_has(call, MODE_COLLECTIONS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a set in a bucket of mode gossip cannot be copied, renamed or given an expiry");
     } else if (!node_knows_level(call->node)) {
@@ -207,8 +168,8 @@ bool call_allows_collections(struct call *call)
 bool call_put_value(struct call *call, struct bytes key, const struct value *value)
 {
     if (value->flags != TYPE_STRING && !call_allows_collections(call)) return false;
-    if (call->staged != NULL && staged_put_argument(call, key, value->bytes, value->expires_ms))
-        return true;
+    const struct mode *mode = call_mode(call);
+    if (mode->put_borrowed != NULL && mode->put_borrowed(call, key, value)) return true;
     uint8_t *at = put_begin(call, key, value);
     if (at == NULL) return false;
     if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
@@ -220,22 +181,25 @@ bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t e
     return call_put_value(call, key, &(struct value){.bytes = value, .expires_ms = expires_ms});
 }
 
-bool call_delete(struct call *call, struct bytes key)
+bool call_delete_in_range(struct call *call, struct bytes key)
 {
-    ASSERT(command_has(call->command, COMMAND_WRITE));
-    if (call->staged != NULL) return staged_delete(call, key);
     if (call->host->notifies != 0) outbox_note_delete(call, key);
-    bool done = node_delete_in(call->node, call_range_of(call, key), call->bucket, key) &&
-        (call->place == 0 || own_deletes(call->host, call->place, call->bucket, key) == OK);
-    if (done) return true;
+    if (node_delete_in(call->node, call_range_of(call, key), call->bucket, key)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
+}
+
+bool call_delete(struct call *call, struct bytes key)
+{
+    const struct mode *mode = call_mode(call);
+    ASSERT(command_has(call->command, COMMAND_WRITE));
+    return mode->remove != NULL ? mode->remove(call, key) : call_delete_in_range(call, key);
 }
 
 bool call_put_hidden(
     struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
 {
-    ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call_has(call, MODE_LEADERS));
     uint8_t *at = node_put(call->node, bucket, key, value.size, expires_ms);
     if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
@@ -244,7 +208,7 @@ bool call_put_hidden(
 
 bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
 {
-    ASSERT(bucket >= NODE_BUCKETS_MAX && call->staged == NULL);
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call_has(call, MODE_LEADERS));
     if (node_delete(call->node, bucket, key)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;

@@ -59,6 +59,8 @@ enum err call_get(struct call *call, struct bytes key, struct value *value_out);
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
 /* The range that has a key of the call. */
 uint16_t call_range_of(struct call *call, struct bytes key);
+/* The call is bound to no range and may use keys of all, in one transaction. Only a single node runs such calls. */
+bool call_spans_ranges(const struct call *call);
 /* A key that the call does not name is where its argument 1 is, and may be read. False: an error is answered. */
 bool call_reaches(struct call *call, struct bytes key);
 /* The reply depends on a key that the client's command does not name: CLIENT TRACKING must learn of it. */
@@ -76,6 +78,9 @@ bool call_delete(struct call *call, struct bytes key);
 bool call_put_hidden(
     struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms);
 bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key);
+/* For the rows of modes: call_put_begin() and call_delete() as in mode leader, in the range call_range_of(). */
+uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value);
+bool call_delete_in_range(struct call *call, struct bytes key);
 /* Answers what it means that node_admit() has said `err`, or a put has failed, and has the transaction aborted. */
 void call_refuse_no_room(struct call *call, enum err err);
 /* A key of the call may be used in another bucket, too, where it may belong to another range; false: an error is

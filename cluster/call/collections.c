@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/call/large_copy.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
 #include "cluster/collection/stream.h"
 
@@ -42,7 +43,7 @@ struct work *call_work(struct call *call)
 
 static bool has_collections(struct call *call)
 {
-    if (call->staged == NULL) return true;
+    if (call_has(call, MODE_COLLECTIONS)) return true;
     answer_error(&call->answer, ANSWER_NOT_IN_MODE,
         "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; so do "
         "sets, except that mode gossip has SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
@@ -52,7 +53,7 @@ static bool has_collections(struct call *call)
 bool call_allows_expiring_fields(struct call *call)
 {
     if (!has_collections(call)) return false;
-    if (call->place == 0) return true;
+    if (call_has(call, MODE_PAGES)) return true;
     answer_error(&call->answer, ANSWER_NOT_IN_MODE, "fields expire only in buckets of mode leader");
     return false;
 }
@@ -67,7 +68,7 @@ static struct opened *open_value(struct call *call, struct bytes key, const stru
         .expires_ms = value->expires_ms,
     };
     /* parts would not travel with the right to the key */
-    if (call->place != 0) opened->parts.store.new_id = NULL;
+    if (!call_has(call, MODE_PAGES)) opened->parts.store.new_id = NULL;
     opened->collection = collection_open(work, &opened->parts.store, value);
     if (opened->collection == NULL) return NULL;
     *call->collections->end = opened;
@@ -163,7 +164,8 @@ bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to)
 {
     uint8_t type = value_type(value->flags);
-    if (call->staged != NULL || type == TYPE_STRING) return call_put_value(call, to, value);
+    if (!call_has(call, MODE_COLLECTIONS) || type == TYPE_STRING)
+        return call_put_value(call, to, value);
     struct value copy;
     enum large_copy_state state = large_copy_take(call, from_bucket, from, value, to, &copy);
     if (state != LARGE_COPY_NONE) return state == LARGE_COPY_TAKEN && put_whole(call, to, &copy);
@@ -259,8 +261,8 @@ static bool store(struct call *call, struct opened *opened)
         if (!has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
             return false;
     }
-    bool may_have_chore = collection_type(opened->collection) == TYPE_HASH && call->place == 0 &&
-        (opened->had_expiries || opened->replaces || opened->moved);
+    bool may_have_chore = collection_type(opened->collection) == TYPE_HASH &&
+        call_has(call, MODE_PAGES) && (opened->had_expiries || opened->replaces || opened->moved);
     if ((due_ms == 0 && !may_have_chore) || chore_expire_fields(parts, due_ms)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;

@@ -64,27 +64,9 @@ struct leaderless *op_leaderless(struct op_host *host)
     return host->leaderless;
 }
 
-bool leaderless_merges(const struct node *node, uint16_t bucket)
-{
-    return leaderless_concerns(node, bucket) &&
-        node_bucket_settings(node, bucket)->mode == BUCKET_GOSSIP;
-}
-
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket)
 {
     return node_count(node, NODE_PENDING, only_range, bucket) > 0 ||
         node_count(node, NODE_PENDING, only_range, NODE_PART_BUCKETS + bucket) > 0 ||
         node_count(node, NODE_PENDING, only_range, NODE_CHORE_BUCKETS + bucket) > 0;
-}
-
-uint64_t op_count_keys(struct op_host *host, uint16_t bucket)
-{
-    uint64_t keys = 0;
-    if (!leaderless_concerns(host->node, bucket)) {
-        return node_count(host->node, NODE_COMMITTED, 0, bucket);
-    }
-    for (uint32_t range = 1; range <= node_ranges(host->node) && op_leaderless(host); range++) {
-        keys += leaderless_count(host->leaderless, (uint16_t)range, bucket);
-    }
-    return keys;
 }

@@ -147,10 +147,6 @@ struct own *op_own(struct op_host *host);
 struct leaderless *op_leaderless(struct op_host *host);
 /* The bucket is a directory. */
 bool own_concerns(const struct node *node, uint16_t bucket);
-/* The bucket is of mode gossip: a client sees there what its node has, for one key and for all. */
-bool leaderless_merges(const struct node *node, uint16_t bucket);
-/* Counts the keys of a bucket of any mode in the ranges that this node has; as node_count(). */
-uint64_t op_count_keys(struct op_host *host, uint16_t bucket);
 /* A bucket with leaders has keys in the pending view, or parts without keys; only_range as in node_count(). */
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
 /* ---- cursors of SCAN (cluster/call/cursor.c) ---- */

@@ -142,14 +142,20 @@ static enum err copy_slice(struct large_copy *copy, struct work *work, const str
     return OK;
 }
 
+/* Reads a collection that may be copied in slices. False: the key has none, or this node has peers. */
+static bool find_source(
+    struct node *node, uint16_t bucket, struct bytes key, struct value *value_out)
+{
+    return node_alone(node) && node_get(node, NODE_PENDING, bucket, key, value_out) == OK &&
+        (value_out->flags & VALUE_LARGE) != 0;
+}
+
 static void advance(struct large_copy *copy)
 {
     struct op_host *host = copy->waiter.host;
     struct value source;
-    bool same = node_alone(host->node) &&
-        node_get(host->node, NODE_PENDING, copy->from_bucket, buffer_view(&copy->from), &source) ==
-            OK &&
-        source.version == copy->version && (source.flags & VALUE_LARGE) != 0;
+    bool same = find_source(host->node, copy->from_bucket, buffer_view(&copy->from), &source) &&
+        source.version == copy->version;
     if (!same || (copy->stage != STAGE_NEW && !is_intact(copy))) {
         /* a script that has written the source itself would find the same again */
         copy->stage = copy->stage == STAGE_NEW ? STAGE_FAILED : STAGE_OUTDATED;
@@ -250,9 +256,8 @@ static bool begin(const struct request *request)
 {
     struct op_host *host = request->client->host;
     size_t count;
-    if ((request->value->flags & VALUE_LARGE) == 0 || !node_alone(host->node) ||
-        request->client->door == NULL || find(request, &count) != NULL ||
-        count >= LARGE_COPIES_MAX || !is_too_large(request))
+    if ((request->value->flags & VALUE_LARGE) == 0 || request->client->door == NULL ||
+        find(request, &count) != NULL || count >= LARGE_COPIES_MAX || !is_too_large(request))
         return false;
     struct large_copy *copy = waiter_new(&copies, sizeof *copy, host, request->client);
     if (copy == NULL) return false;
@@ -281,7 +286,7 @@ enum large_copy_state large_copy_take(struct call *call, uint16_t from_bucket, s
         return LARGE_COPY_TAKEN;
     }
     bool may_run_again = !call->in_exec || (call->in_script && call->host->depth == 2);
-    if (!may_run_again || !begin(&request)) return LARGE_COPY_NONE;
+    if (!may_run_again || !call_spans_ranges(call) || !begin(&request)) return LARGE_COPY_NONE;
     call_refuse_no_room(call, ERR_AGAIN);
     return LARGE_COPY_BEGUN;
 }
@@ -295,9 +300,7 @@ bool large_copy_prepare(
     bool keeps_parts = queued->command->kind == KIND_RENAME &&
         node_slot_of(node, bucket, request.from) == node_slot_of(node, bucket, request.to);
     bool names_database = queued->argc > 4;
-    if (keeps_parts || names_database || !node_alone(node) ||
-        node_get(node, NODE_PENDING, bucket, request.from, &value) != OK ||
-        (value.flags & VALUE_LARGE) == 0)
+    if (keeps_parts || names_database || !find_source(node, bucket, request.from, &value))
         return false;
     (void)begin(&request);
     return true;

@@ -6,8 +6,8 @@
 /* The table of bucket modes: leader, directory, quorum and gossip.
  *
  * A row says which features a mode has, how a command reaches its keys, and how the keys of a range are read. Shared
- * code asks the row and knows no mode but leader, which is the default: a NULL function means "as in mode leader",
- * where a key is stored in the range that it hashes to and that range's Raft leader runs the command. */
+ * code asks the row and knows no mode but leader, the default, in which a key is stored in the range that it hashes to
+ * and that range's Raft leader runs the command. */
 
 enum mode_feature {
     /* A Raft leader runs each command: MULTI, scripts, read-modify-write, keyspace events, client tracking. */
@@ -16,7 +16,7 @@ enum mode_feature {
     MODE_PAGES = 1 << 2, /* collections that span several keys, and hash fields that expire */
     MODE_BLOCKING = 1 << 3, /* BLPOP and the like */
     MODE_VERSIONS = 1 << 4, /* conditions on a key's version, and exactly-once writes */
-    MODE_OTHER_KEYS = 1 << 5, /* keys that a command does not name, or those of another bucket */
+    MODE_UNNAMED_KEYS = 1 << 5, /* a command may read keys that are not among its arguments */
     MODE_LISTING = 1 << 6, /* the keys can be listed, and FLUSHALL deletes them */
     MODE_CHANGEFEED = 1 << 7,
     MODE_JOBS = 1 << 8, /* submitted jobs and executables */
@@ -61,11 +61,48 @@ struct mode_coordinator {
     enum answer_error (*start)(struct call *call, const char **text_out);
     /* The command may start while earlier commands of its client are in flight. */
     bool (*may_join)(const struct call *call);
+    /* This node's replica of the range has caught up since it became a voter, so it can answer for MODE_MERGES. */
+    bool (*has_caught_up)(struct op_host *host, uint16_t range);
+    /* At the range's leader: fetches the writes that other replicas have acknowledged, from a majority or else from
+     * those that are reachable. False: *done_out says whether an error was replied or the execution comes again. */
+    bool (*sync)(
+        struct op_host *host, struct node_execution *execution, bool majority, bool *done_out);
+    /* At the range's leader: deletes the keys of all buckets without leaders from `first` to `last`. False as for
+     * sync(), or the reply says that the work goes on: then the requester comes again with the same `id`, and with
+     * `begun` once it was told FORWARD_CLEAR_BEGUN. */
+    bool (*clear)(struct op_host *host, struct node_execution *execution, uint64_t id, bool begun,
+        uint16_t first, uint16_t last, bool *done_out);
+    /* The clear request has its last reply. Until then it may be evaluated again, and clear() says true at once. */
+    void (*cleared)(struct op_host *host, const struct node_execution *execution, uint64_t id);
 };
+
+typedef bool key_visitor(void *ctx, struct bytes key, const struct value *value);
+
+/* Reads this node's replica of a range: as node_count(), and node_walk() and node_page() in the committed view. */
+struct mode_store {
+    uint64_t (*count)(struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket);
+    enum err (*walk)(struct op_host *host, uint16_t bucket, struct node_position *position,
+        uint64_t limit, bool *done_out, key_visitor *each, void *ctx);
+    enum err (*page)(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes prefix,
+        struct bytes after, uint64_t limit, bool *more_out, key_visitor *each, void *ctx);
+};
+
+/* The store of the modes whose keys are in the ranges' Raft logs. */
+extern const struct mode_store mode_raft_store;
 
 struct mode {
     enum bucket_mode id;
     uint32_t features; /* enum mode_feature */
+    size_t key_max; /* bytes; node_key_max() may allow fewer */
+
+    /* As call_look(), call_put_begin() and call_delete(), which call these. NULL: as in mode leader. */
+    enum err (*get)(struct call *call, struct bytes key, struct value *value_out);
+    uint8_t *(*put)(struct call *call, struct bytes key, const struct value *value);
+    bool (*remove)(struct call *call, struct bytes key);
+    /* Stores a string without copying it. False, or NULL: nothing was done, and put() is called. */
+    bool (*put_borrowed)(struct call *call, struct bytes key, const struct value *value);
+
+    const struct mode_store *store;
     const struct mode_leases *leases; /* not NULL exactly with MODE_LEASES */
     const struct mode_coordinator *coordinator; /* not NULL exactly without MODE_LEADERS */
 };
@@ -82,6 +119,8 @@ const struct mode *mode_of_named(const struct node *node, uint16_t bucket);
 /* Returns the mode of some bucket without leaders; NULL: this node knows of no such bucket. */
 const struct mode *mode_any_leaderless(const struct node *node);
 
+/* Counts the committed keys of a bucket of any mode in one range of this node, or (0) in all of them. */
+uint64_t mode_count_keys(struct op_host *host, uint16_t range, uint16_t bucket);
 /* Records that a reply has refused one of the client's epochs as fenced. */
 void modes_note_fenced(struct op_client *client, uint64_t epoch);
 /* Frees what the modes keep for a client that closes. */
@@ -102,6 +141,11 @@ static inline const struct mode *call_mode(const struct call *call)
 static inline bool mode_has(const struct mode *mode, enum mode_feature feature)
 {
     return (mode->features & feature) != 0;
+}
+
+static inline bool call_has(const struct call *call, enum mode_feature feature)
+{
+    return mode_has(call_mode(call), feature);
 }
 
 static inline bool bucket_has(const struct node *node, uint16_t bucket, enum mode_feature feature)

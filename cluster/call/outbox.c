@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
 #include "cluster/codec/wire.h"
 
@@ -288,7 +289,7 @@ void outbox_notify(
 
 void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key)
 {
-    if (call->staged == NULL && !command_has(call->command, COMMAND_NAMES))
+    if (call_has(call, MODE_LEADERS) && !command_has(call->command, COMMAND_NAMES))
         outbox_notify(call->host, class, event, call->bucket, key);
 }
 

@@ -236,7 +236,7 @@ ticket_t call_read_ticket(const struct call *call, enum node_view view)
 {
     struct node *node = call->node;
     return call->range != 0 ? node_read_ticket(node, call->range, view)
-                            : node_alone_ticket(node, view);
+                            : node_read_ticket(node, NODE_ALL_RANGES, view);
 }
 
 bool call_transact(struct call *call, ticket_t *ticket_out)

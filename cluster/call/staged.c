@@ -66,25 +66,34 @@ static void put(struct staged_key *at, struct bytes value, int64_t expires_ms)
     at->deletes = false;
 }
 
-uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+uint8_t *staged_put(struct call *call, struct bytes key, const struct value *value)
 {
+    size_t size = value->bytes.size;
+    if (size > LEADERLESS_VALUE_MAX) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "string exceeds maximum allowed size (%d bytes in a bucket without leaders)",
+            (int)LEADERLESS_VALUE_MAX);
+        return NULL;
+    }
     struct staged_key *at = find_key(call, key);
     buffer_reset(&at->room, 0);
     uint8_t *room = buffer_reserve(&at->room, size > 0 ? size : 1);
-    if (room == NULL) return NULL;
+    if (room == NULL) {
+        call_refuse_no_room(call, ERR_NOMEM);
+        return NULL;
+    }
     call->staged->bytes += size;
-    put(at, bytes_of(room, size), expires_ms);
+    put(at, bytes_of(room, size), value->expires_ms);
     return room;
 }
 
-bool staged_put_argument(
-    struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
+bool staged_put_argument(struct call *call, struct bytes key, const struct value *value)
 {
-    struct bytes all = call->staged->arguments;
-    if ((uintptr_t)value.at - (uintptr_t)all.at >= all.size || value.size > LEADERLESS_VALUE_MAX) {
+    struct bytes all = call->staged->arguments, bytes = value->bytes;
+    if ((uintptr_t)bytes.at - (uintptr_t)all.at >= all.size || bytes.size > LEADERLESS_VALUE_MAX) {
         return false;
     }
-    put(find_key(call, key), value, expires_ms);
+    put(find_key(call, key), bytes, value->expires_ms);
     return true;
 }
 
@@ -96,15 +105,9 @@ bool staged_delete(struct call *call, struct bytes key)
     return true;
 }
 
-static bool is_gossip(const struct call *call)
-{
-    return call->staged != NULL &&
-        node_bucket_settings(call->node, call->bucket)->mode == BUCKET_GOSSIP;
-}
-
 bool staged_change(struct call *call, struct bytes key, const struct staged_change *change)
 {
-    if (!is_gossip(call)) return false;
+    if (!call_has(call, MODE_MERGES)) return false;
     ASSERT(call->staged->count == 1 && change->make != NULL);
     struct staged_key *at = find_key(call, key);
     at->change = *change;
@@ -116,7 +119,7 @@ bool staged_change(struct call *call, struct bytes key, const struct staged_chan
 
 bool staged_record(struct call *call, struct bytes key, struct bytes *record_out)
 {
-    if (!is_gossip(call)) return false;
+    if (!call_has(call, MODE_MERGES)) return false;
     *record_out = buffer_view(&find_key(call, key)->request.record);
     return true;
 }

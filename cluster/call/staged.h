@@ -1,7 +1,7 @@
 #ifndef CLUSTER_CALL_STAGED_H
 #define CLUSTER_CALL_STAGED_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/mode.h"
 #include "cluster/leaderless/leaderless.h"
 
 /* The keys of a command in a bucket without leaders: the records that were read for it before it runs, and what it has
@@ -46,12 +46,11 @@ struct staged_keys {
 bool staged_add(struct op_host *host, struct staged_keys *staged, struct bytes key, bool only);
 void staged_deinit(struct staged_keys *staged);
 
-/* As call_look(), call_put_begin() and call_delete(), which call these. */
+/* The functions get, put, put_borrowed and remove of struct mode. */
 enum err staged_get(struct call *call, struct bytes key, struct value *value_out);
-uint8_t *staged_put(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
+uint8_t *staged_put(struct call *call, struct bytes key, const struct value *value);
 /* Puts a value without a copy. False: it is not among the arguments, and nothing was done. */
-bool staged_put_argument(
-    struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
+bool staged_put_argument(struct call *call, struct bytes key, const struct value *value);
 bool staged_delete(struct call *call, struct bytes key);
 
 /* ---- for commands of mode gossip; false: the bucket is of another mode ---- */

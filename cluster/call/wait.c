@@ -1,6 +1,7 @@
 #include "cluster/call/wait.h"
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 #include "cluster/codec/wire.h"
 
 /* The place of the call's argument among those of the whole command. */
@@ -15,7 +16,7 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
     ASSERT(terms->count > 0 && terms->first + terms->count <= call->argc);
     if (call->in_script) {
         answer_error(&call->answer, ANSWER_WRONG, "This Redis command is not allowed from script");
-    } else if (call->place != 0 && !call->in_exec) {
+    } else if (!call_has(call, MODE_BLOCKING) && !call->in_exec) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a command can block on keys only in a bucket of mode leader");
     } else if (call->wait == NULL) {

@@ -90,10 +90,8 @@ uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
  * elsewhere. */
 static uint64_t term_of(struct node *node, uint16_t bucket, struct bytes key)
 {
-    if (node_alone(node)) return 0;
-    struct node_range range;
-    node_range_status(node, node_range_of(node, bucket, key), &range);
-    return range.term << 16 | range.id;
+    uint16_t range = node_range_of(node, bucket, key);
+    return node_term(node, range) << 16 | range;
 }
 
 static bool watch_enter(struct op_host *host, struct watch *watch)

@@ -1,6 +1,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/sight.h"
 #include "cluster/command/families.h"
@@ -63,7 +64,7 @@ static void answer_figures(
     answer_number(answer, "reads_per_second", busy.reads);
     answer_number(answer, "writes_per_second", busy.writes);
     answer_number(answer, "errors_per_second", busy.errors);
-    if (node_bucket_settings(host->node, bucket)->mode != BUCKET_GOSSIP) return;
+    if (!bucket_has(host->node, bucket, MODE_MERGES)) return;
     uint64_t hints = node_hints(host->node);
     answer_number(answer, "hints", hints);
     answer_number(answer, "replicas_differ", hints > 0);
@@ -94,7 +95,7 @@ static void answer_bucket(
     const struct node *node, struct answer *answer, uint16_t bucket, uint64_t more)
 {
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    bool directory = settings->mode == BUCKET_DIRECTORY;
+    bool directory = bucket_has(node, bucket, MODE_LEASES);
     if (quota_is_set(&settings->quota)) more += QUOTA_PARTS;
     answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
     answer_text(answer, "name");
@@ -118,7 +119,7 @@ static void answer_info(struct op_host *host, struct answer *answer, uint16_t bu
 {
     struct quota_figures figures = quota_figures(host, bucket);
     bool limited = quota_limits(&figures.quota);
-    bool gossip = node_bucket_settings(host->node, bucket)->mode == BUCKET_GOSSIP;
+    bool gossip = bucket_has(host->node, bucket, MODE_MERGES);
     answer_bucket(host->node, answer, bucket,
         FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
     answer_figures(host, answer, bucket, keys);
@@ -180,7 +181,7 @@ static void on_counted(struct scatter *scatter, const struct answer_failure *fai
     struct op_client *client = command->waiter.client;
     struct answer answer = waiter_call(&command->waiter).answer;
     /* as many as this node has are better than none */
-    if (failure != NULL) command->keys = op_count_keys(client->host, command->bucket);
+    if (failure != NULL) command->keys = mode_count_keys(client->host, 0, command->bucket);
     if (node_bucket_name(client->host->node, command->bucket) != NULL)
         answer_info(client->host, &answer, command->bucket, command->keys,
             failure == NULL ? &command->bytes : NULL);
@@ -197,7 +198,7 @@ static bool count_keys(struct bucket_command *command)
     command->scatter = (struct scatter){.host = host,
         .first = ranges.first,
         .last = ranges.last,
-        .copies = leaderless_merges(host->node, command->bucket),
+        .mode = mode_of(host->node, command->bucket),
         .ask = ask_count,
         .take = take_count,
         .done = on_counted};
@@ -312,7 +313,8 @@ static void run_info(struct call *call)
         start(call, NULL, false);
     } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
         /* a transaction cannot wait for other nodes: it is told what this one has */
-        answer_info(call->host, &call->answer, bucket, op_count_keys(call->host, bucket), NULL);
+        answer_info(
+            call->host, &call->answer, bucket, mode_count_keys(call->host, 0, bucket), NULL);
     } else {
         answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
     }
@@ -320,7 +322,7 @@ static void run_info(struct call *call)
 
 static void run_list(struct call *call)
 {
-    if (node_alone(call->node) || call->in_exec) {
+    if (call->in_exec) {
         answer_all(call->client, &call->answer);
         return;
     }
@@ -436,11 +438,12 @@ static void run_select(struct call *call)
             reply_not_integer(call);
             return;
         }
-        if (!call->in_exec && !node_alone(call->node)) {
+        bool has_peers = !node_alone(call->node);
+        if (has_peers && !call->in_exec) {
             select_in_cluster(call, name, err == OK);
             return;
         }
-        if (err != OK && !node_alone(call->node)) {
+        if (has_peers && err != OK) {
             answer_error(&call->answer, ANSWER_WRONG,
                 "a bucket cannot be created inside a transaction: SELECT it before MULTI");
             return;

@@ -65,12 +65,12 @@ static bool change_set(struct call *call, int64_t amount)
 
 bool gossip_sadd(struct call *call)
 {
-    return call->staged != NULL && change_set(call, 1);
+    return call_has(call, MODE_MERGES) && change_set(call, 1);
 }
 
 bool gossip_srem(struct call *call)
 {
-    return call->staged != NULL && change_set(call, -1);
+    return call_has(call, MODE_MERGES) && change_set(call, -1);
 }
 
 /* Has `reply` answer from the set's record, which is empty if there is none. */

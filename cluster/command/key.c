@@ -1,4 +1,5 @@
 #include "cluster/call/collections.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/command/families.h"
 #include "cluster/op/rights.h"
@@ -97,7 +98,7 @@ static void run_copy(struct call *call)
             return;
         }
     }
-    if (source != target && call->place != 0) {
+    if (source != target && call_has(call, MODE_LEASES)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "keys cannot be copied between a directory bucket and others");
         return;
@@ -141,7 +142,7 @@ static void show_encoding(struct call *call, const struct value *value)
 {
     enum { EMBEDDED_MAX = 44 };
     int64_t number;
-    if (value->flags != TYPE_STRING && call->staged != NULL) {
+    if (value->flags != TYPE_STRING && !call_has(call, MODE_COLLECTIONS)) {
         answer_text(&call->answer, "hashtable"); /* a set of a gossip bucket */
     } else if (value->flags != TYPE_STRING) {
         struct collection *collection = call_open_value(call, call->argv[2], value);

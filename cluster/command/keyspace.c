@@ -1,10 +1,10 @@
 #include <stdio.h>
 
 #include "cluster/call/messages.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/sight.h"
 #include "cluster/codec/glob.h"
 #include "cluster/command/families.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/keyspace.h"
 
@@ -295,8 +295,6 @@ static bool flushes_here(struct call *call)
     return !call->scatters;
 }
 
-enum { RANGES_ALL = 0xffff };
-
 static bool clear(struct call *call, uint16_t bucket)
 {
     uint16_t only = node_bucket_range(call->node, bucket);
@@ -307,7 +305,7 @@ static bool clear(struct call *call, uint16_t bucket)
         if (op_has_data(call->node, (uint16_t)range, bucket))
             room = fill_forget(call->host, (uint16_t)range);
     }
-    if (room && node_clear(call->node, bucket, only != 0 ? only : RANGES_ALL)) return true;
+    if (room && node_clear(call->node, bucket, only != 0 ? only : NODE_ALL_RANGES)) return true;
     reply_no_room(call);
     return false;
 }
@@ -325,8 +323,8 @@ static void run_flushall(struct call *call)
     if (!flushes_here(call)) return;
     uint32_t count = node_bucket_count(call->node);
     for (uint32_t bucket = 0; bucket < count; bucket++) {
-        if (leaderless_concerns(call->node, (uint16_t)bucket) &&
-            op_count_keys(call->host, (uint16_t)bucket) > 0) {
+        if (!bucket_has(call->node, (uint16_t)bucket, MODE_LEADERS) &&
+            mode_count_keys(call->host, 0, (uint16_t)bucket) > 0) {
             answer_error(&call->answer, ANSWER_NOT_IN_MODE,
                 "a transaction cannot empty buckets without leaders, and there are "
                 "some with keys; nothing was changed");
@@ -335,7 +333,7 @@ static void run_flushall(struct call *call)
     }
     for (uint32_t bucket = 0; bucket < count; bucket++) {
         if (node_bucket_name(call->node, (uint16_t)bucket) == NULL ||
-            own_concerns(call->node, (uint16_t)bucket))
+            !bucket_has(call->node, (uint16_t)bucket, MODE_LISTING))
             continue;
         if (!clear(call, (uint16_t)bucket)) return;
     }

@@ -90,7 +90,7 @@ static void on_done(
 /* The object of the first argument; false: an error is answered. */
 static bool object_argument(struct call *call, struct own_object *object_out)
 {
-    if (!own_concerns(call->node, call->bucket)) {
+    if (!bucket_has(call->node, call->bucket, MODE_LEASES)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "keys can be owned only in a bucket that was made with MODE directory");
     } else if (call->argv[1].size > KEY_SIZE_SHORT) {
@@ -282,7 +282,7 @@ static void run_fence(struct call *call)
 {
     struct own_use use;
     const char *text;
-    if (call->place == 0) {
+    if (!call_has(call, MODE_LEASES)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a fence is only for keys in a bucket of MODE directory");
         return;

@@ -13,7 +13,7 @@ static void run_load(struct call *call)
     if (script == NULL) return;
     (void)sha_of_argument(bytes_of_text(script->sha), &sha);
     /* the same transaction may have flushed it since */
-    if (call->scripts_ns != NULL && node_alone(call->node)) {
+    if (call->scripts_ns != NULL && call_spans_ranges(call)) {
         struct call_savepoint before = call_savepoint(call);
         if (catalog_add(call->host, &sha, call->argv[2], true) != OK) {
             call_rollback(call, &before);

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/score.h"
 #include "cluster/command/families.h"
 #include "cluster/command/stream.h"
@@ -9,11 +10,6 @@
 
 /* Get, put and delete of one key on conditions about its version: the commands of doors that speak of versions, as HTTP
  * does. Only keys that stay with one leader have versions. */
-
-static bool has_versions(const struct call *call)
-{
-    return call->place == 0 && call->staged == NULL;
-}
 
 static bool is_any(struct bytes list)
 {
@@ -25,10 +21,12 @@ static bool request_of(struct call *call, struct versioned_request *request)
 {
     if (!versioned_get_request(call->argc, call->argv, request)) {
         reply_not_integer(call);
-    } else if (call->staged != NULL && request->if_match.size + request->if_none_match.size > 0) {
+    } else if (!call_has(call, MODE_LEADERS) &&
+        request->if_match.size + request->if_none_match.size > 0) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "conditions on a key's version need a leader: use a bucket of another mode");
-    } else if (call->place != 0 && !(is_any(request->if_match) && is_any(request->if_none_match))) {
+    } else if (call_has(call, MODE_LEASES) &&
+        !(is_any(request->if_match) && is_any(request->if_none_match))) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a directory bucket has no versions and no Duramen-Client: use the right to a key "
             "(POST .../own/) instead");
@@ -42,7 +40,7 @@ static void reply(struct call *call, enum versioned_result result, const struct 
 {
     struct versioned_answer answer = {.result = result};
     if (value != NULL) {
-        answer.version = has_versions(call) ? value->version : 0;
+        answer.version = call_has(call, MODE_VERSIONS) ? value->version : 0;
         answer.text = value->bytes;
         answer.size = value->bytes.size;
         if (result <= VERSIONED_UNCHANGED) answer.type = value_type(value->flags);
@@ -126,7 +124,7 @@ static void run_get(struct call *call)
     enum err found = call_get_any(call, request.key, &value);
     if (found == ERR_CORRUPT) return;
     struct collection *collection = NULL;
-    if (value.flags != TYPE_STRING && call->staged == NULL) {
+    if (value.flags != TYPE_STRING && call_has(call, MODE_COLLECTIONS)) {
         collection = call_open_value(call, request.key, &value);
         if (collection == NULL) return;
         if (!collection_exists(collection)) { /* its fields have expired */
@@ -177,7 +175,7 @@ static void run_put(struct call *call)
     struct versioned_request request;
     bool exists = true; /* without a leader a put does not read */
     if (!request_of(call, &request) || !value_fits(call, request.value.size)) return;
-    if (call->staged == NULL && !may_write(call, &request, &exists)) return;
+    if (call_has(call, MODE_LEADERS) && !may_write(call, &request, &exists)) return;
     if (request.new_bucket.size > 0 && !make_bucket(call, request.new_bucket)) return;
     int64_t expires_ms =
         request.ttl_ms == 0 ? 0 : node_now_ms(call->node) + (int64_t)request.ttl_ms;
@@ -185,7 +183,7 @@ static void run_put(struct call *call)
     call_notify(call, NOTIFY_STRING, "set", request.key);
     if (expires_ms != 0) call_notify(call, NOTIFY_GENERIC, "expire", request.key);
     struct value value = {0};
-    if (has_versions(call)) {
+    if (call_has(call, MODE_VERSIONS)) {
         /* it is pending, with the index of its entry as its version */
         enum err err = call_look(call, request.key, &value);
         ASSERT_IF(err == OK, value.version != 0);

@@ -183,6 +183,9 @@ void node_idle(struct node *node);
 
 /* The cluster has one member, this one: commands may touch several ranges at once. */
 bool node_alone(const struct node *node);
+enum { NODE_ALL_RANGES = 0xffff }; /* in the place of a range, for such a command */
+/* Identifies which keys of the bucket one command may use together. Work that spans turns starts over if it changes. */
+uint32_t node_bucket_layout(const struct node *node, uint16_t bucket);
 /* This node leads the range and may evaluate requests for it now. */
 bool node_serves(const struct node *node, uint16_t range);
 /* Of the range's replica here; 0: there is none. */
@@ -202,11 +205,9 @@ uint16_t node_leader_elsewhere(struct node *node, uint16_t range);
 
 /* What a reply waits for that wrote nothing: that this node led the range at this moment; with NODE_PENDING, that what
  * is proposed now is committed; and if it calls keys gone because they have expired, that this is so for the next
- * leader, too. 0: nothing (group of one, valid lease). */
+ * leader, too. 0: nothing (group of one, valid lease; NODE_ALL_RANGES on a node that is not alone). */
 enum node_view { NODE_COMMITTED, NODE_PENDING };
 ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view);
-/* The same for a command over several or all ranges, which only a node alone evaluates as a whole; 0 for others. */
-ticket_t node_alone_ticket(struct node *node, enum node_view view);
 
 /* ---- requests for any node's ranges ---- */
 
@@ -269,7 +270,7 @@ bool node_awaited(const struct node *node, uint64_t awaits);
 
 struct node_stay_terms {
     uint16_t bucket;
-    const struct bytes *keys; /* of the request's range, unless node_alone() */
+    const struct bytes *keys; /* of the request's range, except on a single node */
     uint32_t key_count;
     uint8_t type; /* that a key has when it is worth another evaluation; */
     bool notices_loss; /* or any change is, also one that leaves no such key */
@@ -614,7 +615,7 @@ bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* How many effects the open transaction has. */
 size_t node_txn_effects(const struct node *node);
-/* Removes all keys of a bucket, with parts and chores, in one range; range 0xffff: in all, only while node_alone(). */
+/* Removes all keys of a bucket, with parts and chores, in one range; or on a single node in NODE_ALL_RANGES. */
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
 /* How far the open transaction has come; its fields are the node's. Savepoints nest, and need not be given back. */
 struct node_savepoint {
@@ -631,7 +632,7 @@ void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint
  * it. False: none is open. */
 bool node_txn_follow(
     struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx);
-/* Proposes the effects; 0 if there were none. They must be of one range that this node serves, or node_alone(). */
+/* Proposes the effects; 0 if there were none. They must be of one range that this node serves, unless it is alone. */
 ticket_t node_txn_commit(struct node *node);
 /* Drops the effects since begin. */
 void node_txn_abort(struct node *node);

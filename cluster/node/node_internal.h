@@ -12,7 +12,6 @@
  * the file that it names, and read by others. */
 
 enum {
-    ALL_RANGES = 0xffff,
     INFORMED_MAX = 10, /* replicas of range 0: its voters and observers */
     NODE_NUMBERS_MAX = MEMBERS_NUMBER_MAX,
 };

@@ -60,8 +60,8 @@ struct stay {
     ticket_t ticket; /* of its first evaluation */
     uint64_t term;
     uint64_t named_ns; /* when its origin last spoke of it */
-    uint16_t bucket, bucket_range;
-    bool alone; /* its keys may be of several ranges */
+    uint16_t bucket;
+    uint32_t layout; /* node_bucket_layout() when it began */
     uint32_t place_count;
     struct queue_place places[];
 };

@@ -16,6 +16,11 @@ bool node_alone(const struct node *node)
     return node->membership.alone && !is_mistaken(node);
 }
 
+uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)
+{
+    return (uint32_t)node_alone(node) << 16 | node_bucket_range(node, bucket);
+}
+
 bool node_serves(const struct node *node, uint16_t range)
 {
     struct group *group = group_of(&node->host, range);

@@ -134,8 +134,7 @@ static struct stay *stay_new(struct node *node, const struct node_stay_terms *te
     struct stay *stay = calloc(1, sizeof *stay + count * sizeof(struct queue_place));
     if (stay == NULL) return NULL;
     stay->bucket = terms->bucket;
-    stay->bucket_range = node_bucket_range(node, terms->bucket);
-    stay->alone = node_alone(node);
+    stay->layout = node_bucket_layout(node, terms->bucket);
     stay->place_count = count;
     for (uint32_t i = 0; i < count; i++) {
         bool is_key = i < terms->key_count;
@@ -272,8 +271,7 @@ static bool is_in_place(const struct node *node, const struct stay *stay)
 {
     return node_bucket_state(node, stay->bucket, stay->item->generation) == NODE_BUCKET_THERE &&
         node_bucket_access(node, stay->bucket) == NODE_ACCESS_OPEN &&
-        node_bucket_range(node, stay->bucket) == stay->bucket_range &&
-        (!stay->alone || node_alone(node));
+        node_bucket_layout(node, stay->bucket) == stay->layout;
 }
 
 void stays_tick(struct node *node)

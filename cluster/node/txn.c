@@ -400,7 +400,7 @@ bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
 
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
 {
-    bool all = range == ALL_RANGES;
+    bool all = range == NODE_ALL_RANGES;
     uint32_t first = all ? 1 : range, last = all ? node->config.ranges : range;
     for (uint32_t id = first; id <= last; id++) {
         struct effect effect = {
@@ -650,7 +650,7 @@ static bool awaits_time(struct group *group)
     return true;
 }
 
-ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view)
+static ticket_t range_read_ticket(struct node *node, uint16_t range, enum node_view view)
 {
     struct group *group = group_of(&node->host, range);
     ASSERT(group != NULL);
@@ -675,7 +675,7 @@ ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view
     return group->turn_read;
 }
 
-ticket_t node_alone_ticket(struct node *node, enum node_view view)
+static ticket_t all_ranges_read_ticket(struct node *node, enum node_view view)
 {
     if (!node->membership.alone) return 0;
     bool untold = false;
@@ -686,6 +686,12 @@ ticket_t node_alone_ticket(struct node *node, enum node_view view)
     /* tickets of a lone node are done in order: all its ranges share one log */
     ticket_t last = node->host.tickets.base + node->host.tickets.ring.count - 1;
     return node_ticket(node, last) == TICKET_WAITING ? last : 0;
+}
+
+ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view)
+{
+    return range == NODE_ALL_RANGES ? all_ranges_read_ticket(node, view)
+                                    : range_read_ticket(node, range, view);
 }
 
 /* ---- expiry ---- */

@@ -121,7 +121,8 @@ bool bucket_wish_take(
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160])
 {
     uint32_t most = node_replicas(node);
-    bool directory = wish->settings.mode == BUCKET_DIRECTORY;
+    const struct mode *mode = mode_table[wish->settings.mode];
+    bool directory = mode_has(mode, MODE_LEASES);
     uint8_t policy = wish->settings.policy;
     ASSERT_IF(wish->settings.mode != BUCKET_LEADER, wish->mode);
     if (!wish->mode && wish->quota.given == 0) {
@@ -140,14 +141,15 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
         snprintf(text_out, 160, "protocol, policy and tree are for buckets of mode directory");
         return false;
     }
-    bool leads = wish->settings.mode == BUCKET_LEADER;
+    bool leads = mode_has(mode, MODE_TOGETHER);
     if (wish->settings.together && (!leads || node_level(node) < LEVEL_COLLECTIONS)) {
         snprintf(text_out, 160, "%s", leads ? TOGETHER_NEEDS_LEVEL : TOGETHER_NEEDS_LEADER);
         return false;
     }
     wish->settings.quota = wish->quota.quota;
-    if (quota_is_set(&wish->settings.quota) && (!leads || node_level(node) < LEVEL_USERS)) {
-        snprintf(text_out, 160, "%s", leads ? QUOTA_NEEDS_LEVEL : QUOTA_NEEDS_LEADER);
+    bool has_quotas = mode_has(mode, MODE_QUOTAS);
+    if (quota_is_set(&wish->settings.quota) && (!has_quotas || node_level(node) < LEVEL_USERS)) {
+        snprintf(text_out, 160, "%s", has_quotas ? QUOTA_NEEDS_LEVEL : QUOTA_NEEDS_LEADER);
         return false;
     }
     bool arvy = !wish->policy || policy >= DIRECTORY_RANDOM;
@@ -295,7 +297,7 @@ static void put_together(struct bucket_change *change, uint16_t id)
     const struct node *node = change->host->node;
     struct answer_failure refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
     change->together.bucket = id;
-    if (node_bucket_settings(node, id)->mode != BUCKET_LEADER)
+    if (!bucket_has(node, id, MODE_TOGETHER))
         refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
     else if (node_level(node) < LEVEL_COLLECTIONS)
         refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEVEL);
@@ -330,7 +332,7 @@ static void on_found(
         .ask = ask_held,
         .take = take_held,
         .done = on_searched};
-    if (own_concerns(change->host->node, id))
+    if (bucket_has(change->host->node, id, MODE_LEASES))
         change->searching = scatter_start(&change->scatter) == OK;
     if (change->searching || bucket_request_start(&change->request) == OK) return;
     refusal = answer_failure_of(ANSWER_FAILED, "out of memory");

@@ -392,8 +392,7 @@ static enum copy_state renew(struct catalog_copy *copy, struct copy_need *need)
 static enum copy_state need_lease(struct catalog_copy *copy, struct copy_need *need)
 {
     if (!copy->known || copy->lease_end_ns < need->since_ns) return renew(copy, need);
-    if (need->now_ns > copy->asked_ns + CATALOG_LEASE_NS / 2 && !copy->renewal.open &&
-        !node_alone(copy->host->node))
+    if (need->now_ns > copy->asked_ns + CATALOG_LEASE_NS / 2 && !copy->renewal.open)
         ask(copy, NULL, CATALOG_LOOK);
     return COPY_READY;
 }

@@ -4,9 +4,9 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/scatter.h"
 #include "cluster/op/tail.h"
 
@@ -547,7 +547,7 @@ struct changefeed *changefeed_open(
     static const struct waiter_kind waits = {.end = on_end, .wake = on_wake, .review = on_review};
     struct op_host *host = request->host;
     struct node *node = host->node;
-    if (own_concerns(node, request->bucket) || leaderless_concerns(node, request->bucket)) {
+    if (!bucket_has(node, request->bucket, MODE_CHANGEFEED)) {
         return refuse(NULL, ANSWER_NOT_IN_MODE,
             "only a bucket of mode leader has a log of its changes to watch", failure_out);
     }

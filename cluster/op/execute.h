@@ -17,18 +17,5 @@ bool execution_fail(struct node_execution *execution, enum answer_error error, c
 bool execution_refuse(struct node_execution *execution, enum err err);
 #define MALFORMED_TEXT "a request from another node cannot be understood"
 bool execution_malformed(struct node_execution *execution);
-/* In a bucket without leaders what was acknowledged may be with others, and is fetched first: what a majority has, or
- * whoever can be reached. False: *done_out says whether an error is answered, or it comes again. */
-bool execution_gather(
-    struct op_host *host, struct node_execution *execution, bool majority, bool *done_out);
-/* The same, until the range's keys of these buckets without leaders are deleted. `id` is of whoever wants that, and who
- * is told that it goes on comes again with it; `begun`: it was told FORWARD_CLEAR_BEGUN. */
-bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
-    bool begun, uint16_t first, uint16_t last, bool *done_out);
-/* The request has its last reply. Until then it may be evaluated again, and finds that the keys are deleted. */
-void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id);
-void clearings_turn(struct op_host *host);
-void clearings_close(struct op_host *host);
-extern struct module clear_module;
 
 #endif

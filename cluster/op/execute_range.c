@@ -1,16 +1,15 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/codec/glob.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/node/users.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/changes.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/fill.h"
 #include "cluster/op/key_counts.h"
-#include "cluster/op/own.h"
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
 
@@ -24,23 +23,6 @@ static bool fail_with(struct node_execution *execution, enum err err)
                            : "the keys cannot be read: %s",
         err_text(err));
     return execution_fail(execution, ANSWER_DAMAGED, text);
-}
-
-/* As node_walk() and node_count(), for the bucket's own kind of keys. */
-static enum err walk_range(struct op_host *host, uint16_t bucket, struct node_position *position,
-    uint64_t limit, bool *done_out,
-    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
-{
-    if (leaderless_concerns(host->node, bucket))
-        return leaderless_walk(host->leaderless, bucket, position, limit, done_out, each, ctx);
-    return node_walk(host->node, NODE_COMMITTED, bucket, position, limit, done_out, each, ctx);
-}
-
-static uint64_t count_range(struct op_host *host, uint16_t range, uint16_t bucket)
-{
-    return leaderless_concerns(host->node, bucket)
-        ? leaderless_count(host->leaderless, range, bucket)
-        : node_count(host->node, NODE_COMMITTED, range, bucket);
 }
 
 struct walk {
@@ -86,7 +68,8 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_read
     struct node_position position = {.only_range = execution->range};
     if (resume) position = node_position_behind(execution->range, after);
     bool done = false;
-    enum err err = walk_range(host, bucket, &position, limit, &done, visit_key, &walk);
+    const struct mode_store *store = mode_of(host->node, bucket)->store;
+    enum err err = store->walk(host, bucket, &position, limit, &done, visit_key, &walk);
     if (err == OK && keys.failed) err = ERR_NOMEM;
     if (err == OK) {
         struct buffer *reply = execution->reply;
@@ -124,7 +107,8 @@ static bool visit_random(void *ctx, struct bytes key, const struct value *value)
 static bool answer_random(struct op_host *host, uint16_t bucket, struct node_execution *execution)
 {
     struct buffer *reply = execution->reply;
-    uint64_t count = count_range(host, execution->range, bucket);
+    const struct mode_store *store = mode_of(host->node, bucket)->store;
+    uint64_t count = mode_count_keys(host, execution->range, bucket);
     if (count > RANDOM_STEPS_MAX) count = RANDOM_STEPS_MAX;
     codec_put_u8(reply, FORWARD_DONE);
     struct random random = {.reply = reply, .skip = op_random(host, count)};
@@ -132,8 +116,8 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
         struct node_position position = {.only_range = execution->range};
         bool done = false;
         while (!done && !random.found) {
-            enum err err =
-                walk_range(host, bucket, &position, RANDOM_STEPS_MAX, &done, visit_random, &random);
+            enum err err = store->walk(
+                host, bucket, &position, RANDOM_STEPS_MAX, &done, visit_random, &random);
             if (err != OK) return fail_with(execution, err);
         }
         random.skip = 0;
@@ -159,12 +143,12 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     uint32_t end = bucket == ALL_BUCKETS ? NODE_BUCKETS_MAX : (uint32_t)bucket + 1;
     node_txn_begin(node);
     bool all = bucket == ALL_BUCKETS, room = true;
-    if (node_level(node) >= LEVEL_PROGRAMS && !leaderless_concerns(node, bucket) &&
+    if (node_level(node) >= LEVEL_PROGRAMS && bucket_has(node, bucket, MODE_LEADERS) &&
         (all || !op_has_data(node, range, bucket)))
         room = changes_note_flush(node, range, all ? CHANGE_ALL_BUCKETS : bucket);
     room = room && (!all || fill_forget(host, range));
     for (uint32_t id = first; id < end && room; id++) {
-        if (all && own_concerns(node, (uint16_t)id)) continue;
+        if (all && !bucket_has(node, (uint16_t)id, MODE_LISTING)) continue;
         if (op_has_data(node, range, (uint16_t)id))
             room = fill_forget(host, range) && node_clear(node, (uint16_t)id, range);
     }
@@ -204,47 +188,6 @@ static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
     return true;
 }
 
-struct prefixed {
-    struct bytes prefix;
-    uint64_t left;
-    struct page *page;
-    bool ended, more;
-};
-
-static bool visit_prefixed(void *ctx, struct bytes key, const struct value *value)
-{
-    struct prefixed *visit = ctx;
-    ASSERT(!visit->ended && !visit->more);
-    if (bytes_compare(key, visit->prefix) < 0) return true;
-    visit->ended = !bytes_have_prefix(key, visit->prefix);
-    visit->more = !visit->ended && visit->left == 0;
-    if (visit->ended || visit->more) return false;
-    visit->left--;
-    return visit_entry(visit->page, key, value);
-}
-
-/* As node_page(). */
-static enum err page_without_leader(struct op_host *host, uint16_t range, uint16_t bucket,
-    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out, struct page *page)
-{
-    enum { AT_ONCE = 1000 };
-    struct prefixed visit = {.prefix = prefix, .left = limit, .page = page};
-    struct node_position position = {.only_range = range};
-    bool done = false;
-    if (after.at == NULL || bytes_compare(after, prefix) < 0) after = prefix;
-    /* the prefix itself may be a key */
-    bool from = after.at == prefix.at && prefix.size > 0;
-    size_t size = after.size - from;
-    position.range = after.size > 0 || after.at != NULL ? range : 0;
-    position.key_size = (uint16_t)size;
-    if (size > 0) memcpy(position.key, after.at, size);
-    while (!done && !visit.ended && !visit.more && !page->cut)
-        TRY(leaderless_walk(
-            host->leaderless, bucket, &position, AT_ONCE, &done, visit_prefixed, &visit));
-    *more_out = visit.more;
-    return OK;
-}
-
 static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
     struct node_execution *execution)
 {
@@ -259,12 +202,11 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     if (reader->failed || limit == 0) return execution_malformed(execution);
     if (!resume) after.at = NULL;
     bool more = false;
-    uint16_t stored =
-        (uint16_t)(bucket + (objects && bucket < NODE_BUCKETS_MAX ? NODE_HOME_BUCKETS : 0));
-    enum err err = leaderless_concerns(host->node, bucket)
-        ? page_without_leader(host, execution->range, bucket, prefix, after, limit, &more, &page)
-        : node_page(host->node, execution->range, stored, prefix, after, limit, &more, visit_entry,
-              &page);
+    const struct mode *mode = mode_of(host->node, bucket);
+    bool homes = objects && bucket < NODE_BUCKETS_MAX && mode_has(mode, MODE_LEADERS);
+    uint16_t stored = (uint16_t)(bucket + (homes ? NODE_HOME_BUCKETS : 0));
+    enum err err = mode->store->page(
+        host, execution->range, stored, prefix, after, limit, &more, visit_entry, &page);
     if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
     if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;
     ASSERT(page.count <= limit);
@@ -348,12 +290,42 @@ static bool answer_bucket(
     return true;
 }
 
+/* FLUSHDB and FLUSHALL: deletes the keys without leaders one by one, and then all others in one transaction. */
+static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
+    struct node_execution *execution)
+{
+    struct node *node = host->node;
+    bool all = bucket == ALL_BUCKETS, done;
+    const struct mode *mode = all ? mode_any_leaderless(node) : mode_of(node, bucket);
+    const struct mode_coordinator *coordinator = mode == NULL ? NULL : mode->coordinator;
+    /* an older version sends no id and would not ask again, so its FLUSHALL skips buckets without leaders */
+    uint64_t id = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+    uint64_t made = codec_at_end(reader) ? 0 : codec_get_u64(reader);
+    bool begun = !codec_at_end(reader) && codec_get_u8(reader) != 0;
+    begun = begun || execution->resent; /* the reply that said so may have been lost */
+    if (all && buckets_made(node) < made) return false;
+    if (!all && coordinator != NULL && id == 0) {
+        return execution_fail(execution, ANSWER_NOT_IN_MODE,
+            "a bucket without leaders cannot be emptied at once: drop it");
+    }
+    uint16_t first = all ? NODE_BUCKETS_NUMBERED : bucket;
+    uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
+    if (id != 0 && coordinator != NULL &&
+        !coordinator->clear(host, execution, id, begun, first, last, &done))
+        return done;
+    if (!answer_clear(host, bucket, execution)) return false;
+    if (coordinator != NULL) coordinator->cleared(host, execution, id);
+    if (host->quotas != NULL) quota_sweep(host);
+    if (execution->ticket == 0)
+        execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
+    return true;
+}
+
 bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec_reader *reader,
     struct node_execution *execution)
 {
     struct node *node = host->node;
     bool done = true;
-    uint64_t id = 0; /* of who clears */
     if (kind == FORWARD_BUCKET) return answer_bucket(host, reader, execution);
     uint16_t bucket = codec_get_u16(reader);
     if (reader->failed || (bucket >= NODE_BUCKETS_MAX && bucket != ALL_BUCKETS))
@@ -365,27 +337,11 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
     if (state == NODE_BUCKET_UNHEARD) return false;
     if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
     if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
-    if (kind == FORWARD_CLEAR && (leaderless_concerns(node, bucket) || bucket == ALL_BUCKETS)) {
-        /* nodes of older versions do not say who they are, and would not ask again: such buckets are left alone */
-        id = codec_at_end(reader) ? 0 : codec_get_u64(reader);
-        uint64_t made = codec_at_end(reader) ? 0 : codec_get_u64(reader);
-        bool begun = !codec_at_end(reader) && codec_get_u8(reader) != 0;
-        begun = begun || execution->resent; /* who said so may not have been heard */
-        bool all = bucket == ALL_BUCKETS;
-        if (all && buckets_made(node) < made) return false;
-        if (!all && id == 0) {
-            return execution_fail(execution, ANSWER_NOT_IN_MODE,
-                "a bucket without leaders cannot be emptied at once: drop it");
-        }
-        uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
-        if (id != 0 && leaderless_is_used(node) &&
-            !execution_clear(
-                host, execution, id, begun, all ? NODE_BUCKETS_NUMBERED : bucket, last, &done))
-            return done;
-    } else if (leaderless_concerns(node, bucket)) {
-        if (!execution_gather(host, execution, !leaderless_merges(node, bucket), &done))
-            return done;
-    }
+    if (kind == FORWARD_CLEAR) return clear_range(host, bucket, reader, execution);
+    const struct mode *mode = mode_of(node, bucket);
+    bool merges = mode_has(mode, MODE_MERGES);
+    if (mode->coordinator != NULL && !mode->coordinator->sync(host, execution, !merges, &done))
+        return done;
     switch (kind) {
     case FORWARD_COUNT:
         if (bucket == ALL_BUCKETS) {
@@ -393,18 +349,13 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
             break;
         }
         codec_put_u8(execution->reply, FORWARD_DONE);
-        codec_put_u64(execution->reply, count_range(host, execution->range, bucket));
+        codec_put_u64(execution->reply, mode_count_keys(host, execution->range, bucket));
         break;
     case FORWARD_KEYS:
         done = answer_keys(host, bucket, reader, execution);
         break;
     case FORWARD_RANDOM:
         done = answer_random(host, bucket, execution);
-        break;
-    case FORWARD_CLEAR:
-        done = answer_clear(host, bucket, execution);
-        if (done) execution_cleared(host, execution, id);
-        if (done && host->quotas != NULL) quota_sweep(host);
         break;
     case FORWARD_PAGE:
         done = answer_page(host, bucket, reader, execution);
@@ -413,10 +364,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         UNREACHABLE();
     }
     /* what merges is each copy's own */
-    bool copy = kind != FORWARD_CLEAR && leaderless_merges(node, bucket);
-    if (done && execution->ticket == 0 && !copy) {
-        execution->ticket = node_read_ticket(
-            node, execution->range, kind == FORWARD_CLEAR ? NODE_PENDING : NODE_COMMITTED);
-    }
+    if (done && !merges)
+        execution->ticket = node_read_ticket(node, execution->range, NODE_COMMITTED);
     return done;
 }

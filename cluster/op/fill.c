@@ -186,7 +186,7 @@ static enum err add_slotted(
     bool hidden = bucket >= NODE_BUCKETS_MAX, large = (value->flags & VALUE_LARGE) != 0;
     if ((hidden && key.size < VALUE_ID_SIZE) || (large && value->bytes.size < VALUE_ID_SIZE))
         return ERR_CORRUPT;
-    if (settings->mode != BUCKET_LEADER) return ERR_MISMATCH;
+    if (!bucket_has(node, bucket % NODE_BUCKETS_MAX, MODE_PAGES)) return ERR_MISMATCH;
     uint16_t range = node_bucket_range(node, bucket % NODE_BUCKETS_MAX);
     if (range == 0) {
         if (large && load_u16_be(value->bytes.at) != node_slot_of(node, bucket, key))
@@ -219,9 +219,9 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     uint16_t range = node_range_of(node, bucket, key);
     char number[24];
     struct value shown = *value;
+    const struct mode *mode = mode_of(node, bucket);
     ASSERT(fill->step == 0);
-    if (key.size > (own_concerns(node, bucket) ? KEY_SIZE_SHORT : node_key_max(node)))
-        return ERR_UNSUPPORTED;
+    if (key.size > mode->key_max || key.size > node_key_max(node)) return ERR_UNSUPPORTED;
     if (bucket == ONCE_BUCKET) return add_client(fill, key, value);
     if (bucket == JOB_WAITING_BUCKET) return add_job(fill, key, value);
     bool slotted = node_is_of_collections(bucket),
@@ -232,9 +232,9 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     fill->found.keys += !slotted;
     if (slotted || (value->flags & VALUE_LARGE) != 0) return add_slotted(fill, bucket, key, value);
     if (typed)
-        return leaderless_concerns(node, bucket) ? ERR_MISMATCH
-                                                 : add(fill, range, bucket, key, value);
-    if (leaderless_concerns(node, bucket)) {
+        return mode_has(mode, MODE_COLLECTIONS) ? add(fill, range, bucket, key, value)
+                                                : ERR_MISMATCH;
+    if (!mode_has(mode, MODE_LEADERS)) {
         fill->parts[range].records = true;
         fill->bytes += key.size + value->bytes.size;
         return fill_records_add(&fill->records, bucket, key, value);

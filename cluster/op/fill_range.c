@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/evict.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/module.h"
 #include "cluster/call/watch.h"
 #include "cluster/collection/collection.h"
@@ -127,10 +128,8 @@ static bool has_keys(const struct filling *filling)
     /* also buckets whose names this node has not heard of yet */
     uint16_t range = filling->execution->range;
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX; bucket++) {
-        uint64_t keys = leaderless_concerns(node, bucket)
-            ? leaderless_count(filling->host->leaderless, range, bucket)
-            : node_count(node, NODE_PENDING, range, bucket);
-        if (keys > 0) return true;
+        if (mode_of(node, bucket)->store->count(filling->host, NODE_PENDING, range, bucket) > 0)
+            return true;
     }
     return false;
 }
@@ -318,7 +317,8 @@ static enum taken take_entries(
         bool expires = entry.expires_ms != 0 && bucket < NODE_BUCKETS_DUE && !stays;
         if (removal == OK || (expires && entry.expires_ms <= node_now_ms(host->node))) {
             say(fates, i, FILL_EXPIRED);
-        } else if (own_concerns(host->node, bucket) && is_used(host, bucket, entry.key)) {
+        } else if (bucket_has(host->node, bucket, MODE_LEASES) &&
+            is_used(host, bucket, entry.key)) {
             say(fates, i, FILL_ELSEWHERE);
         } else if (filling->step == FILL_CHECK) {
             if (!check_entry(filling, bucket, &entry, i, fates)) return TAKEN_DAMAGED;
@@ -470,7 +470,8 @@ static bool fill_execute(
     bool counts = filling.step == FILL_LOOK || filling.step == FILL_BEGIN;
     bool done;
     if (counts && !node_counted(host->node)) return false;
-    if (counts && leaderless_is_used(host->node) && !execution_gather(host, execution, true, &done))
+    const struct mode *leaderless = counts ? mode_any_leaderless(host->node) : NULL;
+    if (leaderless != NULL && !leaderless->coordinator->sync(host, execution, true, &done))
         return done;
     if (read_record(&filling) != OK)
         return execution_fail(

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 
 enum { IN_FLIGHT_MAX = 256 };
 
@@ -38,7 +39,7 @@ enum err fill_records_add(
         return ERR_NOMEM;
     }
     *record = (struct fill_record){.records = records, .bucket = bucket, .value = *value};
-    record->gossips = node_bucket_settings(node, bucket)->mode == BUCKET_GOSSIP;
+    record->gossips = bucket_has(node, bucket, MODE_MERGES);
     if (key.size > 0) memcpy(record->at, key.at, key.size);
     if (size > 0) memcpy(record->at + key.size, value->bytes.at, size);
     record->key = bytes_of(record->at, key.size);

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/node/quota.h"
 #include "cluster/op/job.h"
@@ -282,7 +283,7 @@ void job_run_submit(struct call *call)
 {
     struct job_work work;
     uint16_t range;
-    if (call->place != 0) {
+    if (!call_has(call, MODE_JOBS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "jobs cannot be submitted in a directory bucket; use JOB RUN");
         return;

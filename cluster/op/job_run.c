@@ -307,8 +307,8 @@ static uint16_t range_of(const struct call *call, struct bytes key)
 
 static void count(const struct call *call, const struct job_work *work)
 {
-    bool led = node_alone(call->node) || work->input.key_count == 0 ||
-        node_serves(call->node, range_of(call, work->input.keys[0]));
+    bool led =
+        work->input.key_count == 0 || node_serves(call->node, range_of(call, work->input.keys[0]));
     *(led ? &call->host->jobs_run : &call->host->jobs_run_on_copies) += 1;
 }
 

@@ -6,9 +6,7 @@
 #include "base/check.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/sight.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/bucket_request.h"
-#include "cluster/op/own.h"
 #include "cluster/op/scatter.h"
 
 /* DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB and FLUSHALL of a cluster.
@@ -404,9 +402,9 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .last = last,
         .writes = command->work == WORK_CLEAR,
         .once = command->work == WORK_CLEAR,
-        .begins = command->work == WORK_CLEAR && leaderless_is_used(command->waiter.host->node),
-        .copies = command->work != WORK_CLEAR &&
-            leaderless_merges(command->waiter.host->node, command->bucket),
+        .begins =
+            command->work == WORK_CLEAR && mode_any_leaderless(command->waiter.host->node) != NULL,
+        .mode = mode_of(command->waiter.host->node, command->bucket),
         .repeated = command->pattern.size,
         .wanted = adds_up(command) ? is_own : NULL,
         .ask = ask,
@@ -508,7 +506,7 @@ static void on_buckets_known(
 void keyspace_clear(struct call *call)
 {
     bool all = command_has(call->command, COMMAND_ALL_BUCKETS);
-    if (!all && leaderless_concerns(call->node, call->bucket) &&
+    if (!all && !bucket_has(call->node, call->bucket, MODE_LEADERS) &&
         node_level(call->node) < LEVEL_CLEAR) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a bucket without leaders cannot be emptied until all nodes run the "
@@ -518,7 +516,7 @@ void keyspace_clear(struct call *call)
     struct keyspace_command *command = command_new(call, WORK_CLEAR, bytes_of_text(""));
     if (command == NULL) return;
     command->id = 1 + op_random(call->host, UINT64_MAX - 1);
-    if (!all || node_alone(call->node)) {
+    if (!all) {
         ask_all(call, command);
         return;
     }

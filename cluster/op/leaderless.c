@@ -317,7 +317,8 @@ bool leaderless_command_joins(const struct call *call)
 enum answer_error leaderless_command_start(struct call *call, const char **text_out)
 {
     struct op_client *client = call->client;
-    ASSERT(leaderless_concerns(call->node, call->bucket) && call->bucket == call->client->bucket);
+    ASSERT(!bucket_has(call->node, call->bucket, MODE_LEADERS) &&
+        call->bucket == call->client->bucket);
     enum answer_error error = refusal_of(call, text_out);
     if (error != ANSWER_SOUND) return error;
     struct leaderless_command *command =
@@ -349,13 +350,3 @@ enum answer_error leaderless_command_start(struct call *call, const char **text_
     }
     return ANSWER_SOUND;
 }
-
-/* ---- the rows of the modes ---- */
-
-static const struct mode_coordinator coordinator = {
-    .start = leaderless_command_start, .may_join = leaderless_command_joins};
-
-const struct mode mode_quorum = {
-    .id = BUCKET_QUORUM, .features = MODE_LISTING, .coordinator = &coordinator};
-const struct mode mode_gossip = {
-    .id = BUCKET_GOSSIP, .features = MODE_LISTING | MODE_MERGES, .coordinator = &coordinator};

@@ -21,4 +21,13 @@ bool leaderless_command_joins(const struct call *call);
 
 extern struct module leaderless_module;
 
+/* ---- cluster/op/clear.c: clear() and cleared() of struct mode_coordinator, and the module that drives them ---- */
+
+bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
+    bool begun, uint16_t first, uint16_t last, bool *done_out);
+void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id);
+void clearings_turn(struct op_host *host);
+void clearings_close(struct op_host *host);
+extern struct module clear_module;
+
 #endif

@@ -228,6 +228,50 @@ enum own_entry own_enter(struct op_host *host, const struct own_use *use,
     return state == OWN_HERE ? OWN_ENTERS : OWN_REFUSED;
 }
 
+/* ---- writing keys ---- */
+
+/* Notes a put at the vertex `place`. ERR_TOO_LARGE, ERR_FULL: the value could not travel with the right, because of its
+ * size, or because too many keys share their hash tag. */
+static enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, struct bytes key,
+    size_t size, int64_t expires_ms)
+{
+    struct own_object object;
+    bool shared = own_object_of(bucket, key, &object) && !bytes_equal(object.tag, key);
+    if (size > (shared ? OWN_SHARED_VALUE_MAX : OWN_VALUE_MAX)) return ERR_TOO_LARGE;
+    if (shared) TRY(own_note_key(host->own, place, &object, key));
+    return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
+}
+
+static uint8_t *put_owned(struct call *call, struct bytes key, const struct value *value)
+{
+    enum err err =
+        own_puts(call->host, call->place, call->bucket, key, value->bytes.size, value->expires_ms);
+    if (err == OK) return call_put_in_range(call, key, value);
+    call->abort = true;
+    if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_TOO_MANY_KEYS,
+            "no more than %d keys of a directory bucket can share a hash tag", (int)OWN_KEYS_MAX);
+    } else if (err == ERR_TOO_LARGE) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "string exceeds maximum allowed size (%d bytes in a directory bucket, "
+            "64 KiB with a hash tag)",
+            (int)OWN_VALUE_MAX);
+    } else {
+        call_refuse_no_room(call, err);
+    }
+    return NULL;
+}
+
+static bool delete_owned(struct call *call, struct bytes key)
+{
+    struct own_object object;
+    (void)own_object_of(call->bucket, key, &object);
+    if (!call_delete_in_range(call, key)) return false;
+    if (own_note_end(op_own(call->host), call->place, &object, 0) == OK) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
 /* ---- the row of the mode ---- */
 
 static struct own_object object_of(const struct key_lease *lease)
@@ -313,5 +357,9 @@ static const struct mode_leases leases = {
 const struct mode mode_directory = {
     .id = BUCKET_DIRECTORY,
     .features = MODE_LEADERS | MODE_COLLECTIONS | MODE_LEASES,
+    .key_max = KEY_SIZE_SHORT,
+    .put = put_owned,
+    .remove = delete_owned,
+    .store = &mode_raft_store,
     .leases = &leases,
 };

@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
-#include "cluster/op/leaderless.h"
 
 /* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged.
  *
@@ -234,7 +233,8 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     static const struct waiter_kind waits = {.wake = on_turn};
     bool sifted = is_sifted(request);
     struct node *node = request->host->node;
-    bool walks = node_alone(node) && !leaderless_concerns(node, request->bucket);
+    const struct mode *mode = mode_of(node, request->bucket);
+    bool walks = node_alone(node) && mode_has(mode, MODE_LEADERS);
     struct range_run run = scatter_ranges(node, request->bucket);
     uint32_t ranges = sifted ? 1 : (walks ? 0 : run.last - run.first + 1u);
     ASSERT(request->prefix.size <= KEY_SIZE_MAX && request->after.size <= KEY_SIZE_MAX);
@@ -260,7 +260,7 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     page->scatter = (struct scatter){.host = request->host,
         .first = run.first,
         .last = run.last,
-        .copies = leaderless_merges(node, request->bucket),
+        .mode = mode,
         .ask = ask,
         .take = take,
         .done = done};

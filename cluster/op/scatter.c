@@ -1,7 +1,6 @@
 #include "cluster/op/scatter.h"
 
 #include "base/check.h"
-#include "cluster/leaderless/leaderless.h"
 
 static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
 
@@ -16,6 +15,13 @@ static void note_failure(
     scatter->failed = true;
 }
 
+static bool reads_own_copy(const struct scatter *scatter, uint16_t range)
+{
+    const struct mode *mode = scatter->mode;
+    return mode != NULL && mode_has(mode, MODE_MERGES) && !scatter->writes &&
+        mode->coordinator->has_caught_up(scatter->host, range);
+}
+
 static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
 {
     struct op_host *host = scatter->host;
@@ -26,8 +32,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
         .ctx = slot,
         .read_only = !scatter->writes,
         .once = scatter->once,
-        .copy = scatter->copies && op_leaderless(host) != NULL &&
-            leaderless_has_met(host->leaderless, slot->range),
+        .copy = reads_own_copy(scatter, slot->range),
         .generations_old = node_bucket_generation(host->node) - scatter->generation};
     enum err err = op_request(host, &slot->request, slot->range, &body);
     slot->active = err == OK;

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_SCATTER_H
 #define CLUSTER_OP_SCATTER_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/mode.h"
 #include "cluster/codec/wire.h"
 
 /* What concerns all ranges of a cluster: each is asked where it is led, a number of them at a time, and the
@@ -27,7 +27,8 @@ struct scatter {
     bool writes;
     bool once; /* as node_request has it */
     bool begins; /* who has not done it may have done a part */
-    bool copies; /* this node's own copies will do, where they are not new */
+    /* Of the bucket, or NULL. With MODE_MERGES a read asks this node's own replicas, once they have caught up. */
+    const struct mode *mode;
     size_t repeated; /* bytes copied into each request; more means fewer requests at a time */
     /* Whether a range is asked at all; NULL: each is. One at least. */
     bool (*wanted)(const struct scatter *scatter, uint16_t range);

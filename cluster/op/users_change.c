@@ -120,7 +120,6 @@ static void on_stored(struct node_request *request, enum node_outcome outcome, s
         if (!reader.failed &&
             buffer_append(&change->counts, reader.rest.at, reader.rest.size) == OK &&
             users_spread(host, &change->spreading) == OK) {
-            if (node_alone(host->node)) return;
             struct buffer body = {0};
             put_head(&body, USERS_SEAL);
             (void)send(change, &body, false, on_sealed);

@@ -15,7 +15,7 @@ struct watching {
     struct waiter waiter;
     struct slices keys;
     uint16_t range; /* 0: the node is alone */
-    uint16_t together; /* node_bucket_range() */
+    uint32_t layout; /* node_bucket_layout() */
     uint64_t term;
     uint32_t watched; /* at the front of the client's list */
     bool failed; /* these are being forgotten again */
@@ -34,10 +34,10 @@ static bool still_leads(const struct watching *watching)
     const struct op_client *client = watching->waiter.client;
     struct node *node = client->host->node;
     if (node_bucket_state(node, client->bucket, client->generation) != NODE_BUCKET_THERE ||
-        node_bucket_range(node, client->bucket) != watching->together)
+        node_bucket_layout(node, client->bucket) != watching->layout)
         return false;
-    if (watching->range == 0) return node_alone(node);
-    return node_serves(node, watching->range) && term_of(watching) == watching->term;
+    return watching->range == 0 ||
+        (node_serves(node, watching->range) && term_of(watching) == watching->term);
 }
 
 static void take_slice(struct watching *watching)
@@ -110,7 +110,7 @@ void watch_in_slices(struct call *call)
         return;
     }
     watching->range = call->range;
-    watching->together = node_bucket_range(call->node, call->bucket);
+    watching->layout = node_bucket_layout(call->node, call->bucket);
     watching->term = term_of(watching);
     take_slice(watching);
     slices_go_on(&watching->waiter);

@@ -1,8 +1,8 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "cluster/call/mode.h"
 #include "cluster/codec/versioned.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/once.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
@@ -57,10 +57,11 @@ bool request_has_bucket(struct request *request, bool *make_out)
     if (err == OK) return true;
     if (err == ERR_INVALID) {
         request->outcome = outcome_bad_bucket();
-    } else if (node_alone(server->node) && make_out != NULL) {
-        *make_out = true;
-        return true;
     } else if (node_alone(server->node)) {
+        if (make_out != NULL) {
+            *make_out = true;
+            return true;
+        }
         request->outcome = outcome_no_bucket();
     } else {
         struct bucket_request *bucket = &request->bucket_request;
@@ -131,17 +132,16 @@ static bool submit_key(struct request *request)
     bool make = false;
     if (!read_key_request(request, &key)) return false;
     if (!request_has_bucket(request, key.method == VERSIONED_PUT ? &make : NULL)) return false;
+    const struct mode *mode = make ? mode_table[BUCKET_LEADER] : mode_of(node, request->bucket);
     /* a leader of an older version would not look at the fence there */
-    if (key.fence != 0 && (make || !own_concerns(node, request->bucket))) {
+    if (key.fence != 0 && !mode_has(mode, MODE_LEASES)) {
         request_fail(request, 400, "not_in_mode",
             "a fence is only for keys in a bucket of the mode directory");
         return false;
     }
-    enum bucket_mode mode =
-        make ? BUCKET_LEADER : node_bucket_settings(node, request->bucket)->mode;
-    if (request->head->client.size > 0 && mode != BUCKET_LEADER) {
+    if (request->head->client.size > 0 && !mode_has(mode, MODE_VERSIONS)) {
         request_fail(request, 400, "not_in_mode",
-            mode == BUCKET_DIRECTORY
+            mode_has(mode, MODE_LEASES)
                 ? "a directory bucket has no versions and no Duramen-Client: use the right to a "
                   "key (POST .../own/) instead"
                 : "Duramen-Client (exactly once) needs a leader: use a bucket of another mode");
@@ -501,7 +501,7 @@ static void write_listing(struct request *request)
     struct listing listing = {.json = json_begin_document(&request->value),
         .now_ms = node_now_ms(node),
         .names_only = lists_objects(request),
-        .merges = leaderless_merges(node, request->bucket)};
+        .merges = bucket_has(node, request->bucket, MODE_MERGES)};
     json_begin_array(&listing.json, "entries");
     enum err err = page_read(request->page, each_entry, &listing, &more);
     json_end(&listing.json);
@@ -552,7 +552,8 @@ void request_list_keys(struct request *request)
         return;
     }
     if (limit > PAGE_LIMIT_MAX) limit = PAGE_LIMIT_MAX;
-    if (own_concerns(request->http->server->node, request->bucket) != lists_objects(request)) {
+    if (bucket_has(request->http->server->node, request->bucket, MODE_LEASES) !=
+        lists_objects(request)) {
         request_fail(request, 400, "not_in_mode",
             lists_objects(request)
                 ? "only the keys of a directory bucket have owners: list this one's at .../kv"

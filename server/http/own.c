@@ -51,7 +51,7 @@ static void put_bucket(struct json_writer *json, struct request *request, uint16
     const struct bucket_settings *settings = node_bucket_settings(server->node, bucket);
     json_put_text(json, "name", node_bucket_name(server->node, bucket));
     json_put_text(json, "mode", bucket_mode_name(settings->mode));
-    if (settings->mode == BUCKET_DIRECTORY) put_kind(json, settings);
+    if (bucket_has(server->node, bucket, MODE_LEASES)) put_kind(json, settings);
     if (sight_has_all_keys(&sight)) report_bucket(server, bucket, json);
 }
 
@@ -67,7 +67,7 @@ static void on_all_heard(void *ctx, const struct answer_failure *failure)
 void request_list_buckets(struct request *request)
 {
     struct op_host *host = &request->http->server->op;
-    if (!request->bucket_known && !node_alone(host->node)) {
+    if (!request->bucket_known) {
         request->bucket_change = bucket_find_all(host, on_all_heard, request);
         if (request->bucket_change != NULL) return;
     }
@@ -250,7 +250,7 @@ void request_run_bucket(struct request *request)
 static bool find_object(struct request *request, struct own_object *object_out)
 {
     if (!request_has_bucket(request, NULL)) return false;
-    if (!own_concerns(request->http->server->node, request->bucket))
+    if (!bucket_has(request->http->server->node, request->bucket, MODE_LEASES))
         request->outcome = outcome_of(400, "not_in_mode",
             "keys can be owned only in a bucket that was made with the mode directory");
     else if (request->key_size > KEY_SIZE_SHORT)

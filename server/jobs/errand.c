@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/jobs/schedule.h"
@@ -247,10 +248,9 @@ bool errand_start(void *ctx, struct call *call)
 {
     struct server *server = ctx;
     struct op_client *client = call->client;
-    const struct bucket_settings *bucket = node_bucket_settings(server->node, call->bucket);
     struct job_input input;
     if (!job_input_of(call, &input)) return false;
-    if (bucket == NULL || bucket->mode != BUCKET_LEADER) {
+    if (!bucket_has(server->node, call->bucket, MODE_JOBS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "an executable can run only in a bucket of mode leader");
         return false;

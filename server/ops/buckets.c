@@ -1,4 +1,5 @@
 #include "base/json_writer.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/op/together.h"
 #include "server/ops/report_internal.h"
@@ -72,7 +73,6 @@ static void report_quota(const struct quota_figures *figures, struct json_writer
 
 void report_bucket(struct server *server, uint16_t bucket, struct json_writer *json)
 {
-    const struct bucket_settings *settings = node_bucket_settings(server->node, bucket);
     struct node_busy busy = node_busy(server->node, bucket);
     struct quota_figures figures = quota_figures(&server->op, bucket);
     report_count_keys(server);
@@ -89,7 +89,7 @@ void report_bucket(struct server *server, uint16_t bucket, struct json_writer *j
         json_put_uint(json, "range", range);
         json_put_text(json, "cost", TOGETHER_COST);
     }
-    if (settings == NULL || settings->mode != BUCKET_GOSSIP) return;
+    if (!bucket_has(server->node, bucket, MODE_MERGES)) return;
     uint64_t hints = node_hints(server->node);
     json_put_uint(json, "hints", hints);
     json_put_bool(json, "replicas_differ", hints > 0);

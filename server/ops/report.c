@@ -14,6 +14,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "cluster/call/mode.h"
 #include "cluster/node/survey.h"
 #include "cluster/op/job.h"
 #include "server/ops/report_internal.h"
@@ -146,7 +147,7 @@ void report_count_keys(struct server *server)
     if (cache->buckets > NODE_BUCKETS_MAX) cache->buckets = NODE_BUCKETS_MAX;
     cache->parts = cache->chores = 0;
     for (uint32_t i = 0; i < cache->buckets; i++) {
-        cache->keys[i] = op_count_keys(&server->op, (uint16_t)i);
+        cache->keys[i] = mode_count_keys(&server->op, 0, (uint16_t)i);
         cache->parts +=
             node_count(server->node, NODE_COMMITTED, 0, (uint16_t)(NODE_PART_BUCKETS + i));
         cache->chores +=
@@ -194,11 +195,9 @@ const char *report_unready(struct server *server, bool for_writes)
         return "the disk is full: writes are refused until keys are deleted or there is room on it";
     if (stats.damaged > 0)
         return "stored values failed their checksum: see the log, and check the disk";
-    if (!node_alone(server->node)) {
-        for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
-            if (node_range_leader(server->node, (uint16_t)id) == 0)
-                return "at least one range has no known leader";
-        }
+    for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
+        if (node_range_leader(server->node, (uint16_t)id) == 0)
+            return "at least one range has no known leader";
     }
     return NULL;
 }

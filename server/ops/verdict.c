@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
 #include "cluster/node/survey.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
@@ -416,13 +417,8 @@ struct verdict_moves verdict_moves(const struct server *server)
 static uint64_t keys_here(struct server *server, uint16_t range)
 {
     uint64_t keys = 0;
-    for (uint32_t i = 0; i < node_bucket_count(server->node) && i < NODE_BUCKETS_MAX; i++) {
-        if (!leaderless_concerns(server->node, (uint16_t)i)) {
-            keys += node_count(server->node, NODE_COMMITTED, range, (uint16_t)i);
-        } else if (op_leaderless(&server->op)) {
-            keys += leaderless_count(server->op.leaderless, range, (uint16_t)i);
-        }
-    }
+    for (uint32_t i = 0; i < node_bucket_count(server->node) && i < NODE_BUCKETS_MAX; i++)
+        keys += mode_count_keys(&server->op, range, (uint16_t)i);
     return keys;
 }
 
@@ -434,7 +430,7 @@ bool verdict_cluster_keys(struct server *server, uint64_t *keys_out)
     for (uint32_t id = 1; id <= node_ranges(node); id++) {
         struct survey_range range;
         survey_range(node, (uint16_t)id, &range);
-        if ((range.current || node_alone(node)) && exact) {
+        if (range.current && exact) {
             keys += keys_here(server, (uint16_t)id);
         } else if (range.counted) {
             keys += range.keys;

@@ -1,3 +1,4 @@
+#include "cluster/call/mode.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/page.h"
@@ -125,7 +126,7 @@ static bool may_list(struct call *call, const struct page_request *request)
         answer_error(&call->answer, ANSWER_FORBIDDEN, "this needs the right to the 'scan' command");
     } else if (request->prefix.size > most || request->after.size > most) {
         answer_error(&call->answer, ANSWER_WRONG, "prefix or key is longer than %zu bytes", most);
-    } else if (has_bucket(call) && own_concerns(call->node, request->bucket)) {
+    } else if (has_bucket(call) && !bucket_has(call->node, request->bucket, MODE_LISTING)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "the keys of a directory bucket move between ranges: there is no list of them");
     }

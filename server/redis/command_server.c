@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/call/messages.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/users.h"
 #include "cluster/codec/glob.h"
@@ -244,8 +245,7 @@ static const char *quota_refusal_of(struct call *call, const char *name, struct 
     if (node_bucket_state(call->node, call->bucket, call->client->generation) != NODE_BUCKET_THERE)
         return BUCKET_GONE_TEXT;
     if (!may_set_quota(call)) return "this user has no permissions to BUCKET SET this bucket";
-    if (node_bucket_settings(call->node, call->bucket)->mode != BUCKET_LEADER)
-        return QUOTA_NEEDS_LEADER;
+    if (!bucket_has(call->node, call->bucket, MODE_QUOTAS)) return QUOTA_NEEDS_LEADER;
     return node_level(call->node) < LEVEL_USERS ? QUOTA_NEEDS_LEVEL : NULL;
 }
 

@@ -1,5 +1,5 @@
+#include "cluster/call/mode.h"
 #include "cluster/call/waiter.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/tail.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
@@ -121,7 +121,7 @@ static bool is_possible(struct call *call)
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_PROGRAMS) {
         (void)fail(call, "keys cannot be tracked until all nodes run the new version");
-    } else if (leaderless_concerns(call->node, call->client->bucket)) {
+    } else if (!bucket_has(call->node, call->client->bucket, MODE_LEADERS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a bucket without leaders has no log of its changes, so its keys cannot be tracked");
     }

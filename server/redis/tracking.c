@@ -4,10 +4,10 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 #include "cluster/codec/wire.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/op/scatter.h"
 #include "cluster/op/tail.h"
 
@@ -495,7 +495,7 @@ static void track_keys(
     struct tracker *tracker, const struct command *command, uint32_t argc, const struct bytes *argv)
 {
     const struct op_client *client = &tracker->session->client;
-    bool unknown = leaderless_concerns(client->host->node, client->bucket);
+    bool unknown = !bucket_has(client->host->node, client->bucket, MODE_LEADERS);
     struct key_list keys;
     if (!wants_keys(tracker) || (!unknown && (tracker->flags & TRACKER_BCAST) != 0) ||
         command_takes_names(command, argc, argv) || !command_keys(command, argc, argv, &keys))

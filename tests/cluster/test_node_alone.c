@@ -245,7 +245,7 @@ static ticket_t ask_range(struct node *node)
 
 static ticket_t ask_all(struct node *node)
 {
-    return node_alone_ticket(node, NODE_COMMITTED);
+    return node_read_ticket(node, NODE_ALL_RANGES, NODE_COMMITTED);
 }
 
 Test(node_time, a_key_that_was_called_gone_is_gone_after_a_restart)

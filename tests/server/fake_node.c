@@ -57,6 +57,11 @@ bool node_alone(const struct node *node)
     return node->alone;
 }
 
+uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)
+{
+    return (uint32_t)node_alone(node) << 16 | node_bucket_range(node, bucket);
+}
+
 bool node_serves(const struct node *node, uint16_t range)
 {
     return node->serves[range];
@@ -113,14 +118,10 @@ enum ticket_state node_ticket(const struct node *node, ticket_t ticket)
 
 ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view)
 {
-    (void)range;
-    (void)view;
-    node->read_tickets++;
-    return node->alone ? 0 : new_ticket(node);
-}
-
-ticket_t node_alone_ticket(struct node *node, enum node_view view)
-{
+    if (range != NODE_ALL_RANGES) {
+        node->read_tickets++;
+        return node->alone ? 0 : new_ticket(node);
+    }
     if (!node->alone || view == NODE_COMMITTED) return 0;
     ticket_t last = node->next_ticket - 1;
     return last > 0 && node->tickets[last] == TICKET_WAITING ? last : 0;
