@@ -37,7 +37,7 @@ layer(cluster_leaderless
 layer(cluster_quota SOURCES quota/ledger.c quota/heat.c USES cluster_codec cluster_map)
 layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pubsub/link.c USES cluster_codec)
 layer(cluster_call
-  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/mode.c call/waiter.c call/wait.c call/slices.c call/staged.c call/watch.c call/cursor.c
+  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/mode.c call/rpc.c call/waiter.c call/wait.c call/slices.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/large_copy.c call/encoding.c call/score.c
     call/sight.c call/messages.c call/outbox.c call/classes.c call/quota.c call/quota_book.c call/evict.c call/users.c
   USES cluster_quota cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)

@@ -37,8 +37,18 @@ void waiter_end(struct waiter *waiter)
     list_remove(&waiter->asleep);
     free(waiter->command);
     waiter->command = NULL;
+    if (waiter->rpc != NULL) rpc_cancel(waiter->rpc);
     if (kind->end != NULL) kind->end(waiter);
     if (waiter->allocated) free(waiter);
+}
+
+enum err waiter_rpc(
+    struct waiter *waiter, struct rpc *rpc, struct rpc_options options, struct buffer *body)
+{
+    ASSERT(waiter->kind != NULL && (waiter->rpc == NULL || waiter->rpc == rpc));
+    waiter->rpc = rpc;
+    options.ctx = waiter;
+    return rpc_start(rpc, waiter->host, options, body);
 }
 
 /* ---- timers ----
@@ -165,6 +175,7 @@ void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
     ASSERT(waiter->command != NULL && waiter->client->blocked);
     waiter->command->failure = *failure;
     waiter->kind = &aborted;
+    if (waiter->rpc != NULL) rpc_cancel(waiter->rpc);
     if (kind->end != NULL) kind->end(waiter);
     waiter_sleep(waiter, 0, AWAITS_NOTHING);
     waiter->host->wake(waiter->host->ctx);

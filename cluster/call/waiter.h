@@ -2,6 +2,7 @@
 #define CLUSTER_CALL_WAITER_H
 
 #include "cluster/call/call.h"
+#include "cluster/call/rpc.h"
 
 /* A waiter: the record of something that a client, or the node itself, waits for. A reply of another node, a right, a
  * job's end and news of a bucket are all waited for through one.
@@ -48,6 +49,7 @@ struct waiter {
     struct list_link of_host, of_client, asleep;
     uint64_t deadline_ns; /* while it sleeps */
     uint64_t awaits;
+    struct rpc *rpc; /* the last one of waiter_rpc(); NULL: none */
     struct waiting_command *command; /* NULL: not `is_long`, or not blocking its client yet */
     size_t answer_at; /* waiter_call()'s */
     bool allocated;
@@ -63,6 +65,10 @@ void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op
 void *waiter_new(
     const struct waiter_kind *kind, size_t size, struct op_host *host, struct op_client *client);
 void waiter_end(struct waiter *waiter);
+/* As rpc_start(), for an RPC in the waiter's own struct. The callback gets the waiter as `ctx`. The RPC is cancelled
+ * when the waiter ends. */
+enum err waiter_rpc(struct waiter *waiter, struct rpc *rpc, struct rpc_options options,
+    struct buffer *body) MUST_CHECK;
 /* Has kind->wake() called once: when the turn's time has reached the deadline, or `awaits` has happened. */
 void waiter_sleep(struct waiter *waiter, uint64_t deadline_ns, uint64_t awaits);
 

@@ -83,15 +83,14 @@ static void run_run(struct call *call)
  * asked again. */
 struct job_wait {
     struct waiter waiter;
-    struct node_request request;
-    bool asking;
+    struct rpc rpc;
     bool heard; /* that the job still waits */
     uint64_t until_ns;
     size_t id_size;
     uint8_t id[KEY_SIZE_SHORT];
 };
 
-static void on_end(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+static void on_end(void *ctx, struct rpc_reply *reply);
 
 static bool ask(struct job_wait *wait)
 {
@@ -100,10 +99,9 @@ static bool ask(struct job_wait *wait)
     struct buffer body = {0};
     /* at first to hear how it stands, however short the wait is */
     job_put_ask(&body, wait->heard ? JOB_ASK_END : JOB_ASK_STATE, id);
-    wait->request = (struct node_request){.done = on_end, .ctx = wait, .read_only = true};
-    wait->asking = op_request(host, &wait->request,
-                       node_range_of(host->node, JOB_WAITING_BUCKET, id), &body) == OK;
-    return wait->asking;
+    struct rpc_options options = {
+        .range = node_range_of(host->node, JOB_WAITING_BUCKET, id), .done = on_end};
+    return waiter_rpc(&wait->waiter, &wait->rpc, options, &body) == OK;
 }
 
 static void on_deadline(struct waiter *waiter)
@@ -114,21 +112,18 @@ static void on_deadline(struct waiter *waiter)
     waiter_finish(waiter);
 }
 
-static void on_end(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_end(void *ctx, struct rpc_reply *reply)
 {
-    struct job_wait *wait = request->ctx;
+    struct job_wait *wait = ctx;
     struct op_host *host = wait->waiter.host;
-    struct codec_reader reader = {.rest = reply};
-    wait->asking = false;
-    if (outcome == NODE_REPLIED && codec_get_u8(&reader) != FORWARD_DONE) {
-        struct answer_failure failure;
-        (void)forward_get_failure(&reader, &failure);
-        waiter_fail(&wait->waiter, &failure);
+    const struct answer_failure *failure = rpc_failure(reply);
+    if (failure != NULL && reply->outcome == NODE_REPLIED) {
+        waiter_fail(&wait->waiter, failure);
         return;
     }
-    struct bytes record = codec_get_text(&reader);
+    struct bytes record = codec_get_text(&reply->reader);
     wait->heard = true; /* or there is no leader, and may be one again before the wait is over */
-    if (outcome == NODE_REPLIED && record.size > 0) {
+    if (failure == NULL && record.size > 0) {
         struct answer answer = waiter_call(&wait->waiter).answer;
         if (job_end_is_open_to(wait->waiter.client, record)) {
             job_answer_end(&answer, record);
@@ -143,16 +138,10 @@ static void on_end(struct node_request *request, enum node_outcome outcome, stru
     }
 }
 
-static void wait_end(struct waiter *waiter)
-{
-    struct job_wait *wait = (struct job_wait *)waiter;
-    if (wait->asking) node_request_cancel(waiter->host->node, &wait->request);
-}
-
 static void run_wait(struct call *call)
 {
     enum { WAIT_MAX_MS = 24 * 3600 * 1000 };
-    static const struct waiter_kind waits = {.end = wait_end, .wake = on_deadline, .is_long = true};
+    static const struct waiter_kind waits = {.wake = on_deadline, .is_long = true};
     struct bytes id = call->argv[JOB_NAME];
     int64_t ms;
     if (!bytes_integer(call->argv[JOB_NAME + 1], &ms) || ms < 0 || ms > WAIT_MAX_MS) {

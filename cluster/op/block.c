@@ -27,10 +27,9 @@ struct blocks {
 
 struct block {
     struct waiter waiter;
-    struct node_request request;
+    struct rpc rpc;
     uint64_t began_ns;
     uint32_t argc;
-    bool active; /* the request is under way */
     bool waits; /* it has stayed, and was not ended */
     bool ended;
     enum block_end how;
@@ -127,22 +126,20 @@ static void stop_waiting(struct block *block)
 
 static void on_end(struct waiter *waiter)
 {
-    struct block *block = (struct block *)waiter;
-    stop_waiting(block);
-    if (block->active) node_request_cancel(waiter->host->node, &block->request);
+    stop_waiting((struct block *)waiter);
 }
 
 static size_t on_bytes(const struct waiter *waiter)
 {
     const struct block *block = (const struct block *)waiter;
     /* the leader has the body twice, and the keys once more */
-    return sizeof *block + 4 * block->request.body.capacity + (size_t)block->argc * KEY_BYTES;
+    return sizeof *block + 4 * block->rpc.request.body.capacity + (size_t)block->argc * KEY_BYTES;
 }
 
 /* Returns the head of its request, and *reader_out at the arguments. */
 static struct block_head head_of(const struct block *block, struct codec_reader *reader_out)
 {
-    *reader_out = (struct codec_reader){.rest = buffer_view(&block->request.body)};
+    *reader_out = (struct codec_reader){.rest = buffer_view(&block->rpc.request.body)};
     (void)rights_skip_user(&reader_out->rest);
     (void)forward_get_head(reader_out);
     return block_get_head(reader_out);
@@ -200,11 +197,13 @@ static bool is_null(const struct op_client *client, struct bytes reply)
     return is;
 }
 
-static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_done(void *ctx, struct rpc_reply *result)
 {
-    struct block *block = request->ctx;
+    struct block *block = ctx;
     struct op_client *client = block->waiter.client;
-    block->active = false;
+    const struct node_request *request = &block->rpc.request;
+    enum node_outcome outcome = result->outcome;
+    struct bytes reply = result->reader.rest;
     bool nothing = block->ended &&
         (outcome == NODE_REPLIED ? is_null(client, reply) : outcome == NODE_UNAVAILABLE);
     if (nothing && block->how == BLOCK_ABANDONED) {
@@ -222,9 +221,8 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     } else if (outcome == NODE_REPLIED) {
         forward_take_answer(&answer, reply);
     } else {
-        const char *text;
-        enum answer_error error = forward_outcome_error(outcome, !request->read_only, &text);
-        answer_error(&answer, error, "%s", text);
+        const struct answer_failure *failure = rpc_failure(result);
+        answer_error(&answer, failure->error, "%s", failure->text);
     }
     if (!nothing && !request->read_only) op_client_writes(client);
     if (nothing || outcome != NODE_REPLIED || request->sent_to != 0) {
@@ -253,11 +251,13 @@ static enum err send(const struct call *call, struct block *block)
     if (rights_travel_with(call->command)) rights_put_user(&body, call->client);
     put_body(&body, &head, call->argc, call->argv, pins);
     bool writes = command_has(call_fenced(call), COMMAND_WRITE);
-    block->request = (struct node_request){
-        .done = on_done, .stays = on_stays, .ctx = block, .read_only = !writes, .once = writes};
+    struct rpc_options options = {.range = range,
+        .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+        .done = on_done,
+        .stays = on_stays};
     block->began_ns = call->host->turn_ns(call->host->ctx);
     block->argc = call->argc;
-    return op_request(call->host, &block->request, range, &body);
+    return waiter_rpc(&block->waiter, &block->rpc, options, &body);
 }
 
 void block_start(struct call *call)
@@ -272,7 +272,7 @@ void block_start(struct call *call)
         enum err err =
             block == NULL || blocks_of(call->host) == NULL ? ERR_NOMEM : send(call, block);
         if (err == OK) {
-            block->active = client->blocked = true;
+            client->blocked = true;
             return;
         }
         if (block != NULL) waiter_end(&block->waiter);
@@ -297,7 +297,7 @@ bool block_end(struct op_client *client, enum block_end how)
     stop_waiting(block);
     block->ended = true;
     block->how = how;
-    node_request_end(client->host->node, &block->request);
+    node_request_end(client->host->node, &block->rpc.request);
     return true;
 }
 

@@ -209,7 +209,7 @@ static void on_changed(
 {
     struct bucket_change *change = change_of_request(request);
     (void)id;
-    ASSERT(!request->asking && change->scatter.running == 0);
+    ASSERT(!request->rpc.active && change->scatter.running == 0);
     if (failure == NULL || failure->error != ANSWER_WRONG) log_drop(change, failure == NULL);
     change->done(change->ctx, failure);
 }
@@ -385,7 +385,7 @@ void bucket_change_free(struct bucket_change *change)
     if (change == NULL) return;
     if (change->searching) scatter_cancel(&change->scatter);
     if (change->together.step != 0) scatter_cancel(&change->together.scatter);
-    if (change->request.asking) log_drop(change, false);
+    if (change->request.rpc.active) log_drop(change, false);
     bucket_request_cancel(&change->request);
     buffer_deinit(&change->held);
     free(change);

@@ -11,12 +11,6 @@ uint64_t buckets_made(const struct node *node)
     return (uint64_t)generation << 32 | heard;
 }
 
-static void fail_bucket(struct bucket_request *bucket, enum answer_error error, const char *text)
-{
-    struct answer_failure failure = answer_failure_of(error, text);
-    bucket->done(bucket, &failure, 0);
-}
-
 /* As this node knows it. */
 static uint16_t id_of(const struct bucket_request *bucket)
 {
@@ -42,7 +36,7 @@ static void on_news(struct waiter *waiter)
     struct op_host *host = waiter->host;
     uint16_t id = id_of(bucket);
     bool late = host->turn_ns(host->ctx) >= bucket->until_ns;
-    ASSERT(!bucket->asking);
+    ASSERT(!bucket->rpc.active);
     bool known = is_known(bucket, id, late);
     if (!known && !late) {
         waiter_sleep(waiter, bucket->until_ns, AWAITS_TABLE);
@@ -52,9 +46,10 @@ static void on_news(struct waiter *waiter)
     if (known) {
         bucket->done(bucket, NULL, id);
     } else {
-        fail_bucket(bucket, ANSWER_UNAVAILABLE,
+        struct answer_failure failure = answer_failure_of(ANSWER_UNAVAILABLE,
             bucket->all_made ? "this node has not heard of all buckets yet; nothing was changed"
                              : "this node has not heard of the bucket yet; select it again");
+        bucket->done(bucket, &failure, 0);
     }
 }
 
@@ -68,32 +63,28 @@ static void await_news(struct bucket_request *bucket)
     waiter_sleep(&bucket->waiter, 0, AWAITS_TABLE);
 }
 
-/* Notes what range 0 says of the bucket; false: it was refused. */
-static bool take_told(struct bucket_request *bucket, struct codec_reader *reader)
+/* Notes what range 0 says of the bucket. */
+static void take_told(struct bucket_request *bucket, struct codec_reader *reader)
 {
-    if (codec_get_u8(reader) != FORWARD_DONE) return false;
     bucket->told = codec_get_u16(reader);
     bucket->version = codec_at_end(reader) ? 0 : codec_get_u64(reader);
     bucket->made = codec_at_end(reader) ? 0 : codec_get_u64(reader);
     bucket->together = !codec_at_end(reader) && codec_get_u8(reader) != 0;
-    return true;
 }
 
-static void on_told(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_told(void *ctx, struct rpc_reply *reply)
 {
-    struct bucket_request *bucket = request->ctx;
-    struct codec_reader reader = {.rest = reply};
-    ASSERT(bucket->asking && bucket->what != BUCKET_FIND);
-    bucket->asking = false;
-    if (outcome != NODE_REPLIED || !take_told(bucket, &reader)) bucket->version = 0;
+    struct bucket_request *bucket = ctx;
+    ASSERT(bucket->what != BUCKET_FIND);
+    bucket->version = 0;
+    if (rpc_failure(reply) == NULL) take_told(bucket, &reply->reader);
     await_news(bucket);
 }
 
-static enum err send(struct bucket_request *bucket, enum bucket_ask what,
-    void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply))
+static enum err send(struct bucket_request *bucket, enum bucket_ask what, rpc_done *done)
 {
     struct buffer body = {0};
-    ASSERT(!bucket->asking && bucket->waiter.kind == NULL);
+    ASSERT(bucket->waiter.kind == NULL);
     forward_put_head(&body, FORWARD_BUCKET);
     codec_put_u8(&body, (uint8_t)what);
     codec_put_text(&body, bytes_of_text(bucket->name));
@@ -107,34 +98,28 @@ static enum err send(struct bucket_request *bucket, enum bucket_ask what,
         if (bucket->settings.together || limited) codec_put_u8(&body, bucket->settings.together);
         if (limited) codec_put_text(&body, bytes_of(quota, sizeof quota));
     }
-    bucket->request = (struct node_request){.done = done,
-        .ctx = bucket,
-        .read_only = bucket->what == BUCKET_FIND,
-        .once = what != BUCKET_FIND};
-    enum err err = op_request(bucket->host, &bucket->request, META_RANGE, &body);
-    bucket->asking = err == OK;
-    return err;
+    /* the FIND behind a change is not retried */
+    enum rpc_retry retry = what != BUCKET_FIND ? RPC_DEDUPLICATED
+        : bucket->what == BUCKET_FIND          ? RPC_IDEMPOTENT
+                                               : RPC_NO_RETRY;
+    return rpc_start(&bucket->rpc, bucket->host,
+        (struct rpc_options){.range = META_RANGE, .retry = retry, .done = done, .ctx = bucket},
+        &body);
 }
 
-static void on_bucket(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_bucket(void *ctx, struct rpc_reply *reply)
 {
-    struct bucket_request *bucket = request->ctx;
-    struct codec_reader reader = {.rest = reply};
-    struct answer_failure failure;
-    ASSERT(bucket->asking);
-    bucket->asking = false;
-    if (outcome == NODE_UNKNOWN) {
-        fail_bucket(bucket, ANSWER_UNKNOWN,
-            bucket->what == BUCKET_DROP
-                ? "the bucket may or may not have been dropped"
-                : "the bucket may or may not have been made; select it again");
-    } else if (outcome == NODE_UNAVAILABLE) {
-        fail_bucket(bucket, ANSWER_UNAVAILABLE,
-            "buckets cannot be changed: no majority can be reached; nothing was changed");
-    } else if (!take_told(bucket, &reader)) {
-        (void)forward_get_failure(&reader, &failure);
-        bucket->done(bucket, &failure, 0);
-    } else if (bucket->what == BUCKET_FIND && is_known(bucket, id_of(bucket), false)) {
+    struct bucket_request *bucket = ctx;
+    const struct answer_failure *failure = rpc_failure_saying(reply,
+        bucket->what == BUCKET_DROP ? "the bucket may or may not have been dropped"
+                                    : "the bucket may or may not have been made; select it again",
+        BUCKETS_UNAVAILABLE);
+    if (failure != NULL) {
+        bucket->done(bucket, failure, 0);
+        return;
+    }
+    take_told(bucket, &reply->reader);
+    if (bucket->what == BUCKET_FIND && is_known(bucket, id_of(bucket), false)) {
         bucket->done(bucket, NULL, bucket->told);
     } else if (bucket->told == BUCKET_ABSENT && bucket->version == 0) {
         bucket->done(bucket, NULL, BUCKET_ABSENT);
@@ -151,7 +136,6 @@ enum err bucket_request_start(struct bucket_request *bucket)
 
 void bucket_request_cancel(struct bucket_request *bucket)
 {
-    if (bucket->asking) node_request_cancel(bucket->host->node, &bucket->request);
-    bucket->asking = false;
+    rpc_cancel(&bucket->rpc);
     waiter_end(&bucket->waiter);
 }

@@ -13,6 +13,8 @@ enum bucket_ask { BUCKET_MAKE, BUCKET_FIND, BUCKET_CREATE, BUCKET_DROP };
 #define BUCKET_NOT_FOUND "there is no such bucket"
 #define BUCKET_EXISTS "there is a bucket of this name"
 #define BUCKET_NOT_THERE "there is no such bucket that could be dropped"
+#define BUCKETS_UNAVAILABLE                                                                        \
+    "buckets cannot be changed: no majority can be reached; nothing was changed"
 
 /* Rises with each bucket that is made, and is the same on all nodes that have heard of the same ones. The version of
  * the table will not do for who must not go on without them: a copy's is higher than that of what it was taken from. */
@@ -21,7 +23,7 @@ uint64_t buckets_made(const struct node *node);
 /* A bucket by its name, made if there is none, and known to this node when done() runs. Embedded. */
 struct bucket_request {
     struct waiter waiter; /* for news of the bucket */
-    struct node_request request;
+    struct rpc rpc;
     struct op_host *host;
     char name[NODE_BUCKET_NAME_MAX + 1];
     enum bucket_ask
@@ -30,7 +32,6 @@ struct bucket_request {
     bool all; /* this node is to know all that range 0 says, and not only of this bucket */
     bool all_made; /* BUCKET_FIND: it is only to know all buckets that were made */
     void (*done)(struct bucket_request *bucket, const struct answer_failure *failure, uint16_t id);
-    bool asking;
     uint16_t told; /* what range 0 has said, */
     uint64_t
         version; /* as of which version of the table; 0: a node of before, which does not say it */

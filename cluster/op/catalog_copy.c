@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/call/waiter.h"
-#include "cluster/op/forward.h"
 
 /* One question at a time is under way for each script, and one for the lease alone. Replies may overtake each other:
  * one to an earlier question than the last is taken only if it says the same. A node alone answers its questions at
@@ -55,7 +54,7 @@ struct catalog_copy {
 
 struct question {
     struct waiter waiter;
-    struct node_request request;
+    struct rpc rpc;
     struct catalog_copy *copy;
     struct entry *entry; /* NULL: it is for the lease */
     enum catalog_ask what;
@@ -273,14 +272,14 @@ static void fail(const struct question *question, enum answer_error error, const
     inquiry->answered_ns = op_clock_ns(question->copy->host);
 }
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_reply(void *ctx, struct rpc_reply *reply)
 {
-    struct question *question = request->ctx;
+    struct question *question = ctx;
     struct catalog_copy *copy = question->copy;
-    copy->unreachable = outcome != NODE_REPLIED;
+    copy->unreachable = reply->outcome != NODE_REPLIED;
     if (copy->unreachable) {
         fail(question, ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
-    } else if (!take_reply(question, reply) && question->entry != NULL) {
+    } else if (!take_reply(question, reply->reader.rest) && question->entry != NULL) {
         entry_free(copy, question->entry); /* who needs it asks anew */
     }
     waiter_end(&question->waiter);
@@ -289,9 +288,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
 
 static void question_end(struct waiter *waiter)
 {
-    struct question *question = (struct question *)waiter;
-    node_request_cancel(waiter->host->node, &question->request);
-    question->copy->unanswered--;
+    ((struct question *)waiter)->copy->unanswered--;
 }
 
 /* Opens the inquiry, and writes the request. */
@@ -343,11 +340,10 @@ static void ask(struct catalog_copy *copy, struct entry *entry, enum catalog_ask
         asked.waiter = question->waiter;
         *question = asked;
         /* adding a script twice does no harm */
-        question->request =
-            (struct node_request){.done = on_reply, .ctx = question, .read_only = true};
+        struct rpc_options options = {.range = CATALOG_RANGE, .done = on_reply};
         copy->unanswered++;
         copy->figures.questions++;
-        if (op_request(copy->host, &question->request, CATALOG_RANGE, &body) == OK) return;
+        if (waiter_rpc(&question->waiter, &question->rpc, options, &body) == OK) return;
         waiter_end(&question->waiter);
     }
     fail(&asked, ANSWER_FAILED, "out of memory");

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "cluster/call/mode.h"
+#include "cluster/call/rpc.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/scatter.h"
@@ -59,9 +60,9 @@ struct changefeed {
     size_t offset; /* so much of it, or of `reply`, is done */
     bool in_tail; /* no range is behind it */
 
-    struct node_request own; /* for a range that is behind */
+    struct rpc own; /* for a range that is behind */
     uint16_t own_range;
-    bool asks, asks_copy;
+    bool asks_copy;
     uint64_t paused_until_ns, failing_since_ns;
     struct buffer reply;
     struct changes_reply replied; /* from.index 0: there is none */
@@ -139,10 +140,10 @@ static bool take_now(
 
 static void cancel_own(struct changefeed *feed)
 {
-    if (feed->asks) node_request_cancel(feed->request.host->node, &feed->own);
+    rpc_cancel(&feed->own);
     buffer_deinit(&feed->reply);
     feed->replied = (struct changes_reply){0};
-    feed->asks = feed->asks_copy = feed->in_tail = false;
+    feed->asks_copy = feed->in_tail = false;
     feed->failing_since_ns = 0;
 }
 
@@ -208,15 +209,15 @@ static void note_failing(struct changefeed *feed)
     if (feed->failing_since_ns == 0) feed->failing_since_ns = now_of(feed);
 }
 
-static void on_own_reply(
-    struct node_request *request, enum node_outcome outcome, struct bytes bytes)
+static void on_own_reply(void *ctx, struct rpc_reply *result)
 {
-    struct changefeed *feed = CONTAINER_OF(request, struct changefeed, own);
+    struct changefeed *feed = ctx;
+    struct bytes bytes = result->reader.rest;
     uint32_t i = feed->own_range - feed->position.first;
     struct changes_reply reply;
     bool was_copy = feed->asks_copy;
-    feed->asks = false;
-    if (outcome != NODE_REPLIED || buffer_append(&feed->reply, bytes.at, bytes.size) != OK ||
+    if (result->outcome != NODE_REPLIED ||
+        buffer_append(&feed->reply, bytes.at, bytes.size) != OK ||
         !changes_get_done(buffer_view(&feed->reply), &reply) ||
         place_is_before(feed->position.places[i], reply.from)) {
         buffer_deinit(&feed->reply);
@@ -252,10 +253,9 @@ static void ask_own(struct changefeed *feed, uint16_t range)
             .values = true,
             .prefix = feed->request.prefix});
     feed->own_range = range;
-    feed->own =
-        (struct node_request){.done = on_own_reply, .read_only = true, .copy = feed->asks_copy};
-    feed->asks = op_request(host, &feed->own, range, &body) == OK;
-    if (!feed->asks) note_failing(feed);
+    struct rpc_options options = {
+        .range = range, .done = on_own_reply, .ctx = feed, .copy = feed->asks_copy};
+    if (rpc_start(&feed->own, host, options, &body) != OK) note_failing(feed);
     host->wake(host->ctx);
 }
 
@@ -351,7 +351,7 @@ static bool find(struct changefeed *feed, struct found *found)
             return true;
         cancel_own(feed);
     }
-    while (!feed->asks && now_of(feed) >= feed->paused_until_ns) {
+    while (!feed->own.active && now_of(feed) >= feed->paused_until_ns) {
         if (!feed->in_tail) {
             uint16_t range = feed->asks_copy ? feed->own_range : range_behind(feed);
             if (range != 0) {

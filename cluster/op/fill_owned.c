@@ -4,14 +4,14 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/rpc.h"
 #include "cluster/op/own.h"
 
 enum { IN_FLIGHT_MAX = 256, DIALECT = 2 };
 
 struct fill_owned_key {
     struct fill_owned *owned;
-    struct node_request request;
-    bool active;
+    struct rpc rpc;
     bool compared; /* its value is as it was put; now its expiry is asked for */
     uint8_t type;
     uint16_t bucket;
@@ -78,7 +78,7 @@ static void put_command(const struct fill_owned_key *key, struct buffer *body)
     }
 }
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+static void on_reply(void *ctx, struct rpc_reply *reply);
 
 static bool ask(struct fill_owned_key *key)
 {
@@ -89,10 +89,11 @@ static bool ask(struct fill_owned_key *key)
     struct buffer body = {0};
     if (own == NULL || !own_object_of(key->bucket, key->key, &object)) return false;
     put_command(key, &body);
-    key->request =
-        (struct node_request){.done = on_reply, .ctx = key, .read_only = key->owned->checks};
-    key->active = op_request(host, &key->request, own_vertex_of(own, &object), &body) == OK;
-    return key->active;
+    struct rpc_options options = {.range = own_vertex_of(own, &object),
+        .retry = key->owned->checks ? RPC_IDEMPOTENT : RPC_NO_RETRY,
+        .done = on_reply,
+        .ctx = key};
+    return rpc_start(&key->rpc, host, options, &body) == OK;
 }
 
 static void start_some(struct fill_owned *owned)
@@ -131,15 +132,14 @@ static void compare(struct fill_owned_key *key, const struct answer_piece *piece
     }
 }
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_reply(void *ctx, struct rpc_reply *reply)
 {
-    struct fill_owned_key *key = request->ctx;
+    struct fill_owned_key *key = ctx;
     struct fill_owned *owned = key->owned;
     struct answer_piece piece = {0};
     const struct answer_format *format = owned->host->format(DIALECT);
-    ASSERT(key->active && owned->running > 0);
-    key->active = false;
-    bool sense = outcome == NODE_REPLIED && format->take(&reply, &piece);
+    ASSERT(owned->running > 0);
+    bool sense = reply->outcome == NODE_REPLIED && format->take(&reply->reader.rest, &piece);
     if (!sense) {
         note_failure(key, ANSWER_UNAVAILABLE, bytes_of_text("the right to it cannot be had now"));
     } else if (piece.type == ANSWER_ERROR) {
@@ -149,7 +149,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     } else if (owned->checks) {
         compare(key, &piece);
     }
-    if (key->active) return;
+    if (key->rpc.active) return;
     owned->running--;
     start_some(owned);
     if (owned->running == 0) owned->done(owned);
@@ -166,7 +166,7 @@ void fill_owned_free(struct fill_owned *owned)
 {
     for (size_t i = 0; i < owned->all.count; i++) {
         struct fill_owned_key *key = owned->all.at[i];
-        if (key->active) node_request_cancel(owned->host->node, &key->request);
+        rpc_cancel(&key->rpc);
         free(key);
     }
     free(owned->all.at);

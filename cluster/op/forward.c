@@ -30,28 +30,6 @@ struct forwarded {
     struct buffer body;
 };
 
-enum answer_error forward_outcome_error(
-    enum node_outcome outcome, bool writes, const char **text_out)
-{
-    ASSERT(outcome != NODE_REPLIED);
-    if (outcome == NODE_UNKNOWN && writes) {
-        *text_out = "the outcome is not known: the write may or may not have been applied";
-        return ANSWER_UNKNOWN;
-    }
-    *text_out = "no majority of this range's replicas can be reached; nothing was changed";
-    return ANSWER_UNAVAILABLE;
-}
-
-enum answer_error forward_start_error(enum err err, const char **text_out)
-{
-    if (err == ERR_TOO_LARGE) {
-        *text_out = "the command is too large to be forwarded to another node; nothing was changed";
-        return ANSWER_TOO_LARGE;
-    }
-    *text_out = "out of memory";
-    return ANSWER_FAILED;
-}
-
 void forward_take_answer(struct answer *answer, struct bytes written)
 {
     if (answer->format->begins(written)) {

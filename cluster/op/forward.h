@@ -2,6 +2,7 @@
 #define CLUSTER_OP_FORWARD_H
 
 #include "cluster/call/call.h"
+#include "cluster/call/rpc.h"
 #include "cluster/codec/wire.h"
 
 /* Transactions whose range another node leads, and what answers from other nodes have in common.
@@ -18,9 +19,5 @@ void forward_watch(struct call *call);
 
 /* Gives an answer as another node has written it, or an error if it cannot be one. */
 void forward_take_answer(struct answer *answer, struct bytes written);
-/* The error of an outcome that is not NODE_REPLIED, or of a request that could not be started. */
-enum answer_error forward_outcome_error(
-    enum node_outcome outcome, bool writes, const char **text_out);
-enum answer_error forward_start_error(enum err err, const char **text_out);
 
 #endif

@@ -3,7 +3,6 @@
 #include "base/check.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/forward.h"
 #include "cluster/op/job.h"
 #include "cluster/op/pipeline.h"
 #include "cluster/op/rights.h"
@@ -17,8 +16,7 @@
 
 struct job_found {
     struct waiter waiter;
-    struct node_request request;
-    bool asked; /* the request is under way */
+    struct rpc rpc;
     bool known;
     struct answer_failure failure; /* if there is one */
     struct buffer text; /* with its name; empty: there is no such job */
@@ -59,21 +57,16 @@ bool job_get_text(struct bytes argument, struct bytes *name_out, struct bytes *t
 
 /* ---- asking ---- */
 
-static void on_text(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_text(void *ctx, struct rpc_reply *reply)
 {
-    struct job_found *found = request->ctx;
-    struct codec_reader reader = {.rest = reply};
-    const char *text;
-    ASSERT(found->asked && !found->known);
-    found->asked = false;
+    struct job_found *found = ctx;
+    const struct answer_failure *failure = rpc_failure(reply);
+    ASSERT(!found->known);
     found->known = true;
-    if (outcome != NODE_REPLIED) {
-        enum answer_error error = forward_outcome_error(outcome, false, &text);
-        found->failure = answer_failure_of(error, text);
-    } else if (codec_get_u8(&reader) != FORWARD_DONE) {
-        (void)forward_get_failure(&reader, &found->failure);
+    if (failure != NULL) {
+        found->failure = *failure;
     } else {
-        struct bytes with_name = codec_get_text(&reader);
+        struct bytes with_name = codec_get_text(&reply->reader);
         if (buffer_append(&found->text, with_name.at, with_name.size) != OK)
             found->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
     }
@@ -93,10 +86,9 @@ static bool ask(struct job_found *found, struct bytes name)
     struct buffer body = {0};
     ASSERT(!pipeline_defines(found->waiter.client));
     job_put_ask(&body, JOB_ASK_TEXT, name);
-    found->request = (struct node_request){.done = on_text, .ctx = found, .read_only = true};
-    found->asked = op_request(found->waiter.host, &found->request,
-                       node_range_of(node, JOB_TEXT_BUCKET, name), &body) == OK;
-    return found->asked;
+    struct rpc_options options = {
+        .range = node_range_of(node, JOB_TEXT_BUCKET, name), .done = on_text};
+    return waiter_rpc(&found->waiter, &found->rpc, options, &body) == OK;
 }
 
 /* Appends name and text, if there is such a job. */
@@ -188,7 +180,6 @@ static void look_whether_it_reads(struct job_found *found, struct call *call)
 static void found_end(struct waiter *waiter)
 {
     struct job_found *found = (struct job_found *)waiter;
-    if (found->asked) node_request_cancel(waiter->host->node, &found->request);
     buffer_deinit(&found->text);
     free(found->argv);
 }
@@ -223,7 +214,7 @@ enum job_search job_search(struct call *call, struct answer_failure *failure_out
     struct job_found *found = waiter_find(client, &waits);
     if (found == NULL) found = waiter_new(&waits, sizeof *found, call->host, client);
     if (found == NULL) return JOB_SEARCH_FAILED;
-    ASSERT(!found->asked);
+    ASSERT(!found->rpc.active);
     if (!found->known && pipeline_defines(client)) {
         pipeline_await(client);
         return JOB_SEARCH_ASKED;

@@ -9,8 +9,7 @@ struct own_request {
     struct waiter waiter; /* the node's: it may outlive its client */
     own_done *done;
     void *ctx;
-    struct node_request request;
-    bool active;
+    struct rpc rpc;
     bool queued; /* the vertex may have heard that it waits, and not that it does no longer */
     bool orphan; /* nobody waits for it: it ends by itself */
     enum own_ask what;
@@ -23,24 +22,23 @@ struct own_request {
     uint8_t tag[KEY_SIZE_SHORT];
 };
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+static void on_reply(void *ctx, struct rpc_reply *reply);
 
 static bool ask(struct own_request *own, enum own_ask what)
 {
     struct buffer body = {0};
-    ASSERT(!own->active && own->range != 0);
+    ASSERT(own->range != 0);
     own->what = what;
     own_put_ask(&body, what, &own->object);
     codec_put_u64(&body, own->id);
     if (what == OWN_ACQUIRE || what == OWN_RENEW) codec_put_u32(&body, own->ttl_ms);
     /* each of them may be evaluated twice */
-    own->request = (struct node_request){.done = on_reply,
-        .ctx = own,
-        .read_only = true,
+    struct rpc_options options = {.range = own->range,
+        .done = on_reply,
         .generations_old = node_bucket_generation(own->waiter.host->node) - own->generation};
-    own->active = op_request(own->waiter.host, &own->request, own->range, &body) == OK;
+    enum err err = waiter_rpc(&own->waiter, &own->rpc, options, &body);
     if (what == OWN_ACQUIRE) waiter_sleep(&own->waiter, own->until_ns, AWAITS_NOTHING);
-    return own->active;
+    return err == OK;
 }
 
 static void tell_failure(struct own_request *own, enum answer_error error, const char *text)
@@ -71,52 +69,38 @@ static void take(struct own_request *own, enum own_result result, uint64_t epoch
     }
 }
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_reply(void *ctx, struct rpc_reply *reply)
 {
-    struct own_request *own = request->ctx;
-    struct codec_reader reader = {.rest = reply};
-    struct answer_failure failure;
-    ASSERT(own->active);
-    own->active = false;
-    bool replied = outcome == NODE_REPLIED;
+    struct own_request *own = ctx;
     /* a vertex without a leader may have one again before the wait is over, or the right that nobody wants */
     bool goes_on = own->orphan || own->what == OWN_ACQUIRE;
-    if (!replied && goes_on && !is_late(own) && ask(own, own->what)) return;
-    if (replied && codec_get_u8(&reader) == FORWARD_DONE) {
-        enum own_result result = (enum own_result)codec_get_u8(&reader);
-        uint64_t epoch = codec_get_u64(&reader);
-        uint64_t left_ms = codec_get_u64(&reader);
-        take(own, reader.failed ? OWN_NOT_HELD : result, epoch, left_ms);
+    if (reply->outcome != NODE_REPLIED && goes_on && !is_late(own) && ask(own, own->what)) return;
+    const struct answer_failure *failure = rpc_failure_saying(
+        reply, NULL, "no majority can be reached in the range that this node uses for the key");
+    if (failure == NULL) {
+        enum own_result result = (enum own_result)codec_get_u8(&reply->reader);
+        uint64_t epoch = codec_get_u64(&reply->reader);
+        uint64_t left_ms = codec_get_u64(&reply->reader);
+        take(own, reply->reader.failed ? OWN_NOT_HELD : result, epoch, left_ms);
     } else if (own->orphan) {
         waiter_end(&own->waiter); /* its lease has ended by itself */
-    } else if (replied) {
-        (void)forward_get_failure(&reader, &failure);
-        own->done(own->ctx, &failure, 0, 0);
     } else {
-        tell_failure(own, ANSWER_UNAVAILABLE,
-            "no majority can be reached in the range that this node uses for the key");
+        own->done(own->ctx, failure, 0, 0);
     }
 }
 
 static void on_deadline(struct waiter *waiter)
 {
     struct own_request *own = (struct own_request *)waiter;
-    if (!own->active || own->what != OWN_ACQUIRE) return;
-    node_request_cancel(waiter->host->node, &own->request);
-    own->active = false;
+    if (!own->rpc.active || own->what != OWN_ACQUIRE) return;
+    rpc_cancel(&own->rpc);
     if (!ask(own, OWN_GIVE_UP)) tell_failure(own, ANSWER_FAILED, "out of memory");
-}
-
-static void request_end(struct waiter *waiter)
-{
-    struct own_request *own = (struct own_request *)waiter;
-    if (own->active) node_request_cancel(waiter->host->node, &own->request);
 }
 
 struct own_request *own_request_new(
     struct op_host *host, const struct own_object *object, own_done *done, void *ctx)
 {
-    static const struct waiter_kind waits = {.end = request_end, .wake = on_deadline};
+    static const struct waiter_kind waits = {.wake = on_deadline};
     struct own_request *own =
         op_own(host) == NULL ? NULL : waiter_new(&waits, sizeof *own, host, NULL);
     if (own == NULL) return NULL;
@@ -174,8 +158,7 @@ void own_request_free(struct own_request *own)
     enum { FORGOTTEN_MS = 8000 }; /* by then the vertex believes no more that it waits */
     if (own == NULL) return;
     ASSERT(!own->orphan);
-    if (own->active) node_request_cancel(own->waiter.host->node, &own->request);
-    own->active = false;
+    rpc_cancel(&own->rpc);
     own->orphan = true;
     uint64_t left_ms = (uint64_t)own->ttl_ms + FORGOTTEN_MS;
     own->until_ns = own->waiter.host->turn_ns(own->waiter.host->ctx) + left_ms * 1000000;

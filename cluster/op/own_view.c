@@ -3,21 +3,14 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-
-/* One of the vertices that are asked. */
-struct question {
-    struct own_view_request *view;
-    struct node_request request;
-    uint32_t index;
-    bool active;
-};
+#include "cluster/call/rpc.h"
 
 struct own_view_request {
     struct op_host *host;
     own_viewed *done;
     void *ctx;
-    struct question home;
-    struct question *questions;
+    struct rpc home;
+    struct rpc *rpcs; /* one for each of view.vertices */
     uint32_t running;
     struct own_view view;
     uint8_t tag[KEY_SIZE_SHORT];
@@ -153,28 +146,23 @@ static void take_vertex(
     buffer_deinit(&vertex.names);
 }
 
-static void on_vertex(
-    struct node_request *node_request, enum node_outcome outcome, struct bytes reply)
+static void on_vertex(void *ctx, struct rpc_reply *reply)
 {
-    struct question *question = node_request->ctx;
-    struct own_view_request *request = question->view;
-    struct codec_reader reader = {.rest = reply};
-    ASSERT(question->active && request->running > 0 && question->index < request->view.count);
-    question->active = false;
-    if (outcome == NODE_REPLIED && codec_get_u8(&reader) == FORWARD_DONE)
-        take_vertex(request, &request->view.vertices[question->index], &reader);
+    struct own_view_request *request = ctx;
+    size_t index = (size_t)(reply->rpc - request->rpcs);
+    ASSERT(request->running > 0 && index < request->view.count);
+    if (rpc_failure(reply) == NULL)
+        take_vertex(request, &request->view.vertices[index], &reply->reader);
     if (--request->running == 0) sum_up(request);
 }
 
-static bool ask(struct question *question, uint16_t range, enum own_ask what,
-    void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply))
+static bool ask(struct own_view_request *request, struct rpc *rpc, uint16_t range,
+    enum own_ask what, rpc_done *done)
 {
-    struct own_view_request *view = question->view;
     struct buffer body = {0};
-    own_put_ask(&body, what, &view->view.object);
-    question->request = (struct node_request){.done = done, .ctx = question, .read_only = true};
-    question->active = op_request(view->host, &question->request, range, &body) == OK;
-    return question->active;
+    struct rpc_options options = {.range = range, .done = done, .ctx = request};
+    own_put_ask(&body, what, &request->view.object);
+    return rpc_start(rpc, request->host, options, &body) == OK;
 }
 
 static void fail(struct own_view_request *request, enum answer_error error, const char *text)
@@ -190,41 +178,32 @@ static void ask_vertices(struct own_view_request *request, const struct own_home
     view->repairs = home->repairs;
     view->repairing = home->core.phase != DIRECTORY_ACTIVE;
     view->vertices = calloc(count + 1u, sizeof *view->vertices);
-    request->questions = calloc(count + 1u, sizeof *request->questions);
-    if (view->vertices == NULL || request->questions == NULL) {
+    request->rpcs = calloc(count + 1u, sizeof *request->rpcs);
+    if (view->vertices == NULL || request->rpcs == NULL) {
         fail(request, ANSWER_FAILED, "out of memory");
         return;
     }
     view->count = count;
     for (uint32_t i = 0; i < count; i++) {
         view->vertices[i].range = (uint16_t)home->core.members[i].vertex;
-        request->questions[i] = (struct question){.view = request, .index = i};
-        if (ask(&request->questions[i], view->vertices[i].range, OWN_SHOW, on_vertex))
+        if (ask(request, &request->rpcs[i], view->vertices[i].range, OWN_SHOW, on_vertex))
             request->running++;
     }
     if (request->running == 0) sum_up(request);
 }
 
-static void on_home(
-    struct node_request *node_request, enum node_outcome outcome, struct bytes reply)
+static void on_home(void *ctx, struct rpc_reply *reply)
 {
-    struct question *question = node_request->ctx;
-    struct own_view_request *request = question->view;
-    struct codec_reader reader = {.rest = reply};
+    struct own_view_request *request = ctx;
     struct own_home home = {0};
-    struct answer_failure failure;
-    ASSERT(question->active && request->questions == NULL);
-    question->active = false;
-    if (outcome != NODE_REPLIED) {
-        fail(request, ANSWER_UNAVAILABLE, "no majority can be reached in the key's own range");
+    const struct answer_failure *failure =
+        rpc_failure_saying(reply, NULL, "no majority can be reached in the key's own range");
+    ASSERT(request->rpcs == NULL);
+    if (failure != NULL) {
+        request->done(request->ctx, failure, NULL);
         return;
     }
-    if (codec_get_u8(&reader) != FORWARD_DONE) {
-        (void)forward_get_failure(&reader, &failure);
-        request->done(request->ctx, &failure, NULL);
-        return;
-    }
-    struct bytes record = codec_get_text(&reader);
+    struct bytes record = codec_get_text(&reply->reader);
     if (record.size == 0)
         sum_up(request); /* nobody has used the key yet */
     else if (own_get_home(record, &home) != OK)
@@ -242,13 +221,12 @@ struct own_view_request *own_view_start(
     request->host = host;
     request->done = done;
     request->ctx = ctx;
-    request->home.view = request;
     ASSERT(object->tag.size <= KEY_SIZE_SHORT);
     if (object->tag.size > 0) memcpy(request->tag, object->tag.at, object->tag.size);
     request->view.object =
         (struct own_object){object->bucket, bytes_of(request->tag, object->tag.size)};
-    if (ask(&request->home, node_range_of(host->node, NODE_SPREAD, object->tag), OWN_SHOW_HOME,
-            on_home))
+    if (ask(request, &request->home, node_range_of(host->node, NODE_SPREAD, object->tag),
+            OWN_SHOW_HOME, on_home))
         return request;
     own_view_free(request);
     return NULL;
@@ -257,12 +235,11 @@ struct own_view_request *own_view_start(
 void own_view_free(struct own_view_request *request)
 {
     if (request == NULL) return;
-    struct node *node = request->host->node;
-    if (request->home.active) node_request_cancel(node, &request->home.request);
-    for (uint32_t i = 0; request->questions != NULL && i < request->view.count; i++) {
-        if (request->questions[i].active) node_request_cancel(node, &request->questions[i].request);
+    rpc_cancel(&request->home);
+    for (uint32_t i = 0; request->rpcs != NULL && i < request->view.count; i++) {
+        rpc_cancel(&request->rpcs[i]);
     }
-    free(request->questions);
+    free(request->rpcs);
     free(request->view.vertices);
     free(request->view.events.at);
     free(request->view.queue.at);

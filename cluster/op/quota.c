@@ -1,7 +1,5 @@
 #include "cluster/op/quota.h"
 
-#include <stdlib.h>
-
 #include "cluster/call/module.h"
 #include "cluster/call/quota.h"
 #include "cluster/node/quota.h"
@@ -13,11 +11,10 @@
 enum step { STEP_CHANGE, STEP_LOOK };
 
 struct quota_change {
-    struct op_host *host;
+    struct waiter waiter;
     bucket_changed *done;
     void *ctx;
-    struct node_request request;
-    bool asking;
+    struct rpc rpc;
     struct bucket_change *news;
     struct scatter scatter;
     uint16_t bucket;
@@ -68,8 +65,8 @@ static void on_ranges(struct scatter *scatter, const struct answer_failure *fail
 static void on_news(void *ctx, const struct answer_failure *failure)
 {
     struct quota_change *change = ctx;
-    struct range_run ranges = scatter_ranges(change->host->node, change->bucket);
-    change->scatter = (struct scatter){.host = change->host,
+    struct range_run ranges = scatter_ranges(change->waiter.host->node, change->bucket);
+    change->scatter = (struct scatter){.host = change->waiter.host,
         .first = ranges.first,
         .last = ranges.last,
         .ask = ask_range,
@@ -78,66 +75,58 @@ static void on_news(void *ctx, const struct answer_failure *failure)
     if (failure != NULL || scatter_start(&change->scatter) != OK) change->done(change->ctx, NULL);
 }
 
-static void on_changed(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_changed(void *ctx, struct rpc_reply *reply)
 {
-    struct quota_change *change = request->ctx;
-    struct codec_reader reader = {.rest = reply};
-    struct answer_failure failure = outcome == NODE_UNAVAILABLE
-        ? answer_failure_of(ANSWER_UNAVAILABLE,
-              "buckets cannot be changed: no majority can be reached; nothing was changed")
-        : answer_failure_of(ANSWER_UNKNOWN, "the quota may or may not have been changed");
-    change->asking = false;
-    if (outcome != NODE_REPLIED || codec_get_u8(&reader) != FORWARD_DONE) {
-        if (outcome == NODE_REPLIED) (void)forward_get_failure(&reader, &failure);
-        change->done(change->ctx, &failure);
-        return;
+    struct quota_change *change = ctx;
+    const struct answer_failure *failure = rpc_failure_saying(
+        reply, "the quota may or may not have been changed", BUCKETS_UNAVAILABLE);
+    if (failure == NULL) {
+        change->bucket = codec_get_u16(&reply->reader);
+        change->serial = codec_get_u32(&reply->reader);
+        change->news = bucket_find_all(change->waiter.host, on_news, change);
     }
-    change->bucket = codec_get_u16(&reader);
-    change->serial = codec_get_u32(&reader);
-    change->news = bucket_find_all(change->host, on_news, change);
-    if (change->news == NULL) change->done(change->ctx, NULL);
+    if (change->news == NULL) change->done(change->ctx, failure);
 }
 
-struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
-    const struct quota_wish *wish, bucket_changed *done, void *ctx)
+static void change_end(struct waiter *waiter)
 {
-    struct quota_change *change = calloc(1, sizeof *change);
+    struct quota_change *change = (struct quota_change *)waiter;
+    bucket_change_free(change->news);
+    scatter_cancel(&change->scatter);
+}
+
+static const struct waiter_kind changes = {.end = change_end};
+
+static enum err send(struct quota_change *change, struct bytes name, const struct quota_wish *wish)
+{
+    struct rpc_options options = {
+        .range = META_RANGE, .retry = RPC_DEDUPLICATED, .done = on_changed};
     struct buffer body = {0};
     uint8_t record[QUOTA_RECORD_SIZE];
-    if (change == NULL) return NULL;
-    change->host = host;
-    change->done = done;
-    change->ctx = ctx;
-    change->request = (struct node_request){.done = on_changed, .ctx = change, .once = true};
     quota_encode(&wish->quota, record);
     forward_put_head(&body, FORWARD_QUOTA);
     codec_put_u8(&body, STEP_CHANGE);
     codec_put_text(&body, name);
     codec_put_u8(&body, wish->given);
     codec_put_text(&body, bytes_of(record, sizeof record));
-    change->asking = op_request(host, &change->request, META_RANGE, &body) == OK;
-    if (change->asking) return change;
-    free(change);
+    return waiter_rpc(&change->waiter, &change->rpc, options, &body);
+}
+
+struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
+    const struct quota_wish *wish, bucket_changed *done, void *ctx)
+{
+    struct quota_change *change = waiter_new(&changes, sizeof *change, host, NULL);
+    if (change == NULL) return NULL;
+    change->done = done;
+    change->ctx = ctx;
+    if (send(change, name, wish) == OK) return change;
+    quota_change_free(change);
     return NULL;
 }
 
 void quota_change_free(struct quota_change *change)
 {
-    if (change == NULL) return;
-    if (change->asking) node_request_cancel(change->host->node, &change->request);
-    bucket_change_free(change->news);
-    scatter_cancel(&change->scatter);
-    free(change);
-}
-
-struct quota_command {
-    struct waiter waiter;
-    struct quota_change *change;
-};
-
-static void command_end(struct waiter *waiter)
-{
-    quota_change_free(((struct quota_command *)waiter)->change);
+    if (change != NULL) waiter_end(&change->waiter);
 }
 
 static void on_command_done(void *ctx, const struct answer_failure *failure)
@@ -153,15 +142,16 @@ static void on_command_done(void *ctx, const struct answer_failure *failure)
 
 void quota_change_for(struct call *call, struct bytes name, const struct quota_wish *wish)
 {
-    static const struct waiter_kind waits = {.end = command_end};
     if (node_knows_level(call->node) && node_level(call->node) < LEVEL_USERS) {
         answer_error(&call->answer, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
         return;
     }
-    struct quota_command *command = waiter_new(&waits, sizeof *command, call->host, call->client);
-    if (command != NULL)
-        command->change = quota_change_start(call->host, name, wish, on_command_done, command);
-    waiter_block(call, command, command != NULL && command->change != NULL);
+    struct quota_change *change = waiter_new(&changes, sizeof *change, call->host, call->client);
+    if (change != NULL) {
+        change->done = on_command_done;
+        change->ctx = change;
+    }
+    waiter_block(call, change, change != NULL && send(change, name, wish) == OK);
 }
 
 /* ---- who is asked ---- */

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/ring.h"
 #include "cluster/call/module.h"
+#include "cluster/call/rpc.h"
 #include "cluster/node/past.h"
 #include "cluster/op/changes.h"
 
@@ -14,8 +15,8 @@
 enum { PAUSE_NS = 20000000, OWN_REPLIES_MAX = 16 };
 
 struct followed {
-    struct node_request request; /* first */
-    bool asks, with_values; /* a request is under way */
+    struct rpc rpc;
+    bool with_values; /* the RPC asks for values */
     bool needs_request; /* also if the range is led here: memory does not have what comes next */
     struct place kept, next; /* as tail_span has them */
     uint64_t heard_ns, paused_until_ns;
@@ -131,14 +132,13 @@ static void tell(struct tail *tail)
 
 static void ask(struct tail *tail, struct followed *followed);
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes bytes)
+static void on_reply(void *ctx, struct rpc_reply *result)
 {
-    struct followed *followed = (struct followed *)request;
-    struct tail *tail = request->ctx;
+    struct followed *followed = CONTAINER_OF(result->rpc, struct followed, rpc);
+    struct tail *tail = ctx;
     struct op_host *host = tail->host;
     struct changes_reply reply;
-    followed->asks = false;
-    if (outcome != NODE_REPLIED || !changes_get_done(bytes, &reply) ||
+    if (result->outcome != NODE_REPLIED || !changes_get_done(result->reader.rest, &reply) ||
         reply.table > node_table_version(host->node) ||
         (followed->next.index != 0 && place_is_before(followed->next, reply.from))) {
         followed->paused_until_ns = now_of(tail) + PAUSE_NS;
@@ -158,10 +158,9 @@ static void ask(struct tail *tail, struct followed *followed)
     struct changes_request request = request_of(tail, followed);
     struct buffer body = {0};
     changes_put_request(&body, &request);
-    followed->request = (struct node_request){.done = on_reply, .ctx = tail, .read_only = true};
+    struct rpc_options options = {.range = range_of(tail, followed), .done = on_reply, .ctx = tail};
     followed->with_values = request.values;
-    followed->asks =
-        op_request(tail->host, &followed->request, range_of(tail, followed), &body) == OK;
+    (void)!rpc_start(&followed->rpc, tail->host, options, &body); /* else in the next turn */
 }
 
 /* Of a range that is led here. */
@@ -193,7 +192,7 @@ static void tail_take_own(struct op_host *host)
     if (tail == NULL) return;
     for (uint16_t range = 1; range <= tail->count; range++) {
         struct followed *followed = &tail->ranges[range - 1];
-        if (!followed->asks && followed->next.index <= node_applied(host->node, range) &&
+        if (!followed->rpc.active && followed->next.index <= node_applied(host->node, range) &&
             node_serves(host->node, range))
             take_own(tail, followed);
     }
@@ -229,9 +228,9 @@ static void tail_turn(struct op_host *host)
     note_readers(tail);
     for (uint16_t range = 1; range <= tail->count; range++) {
         struct followed *followed = &tail->ranges[range - 1];
-        if (!followed->asks && !followed->needs_request && node_serves(host->node, range)) {
+        if (!followed->rpc.active && !followed->needs_request && node_serves(host->node, range)) {
             take_own(tail, followed);
-        } else if (!followed->asks && now_ns >= followed->paused_until_ns) {
+        } else if (!followed->rpc.active && now_ns >= followed->paused_until_ns) {
             ask(tail, followed);
         }
         stalled = stalled || is_stalled(tail, followed, now_ns);
@@ -303,7 +302,7 @@ static void tail_close(struct op_host *host)
     LIST_EACH (&tail->readers, struct tail_reader, link, reader)
         tail_leave(reader);
     for (uint32_t i = 0; i < tail->count; i++) {
-        if (tail->ranges[i].asks) node_request_cancel(host->node, &tail->ranges[i].request);
+        rpc_cancel(&tail->ranges[i].rpc);
     }
     while (tail->batches.count > 0)
         drop_oldest(tail);

@@ -4,7 +4,6 @@
 #include "base/check.h"
 #include "cluster/call/waiter.h"
 #include "cluster/node/users.h"
-#include "cluster/op/forward.h"
 #include "cluster/op/transaction.h"
 #include "cluster/op/users.h"
 #include "cluster/op/users_news.h"
@@ -13,8 +12,7 @@
 
 struct users_change {
     struct waiter waiter;
-    struct node_request request;
-    bool asking;
+    struct rpc rpc;
     struct users_spreading spreading;
     enum users_ask what;
     struct buffer counts; /* of users that were deleted, as the leader has answered */
@@ -25,7 +23,6 @@ struct users_change {
 static void change_end(struct waiter *waiter)
 {
     struct users_change *change = (struct users_change *)waiter;
-    if (change->asking) node_request_cancel(waiter->host->node, &change->request);
     users_spread_cancel(&change->spreading);
     buffer_deinit(&change->counts);
 }
@@ -77,22 +74,10 @@ static void on_spread(struct users_spreading *spreading, uint16_t lagging)
     finish(change, lagging == 0 ? NULL : &failure);
 }
 
-static void on_sealed(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_sealed(void *ctx, struct rpc_reply *reply)
 {
-    struct users_change *change = request->ctx;
-    (void)outcome; /* without it the replicas hear with the next heartbeat */
-    (void)reply;
-    change->asking = false;
-}
-
-static enum err send(struct users_change *change, struct buffer *body, bool writes,
-    void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply))
-{
-    change->request =
-        (struct node_request){.done = done, .ctx = change, .read_only = !writes, .once = writes};
-    enum err err = op_request(change->waiter.host, &change->request, META_RANGE, body);
-    change->asking = err == OK;
-    return err;
+    (void)ctx;
+    (void)reply; /* without it the replicas hear with the next heartbeat */
 }
 
 static void put_head(struct buffer *body, enum users_ask what)
@@ -101,32 +86,37 @@ static void put_head(struct buffer *body, enum users_ask what)
     codec_put_u8(body, (uint8_t)what);
 }
 
-static void on_stored(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_stored(void *ctx, struct rpc_reply *reply)
 {
-    struct users_change *change = request->ctx;
+    struct users_change *change = ctx;
     struct op_host *host = change->waiter.host;
-    struct codec_reader reader = {.rest = reply};
-    struct answer_failure failure = answer_failure_of(ANSWER_UNKNOWN, "the change may be stored");
-    change->asking = false;
-    if (outcome != NODE_REPLIED) {
-        const char *text;
-        enum answer_error error = forward_outcome_error(outcome, true, &text);
-        failure = answer_failure_of(error, text);
-    } else if (codec_get_u8(&reader) != FORWARD_DONE) {
-        (void)forward_get_failure(&reader, &failure);
-    } else {
-        change->spreading.version = codec_get_u64(&reader);
-        change->spreading.done = on_spread;
-        if (!reader.failed &&
-            buffer_append(&change->counts, reader.rest.at, reader.rest.size) == OK &&
-            users_spread(host, &change->spreading) == OK) {
-            struct buffer body = {0};
-            put_head(&body, USERS_SEAL);
-            (void)send(change, &body, false, on_sealed);
-            return;
-        }
+    struct codec_reader *reader = &reply->reader;
+    const struct answer_failure *failure = rpc_failure(reply);
+    if (failure != NULL) {
+        finish(change, failure);
+        return;
     }
-    finish(change, &failure);
+    change->spreading.version = codec_get_u64(reader);
+    change->spreading.done = on_spread;
+    if (reader->failed ||
+        buffer_append(&change->counts, reader->rest.at, reader->rest.size) != OK ||
+        users_spread(host, &change->spreading) != OK) {
+        struct answer_failure unknown =
+            answer_failure_of(ANSWER_UNKNOWN, "the change may be stored");
+        finish(change, &unknown);
+    } else {
+        struct buffer body = {0};
+        struct rpc_options seal = {.range = META_RANGE, .done = on_sealed};
+        put_head(&body, USERS_SEAL);
+        (void)!waiter_rpc(&change->waiter, &change->rpc, seal, &body); /* as in on_sealed() */
+    }
+}
+
+static enum err send(struct users_change *change, struct buffer *body)
+{
+    struct rpc_options options = {
+        .range = META_RANGE, .retry = RPC_DEDUPLICATED, .done = on_stored};
+    return waiter_rpc(&change->waiter, &change->rpc, options, body);
 }
 
 /* ---- of clients ---- */
@@ -148,7 +138,7 @@ static void start(struct call *call, enum users_ask what, struct buffer *body)
 {
     struct users_change *change = waiter_new(&changes, sizeof *change, call->host, call->client);
     if (change != NULL) change->what = what;
-    waiter_block(call, change, change != NULL && send(change, body, true, on_stored) == OK);
+    waiter_block(call, change, change != NULL && send(change, body) == OK);
     buffer_deinit(body);
 }
 
@@ -324,7 +314,7 @@ struct users_change *users_restore(struct op_host *host, struct bytes records,
     change->ctx = ctx;
     put_head(&body, USERS_RESTORE);
     codec_put_text(&body, records);
-    if (send(change, &body, true, on_stored) == OK) return change;
+    if (send(change, &body) == OK) return change;
     users_change_free(change);
     return NULL;
 }

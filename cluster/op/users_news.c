@@ -31,8 +31,8 @@ struct users_news {
     uint64_t turn_ns; /* of the last turn */
     /* since the start, or the last doubt */
     uint64_t doubt_ns, asked_ns;
-    struct node_request question;
-    bool asking, answered;
+    struct rpc question;
+    bool answered;
     uint64_t leaders; /* version, as answered */
     bool confirmed; /* this node has had that */
     bool resigned; /* it goes by what it last knew meanwhile */
@@ -40,8 +40,8 @@ struct users_news {
 
 static void begin_doubt(struct op_host *host, struct users_news *news)
 {
-    if (news->asking) node_request_cancel(host->node, &news->question);
-    news->asking = news->answered = news->confirmed = news->resigned = false;
+    rpc_cancel(&news->question);
+    news->answered = news->confirmed = news->resigned = false;
     news->doubt_ns = news->turn_ns = host->turn_ns(host->ctx);
     news->asked_ns = 0;
     host->users->patience_ns = news->doubt_ns + 2 * host->deadline_ns + AGAIN_NS;
@@ -77,7 +77,7 @@ static void users_news_close(struct op_host *host)
 {
     struct users_news *news = host->users == NULL ? NULL : host->users->news;
     if (news == NULL) return;
-    if (news->asking) node_request_cancel(host->node, &news->question);
+    rpc_cancel(&news->question);
     ASSERT(news->spreadings.count == 0);
     free(news->members.at);
     free(news);
@@ -91,15 +91,14 @@ static bool has_version(const struct op_host *host, uint64_t version)
 
 /* ---- after a start ---- */
 
-static void on_answer(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_answer(void *ctx, struct rpc_reply *reply)
 {
-    struct op_host *host = request->ctx;
+    struct op_host *host = ctx;
     struct users_news *news = host->users->news;
-    struct codec_reader reader = {.rest = reply};
-    news->asking = false;
-    if (outcome != NODE_REPLIED || codec_get_u8(&reader) != FORWARD_DONE) return;
+    if (rpc_failure(reply) != NULL) return;
+    struct bytes rest = reply->reader.rest;
     enum { BEFORE = 2 + 8 + 8 + 1 }; /* what is said of the bucket */
-    news->leaders = reader.rest.size >= BEFORE + 8 ? load_u64(reader.rest.at + BEFORE) : 0;
+    news->leaders = rest.size >= BEFORE + 8 ? load_u64(rest.at + BEFORE) : 0;
     news->answered = true;
     host->wake(host->ctx);
 }
@@ -107,12 +106,13 @@ static void on_answer(struct node_request *request, enum node_outcome outcome, s
 static void ask_leader(struct op_host *host, struct users_news *news, uint64_t now_ns)
 {
     struct buffer body = {0};
-    if (news->asking || (news->asked_ns != 0 && now_ns - news->asked_ns < AGAIN_NS)) return;
+    if (news->question.active || (news->asked_ns != 0 && now_ns - news->asked_ns < AGAIN_NS))
+        return;
     forward_put_head(&body, FORWARD_BUCKET);
     codec_put_u8(&body, BUCKET_FIND);
     codec_put_text(&body, bytes_of_text("0"));
-    news->question = (struct node_request){.done = on_answer, .ctx = host, .read_only = true};
-    news->asking = op_request(host, &news->question, META_RANGE, &body) == OK;
+    struct rpc_options options = {.range = META_RANGE, .done = on_answer, .ctx = host};
+    (void)!rpc_start(&news->question, host, options, &body); /* else it is asked again */
     news->asked_ns = now_ns;
 }
 

@@ -6,3 +6,4 @@ unit_test(test_keyspace SOURCES test_keyspace.c ../../server/fake_node.c USES cl
 unit_test(test_versioned SOURCES test_versioned.c ../../server/fake_node.c USES cluster_command -Wl,--wrap=node_level
   SUITES versioned)
 unit_test(test_eval_time USES cluster_op SUITES eval_time)
+unit_test(test_waiter SOURCES test_waiter.c ../../server/fake_node.c USES cluster_op SUITES waiter)
