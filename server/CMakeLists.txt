@@ -6,7 +6,7 @@ layer(server_ops SOURCES ops/report.c ops/timeline.c ops/report_timeline.c ops/m
           ops/slowlog.c ops/hitters.c ops/activity.c ops/activity_report.c
   USES server_loop cluster_command cluster_net PkgConfig::JANSSON PkgConfig::SODIUM)
 layer(server_redis
-  SOURCES redis/accept.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
+  SOURCES redis/accept.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
           redis/command_acl.c redis/command_watch.c redis/command_page.c redis/command_tracking.c

@@ -47,8 +47,7 @@ bool resp_parser_refuse(struct resp_parser *parser, const char *text)
     return true;
 }
 
-/* ready for the next command; memory is kept */
-static void start_over(struct resp_parser *parser)
+void resp_parser_restart(struct resp_parser *parser)
 {
     parser->arguments_left = -1;
     parser->bulk_left = -1;
@@ -56,16 +55,23 @@ static void start_over(struct resp_parser *parser)
     parser->refusal = NULL;
 }
 
+void resp_parser_release(struct resp_parser *parser)
+{
+    if (parser->arguments_left > 0 && parser->retained > 0)
+        memmove(parser->argv, parser->argv + parser->retained, parser->argc * sizeof *parser->argv);
+    parser->retained = 0;
+}
+
 static bool push_argument(struct resp_parser *parser, const uint8_t *at, size_t size)
 {
-    if (parser->argc == parser->capacity) {
+    if (parser->retained + parser->argc == parser->capacity) {
         uint32_t capacity = parser->capacity == 0 ? 16 : parser->capacity * 2;
         struct bytes *argv = realloc(parser->argv, capacity * sizeof *argv);
         if (argv == NULL) return false;
         parser->argv = argv;
         parser->capacity = capacity;
     }
-    parser->argv[parser->argc++] = bytes_of(at, size);
+    parser->argv[parser->retained + parser->argc++] = bytes_of(at, size);
     return true;
 }
 
@@ -89,21 +95,10 @@ static bool parse_length(const uint8_t *at, size_t size, int64_t *value_out)
 
 enum line { LINE_MORE, LINE_BAD, LINE_OK };
 
-/* Reads the number of a header line whose first byte (of `type`) is at `from`; *next_out is behind its CRLF. */
-static inline enum line header_number(
+/* As header_number(), for any line. */
+static enum line any_header_number(
     struct bytes input, size_t from, int64_t *value_out, size_t *next_out)
 {
-    /* nearly always one to three digits: read them without a search */
-    size_t i = from + 1;
-    int64_t value = 0;
-    while (i < input.size && i < from + 9 && input.at[i] >= '0' && input.at[i] <= '9')
-        value = value * 10 + (input.at[i++] - '0');
-    if (i + 1 < input.size && input.at[i] == '\r' && input.at[i + 1] == '\n' && i > from + 1 &&
-        (input.at[from + 1] != '0' || i == from + 2)) {
-        *value_out = value;
-        *next_out = i + 2;
-        return LINE_OK;
-    }
     const uint8_t *end = memchr(input.at + from, '\r', input.size - from);
     if (end == NULL) return LINE_MORE;
     size_t at = (size_t)(end - input.at);
@@ -111,6 +106,24 @@ static inline enum line header_number(
     if (input.at[at + 1] != '\n') return LINE_BAD;
     if (!parse_length(input.at + from + 1, at - from - 1, value_out)) return LINE_BAD;
     *next_out = at + 2;
+    return LINE_OK;
+}
+
+/* Reads the number of a header line whose type byte is at `from`; *next_out is behind its CRLF. */
+static inline enum line header_number(
+    struct bytes input, size_t from, int64_t *value_out, size_t *next_out)
+{
+    /* nearly always one to three digits: read them without a search or a check of bounds */
+    if (input.size - from < sizeof "$999\r\n" - 1)
+        return any_header_number(input, from, value_out, next_out);
+    const uint8_t *at = input.at + from + 1;
+    uint32_t value = *at++ - (uint32_t)'0';
+    if (value - 1 > 8) return any_header_number(input, from, value_out, next_out);
+    if (*at - (uint32_t)'0' <= 9) value = value * 10 + *at++ - '0';
+    if (*at - (uint32_t)'0' <= 9) value = value * 10 + *at++ - '0';
+    if (at[0] != '\r' || at[1] != '\n') return any_header_number(input, from, value_out, next_out);
+    *value_out = value;
+    *next_out = (size_t)(at + 2 - input.at);
     return LINE_OK;
 }
 
@@ -257,16 +270,15 @@ static enum resp_result parse_inline(struct resp_parser *parser, const struct re
         parser->total += size;
         target += size;
     }
-    if (is_http(parser->argc, parser->argv)) return RESP_FOREIGN;
+    if (is_http(parser->argc, parser->argv + parser->retained)) return RESP_FOREIGN;
     return RESP_COMMAND;
 }
 
-/* the bytes moved since the last call: so do the views into them */
-static void move_arguments(struct resp_parser *parser, const uint8_t *base)
+void resp_move_arguments(struct bytes *argv, uint32_t argc, const uint8_t *from, const uint8_t *to)
 {
-    uintptr_t distance = (uintptr_t)base - (uintptr_t)parser->base;
-    for (uint32_t i = 0; i < parser->argc; i++)
-        parser->argv[i].at = (const uint8_t *)((uintptr_t)parser->argv[i].at + distance);
+    uintptr_t distance = (uintptr_t)to - (uintptr_t)from;
+    for (uint32_t i = 0; i < argc; i++)
+        argv[i].at = (const uint8_t *)((uintptr_t)argv[i].at + distance);
 }
 
 static void refuse_size(struct resp_parser *parser, const char *what, uint64_t limit)
@@ -392,6 +404,29 @@ static enum resp_result skip_arguments(struct resp_parser *parser, const struct 
     return RESP_COMMAND;
 }
 
+/* The fast path: takes arguments while they are complete, valid and within the limits, and argv has room. Returns the
+ * position of the first other one, which parse_arguments() handles. */
+static size_t take_plain_arguments(
+    struct resp_parser *parser, const struct resp_limits *limits, struct bytes input, size_t from)
+{
+    int64_t size;
+    size_t body;
+    while (parser->arguments_left > 0 && from < input.size && input.at[from] == '$' &&
+        header_number(input, from, &size, &body) == LINE_OK && (uint64_t)size <= limits->bulk_max) {
+        size_t end = body + (size_t)size;
+        uint32_t index = parser->retained + parser->argc;
+        if (end + 2 > input.size || input.at[end] != '\r' || input.at[end + 1] != '\n') break;
+        if (parser->total + (uint64_t)size > limits->command_max || index == parser->capacity)
+            break;
+        parser->argv[index] = bytes_of(input.at + body, (size_t)size);
+        parser->total += (uint64_t)size;
+        parser->argc++;
+        parser->arguments_left--;
+        from = end + 2;
+    }
+    return from;
+}
+
 static enum resp_result parse_arguments(struct resp_parser *parser,
     const struct resp_limits *limits, struct bytes input, size_t *position, const char **error_out)
 {
@@ -430,18 +465,20 @@ enum resp_result resp_parse(struct resp_parser *parser, const struct resp_limits
         if (input.at[0] != '*') {
             result = parse_inline(parser, limits, input, consumed_out, error_out);
             *argc_out = parser->argc;
-            *argv_out = parser->argv;
+            *argv_out = parser->argv + parser->retained;
             return result;
         }
         result = parse_multibulk_header(parser, limits, input, &position, error_out);
         if (result != RESP_COMMAND) return result;
     } else if (parser->argc > 0 && parser->base != input.at) {
-        move_arguments(parser, input.at);
+        resp_move_arguments(parser->argv + parser->retained, parser->argc, parser->base, input.at);
     }
     parser->base = input.at;
 
     bool skipping = parser->refusal != NULL;
-    if (!skipping) {
+    if (!skipping && parser->bulk_left < 0)
+        position = take_plain_arguments(parser, limits, input, position);
+    if (!skipping && parser->arguments_left > 0) {
         result = parse_arguments(parser, limits, input, &position, error_out);
         skipping = parser->refusal != NULL;
     }
@@ -456,12 +493,12 @@ enum resp_result resp_parse(struct resp_parser *parser, const struct resp_limits
     }
     *consumed_out = position;
     *argc_out = parser->argc;
-    *argv_out = parser->argv;
+    *argv_out = parser->argv + parser->retained;
     if (skipping) {
         *error_out = parser->refusal;
         result = RESP_REFUSED;
     }
-    start_over(parser);
+    resp_parser_restart(parser);
     return result;
 }
 

@@ -30,7 +30,8 @@ struct resp_parser {
     size_t scanned; /* bytes of the command that are parsed */
     uint64_t total; /* sum of the arguments' sizes; of the last command after RESP_COMMAND */
     const char *refusal; /* the command is refused with this error once its bytes are skipped */
-    uint32_t argc;
+    uint32_t retained; /* arguments of earlier commands in argv; the caller may add `argc` to it */
+    uint32_t argc; /* of the current command, behind the retained ones */
     uint32_t capacity;
     struct bytes *argv;
     struct buffer scratch; /* arguments of an inline command, unescaped */
@@ -42,6 +43,12 @@ void resp_parser_init(struct resp_parser *parser);
 void resp_parser_deinit(struct resp_parser *parser);
 /* Frees the memory that a big command left; only between commands. */
 void resp_parser_trim(struct resp_parser *parser);
+/* Forgets an incomplete command: the next input begins with a command. */
+void resp_parser_restart(struct resp_parser *parser);
+/* Forgets the retained arguments. */
+void resp_parser_release(struct resp_parser *parser);
+/* Adjusts arguments that point into bytes which were moved from `from` to `to`. */
+void resp_move_arguments(struct bytes *argv, uint32_t argc, const uint8_t *from, const uint8_t *to);
 /* Refuses the command that is half here: its bytes are dropped from now on, and the next results are
  * RESP_MORE and, at its end, RESP_REFUSED with `text` (a constant, e.g. "OOM ..."). False: no multibulk
  * command is half here. */

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#include "server/ops/probe.h"
 #include "server/redis/command.h"
 
 /* A new connection becomes a session, or is turned away. When all connections are taken, the oldest one that has not
@@ -62,7 +61,6 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
         .address = session->address,
         .name = session->name};
     session->created_ns = session->last_ns = server->now_ns;
-    resp_parser_init(&session->parser);
     session->client.direct = server->config.redis_cluster == REDIS_CLUSTER_YES;
     session->client.adds_up = session->client.direct;
 
@@ -75,15 +73,4 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     server_describe_address(&address, session->local_address, sizeof session->local_address);
     session_start(session, fd, tls);
-}
-
-/* One that comes in pieces is refused as any unknown command. */
-bool session_take_probe(struct session *session, struct bytes *first)
-{
-    struct bytes probe = bytes_of_text(PROBE_REQUEST);
-    session->flags |= SESSION_HEARD;
-    if (!bytes_have_prefix(*first, probe)) return false;
-    *first = bytes_skip(*first, probe.size);
-    resp_error(&session->out, "ERR unknown command 'PROBE'");
-    return true;
 }

@@ -48,7 +48,7 @@ bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes
     struct endpoint endpoint;
     const struct session *session = session_of_client(client);
     if (!node_member_addresses(
-            client->host->node, leader, loop_is_encrypted(&session->stream), &resp, &peer) ||
+            client->host->node, leader, loop_is_encrypted(&session->conn.stream), &resp, &peer) ||
         !endpoint_find(session, resp, peer, &endpoint))
         return false;
     snprintf(text_out, CLIENT_PLACE_MAX, "%u %s:%u", map_slot(key), endpoint.host, endpoint.port);
@@ -262,7 +262,7 @@ static void reply_shard_node(
     struct call *call, const struct node_member *member, bool leads, uint64_t offset)
 {
     struct endpoint endpoint = endpoint_of(call, member);
-    bool tls = loop_is_encrypted(&call_session(call)->stream);
+    bool tls = loop_is_encrypted(&call_session(call)->conn.stream);
     resp_map(call->answer.out, call_version(call), tls ? 8 : 7);
     answer_text(&call->answer, "id");
     reply_id(call, member->number);

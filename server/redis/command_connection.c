@@ -22,7 +22,7 @@
 static struct login_client login_client_of(struct session *session)
 {
     return (struct login_client){
-        session->server, &session->stream, &session->auth, session->address, &session->client};
+        session->server, &session->conn.stream, &session->auth, session->address, &session->client};
 }
 
 void session_log_in(struct session *session)
@@ -372,7 +372,8 @@ static void describe_client(
     if (count == 0) flags[count++] = 'N';
     flags[count] = 0;
     const char *bucket = node_bucket_name(server->node, session->client.bucket);
-    size_t in = session->in.size - session->in.head,
+    const struct resp_queue *queue = &session->conn.queue;
+    size_t in = queue->saved.size - queue->saved.head,
            out_size = session->out.size - session->out.head;
     buffer_printf(out,
         "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=%zu psub=%zu "
@@ -381,7 +382,7 @@ static void describe_client(
         "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s "
         "lib-ver=%s\n",
         (unsigned long long)session->id, session->address, session->local_address,
-        session->stream.fd, session->name,
+        session->conn.stream.fd, session->name,
         (unsigned long long)((now - session->created_ns) / 1000000000u),
         (unsigned long long)(session == asking || now < session->last_ns
                 ? 0
@@ -390,11 +391,12 @@ static void describe_client(
         client_subscriptions(&session->client, TOPIC_PATTERN),
         client_subscriptions(&session->client, TOPIC_SHARD),
         session->client.in_multi ? (long long)session->client.queue_count : -1, in,
-        session->in.capacity - session->in.size, (unsigned long long)session->client.queue_bytes,
+        queue->saved.capacity - queue->saved.size, (unsigned long long)session->client.queue_bytes,
         session->out.capacity, session->out.capacity, out_size, session->held.count,
-        session->sending.size - session->sending.head,
-        session->in.capacity + session->out.capacity + session->sending.capacity + sizeof *session,
-        session->sending.size > session->sending.head ? "rw" : "r",
+        session->conn.sending.size - session->conn.sending.head,
+        queue->saved.capacity + session->out.capacity + session->conn.sending.capacity +
+            sizeof *session,
+        session->conn.sending.size > session->conn.sending.head ? "rw" : "r",
         session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
         user_name_of(session), tracker != NULL ? (long long)tracker->redirect : -1,
         session->client.dialect, session->lib_name, session->lib_version);

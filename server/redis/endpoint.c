@@ -25,7 +25,7 @@ static bool is_name(const char *host)
 static bool is_certified(const struct session *session, const char *host)
 {
     return host != NULL && strlen(host) < MEMBERS_ADDRESS_MAX &&
-        loop_has_name(&session->stream, bytes_of_text(host));
+        loop_has_name(&session->conn.stream, bytes_of_text(host));
 }
 
 /* Where the connection has arrived. If the certificate is not for that IP address, a name that the certificate has: the
@@ -34,8 +34,8 @@ static bool find_arrival(const struct session *session, const char *peer, struct
 {
     struct endpoint other;
     if (!endpoint_split(session->local_address, out)) return false;
-    if (!loop_is_encrypted(&session->stream) || is_certified(session, out->host)) return true;
-    const char *name = loop_requested_name(&session->stream);
+    if (!loop_is_encrypted(&session->conn.stream) || is_certified(session, out->host)) return true;
+    const char *name = loop_requested_name(&session->conn.stream);
     if (!is_certified(session, name) && endpoint_split(peer, &other)) name = other.host;
     if (is_certified(session, name)) snprintf(out->host, sizeof out->host, "%s", name);
     return true;

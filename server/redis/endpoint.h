@@ -19,7 +19,7 @@ bool endpoint_split(const char *address, struct endpoint *out);
 static inline const char *endpoint_address(
     const struct session *session, const struct node_member *member)
 {
-    return loop_is_encrypted(&session->stream) ? member->tls_resp : member->resp;
+    return loop_is_encrypted(&session->conn.stream) ? member->tls_resp : member->resp;
 }
 
 /* Where the client reaches a member that says so of itself. False: it takes no RESP clients. Who listens on all

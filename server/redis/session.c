@@ -9,14 +9,13 @@
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 
-/* Connections of RESP clients.
+/* RESP clients.
  *
- * Input. What the loop delivers is parsed where it lies; only an incomplete rest is copied into `in`,
- * and what comes behind it is appended there until the command is whole. A session that cannot go on (paused,
- * blocked) collects into `in` as well; past IN_PAUSED_MAX it stops reading, and TCP tells the peer.
+ * Input. The connection queues parsed commands, and the session runs them for one slice of each turn. A command that
+ * cannot run yet stays first in the queue. A paused or blocked session throttles its connection.
  *
  * Output. Replies are appended to `out` in order. out_total counts all bytes ever appended,
- * out_released how many of them may leave, out_given how many have left for `sending`. A reply that waits
+ * out_released how many of them may leave, out_given how many the connection has. A reply that waits
  * for a ticket gets an entry in the ring `held`: bytes up to its `end` are released when the ticket is
  * done. A reply that waits for nothing, but stands behind one that does, gets one too: the client sees replies in
  * the order of its commands. Ranges commit independently of each other, so each ticket is asked for by itself;
@@ -30,7 +29,7 @@
  * if it had none: libraries report an error of their own. What stands before the transaction does not wait for it.
  *
  * Sending. A session with released output is in the list `dirty`; at the end of the turn each gives all it
- * may to the loop as one send. While that is out, `out` fills for the next: the two buffers take turns.
+ * may to its connection as one send. While that is out, `out` fills for the next: the two buffers take turns.
  *
  * Pushes. They collect in `pushes`, since a reply may be half written, and join `out` as a reply that waits for nothing
  * does: before the next command is run, or at the end of the turn. Who is too far behind with them is disconnected.
@@ -49,8 +48,6 @@
 enum {
     ARGUMENT_NS = 200, /* what one costs beside the run of its command, here or on other nodes */
     RETRIES_NS = 1000000, /* of a turn, for all that were paused */
-    BUFFER_KEEP = 16 << 10, /* of an active session's buffers; idle ones have none */
-    IN_PAUSED_MAX = 64 << 10,
     OUT_UNAUTHENTICATED = 4 << 10,
     STALLED_MAX_S = 5,
     UNAUTHENTICATED_MAX_S = 10,
@@ -60,9 +57,9 @@ enum {
 static void session_release(struct session *session);
 static void session_continue(struct session *session);
 
-static struct session *session_of(struct loop_stream *stream)
+static struct session *session_of(struct conn *conn)
 {
-    return CONTAINER_OF(stream, struct session, stream);
+    return CONTAINER_OF(conn, struct session, conn);
 }
 
 /* Puts a session first in one of the server's lists, unless it is there. */
@@ -95,11 +92,9 @@ static void account(struct session *session)
         if (stranger && (session->flags & SESSION_CLOSING) == 0)
             list_prepend(&server->strangers, &session->in_strangers);
     }
-    uint64_t bytes = sizeof *session + session->in.capacity + session->out.capacity +
-        session->pushes.capacity + session->sending.capacity + session->parser.scratch.capacity +
-        session->parser.capacity * sizeof(struct bytes) +
-        session->held.capacity * sizeof(struct held) + op_client_bytes(&session->client) +
-        loop_stream_bytes(&session->stream);
+    uint64_t bytes = sizeof *session + conn_memory(&session->conn) + session->out.capacity +
+        session->pushes.capacity + session->held.capacity * sizeof(struct held) +
+        op_client_bytes(&session->client);
     session_count(session, bytes - session->counted_bytes);
 }
 
@@ -114,7 +109,7 @@ static bool holds_more_than_a_login(const struct session *session)
 {
     const struct server *server = session->server;
     bool room = server->stranger_bytes <= server->config.client_memory / 2;
-    size_t tls = room ? loop_stream_bytes(&session->stream) : 0;
+    size_t tls = room ? loop_stream_bytes(&session->conn.stream) : 0;
     return session->counted_bytes > sizeof *session + STRANGER_LITTLE + tls;
 }
 
@@ -228,7 +223,7 @@ static void take_pushes(struct session *session)
     } else {
         (void)!buffer_append(out, pushes->at, size); /* out->failed */
     }
-    buffer_reset(pushes, BUFFER_KEEP);
+    buffer_reset(pushes, CONN_BUFFER_KEEP);
     replied(session, 0);
     if (session->client.in_multi) session->open_bytes += size;
 }
@@ -311,7 +306,7 @@ static bool finished(const struct session *session)
         ((session->flags & SESSION_CLOSE_AFTER) != 0 ||
             ((session->flags & SESSION_ENDED) != 0 && (session->flags & SESSION_PAUSED) == 0));
     return last && session->held.count == 0 && session->out.size == session->out.head &&
-        !loop_sending(&session->stream);
+        !loop_sending(&session->conn.stream);
 }
 
 /* It owes the client nothing that it could have told. */
@@ -347,32 +342,20 @@ static size_t output_ready(const struct session *session)
 static void give_output(struct session *session)
 {
     size_t size;
-    while (!loop_sending(&session->stream) && (size = output_ready(session)) > 0) {
-        struct buffer *sending = &session->sending;
-        if (size == session->out.size - session->out.head) {
-            struct buffer empty = *sending;
-            *sending = session->out;
-            session->out = empty;
-        } else if (buffer_append(sending, session->out.at + session->out.head, size) == OK) {
-            buffer_consume(&session->out, size);
-        } else {
+    while (!loop_sending(&session->conn.stream) && (size = output_ready(session)) > 0) {
+        if (!conn_send(&session->conn, &session->out, size)) {
             session_close(session);
             return;
         }
         session->out_given += size;
         session->server->counters.net_out += size;
-        struct bytes bytes = buffer_view(sending);
-        if (!loop_send(&session->stream, bytes.at, bytes.size)) return;
-        buffer_reset(sending, BUFFER_KEEP);
     }
 }
 
-static void on_sent(struct loop_stream *stream)
+static void on_sent(struct conn *conn)
 {
-    struct session *session = session_of(stream);
-    buffer_reset(&session->sending, BUFFER_KEEP);
+    struct session *session = session_of(conn);
     account(session);
-    session->stalled_left = 0;
     if (session->client.listens > 0) watch_on_sent(session);
     if (session->out_released > session->out_given ||
         (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) {
@@ -424,9 +407,8 @@ static bool stopped(const struct session *session)
     return session->client.blocked || (session->flags & STOP) != 0;
 }
 
-static bool submit(struct session *session, uint32_t argc, const struct bytes *argv)
+static bool submit(struct session *session, uint32_t argc, const struct bytes *argv, size_t size)
 {
-    size_t size = session->parser.total;
     if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
         session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
         return true;
@@ -440,14 +422,12 @@ static bool submit(struct session *session, uint32_t argc, const struct bytes *a
                                     : tracking_submit(session, argc, argv, size);
 }
 
-/* Runs the commands that are whole, for about so long; returns how many bytes are done with. *weight_ns: what their
- * arguments cost. */
-static size_t run_commands(
-    struct session *session, struct bytes input, uint64_t most_ns, uint64_t *weight_ns)
+/* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
+static void run_commands(struct session *session, uint64_t most_ns, uint64_t *weight_ns)
 {
     struct server *server = session->server;
-    size_t used = 0;
-    while (used < input.size && !stopped(session)) {
+    struct resp_queue *queue = &session->conn.queue;
+    while (queue->input.size > 0 && !stopped(session)) {
         if (output_crowded(session)) {
             wait_for_retry(session);
             break;
@@ -463,50 +443,47 @@ static size_t run_commands(
         }
         if (!session->client.known) session_log_in(session);
         if (session->pushes.size > 0) take_pushes(session);
-        const struct resp_limits *limits = &server->limits[session->client.known];
-        size_t consumed;
-        uint32_t argc;
-        const struct bytes *argv;
-        const char *error;
-        switch (resp_parse(&session->parser, limits, bytes_of(input.at + used, input.size - used),
-            &consumed, &argc, &argv, &error)) {
-        case RESP_MORE:
-            return used + consumed;
+        const struct resp_command *command =
+            resp_queue_first(queue, &server->limits[session->client.known]);
+        if (command == NULL) return;
+        switch (command->result) {
         case RESP_COMMAND:
-            *weight_ns += (argc + 1) * (uint64_t)ARGUMENT_NS;
-            if (argc > 0 && !submit(session, argc, argv)) {
+            *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
+            if (command->argc == 0) break;
+            if (!submit(session, command->argc, resp_queue_argv(queue, command), command->size)) {
                 wait_for_retry(session);
-                return used;
+                return;
             }
-            server->counters.asked += argc > 0;
-            used += consumed;
+            server->counters.asked++;
+            if (!session->client.known) resp_queue_rewind(queue); /* it may have logged out */
             break;
         case RESP_REFUSED:
-            used += consumed;
-            session_refuse(session, 0, NULL, error);
+            session_refuse(session, 0, NULL, queue->error);
             break;
         case RESP_ERROR:
-            protocol_error(session, error);
-            return input.size;
+            protocol_error(session, queue->error);
+            resp_queue_deinit(queue);
+            return;
         case RESP_FOREIGN:
             server->counters.protocol_errors++;
             log_warn("HTTP was sent to the RESP port; the connection was closed", "client=%s",
                 session->address);
             session_close(session);
-            return input.size;
+            return;
+        case RESP_MORE:
+            UNREACHABLE();
         }
+        resp_queue_pop(queue);
     }
-    return used;
 }
 
-/* Likewise, as far as its share of the loop goes: however many deliveries a turn brings, they have one slice. */
-static size_t parse(struct session *session, struct bytes input)
+/* Runs queued commands within the session's fair share: all deliveries of one turn have one slice together. */
+static void run_slice(struct session *session)
 {
     struct server *server = session->server;
-    if (input.size == 0) return 0;
     if (share_rests(server, &session->share)) {
         wait_for_retry(session);
-        return 0;
+        return;
     }
     if (session->turn != server->op.turn) session->turn_ns = 0;
     session->turn = server->op.turn;
@@ -514,38 +491,25 @@ static size_t parse(struct session *session, struct bytes input)
     uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
     session->client.ran_ns = 0;
     share_begin(server, &session->share);
-    size_t used = run_commands(session, input, left_ns, &weight_ns);
+    run_commands(session, left_ns, &weight_ns);
     share_end(server, &session->share, session->client.ran_ns + weight_ns, weight_ns);
     session->turn_ns += session->client.ran_ns + weight_ns;
-    return used;
 }
 
-/* parses what is in `in` */
-static void parse_kept(struct session *session)
+/* Runs what can run now, and saves the rest of the input for later. */
+static void run_input(struct session *session)
 {
-    struct bytes kept = buffer_view(&session->in);
-    buffer_consume(&session->in, parse(session, kept));
-    if (session->in.size == 0) buffer_reset(&session->in, BUFFER_KEEP);
-}
-
-/* the rest of a delivery is kept until more comes, or until the session goes on */
-static void keep(struct session *session, struct bytes rest)
-{
-    struct server *server = session->server;
-    if (rest.size == 0) return;
-    if (buffer_append(&session->in, rest.at, rest.size) != OK) {
-        log_error("no memory for a client's command, so it was disconnected; check the machine's "
-                  "free memory",
-            "client=%s", session->address);
-        session_close(session);
-        return;
-    }
-    if (session_greedy(session, session->in.size - session->in.head) && !stopped(session) &&
-        resp_parser_refuse(&session->parser, "OOM " OVER_BUDGET)) {
-        server->op.throttled++;
-        parse_kept(session);
-        buffer_reset(&session->in, session->in.size == 0 ? BUFFER_KEEP : SIZE_MAX);
-    }
+    struct resp_queue *queue = &session->conn.queue;
+    /* a command that resumes its own client must not start a second run, in which it would be first again */
+    if ((session->flags & SESSION_RUNNING) != 0) return;
+    session->flags |= SESSION_RUNNING;
+    if (queue->input.size > 0 && !stopped(session)) run_slice(session);
+    session->flags &= ~(uint32_t)SESSION_RUNNING;
+    if (resp_queue_save(queue)) return;
+    log_error("no memory for a client's command, so it was disconnected; check the machine's "
+              "free memory",
+        "client=%s", session->address);
+    session_close(session);
 }
 
 static void note_activity(struct session *session)
@@ -564,35 +528,31 @@ static void settle(struct session *session)
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
     /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
     if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
-    if (waits && session->in.size - session->in.head > IN_PAUSED_MAX &&
-        (session->flags & SESSION_STOPPED_READING) == 0) {
-        session->flags |= SESSION_STOPPED_READING;
-        loop_pause(&session->stream);
-    } else if (!waits && (session->flags & SESSION_STOPPED_READING) != 0) {
-        session->flags &= ~(uint32_t)SESSION_STOPPED_READING;
-        loop_resume(&session->stream);
-    }
+    conn_throttle(&session->conn, waits);
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) mark_dirty(session);
     account(session);
     if (!session->client.known) limit_strangers(session);
 }
 
-static void on_data(struct loop_stream *stream, struct bytes bytes)
+static void on_input(struct conn *conn, size_t size, bool probed)
 {
-    struct session *session = session_of(stream);
-    session->server->counters.net_in += bytes.size;
+    struct session *session = session_of(conn);
+    struct server *server = session->server;
+    server->counters.net_in += size;
     note_activity(session);
-    if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_CLOSING)) != 0) return;
-    if ((session->flags & SESSION_HEARD) == 0 && session_take_probe(session, &bytes))
-        replied(session, 0);
-    if (session->asked_ns == 0) session->asked_ns = session->server->now_ns;
-    if (session->in.size == 0) {
-        size_t used = stopped(session) ? 0 : parse(session, bytes);
-        keep(session, bytes_of(bytes.at + used, bytes.size - used));
-    } else {
-        keep(session, bytes);
-        if (!stopped(session)) parse_kept(session);
+    if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_CLOSING)) != 0) {
+        resp_queue_deinit(&conn->queue);
+        return;
     }
+    if (probed) {
+        resp_error(&session->out, "ERR unknown command 'PROBE'");
+        replied(session, 0);
+    }
+    if (session->asked_ns == 0) session->asked_ns = server->now_ns;
+    if (session_greedy(session, conn->queue.input.size) && !stopped(session) &&
+        resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
+        server->op.throttled++;
+    run_input(session);
     settle(session);
     if (has_answered(session)) session->asked_ns = 0; /* a part of a command: the rest is awaited */
 }
@@ -605,22 +565,22 @@ static void abandon_wait(struct session *session)
     mark_dirty(session);
 }
 
-static void on_end(struct loop_stream *stream)
+static void on_end(struct conn *conn)
 {
-    struct session *session = session_of(stream);
+    struct session *session = session_of(conn);
     session->flags |= SESSION_ENDED;
     auth_hurry(session->server, &session->auth);
     abandon_wait(session);
     mark_dirty(session);
 }
 
-/* Goes on with parsing after a pause. */
+/* Runs commands again after a pause. */
 static void session_continue(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
     session->flags &= ~(uint32_t)SESSION_PAUSED;
     list_remove(&session->in_paused);
-    if (!stopped(session)) parse_kept(session);
+    run_input(session);
     settle(session);
 }
 
@@ -642,9 +602,9 @@ void sessions_retry(struct server *server)
 
 /* ---- life ---- */
 
-static void on_closed(struct loop_stream *stream)
+static void on_closed(struct conn *conn)
 {
-    struct session *session = session_of(stream);
+    struct session *session = session_of(conn);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true; /* after an error the loop has closed it, not session_close() */
     seat_leave(&session->seat);
@@ -660,17 +620,14 @@ static void on_closed(struct loop_stream *stream)
     session_count(session, 0 - session->counted_bytes);
     if (session->server->audit != NULL) audit_abandoned(session->server, &session->client);
     op_client_close(&session->client);
-    resp_parser_deinit(&session->parser);
-    buffer_deinit(&session->in);
     buffer_deinit(&session->out);
-    buffer_deinit(&session->sending);
     buffer_deinit(&session->pushes);
     free(session->held.at);
     free(session);
 }
 
-static const struct loop_stream_ops stream_ops = {
-    .on_data = on_data,
+static const struct conn_ops conn_ops = {
+    .on_input = on_input,
     .on_end = on_end,
     .on_sent = on_sent,
     .on_closed = on_closed,
@@ -709,7 +666,7 @@ static void on_waits(struct op_client *client)
     session->asked_ns = 0; /* how long it takes says nothing of this node */
     if (session->tracker != NULL) tracking_waits(session);
     if ((session->flags & (SESSION_ENDED | SESSION_CLOSING)) != 0) abandon_wait(session);
-    if ((session->flags & SESSION_STOPPED_READING) != 0) settle(session);
+    if (session->conn.throttled) settle(session);
 }
 
 static void on_give_up(struct op_client *client)
@@ -745,7 +702,8 @@ static void on_push(struct op_client *client, struct bytes message)
     uint64_t output = session_output_bytes(session);
     uint64_t waiting = session->pushed_bytes < output ? session->pushed_bytes : output;
     session->pushed_bytes = waiting + message.size;
-    if (!clients_may_push(session->server, waiting, message.size, session->stream.send_left > 0) ||
+    if (!clients_may_push(
+            session->server, waiting, message.size, session->conn.stream.send_left > 0) ||
         buffer_append(&session->pushes, message.at, message.size) != OK)
         drop_slow_reader(session);
     session_count(session, session->pushes.capacity - capacity);
@@ -769,7 +727,7 @@ void session_start(struct session *session, int fd, struct loop_tls *tls)
     struct server *server = session->server;
     list_prepend(&server->sessions, &session->link);
     server->counters.connections++;
-    loop_start_tls(server->loop, &session->stream, &stream_ops, fd, tls);
+    conn_start(&session->conn, &conn_ops, server->loop, fd, tls);
     session_log_in(session);
     account(session);
 }
@@ -794,14 +752,14 @@ void session_close(struct session *session)
     session->flags |= SESSION_CLOSING;
     session->client.closing = true;
     list_remove(&session->in_strangers);
-    loop_close_stream(&session->stream);
+    loop_close_stream(&session->conn.stream);
 }
 
 void sessions_end(struct server *server, bool late)
 {
     LIST_EACH (&server->sessions, struct session, link, session) {
         abandon_wait(session);
-        bool rests = has_answered(session) && session->in.size == session->in.head &&
+        bool rests = has_answered(session) && session->conn.queue.input.size == 0 &&
             !session->client.in_multi;
         if ((session->flags & SESSION_CLOSING) != 0 || !(late || rests)) continue;
         session->flags |= SESSION_CLOSE_AFTER;
@@ -818,13 +776,9 @@ void sessions_close_all(struct server *server)
 /* gives back what an idle session does not need */
 static void shrink(struct session *session)
 {
-    if (session->in.size == session->in.head) {
-        buffer_deinit(&session->in);
-        resp_parser_trim(&session->parser);
-    }
+    conn_trim(&session->conn);
     if (session->out.size == session->out.head) buffer_deinit(&session->out);
     if (session->pushes.size == 0) buffer_deinit(&session->pushes);
-    if (!loop_sending(&session->stream)) buffer_deinit(&session->sending);
     op_client_trim(&session->client);
     if (session->held.count == 0) {
         free(session->held.at);
@@ -854,10 +808,7 @@ static void visit(struct session *session)
     const uint64_t second = 1000000000;
     if ((session->flags & SESSION_CLOSING) != 0) return;
     uint64_t idle_ns = server->now_ns - session->last_ns;
-    uint64_t left = session->stream.send_left;
-    if (left == 0 || left != session->stalled_left) session->stalled_since_ns = server->now_ns;
-    session->stalled_left = left;
-    if (server->now_ns - session->stalled_since_ns >= STALLED_MAX_S * second &&
+    if (conn_stalled_ns(&session->conn, server->now_ns) >= STALLED_MAX_S * second &&
         (output_crowded(session) || (session->flags & SESSION_CLOSE_AFTER) != 0)) {
         drop_slow_reader(session);
         return;

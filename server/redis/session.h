@@ -4,10 +4,11 @@
 #include "base/ring.h"
 #include "server/ops/quotas.h"
 #include "server/ops/server.h"
+#include "server/redis/conn.h"
 
-/* A client's RESP connection.
+/* A RESP client: all that the server keeps for it, apart from the network side (server/redis/conn.h).
  *
- * Commands are parsed and evaluated in the order they arrive. Replies go to `out` at once; those
+ * Commands are popped from the connection's queue and run in order. Replies go to `out` at once; those
  * that wait for a ticket hold back themselves and whatever comes behind them (struct held). */
 
 enum session_flags {
@@ -15,11 +16,10 @@ enum session_flags {
     SESSION_REPLY_OFF = 16, /* CLIENT REPLY OFF */
     SESSION_REPLY_SKIP = 32, /* skip the reply of the next command */
     SESSION_REPLY_SKIP_NEXT = 64,
-    SESSION_PAUSED = 128, /* parses nothing until a retry: no room for a write, output too long */
+    SESSION_PAUSED = 128, /* runs nothing until a retry: no room for a write, output too long */
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
-    SESSION_STOPPED_READING = 4096, /* loop_pause() is in force */
-    SESSION_HEARD = 1 << 13, /* its first bytes have come */
+    SESSION_RUNNING = 4096, /* run_input() is on the stack */
     SESSION_TARGET = 1 << 16, /* invalidations of others are, or were, redirected to it */
 };
 
@@ -34,7 +34,6 @@ struct held {
 };
 
 struct session {
-    struct loop_stream stream;
     struct op_client client;
     struct server *server;
     struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
@@ -46,18 +45,13 @@ struct session {
     struct share share;
     uint32_t turn; /* of the loop, in which its commands have taken: */
     uint64_t turn_ns;
-    struct resp_parser parser;
-    struct buffer in; /* unparsed rest */
-    struct buffer out; /* replies not yet given to the loop */
+    struct buffer out; /* replies not yet given to the connection */
     struct buffer pushes; /* not yet in `out` */
-    struct buffer sending; /* owned by the loop until on_sent */
     uint64_t out_total; /* all bytes ever appended to out: the scale of held.end */
     uint64_t out_released; /* of these, what may leave */
-    uint64_t out_given; /* of these, moved to sending */
+    uint64_t out_given; /* of these, given to the connection */
     uint64_t open_bytes; /* of all, the last: replies since MULTI; 0 outside a transaction */
     uint64_t pushed_bytes; /* of the output that waits, at most so many are pushes */
-    uint64_t stalled_left; /* bytes not taken by the peer when it was last looked at */
-    uint64_t stalled_since_ns;
     uint64_t behind_since_ns; /* its output is over the soft limit of pushes; 0: it is not */
     RING(struct held) held;
     struct tracker *tracker; /* server/redis/tracking.h; NULL: it is not tracked */
@@ -68,6 +62,7 @@ struct session {
     uint64_t asked_ns; /* since when something it has asked for is not answered; 0: nothing */
     uint64_t counted_bytes; /* of server.client_bytes, or of stranger_bytes: */
     uint64_t *counted_in;
+    struct conn conn;
 };
 
 /* What operations ask of a session. A client that came through another door is no session. */
@@ -81,7 +76,8 @@ static inline struct session *session_of_client(const struct op_client *client)
 /* Bytes that wait for the peer. */
 static inline uint64_t session_output_bytes(const struct session *session)
 {
-    return session->out.size - session->out.head + session->pushes.size + session->stream.send_left;
+    return session->out.size - session->out.head + session->pushes.size +
+        session->conn.stream.send_left;
 }
 
 /* NULL: there is none with this id. */
@@ -97,8 +93,6 @@ static inline struct session *session_find(const struct server *server, uint64_t
 void session_accept(void *ctx, int fd);
 /* The same for a connection from the gate. */
 void session_take(void *ctx, int fd, struct loop_tls *tls);
-/* For its first bytes. True: they began with the probe (server/ops/probe.h), which is taken off and answered. */
-bool session_take_probe(struct session *session, struct bytes *first);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd, struct loop_tls *tls);
 /* Makes a stranger the user that it is without a password, if there is one and the users are known. */

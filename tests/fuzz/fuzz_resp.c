@@ -2,10 +2,10 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp.h"
+#include "cluster/codec/resp_queue.h"
 
-/* The RESP parser, fed in two ways that must agree: all bytes at once, and in pieces, as a connection
- * gets them. The first byte chooses limits and pieces. */
+/* The RESP parser, fed in two ways that must agree: all bytes at once, and in pieces through the queue, as a
+ * connection gets them. The first byte chooses limits and pieces. */
 
 enum { RESULTS_MAX = 1 << 14 };
 
@@ -21,39 +21,70 @@ static void mix(struct outcome *outcome, const void *at, size_t size)
     outcome->digest = (outcome->digest ^ size) * 1099511628211u;
 }
 
-/* Returns the bytes consumed; *ended_out once the connection would be closed. */
-static size_t parse_all(struct resp_parser *parser, const struct resp_limits *limits,
-    struct bytes input, struct outcome *outcome, bool *ended_out)
+/* False: the connection would be closed, or there are enough results. */
+static bool note(struct outcome *outcome, enum resp_result result, uint32_t argc,
+    const struct bytes *argv, const char *error)
 {
-    size_t used = 0;
-    while (outcome->results < RESULTS_MAX) {
+    mix(outcome, &result, sizeof result);
+    for (uint32_t i = 0; result == RESP_COMMAND && i < argc; i++)
+        mix(outcome, argv[i].at, argv[i].size);
+    if (result == RESP_REFUSED || result == RESP_ERROR) mix(outcome, error, strlen(error));
+    return ++outcome->results < RESULTS_MAX && (result == RESP_COMMAND || result == RESP_REFUSED);
+}
+
+static void parse_whole(
+    const struct resp_limits *limits, struct bytes input, struct outcome *outcome)
+{
+    struct resp_parser parser;
+    resp_parser_init(&parser);
+    for (;;) {
         size_t consumed = 0;
         uint32_t argc = 0;
         const struct bytes *argv = NULL;
         const char *error = NULL;
-        enum resp_result result = resp_parse(parser, limits,
-            bytes_of(input.at + used, input.size - used), &consumed, &argc, &argv, &error);
-        ASSERT(consumed <= input.size - used);
-        used += consumed;
-        if (result == RESP_MORE) break;
-        outcome->results++;
-        mix(outcome, &result, sizeof result);
-        if (result == RESP_COMMAND) {
-            ASSERT(consumed > 0);
-            for (uint32_t i = 0; i < argc; i++)
-                mix(outcome, argv[i].at, argv[i].size);
-        } else if (result == RESP_FOREIGN) {
-            *ended_out = true;
-            break;
-        } else {
-            mix(outcome, error, strlen(error));
-            if (result == RESP_ERROR) {
-                *ended_out = true;
-                break;
-            }
-        }
+        enum resp_result result =
+            resp_parse(&parser, limits, input, &consumed, &argc, &argv, &error);
+        ASSERT(consumed <= input.size && (consumed > 0 || result != RESP_COMMAND));
+        input = bytes_skip(input, consumed);
+        if (result == RESP_MORE || !note(outcome, result, argc, argv, error)) break;
     }
-    return used;
+    resp_parser_deinit(&parser);
+}
+
+/* Pops up to `most` commands and leaves the next one waiting; returns as note(). */
+static bool pop_some(struct resp_queue *queue, const struct resp_limits *limits, size_t most,
+    struct outcome *outcome)
+{
+    const struct resp_command *command;
+    while ((command = resp_queue_first(queue, limits)) != NULL && most-- > 0) {
+        const struct bytes *argv = resp_queue_argv(queue, command);
+        if (!note(outcome, command->result, command->argc, argv, queue->error)) return false;
+        if (outcome->results % 7 == 0) resp_queue_rewind(queue);
+        resp_queue_pop(queue);
+    }
+    return true;
+}
+
+static void parse_pieces(
+    const struct resp_limits *limits, struct bytes input, size_t step, struct outcome *outcome)
+{
+    struct resp_queue queue;
+    resp_queue_init(&queue);
+    bool open = true;
+    for (size_t piece = 0; open && input.size > 0; piece++) {
+        size_t size = piece % 8 == 7 ? step * 16 : step;
+        if (size > input.size) size = input.size;
+        /* a copy of its own: views into the last one are dead */
+        uint8_t *copy = malloc(size);
+        ASSERT(copy != NULL);
+        memcpy(copy, input.at, size);
+        input = bytes_skip(input, size);
+        resp_queue_feed(&queue, bytes_of(copy, size));
+        open = pop_some(&queue, limits, input.size == 0 ? SIZE_MAX : piece % 3, outcome);
+        ASSERT(resp_queue_save(&queue));
+        free(copy);
+    }
+    resp_queue_deinit(&queue);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -70,26 +101,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .command_max = (choice & 2) != 0 ? 64 : 1 << 22,
         .unauthenticated = (choice & 1) != 0,
     };
-    struct resp_parser parser;
     struct outcome whole = {0}, pieces = {0};
-    bool ended = false;
-    resp_parser_init(&parser);
-    parse_all(&parser, &limits, input, &whole, &ended);
-    resp_parser_deinit(&parser);
-
-    resp_parser_init(&parser);
-    size_t step = (size_t)(choice >> 3) + 1, start = 0, end = 0;
-    ended = false;
-    while (!ended && end < input.size) {
-        end = input.size - end < step ? input.size : end + step;
-        /* a copy of its own: views into the last one are dead */
-        uint8_t *copy = malloc(end - start + 1);
-        if (copy == NULL) break;
-        memcpy(copy, input.at + start, end - start);
-        start += parse_all(&parser, &limits, bytes_of(copy, end - start), &pieces, &ended);
-        free(copy);
-    }
-    resp_parser_deinit(&parser);
+    parse_whole(&limits, input, &whole);
+    parse_pieces(&limits, input, (size_t)(choice >> 3) + 1, &pieces);
     /* with a small inline limit the piece decides whether a line was too long when its end came */
     ASSERT((choice & 4) != 0 || whole.digest == pieces.digest);
     return 0;

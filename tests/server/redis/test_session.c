@@ -11,8 +11,8 @@
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "server/ops/denials.h"
-#include "server/ops/verdict.h"
 #include "server/ops/slowlog.h"
+#include "server/ops/verdict.h"
 #include "server/redis/command.h"
 #include "tests/temp_folder.h"
 
@@ -509,6 +509,21 @@ Test(session, every_command_behind_a_password_is_answered)
     close(fd);
 }
 
+Test(session, a_pipeline_has_the_limits_that_hold_when_each_command_runs)
+{
+    want_password("right");
+    fixture->server.limits[0].unauthenticated = true;
+    fixture->server.limits[0].bulk_max = 5;
+    int fd = dial();
+    say(fd,
+        "*2\r\n$4\r\nAUTH\r\n$5\r\nright\r\n*2\r\n$4\r\nECHO\r\n$6\r\nlonger\r\n"
+        "*1\r\n$5\r\nRESET\r\n*2\r\n$4\r\nECHO\r\n$6\r\nlonger\r\n");
+    expect(fd,
+        "+OK\r\n$6\r\nlonger\r\n+RESET\r\n-ERR Protocol error: unauthenticated bulk length\r\n");
+    cr_assert(is_closed(fd));
+    close(fd);
+}
+
 Test(session, who_logs_in_or_leaves_gives_the_budget_of_strangers_back)
 {
     want_password("right");
@@ -666,6 +681,20 @@ Test(session, over_the_budget_of_all_clients_big_commands_are_refused)
     free(block);
     close(fd);
     close(other);
+}
+
+Test(session, a_refusal_for_memory_keeps_the_input_behind_the_command)
+{
+    int fd = dial();
+    say(fd, "*2\r\n$4\r\nECHO\r\n$100000\r\n");
+    pour(fd, "xxxxxxxxxx", 100000);
+    cr_assert_str_eq(seen_by(fd), "");
+    fixture->server.config.client_memory = 1;
+    say(fd, "\r\nECHO hal");
+    expect(fd, "-OOM command refused: connections use all the memory they may\r\n");
+    say(fd, "ves\r\n");
+    expect(fd, "$6\r\nhalves\r\n");
+    close(fd);
 }
 
 static void store_value(int fd, size_t size)
@@ -952,7 +981,7 @@ Test(session, a_pipeline_has_one_slice_in_a_turn_however_it_is_delivered)
     turn();
     fixture->step_ns = 5000000; /* each command takes so long */
     for (int i = 0; i < 3; i++)
-        session->stream.ops->on_data(&session->stream, bytes_of_text("PING\r\n"));
+        session->conn.stream.ops->on_data(&session->conn.stream, bytes_of_text("PING\r\n"));
     cr_assert_eq(session->client.commands, 1);
     expect(fd, "+PONG\r\n+PONG\r\n+PONG\r\n");
     close(fd);
