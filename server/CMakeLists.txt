@@ -61,7 +61,6 @@ add_executable(duramen
   cli/prompt_help.c
   cli/prompt_session.c
   cli/prompt_show.c
-  cli/prompt_syntax.c
   cli/reload.c
   cli/result.c
   cli/route.c

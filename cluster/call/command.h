@@ -68,12 +68,11 @@ enum command_kind {
 
 enum { CATALOG_RANGE = 1 }; /* where a COMMAND_CATALOG runs */
 
-enum { COMMAND_NAME_MAX = 33 };
+enum { COMMANDS_MAX = 512, COMMAND_NAME_MAX = 33 };
 
 /* Arguments, the names among them, of a command that does not take any number of keys. Some do work for each. */
 enum { COMMAND_OPTIONS_MAX = 256 };
 
-struct acl_table; /* cluster/acl/acl.h */
 struct call; /* cluster/call/call.h */
 struct command_hooks;
 struct permission_check; /* cluster/op/rights.h */
@@ -118,8 +117,7 @@ void command_table_add(const struct command *family);
 /* NULL if unknown. Case-insensitive. */
 const struct command *command_find(struct bytes name);
 const struct command *command_table(uint32_t *count_out);
-/* The table as the rules of users see it (cluster/acl/acl.h), and the place of a row in both. */
-const struct acl_table *command_acl_table(void);
+/* The index of a row in the table. */
 uint32_t command_place(const struct command *command);
 /* Finds the command that the arguments name, subcommands included ("client|setname"), and checks the
  * number of arguments. NULL: Redis's error for it (unknown command or subcommand, arity) was answered. */

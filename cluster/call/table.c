@@ -5,21 +5,19 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/acl/acl.h"
 
 /* Each family is a constant table in its own source. Here they become one table and one open hash over it, at the
  * start of the program: both are functions of constants alone, so they are the same for every node of a process and
  * never change. Names are hashed as folded to lower case; the table is at most a quarter full, so most look-ups compare
  * one name. */
 
-enum { COMMANDS_MAX = ACL_COMMANDS_MAX, SLOTS = 2048, CATEGORIES_SIZE = 80 };
+enum { SLOTS = 2048, CATEGORIES_SIZE = 80 };
 
 struct command_index {
     struct command commands[COMMANDS_MAX];
     char categories[COMMANDS_MAX][CATEGORIES_SIZE]; /* of the rows that state none */
     uint32_t count;
     uint16_t slots[SLOTS]; /* position in commands + 1 */
-    struct acl_table for_rules;
 };
 
 static struct command_index command_index;
@@ -112,7 +110,6 @@ void command_table_add(const struct command *family)
         while (command_index.slots[slot] != 0)
             slot = (slot + 1) % SLOTS;
         command_index.slots[slot] = (uint16_t)++command_index.count;
-        acl_table_add(&command_index.for_rules, command->name, command->categories);
     }
 }
 
@@ -120,11 +117,6 @@ const struct command *command_table(uint32_t *count_out)
 {
     *count_out = command_index.count;
     return command_index.commands;
-}
-
-const struct acl_table *command_acl_table(void)
-{
-    return &command_index.for_rules;
 }
 
 uint32_t command_place(const struct command *command)

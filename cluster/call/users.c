@@ -15,6 +15,24 @@
 static const struct bytes default_name = {
     (const uint8_t *)ACL_DEFAULT_NAME, sizeof ACL_DEFAULT_NAME - 1};
 
+static struct acl_table acl_commands; /* constant once the program has started */
+
+void users_index_commands(void)
+{
+    uint32_t count;
+    const struct command *table = command_table(&count);
+    for (uint32_t i = acl_commands.count; i < count; i++)
+        acl_table_add(&acl_commands, table[i].name, table[i].categories);
+}
+
+const struct acl_table *users_acl_table(void)
+{
+    uint32_t count;
+    (void)command_table(&count);
+    ASSERT(acl_commands.count == count);
+    return &acl_commands;
+}
+
 /* NULL: no memory. */
 static struct user *user_new(struct bytes name, const char *rules)
 {
@@ -23,8 +41,7 @@ static struct user *user_new(struct bytes name, const char *rules)
     if (name.size > 0) memcpy(user->name, name.at, name.size);
     snprintf(user->owner, sizeof user->owner, "%s", user->name);
     user->holders = 1;
-    if (acl_user_load(command_acl_table(), name, bytes_of_text(rules), &user->acl) == OK)
-        return user;
+    if (acl_user_load(users_acl_table(), name, bytes_of_text(rules), &user->acl) == OK) return user;
     free(user);
     return NULL;
 }
@@ -113,8 +130,8 @@ enum err users_open(struct op_host *host)
     host->users_unsure = true;
     users->standard = enter(host, user_new_almighty(default_name));
     if (users->standard != NULL &&
-        acl_user_load(command_acl_table(), bytes_of_text("nobody"), bytes_of_text("off"),
-            &users->nobody) == OK)
+        acl_user_load(
+            users_acl_table(), bytes_of_text("nobody"), bytes_of_text("off"), &users->nobody) == OK)
         return OK;
     users_close(host);
     return ERR_NOMEM;
@@ -172,7 +189,7 @@ static enum err parse(struct op_host *host, struct user *user, struct bytes byte
     struct acl_user *acl = NULL;
     struct buffer kept = {0};
     enum err err = user_record_decode(bytes, &record)
-        ? acl_user_load(command_acl_table(), bytes_of_text(user->name), record.rules, &acl)
+        ? acl_user_load(users_acl_table(), bytes_of_text(user->name), record.rules, &acl)
         : ERR_INVALID;
     if (err == ERR_NOMEM || buffer_append(&kept, bytes.at, bytes.size) != OK) {
         acl_user_release(acl);

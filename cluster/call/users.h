@@ -49,6 +49,11 @@ struct users {
     struct users_news *news; /* cluster/op/users_news.c's */
 };
 
+/* Adds the rows that are new in the command table to users_acl_table(). Call it after command_table_add(). */
+void users_index_commands(void);
+/* The command table as ACL rules see it. A command has the same command_place() in both. */
+const struct acl_table *users_acl_table(void);
+
 /* Makes host->users, with `default` alone. ERR_NOMEM. */
 enum err users_open(struct op_host *host) MUST_CHECK;
 void users_close(struct op_host *host);

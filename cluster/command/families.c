@@ -1,5 +1,6 @@
 #include "cluster/command/families.h"
 
+#include "cluster/call/users.h"
 #include "cluster/op/leaderless.h"
 #include "cluster/op/once.h"
 #include "cluster/op/own.h"
@@ -23,4 +24,5 @@ void commands_register(void)
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         command_table_add(families[i]);
     }
+    users_index_commands();
 }

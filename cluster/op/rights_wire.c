@@ -32,7 +32,7 @@ static enum err user_with(
         *user_out = user_hold(user);
         return OK;
     }
-    TRY(acl_user_load(command_acl_table(), name, rules, &acl));
+    TRY(acl_user_load(users_acl_table(), name, rules, &acl));
     user = user_new_almighty(name);
     acl_user_release(user != NULL ? user->acl : acl);
     if (user == NULL) return ERR_NOMEM;

@@ -161,7 +161,7 @@ static bool makes_sense(
 {
     char error[ACL_ERROR_SIZE];
     struct acl_user *tried;
-    if (acl_user_change(command_acl_table(), older, change, &tried, error) != OK) {
+    if (acl_user_change(users_acl_table(), older, change, &tried, error) != OK) {
         answer_error(&call->answer, ANSWER_WRONG, "%s", error);
         return false;
     }

@@ -66,7 +66,7 @@ static bool keeps_node_password(bool takes, const struct acl_change *change)
 
 static enum err change_user(struct work *work, const struct acl_change *change)
 {
-    const struct acl_table *table = command_acl_table();
+    const struct acl_table *table = users_acl_table();
     struct acl_user *older = NULL, *user;
     struct user_record record;
     if (!user_name_is_legal(change->name)) return ERR_INVALID;
@@ -112,7 +112,7 @@ static enum err restore_users(struct work *work, struct bytes records)
         struct acl_user *user;
         if (reader.failed || !user_name_is_legal(name) || !user_record_decode(bytes, &record))
             return ERR_INVALID;
-        TRY(acl_user_load(command_acl_table(), name, record.rules, &user));
+        TRY(acl_user_load(users_acl_table(), name, record.rules, &user));
         acl_user_release(user);
         TRY(read_user(work->node, name, &here));
         record.born = here.born;

@@ -174,9 +174,14 @@ void catalog_complete(
 
 static void put_entry(struct buffer *out, const struct entry *entry)
 {
-    const char *syntax = prompt_syntax(entry->name);
+    const struct command *command = command_find(bytes_of_text(entry->name));
+    const char *syntax = command != NULL ? command->syntax : "";
+    if (strcmp(entry->name, "help") == 0) syntax = "[command [subcommand]|@group]";
     put_name(out, entry->name, false);
-    if (syntax != NULL) buffer_printf(out, " %s", syntax);
+    if (*syntax != '\0') buffer_printf(out, " ");
+    for (; *syntax != '\0'; syntax++) {
+        if (*syntax != '(' && *syntax != ')') buffer_printf(out, "%c", *syntax);
+    }
     buffer_printf(out, "\n    %s\n", entry->summary);
 }
 

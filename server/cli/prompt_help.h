@@ -21,7 +21,4 @@ void catalog_complete(
 bool catalog_help(
     const struct catalog *catalog, const struct bytes *words, size_t count, struct buffer *out);
 
-/* server/cli/prompt_syntax.c: the arguments of a command, by its name in the table; NULL: it has none. */
-const char *prompt_syntax(const char *name);
-
 #endif

@@ -1,10 +1,12 @@
 #include "server/redis/command.h"
 
+#include <ctype.h>
+
 #include "base/check.h"
 #include "cluster/codec/glob.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli
- * for its hints. What is not in the table (arguments by name, history) is not in the reply; every
+ * for its hints. What is not in the table (history, tips) is not in the reply; every
  * field that is there has Redis's name and shape. */
 
 static void reply_words(struct call *call, const char *const *words, uint64_t count)
@@ -208,17 +210,107 @@ static void reply_info(struct call *call, const struct command *command)
     }
 }
 
+/* ---- the arguments of COMMAND DOCS, from the syntax of a row ---- */
+
+/* Takes the text up to the first `separator` that is outside of brackets and parentheses. */
+static struct bytes take_part(struct bytes *syntax, char separator)
+{
+    size_t size = 0;
+    for (int depth = 0; size < syntax->size && (depth > 0 || syntax->at[size] != separator);
+         size++) {
+        depth += syntax->at[size] == '[' || syntax->at[size] == '(';
+        depth -= syntax->at[size] == ']' || syntax->at[size] == ')';
+    }
+    struct bytes part = bytes_of(syntax->at, size);
+    *syntax = bytes_skip(*syntax, size + (size < syntax->size));
+    return part;
+}
+
+static uint32_t count_parts(struct bytes syntax, char separator)
+{
+    uint32_t count = 0;
+    for (; syntax.size > 0; count++)
+        take_part(&syntax, separator);
+    return count;
+}
+
+struct argument_docs {
+    struct call *call;
+    uint32_t specs; /* of the command */
+    uint32_t keys; /* so far */
+};
+
+static void reply_arguments(struct argument_docs *docs, struct bytes syntax, char separator);
+
+/* Returns the type of an argument that is a single word. */
+static const char *type_of_word(const struct argument_docs *docs, struct bytes word)
+{
+    if (!islower(word.at[0])) return "pure-token";
+    bool is_key = bytes_is_word(word, "key") || bytes_is_word(word, "source") ||
+        bytes_is_word(word, "target");
+    return is_key && docs->specs > 0 ? "key" : "string";
+}
+
+static void reply_argument(struct argument_docs *docs, struct bytes syntax)
+{
+    struct call *call = docs->call;
+    const char *flags[2];
+    uint32_t flag_count = 0;
+    if (count_parts(syntax, '|') == 1 && count_parts(syntax, ' ') == 1) {
+        bool multiple = syntax.at[syntax.size - 1] == '.';
+        if (multiple) syntax.size -= strlen("...");
+        if (syntax.at[0] == '[') flags[flag_count++] = "optional";
+        if (multiple) flags[flag_count++] = "multiple";
+        if (syntax.at[0] == '[' || syntax.at[0] == '(')
+            syntax = bytes_of(syntax.at + 1, syntax.size - 2);
+    }
+    const char *type = count_parts(syntax, '|') > 1 ? "oneof"
+        : count_parts(syntax, ' ') > 1              ? "block"
+                                                    : type_of_word(docs, syntax);
+    resp_map(call->answer.out, call_version(call),
+        2U + (strcmp(type, "string") != 0) + (flag_count > 0));
+    answer_text(&call->answer, "name");
+    answer_bytes(&call->answer, syntax);
+    reply_text_field(call, "type", type);
+    if (flag_count > 0) {
+        answer_text(&call->answer, "flags");
+        reply_words(call, flags, flag_count);
+    }
+    if (strcmp(type, "key") == 0) {
+        reply_integer_field(call, "key_spec_index", docs->keys);
+        docs->keys += docs->keys + 1 < docs->specs;
+    } else if (strcmp(type, "pure-token") == 0) {
+        answer_text(&call->answer, "token");
+        answer_bytes(&call->answer, syntax);
+    } else if (strcmp(type, "string") != 0) {
+        reply_arguments(docs, syntax, strcmp(type, "oneof") == 0 ? '|' : ' ');
+    }
+}
+
+/* Writes the field `arguments`, with an element for each part of the syntax. */
+static void reply_arguments(struct argument_docs *docs, struct bytes syntax, char separator)
+{
+    answer_text(&docs->call->answer, "arguments");
+    resp_array(docs->call->answer.out, count_parts(syntax, separator));
+    while (syntax.size > 0)
+        reply_argument(docs, take_part(&syntax, separator));
+}
+
 static void reply_docs(struct call *call, const struct command *command)
 {
-    uint64_t subcommands = command->subcommands;
+    struct bytes syntax = bytes_of_text(command->syntax);
+    struct argument_docs docs = {.call = call, .specs = count_specs(command)};
     answer_text(&call->answer, command->name);
-    resp_map(call->answer.out, call_version(call), subcommands == 0 ? 4 : 5);
+    resp_map(
+        call->answer.out, call_version(call), 4U + (syntax.size > 0) + (command->subcommands > 0));
     reply_text_field(call, "summary", command->summary);
     reply_text_field(call, "since", command->since);
     reply_text_field(call, "group", command->group);
     reply_text_field(call, "complexity", command->complexity);
-    if (subcommands > 0) {
-        reply_map_field(call, "subcommands", subcommands);
+    /* a choice at the top level is a single argument */
+    if (syntax.size > 0) reply_arguments(&docs, syntax, count_parts(syntax, '|') > 1 ? '\0' : ' ');
+    if (command->subcommands > 0) {
+        reply_map_field(call, "subcommands", command->subcommands);
         each_below(call, command, reply_docs);
     }
 }

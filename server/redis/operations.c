@@ -32,6 +32,7 @@ void operations_register(void)
     command_table_add(commands_tracking);
     command_table_add(commands_watch);
     command_table_add(commands_page);
+    users_index_commands();
 }
 
 static struct command_stats *stats_of(const struct server *server, const struct command *command)

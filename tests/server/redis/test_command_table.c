@@ -80,6 +80,57 @@ Test(command_table, entries_are_complete_and_consistent)
     }
 }
 
+/* Returns "key:access ..." for a command whose words are separated by spaces. */
+static const char *keys_of(struct buffer *out, const char *line)
+{
+    static const char *const names[] = {[ACCESS_METADATA] = "-",
+        [ACCESS_READ] = "R",
+        [ACCESS_WRITE] = "W",
+        [ACCESS_READ_WRITE] = "RW",
+        [ACCESS_OVERWRITE] = "OW"};
+    struct bytes argv[16];
+    uint32_t argc = 0;
+    for (; *line != 0; line += strspn(line, " ")) {
+        argv[argc] = bytes_of(line, strcspn(line, " "));
+        line += argv[argc++].size;
+    }
+    struct key_list keys;
+    bool found = command_keys(command_resolve(argc, argv, NULL), argc, argv, &keys);
+    buffer_reset(out, 0);
+    for (uint32_t i = 0; found && i < keys.count; i++) {
+        struct bytes key = key_list_at(&keys, i);
+        buffer_printf(out, "%s%.*s:%s", i > 0 ? " " : "", (int)key.size, (const char *)key.at,
+            names[key_list_access(&keys, i)]);
+    }
+    cr_assert_eq(buffer_append(out, "", 1), OK);
+    return (const char *)out->at;
+}
+
+Test(command_table, each_key_is_found_with_its_access)
+{
+    static const char *const cases[][2] = {
+        {"exists a b", "a:- b:-"},
+        {"set a get", "a:OW"},
+        {"set a v get", "a:RW"},
+        {"mset a 1 b 2", "a:OW b:OW"},
+        {"blpop a b 0", "a:RW b:RW"},
+        {"pfmerge a", "a:RW"},
+        {"bitfield a get u1 0", "a:R"},
+        {"zunionstore d 2 a b weights 1 2", "d:OW a:R b:R"},
+        {"zunionstore d 3 a b", ""},
+        {"sort a by store store b store c", "a:R c:OW"},
+        {"xreadgroup group streams c streams a b > >", "a:RW b:RW"},
+        {"job run name keys 1 a args b", "a:RW"},
+        {"job run name keys 1 a b", ""},
+        {"duramen.once client 1 lmove a b left left", "a:RW b:W"},
+        {"publish channel message", ""},
+    };
+    struct buffer out = {0};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        cr_assert_str_eq(keys_of(&out, cases[i][0]), cases[i][1], "%s", cases[i][0]);
+    buffer_deinit(&out);
+}
+
 static const char *resolve(struct buffer *out, uint32_t argc, const char *const *words)
 {
     struct bytes argv[16];
