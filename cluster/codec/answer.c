@@ -89,16 +89,31 @@ enum answer_error answer_error_in(
     return failed ? answer_error_of(piece.text, text_out) : ANSWER_SOUND;
 }
 
-void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+static __attribute__((format(printf, 3, 0))) void write_error(
+    struct answer *answer, const char *word, const char *format, va_list arguments)
 {
     char text[1024];
+    vsnprintf(text, sizeof text, format, arguments);
+    answer->format->error(answer->out, word, text);
+}
+
+void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+{
     va_list arguments;
     ASSERT(error != ANSWER_SOUND);
     va_start(arguments, format);
-    vsnprintf(text, sizeof text, format, arguments);
+    write_error(answer, answer->format->word(error), format, arguments);
     va_end(arguments);
     answer->error = error;
-    answer->format->error(answer->out, error, text);
+}
+
+void answer_error_as(struct answer *answer, const char *word, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    write_error(answer, word, format, arguments);
+    va_end(arguments);
+    answer->error = ANSWER_WRONG;
 }
 
 void answer_back(struct answer *answer, size_t size)

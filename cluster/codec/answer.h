@@ -97,11 +97,13 @@ struct answer_format {
     void (*set)(struct buffer *out, uint64_t count); /* so many values, in no order */
     void (*push)(struct buffer *out, uint64_t count); /* so many values that nobody has asked for */
     void (*real)(struct buffer *out, struct bytes text); /* a number that need not be whole */
+    void (*verbatim)(struct buffer *out, struct bytes text); /* a report for people, as of INFO */
     bool nests_pairs; /* answer_pairs() */
     /* An array when the count is known only at the end: begin() returns a place for end(). */
     size_t (*array_begin)(struct buffer *out);
     void (*array_end)(struct buffer *out, size_t place, uint64_t count);
-    void (*error)(struct buffer *out, enum answer_error error, const char *text);
+    const char *(*word)(enum answer_error error); /* that begins the error's text */
+    void (*error)(struct buffer *out, const char *word, const char *text);
     /* It begins like an answer; cheap. */
     bool (*begins)(struct bytes answer);
     /* Takes a piece off the front; false: there is none of these types. */
@@ -116,7 +118,8 @@ struct answer {
     const struct answer_format *format;
     struct buffer *out;
     enum answer_error error; /* of the last answer_error() */
-    bool script_error; /* it is an error whose text a script chose, so its first word means nothing */
+    bool
+        script_error; /* it is an error whose text a script chose, so its first word means nothing */
 };
 
 static inline void answer_null(struct answer *answer)
@@ -176,6 +179,11 @@ static inline void answer_real(struct answer *answer, struct bytes text)
     answer->format->real(answer->out, text);
 }
 
+static inline void answer_verbatim(struct answer *answer, struct bytes text)
+{
+    answer->format->verbatim(answer->out, text);
+}
+
 /* An array of pairs, as of members and scores; each is answer_pair() and two values. RESP 2 has them in one row. */
 static inline void answer_pairs(struct answer *answer, uint64_t count)
 {
@@ -199,6 +207,9 @@ static inline void answer_array_end(struct answer *answer, size_t place, uint64_
 
 /* The text is for people: a sentence without a full stop. */
 void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Answers ANSWER_WRONG under a word of Redis that only RESP clients tell apart, such as WRONGPASS. */
+void answer_error_as(struct answer *answer, const char *word, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* How long the answer is so far. */

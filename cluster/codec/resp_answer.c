@@ -47,6 +47,11 @@ static void push_3(struct buffer *out, uint64_t count)
     resp_push(out, 3, count);
 }
 
+static void verbatim_3(struct buffer *out, struct bytes text)
+{
+    resp_verbatim(out, 3, text);
+}
+
 static void real_3(struct buffer *out, struct bytes text)
 {
     uint8_t *at = buffer_reserve(out, text.size + 3);
@@ -80,19 +85,9 @@ static void array_end(struct buffer *out, size_t place, uint64_t count)
     out->size -= (size_t)(ARRAY_HEADER_MAX - size);
 }
 
-static void error(struct buffer *out, enum answer_error error, const char *text)
+static void error(struct buffer *out, const char *word, const char *text)
 {
-    resp_error(out, "%s %s", answer_word(error), text);
-}
-
-static void exact_error(struct buffer *out, enum answer_error error, const char *text)
-{
-    resp_error(out, "%s %s", answer_exact_word(error), text);
-}
-
-static void own_error(struct buffer *out, enum answer_error error, const char *text)
-{
-    resp_error(out, "%s %s", answer_own_word(error), text);
+    resp_error(out, "%s %s", word, text);
 }
 
 static bool begins(struct bytes answer)
@@ -197,11 +192,12 @@ static bool take(struct bytes *rest, struct answer_piece *piece_out)
 
 #define COMMON                                                                                     \
     .status = resp_simple, .integer = resp_integer, .bytes = resp_bulk, .array = resp_array,       \
-    .array_begin = array_begin, .array_end = array_end, .begins = begins, .take = take
+    .array_begin = array_begin, .array_end = array_end, .error = error, .begins = begins,          \
+    .take = take
 
 #define RESP_3                                                                                     \
     .null = null_3, .null_array = null_array_3, .map = map_3, .set = set_3, .real = real_3,        \
-    .push = push_3, .nests_pairs = true, COMMON
+    .verbatim = verbatim_3, .push = push_3, .nests_pairs = true, COMMON
 
 const struct answer_format *resp_format(int dialect)
 {
@@ -212,11 +208,12 @@ const struct answer_format *resp_format(int dialect)
             .set = resp_array,
             .push = resp_array,
             .real = resp_bulk,
-            .error = error,
+            .verbatim = resp_bulk,
+            .word = answer_word,
             COMMON},
-        {.error = error, RESP_3},
-        {.error = exact_error, RESP_3},
-        {.error = own_error, RESP_3},
+        {.word = answer_word, RESP_3},
+        {.word = answer_exact_word, RESP_3},
+        {.word = answer_own_word, RESP_3},
     };
     return &formats[dialect >= 3 && dialect <= RESP_VERSIONED ? dialect - 2 : 0];
 }

@@ -4,8 +4,7 @@
 #include "base/check.h"
 #include "server/redis/session.h"
 
-/* Commands at the RESP door: those of cluster/op, and those about connections and this server, which are here and write
- * RESP themselves. */
+/* Commands at the RESP door: those of cluster/op, and those about connections and this server, which are here. */
 
 extern const struct command commands_connection[];
 extern const struct command commands_server[];
@@ -47,18 +46,18 @@ static inline void reply_text_field(struct call *call, const char *name, const c
 static inline void reply_integer_field(struct call *call, const char *name, int64_t value)
 {
     answer_text(&call->answer, name);
-    resp_integer(call->answer.out, value);
+    answer_integer(&call->answer, value);
 }
 static inline void reply_map_field(struct call *call, const char *name, uint64_t count)
 {
     answer_text(&call->answer, name);
-    resp_map(call->answer.out, call_version(call), count);
+    answer_map(&call->answer, count);
 }
 
 static inline void reply_verbatim_and_free(struct call *call, struct buffer *text)
 {
     if (text->failed) call->answer.out->failed = true;
-    resp_verbatim(call->answer.out, call_version(call), buffer_view(text));
+    answer_verbatim(&call->answer, buffer_view(text));
     buffer_deinit(text);
 }
 

@@ -12,8 +12,8 @@
 
 static void refuse_arguments(struct call *call)
 {
-    resp_error(call->answer.out,
-        "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
+    answer_error(&call->answer, ANSWER_WRONG,
+        "unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
         QUOTED(call->argv[1]));
 }
 
@@ -26,8 +26,8 @@ static void reply_bytes_and_free(struct call *call, struct buffer *text)
 
 static void run_without_file(struct call *call)
 {
-    resp_error(call->answer.out,
-        "ERR This Redis instance is not configured to use an ACL file. Users are stored with the "
+    answer_error(&call->answer, ANSWER_WRONG,
+        "This Redis instance is not configured to use an ACL file. Users are stored with the "
         "data, and every change of them is durable when it is answered.");
 }
 
@@ -200,7 +200,7 @@ static void run_cat(struct call *call)
     } else if (acl_category_find(call->argv[2], &category)) {
         reply_category(call, call->argv[2]);
     } else {
-        resp_error(call->answer.out, "ERR Unknown category '%.*s'", QUOTED(call->argv[2]));
+        answer_error(&call->answer, ANSWER_WRONG, "Unknown category '%.*s'", QUOTED(call->argv[2]));
     }
 }
 
@@ -211,11 +211,12 @@ static void run_dryrun(struct call *call)
     const struct user *user = users_find(call->host, call->argv[2]);
     const struct command *named = command_find(call->argv[3]);
     if (user == NULL) {
-        resp_error(call->answer.out, "ERR User '%.*s' not found", QUOTED(call->argv[2]));
+        answer_error(&call->answer, ANSWER_WRONG, "User '%.*s' not found", QUOTED(call->argv[2]));
         return;
     }
     if (named == NULL || !command_is_top_level(named)) {
-        resp_error(call->answer.out, "ERR Command '%.*s' not found", QUOTED(call->argv[3]));
+        answer_error(
+            &call->answer, ANSWER_WRONG, "Command '%.*s' not found", QUOTED(call->argv[3]));
         return;
     }
     struct attempt attempt = {.argc = call->argc - 3,
@@ -295,8 +296,8 @@ static void run_genpass(struct call *call)
     }
     if (call->argc == 3 && !integer_argument(call, call->argv[2], &bits)) return;
     if (bits <= 0 || bits > GENPASS_BITS_MAX) {
-        resp_error(call->answer.out,
-            "ERR ACL GENPASS argument must be the number of bits for the output password, a "
+        answer_error(&call->answer, ANSWER_WRONG,
+            "ACL GENPASS argument must be the number of bits for the output password, a "
             "positive number up to %d",
             GENPASS_BITS_MAX);
         return;

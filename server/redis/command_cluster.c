@@ -180,7 +180,7 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
         .session = call_session(call), .arcs = calloc(ranges, sizeof *topology->arcs)};
     if (topology->arcs == NULL || !take_members(node, topology)) {
         topology_free(topology);
-        resp_error(call->answer.out, "ERR out of memory");
+        answer_error(&call->answer, ANSWER_WRONG, "out of memory");
         return false;
     }
     for (uint32_t id = 1; id <= ranges; id++) {
@@ -201,7 +201,7 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
 static bool is_enabled(struct call *call)
 {
     if (call_server(call)->config.redis_cluster != REDIS_CLUSTER_NO) return true;
-    resp_error(call->answer.out, "ERR This instance has cluster support disabled");
+    answer_error(&call->answer, ANSWER_WRONG, "This instance has cluster support disabled");
     return false;
 }
 
@@ -238,21 +238,20 @@ static void run_slots(struct call *call)
     struct topology topology;
     bool replicas = call_server(call)->config.redis_cluster != REDIS_CLUSTER_YES;
     if (!is_told_leaders(call) || !topology_take(call, &topology, replicas)) return;
-    struct buffer *out = call->answer.out;
-    resp_array(out, topology.arc_count);
+    answer_array(&call->answer, topology.arc_count);
     for (uint32_t i = 0; i < topology.arc_count; i++) {
         const struct arc *arc = &topology.arcs[i];
-        resp_array(out, 2 + arc->node_count);
-        resp_integer(out, arc->first);
-        resp_integer(out, arc->last);
+        answer_array(&call->answer, 2 + arc->node_count);
+        answer_integer(&call->answer, arc->first);
+        answer_integer(&call->answer, arc->last);
         for (uint32_t n = 0; n < arc->node_count; n++) {
             const struct node_member *member = &topology.members[arc->nodes[n]];
             struct endpoint endpoint = endpoint_of(call, member);
-            resp_array(out, 4);
+            answer_array(&call->answer, 4);
             answer_text(&call->answer, endpoint.host);
-            resp_integer(out, endpoint.port);
+            answer_integer(&call->answer, endpoint.port);
             reply_id(call, member->number);
-            resp_map(out, call_version(call), 0);
+            answer_map(&call->answer, 0);
         }
     }
     topology_free(&topology);
@@ -263,7 +262,7 @@ static void reply_shard_node(
 {
     struct endpoint endpoint = endpoint_of(call, member);
     bool tls = loop_is_encrypted(&call_session(call)->conn.stream);
-    resp_map(call->answer.out, call_version(call), tls ? 8 : 7);
+    answer_map(&call->answer, tls ? 8 : 7);
     answer_text(&call->answer, "id");
     reply_id(call, member->number);
     reply_integer_field(call, "port", endpoint.port);
@@ -286,15 +285,15 @@ static int compare_arcs(const void *a, const void *b)
 static void reply_shard(
     struct call *call, const struct topology *topology, const struct arc *arcs, uint32_t count)
 {
-    resp_map(call->answer.out, call_version(call), 2);
+    answer_map(&call->answer, 2);
     answer_text(&call->answer, "slots");
-    resp_array(call->answer.out, 2 * (uint64_t)count);
+    answer_array(&call->answer, 2 * (uint64_t)count);
     for (uint32_t i = 0; i < count; i++) {
-        resp_integer(call->answer.out, arcs[i].first);
-        resp_integer(call->answer.out, arcs[i].last);
+        answer_integer(&call->answer, arcs[i].first);
+        answer_integer(&call->answer, arcs[i].last);
     }
     answer_text(&call->answer, "nodes");
-    resp_array(call->answer.out, arcs->node_count);
+    answer_array(&call->answer, arcs->node_count);
     for (uint32_t n = 0; n < arcs->node_count; n++) {
         uint64_t offset = 0;
         for (uint32_t i = 0; i < count; i++)
@@ -400,9 +399,9 @@ static void run_replicas(struct call *call)
     }
     const struct arc *arc = master < topology.member_count ? arc_of(&topology, master) : NULL;
     if (master == topology.member_count) {
-        resp_error(call->answer.out, "ERR Unknown node %.*s", QUOTED(wanted));
+        answer_error(&call->answer, ANSWER_WRONG, "Unknown node %.*s", QUOTED(wanted));
     } else if (arc == NULL || arc->nodes[0] != master) {
-        resp_error(call->answer.out, "ERR The specified node is not a master");
+        answer_error(&call->answer, ANSWER_WRONG, "The specified node is not a master");
     } else {
         size_t mark = answer_array_begin(&call->answer);
         uint64_t count = 0;
@@ -412,7 +411,7 @@ static void run_replicas(struct call *call)
             struct buffer line = {0};
             describe_node(call, &topology, place, &line);
             if (line.size > 0) line.size--; /* its end */
-            resp_bulk(call->answer.out, buffer_view(&line));
+            answer_bytes(&call->answer, buffer_view(&line));
             buffer_deinit(&line);
             count++;
         }
@@ -463,7 +462,7 @@ static void run_myid(struct call *call)
 
 static void run_keyslot(struct call *call)
 {
-    if (is_enabled(call)) resp_integer(call->answer.out, map_slot(call->argv[2]));
+    if (is_enabled(call)) answer_integer(&call->answer, map_slot(call->argv[2]));
 }
 
 static bool is_in_slot(struct bytes key, uint32_t slot)
@@ -485,7 +484,7 @@ static void run_countkeysinslot(struct call *call)
     int64_t slot;
     if (!is_enabled(call) || !integer_argument(call, call->argv[2], &slot)) return;
     if (slot < 0 || slot >= MAP_SLOTS) {
-        resp_error(call->answer.out, "ERR Invalid slot");
+        answer_error(&call->answer, ANSWER_WRONG, "Invalid slot");
     } else {
         find_keys(call, slot, UINT64_MAX, true);
     }
@@ -498,7 +497,7 @@ static void run_getkeysinslot(struct call *call)
         !integer_argument(call, call->argv[3], &most))
         return;
     if (slot < 0 || slot >= MAP_SLOTS || most < 0) {
-        resp_error(call->answer.out, "ERR Invalid slot or number of keys");
+        answer_error(&call->answer, ANSWER_WRONG, "Invalid slot or number of keys");
     } else {
         find_keys(call, slot, (uint64_t)most, false);
     }
@@ -515,8 +514,8 @@ static void run_asking(struct call *call)
 static void run_change(struct call *call)
 {
     if (!is_enabled(call)) return;
-    resp_error(call->answer.out,
-        "ERR '%s' is not possible here, and nothing was changed: nodes join with --join, slots are "
+    answer_error(&call->answer, ANSWER_WRONG,
+        "'%s' is not possible here, and nothing was changed: nodes join with --join, slots are "
         "assigned to nodes automatically; see `duramen member` and `duramen leader`",
         call->command->name);
 }

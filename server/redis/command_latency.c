@@ -92,8 +92,8 @@ static void run_graph(struct call *call)
 {
     const struct latency_event *event = find_event(call, call->argv[2]);
     if (event == NULL) {
-        resp_error(
-            call->answer.out, "ERR No samples available for event '%.*s'", QUOTED(call->argv[2]));
+        answer_error(&call->answer, ANSWER_WRONG, "No samples available for event '%.*s'",
+            QUOTED(call->argv[2]));
         return;
     }
     uint32_t first = event->count > GRAPH_COLUMNS ? event->count - GRAPH_COLUMNS : 0;

@@ -100,8 +100,7 @@ static void run_memory_purge(struct call *call)
 /* As a Redis that is built with the system's allocator. */
 static void run_memory_malloc_stats(struct call *call)
 {
-    resp_verbatim(call->answer.out, call_version(call),
-        bytes_of_text("Stats not supported for the current allocator"));
+    answer_verbatim(&call->answer, bytes_of_text("Stats not supported for the current allocator"));
 }
 
 static void run_memory_help(struct call *call)

@@ -226,8 +226,8 @@ static void run_ckquorum(struct call *call)
             instances->reached);
         answer_status(&call->answer, text);
     } else {
-        resp_error(call->answer.out,
-            "NOQUORUM %u usable Sentinels. Not enough available Sentinels to reach the specified "
+        answer_error_as(&call->answer, "NOQUORUM",
+            "%u usable Sentinels. Not enough available Sentinels to reach the specified "
             "quorum for this master. Not enough available Sentinels to reach the majority and "
             "authorize a failover",
             instances->reached);

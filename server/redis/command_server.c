@@ -405,7 +405,7 @@ static void run_config_get(struct call *call)
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
             if (work > GLOB_WORK_MAX) {
-                resp_error(call->answer.out, "ERR the patterns take too long to match");
+                answer_error(&call->answer, ANSWER_WRONG, "the patterns take too long to match");
                 return;
             }
             if (argument_is(call->argv[k], parameters[i].name)) {
@@ -418,10 +418,10 @@ static void run_config_get(struct call *call)
             names[i].size = 0;
         count += names[i].size > 0;
     }
-    resp_map(call->answer.out, call_version(call), count);
+    answer_map(&call->answer, count);
     for (size_t i = 0; i < known; i++) {
         if (names[i].size == 0) continue;
-        resp_bulk(call->answer.out, names[i]);
+        answer_bytes(&call->answer, names[i]);
         answer_text(&call->answer, parameter_shown(call, &parameters[i], room));
     }
 }
@@ -464,8 +464,8 @@ static void set_password(struct call *call, struct bytes password)
         ? "this node has a password in its settings, which no command can remove"
         : NULL;
     if (refusal != NULL) {
-        resp_error(call->answer.out,
-            "ERR CONFIG SET failed (possibly related to argument 'requirepass') - %s", refusal);
+        answer_error(&call->answer, ANSWER_WRONG,
+            "CONFIG SET failed (possibly related to argument 'requirepass') - %s", refusal);
         return;
     }
     users_set(call,
@@ -493,17 +493,17 @@ static void run_config_set(struct call *call)
         while (at < known && !argument_is(name, parameters[at].name))
             at++;
         if (at == known) {
-            resp_error(call->answer.out,
-                "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
+            answer_error(&call->answer, ANSWER_WRONG,
+                "Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
             return;
         }
         const char *refusal = chosen[at] != 0
             ? "duplicate parameter"
             : parameter_refusal(call, &parameters[at], call->argv[i + 1], room);
         if (refusal != NULL) {
-            resp_error(call->answer.out,
-                "ERR CONFIG SET failed (possibly related to argument '%s') - %s",
-                parameters[at].name, refusal);
+            answer_error(&call->answer, ANSWER_WRONG,
+                "CONFIG SET failed (possibly related to argument '%s') - %s", parameters[at].name,
+                refusal);
             return;
         }
         chosen[at] = i + 1;
@@ -521,8 +521,8 @@ static void run_config_set(struct call *call)
 
 static void run_config_rewrite(struct call *call)
 {
-    resp_error(call->answer.out,
-        "ERR changes by CONFIG SET last until the node stops; to keep one, put it into the "
+    answer_error(&call->answer, ANSWER_WRONG,
+        "changes by CONFIG SET last until the node stops; to keep one, put it into the "
         "configuration file, or give it as a flag at the next start");
 }
 
@@ -567,18 +567,18 @@ static void run_info(struct call *call)
     if (err == ERR_AGAIN) {
         call->retry = true;
     } else if (err == OK) {
-        resp_verbatim(call->answer.out, call_version(call), buffer_view(&text));
+        answer_verbatim(&call->answer, buffer_view(&text));
     } else {
-        resp_error(call->answer.out, "ERR the report cannot be made: %s", err_text(err));
+        answer_error(&call->answer, ANSWER_WRONG, "the report cannot be made: %s", err_text(err));
     }
     buffer_deinit(&text);
 }
 
 static void run_role(struct call *call)
 {
-    resp_array(call->answer.out, 3);
+    answer_array(&call->answer, 3);
     reply_integer_field(call, "master", 0);
-    resp_array(call->answer.out, 0);
+    answer_array(&call->answer, 0);
 }
 
 /* The last argument of WAIT and WAITAOF, which never wait. */
@@ -586,10 +586,10 @@ static bool timeout_is_valid(struct call *call)
 {
     int64_t timeout;
     if (!bytes_integer(call->argv[call->argc - 1], &timeout)) {
-        resp_error(call->answer.out, "ERR timeout is not an integer or out of range");
+        answer_error(&call->answer, ANSWER_WRONG, "timeout is not an integer or out of range");
         return false;
     }
-    if (timeout < 0) resp_error(call->answer.out, "ERR timeout is negative");
+    if (timeout < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
     return timeout >= 0;
 }
 
@@ -609,7 +609,7 @@ static void run_wait(struct call *call)
 {
     int64_t replicas;
     if (integer_argument(call, call->argv[1], &replicas) && timeout_is_valid(call))
-        resp_integer(call->answer.out, durable_replicas(call->node));
+        answer_integer(&call->answer, durable_replicas(call->node));
 }
 
 static void run_waitaof(struct call *call)
@@ -618,14 +618,14 @@ static void run_waitaof(struct call *call)
     if (!bounded_argument(call, call->argv[1], 0, 1, NULL, &local) ||
         !count_argument(call, call->argv[2], &replicas) || !timeout_is_valid(call))
         return;
-    resp_array(call->answer.out, 2);
-    resp_integer(call->answer.out, 1);
-    resp_integer(call->answer.out, durable_replicas(call->node));
+    answer_array(&call->answer, 2);
+    answer_integer(&call->answer, 1);
+    answer_integer(&call->answer, durable_replicas(call->node));
 }
 
 static void run_lastsave(struct call *call)
 {
-    resp_integer(call->answer.out, report_saved_s(call_server(call)));
+    answer_integer(&call->answer, report_saved_s(call_server(call)));
 }
 
 static void run_lolwut(struct call *call)
@@ -647,7 +647,7 @@ static void run_lolwut(struct call *call)
 
 static void run_module_list(struct call *call)
 {
-    resp_array(call->answer.out, 0);
+    answer_array(&call->answer, 0);
 }
 
 static void run_module_help(struct call *call)
@@ -659,8 +659,8 @@ static void run_module_help(struct call *call)
 static void run_debug(struct call *call)
 {
     if (!call_server(call)->config.debug_command) {
-        resp_error(call->answer.out,
-            "ERR DEBUG command not allowed. If the enable-debug-command option is set to "
+        answer_error(&call->answer, ANSWER_WRONG,
+            "DEBUG command not allowed. If the enable-debug-command option is set to "
             "\"local\", "
             "you can run it from a local connection, otherwise you need to set this option in the "
             "configuration file, and then restart the server.");
@@ -680,8 +680,8 @@ static void run_debug(struct call *call)
         reply_ok(call);
         return;
     }
-    resp_error(call->answer.out,
-        "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try DEBUG HELP.",
+    answer_error(&call->answer, ANSWER_WRONG,
+        "unknown subcommand or wrong number of arguments for '%.*s'. Try DEBUG HELP.",
         QUOTED(call->argv[1]));
 }
 
@@ -696,21 +696,21 @@ static void run_slowlog_get(struct call *call)
         return;
     }
     if (call->argc == 3 && (!bytes_integer(call->argv[2], &wanted) || wanted < -1)) {
-        resp_error(call->answer.out, "ERR count should be greater than or equal to -1");
+        answer_error(&call->answer, ANSWER_WRONG, "count should be greater than or equal to -1");
         return;
     }
     if (wanted == -1 || wanted > (int64_t)server->slowlog.count)
         wanted = (int64_t)server->slowlog.count;
-    resp_array(call->answer.out, (uint64_t)wanted);
+    answer_array(&call->answer, (uint64_t)wanted);
     LIST_EACH (&server->slowlog, struct slowlog_entry, link, entry) {
         if (wanted-- == 0) break;
-        resp_array(call->answer.out, 6);
-        resp_integer(call->answer.out, (int64_t)entry->id);
-        resp_integer(call->answer.out, entry->wall_s);
-        resp_integer(call->answer.out, (int64_t)entry->duration_us);
-        resp_array(call->answer.out, entry->argc);
+        answer_array(&call->answer, 6);
+        answer_integer(&call->answer, (int64_t)entry->id);
+        answer_integer(&call->answer, entry->wall_s);
+        answer_integer(&call->answer, (int64_t)entry->duration_us);
+        answer_array(&call->answer, entry->argc);
         for (uint32_t i = 0; i < entry->argc; i++)
-            resp_bulk(call->answer.out, entry->argv[i]);
+            answer_bytes(&call->answer, entry->argv[i]);
         answer_text(&call->answer, entry->address);
         answer_text(&call->answer, entry->name);
     }
@@ -718,7 +718,7 @@ static void run_slowlog_get(struct call *call)
 
 static void run_slowlog_len(struct call *call)
 {
-    resp_integer(call->answer.out, (int64_t)call_server(call)->slowlog.count);
+    answer_integer(&call->answer, (int64_t)call_server(call)->slowlog.count);
 }
 
 static void run_slowlog_reset(struct call *call)
