@@ -13,8 +13,8 @@
 #include "base/check.h"
 #include "base/output.h"
 #include "bench/ask.h"
-#include "bench/reply.h"
 #include "bench/target.h"
+#include "cluster/codec/reply.h"
 
 /* The load generator over RESP.
  *

@@ -22,7 +22,7 @@ layer(cluster_node
   SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/tuning.c node/use.c node/use_check.c node/quota.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/survey.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/last_backup.c node/past.c
   USES cluster_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)
-layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/change.c codec/position.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/resp.c codec/resp_queue.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
+layer(cluster_codec SOURCES codec/answer.c codec/wire.c codec/change.c codec/position.c codec/versioned.c codec/versioned_v1.c codec/glob.c codec/reply.c codec/resp.c codec/resp_queue.c codec/resp_answer.c codec/hll.c codec/score_text.c USES base m)
 layer(cluster_acl SOURCES acl/acl.c acl/selector.c acl/match.c acl/describe.c acl/table.c acl/password.c USES cluster_codec PkgConfig::SODIUM)
 layer(cluster_script
   SOURCES script/script.c script/meter.c script/sandbox.c script/scratch.c script/shebang.c script/library.c script/sha1.c script/convert.c

@@ -1,7 +1,7 @@
 #ifndef SERVER_CLI_CLIENT_RESP_H
 #define SERVER_CLI_CLIENT_RESP_H
 
-#include "bench/reply.h"
+#include "cluster/codec/reply.h"
 #include "cluster/codec/resp_answer.h"
 #include "server/cli/client_http.h"
 

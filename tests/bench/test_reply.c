@@ -1,4 +1,4 @@
-#include "bench/reply.h"
+#include "cluster/codec/reply.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

@@ -65,7 +65,7 @@ FOLDERS = {
     "server/redis": SERVER + "server/ops",
     "server/http": SERVER + "server/ops web",
     "server": SERVER + "server/ops server/jobs server/redis server/http",
-    "server/cli": SERVER + "server/ops server server/http/json_answer.h server/http/parse.h bench/bench.h bench/reply.h sim/sim.h tls",
+    "server/cli": SERVER + "server/ops server server/http/json_answer.h server/http/parse.h bench/bench.h sim/sim.h tls",
 }
 
 # A library that is not the system's is known to the files named here and to no others.

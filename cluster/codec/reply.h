@@ -1,14 +1,18 @@
-#ifndef BENCH_REPLY_H
-#define BENCH_REPLY_H
+#ifndef CLUSTER_CODEC_REPLY_H
+#define CLUSTER_CODEC_REPLY_H
 
-#include <stdbool.h>
+#include "cluster/codec/answer.h"
 
-#include "base/bytes.h"
+/* The parser of RESP2 and RESP3 replies. Pure. It has one grammar and two entry points: reply_take() decodes a reply
+ * that is in memory whole, and reply_parse() finds the ends of replies in a stream that arrives in any pieces. */
 
-/* The client's side of RESP2 and RESP3: reads replies as they arrive, in any pieces. A pure parser.
- * Bodies of strings are counted and skipped, not kept: a load generator checks shapes and sizes, so it
- * needs no more memory for a 16 MiB reply than for a short one. */
+/* Takes one element off the front of *rest; of an aggregate only the header, so its elements are taken next. Verbatim
+ * strings, big numbers and booleans are read as their RESP2 equivalents. False, and *rest is unchanged: the element is
+ * incomplete or malformed, or is a push, an attribute or a blob error. */
+bool reply_take(struct bytes *rest, struct answer_piece *piece_out);
 
+/* What reply_parse() reports. It counts and skips the bodies of strings, so a load generator needs no more memory for a
+ * 16 MiB reply than for a short one. */
 struct reply {
     char type; /* '+', '-', ':', '$', '*', '_', '%', ... of the reply itself; a null is '_' */
     int64_t number; /* an integer's value; a string's size; an aggregate's count of elements */
