@@ -37,13 +37,13 @@ layer(cluster_leaderless
 layer(cluster_quota SOURCES quota/ledger.c quota/heat.c USES cluster_codec cluster_map)
 layer(cluster_pubsub SOURCES pubsub/pubsub.c pubsub/topics.c pubsub/records.c pubsub/link.c USES cluster_codec)
 layer(cluster_call
-  SOURCES call/table.c call/call.c call/reply.c call/run.c call/host.c call/mode.c call/rpc.c call/waiter.c call/wait.c call/slices.c call/staged.c call/watch.c call/cursor.c
+  SOURCES call/table.c call/call.c call/reply.c call/run.c call/plan.c call/host.c call/mode.c call/rpc.c call/waiter.c call/wait.c call/slices.c call/staged.c call/watch.c call/cursor.c
     call/collections.c call/part_store.c call/large_copy.c call/encoding.c call/score.c
     call/sight.c call/messages.c call/outbox.c call/classes.c call/quota.c call/quota_book.c call/evict.c call/users.c
   USES cluster_quota cluster_acl cluster_collection cluster_codec cluster_own cluster_leaderless cluster_pubsub cluster_node)
 layer(cluster_op
   SOURCES op/turn.c op/rights.c op/rights_wire.c op/transaction.c op/watch_slices.c op/once.c op/execution.c
-    op/execute.c op/execute_range.c op/route.c op/redirect.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/key_counts.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/structure.c op/clear.c
+    op/execute.c op/execute_range.c op/dispatch.c op/locate.c op/route.c op/redirect.c op/forward.c op/block.c op/pipeline.c op/gather.c op/scatter.c op/keyspace.c op/key_counts.c op/page.c op/fill.c op/fill_source.c op/fill_records.c op/fill_owned.c op/fill_range.c op/structure.c op/clear.c
     op/bucket.c op/bucket_request.c op/quota.c op/together.c op/leaderless.c op/leaderless_mode.c op/leaderless_module.c op/own.c op/own_module.c op/own_request.c op/own_view.c
     op/job_text.c op/job_run.c op/job_use.c op/job_later.c op/job_queue.c op/job_ask.c
     op/catalog.c op/catalog_copy.c op/eval.c op/eval_prepare.c op/eval_time.c op/changes.c op/tail.c op/changefeed.c

@@ -16,9 +16,13 @@ struct user; /* cluster/call/users.h */
 struct queued_command {
     struct queued_command *next;
     const struct command *command;
+    uint16_t bucket; /* that it will run in; valid once the EXEC is dispatched */
     uint32_t argc;
     struct bytes argv[];
 };
+
+#define QUEUE_EACH(client, queued)                                                                 \
+    for (struct queued_command *queued = (client)->queue; queued != NULL; queued = queued->next)
 
 struct watched_key {
     uint16_t bucket;
@@ -113,8 +117,6 @@ struct op_client {
     struct list waiters; /* what it waits for: cluster/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */
     uint16_t key_pattern; /* of its user's, the one to try first: cluster/op/rights.c */
-    uint16_t place; /* while it runs in a directory bucket: call.place */
-    uint8_t mode; /* and call.mode */
 };
 
 /* It gives the versioned commands, one at a time, and no others. */

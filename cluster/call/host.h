@@ -76,6 +76,7 @@ struct op_host {
     struct users *users; /* cluster/call/users.h; NULL: no client logs in here */
     bool users_unsure; /* nobody is served: users_state() */
     bool has_password; /* the node has one of its own, for `default` */
+    char plan_text[320]; /* of the last plan_refusef() */
     uint32_t turn; /* counts the turns of the node's thread */
     uint32_t walk_turn; /* the one that `walk_until_ns` is about */
     uint64_t walk_until_ns;

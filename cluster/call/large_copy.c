@@ -42,13 +42,7 @@ static void on_end(struct waiter *waiter)
     buffer_deinit(&copy->left);
 }
 
-static const struct waiter_kind copies = {.end = on_end};
-
-void large_copies_end(struct op_client *client)
-{
-    for (struct waiter *copy; (copy = waiter_find(client, &copies)) != NULL;)
-        waiter_end(copy);
-}
+static const struct waiter_kind copies = {.end = on_end, .per_command = true};
 
 static struct part_store source_store(struct op_host *host, uint16_t bucket, struct bytes key)
 {

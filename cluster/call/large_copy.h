@@ -27,7 +27,5 @@ bool large_copy_prepare(
 /* Called before a write, outside of any transaction, if op_host.large_copies has any. Continues the client's copies.
  * False: the write must wait for a copy. */
 bool large_copies_allow(const struct call *call);
-/* The client's command has been answered. */
-void large_copies_end(struct op_client *client);
 
 #endif

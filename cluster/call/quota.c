@@ -12,7 +12,7 @@
 
 /* Who removes may make a collection longer by a page, and who reads a
  * stream in a group notes what is pending: without either a full bucket could not be emptied. */
-bool quota_concerns(const struct command *command)
+static bool quota_concerns(const struct command *command)
 {
     bool never =
         command_has(command, COMMAND_REMOVES | COMMAND_NAMES) || command->kind == KIND_STREAM_READ;
@@ -160,14 +160,22 @@ void quota_after(struct call *call, const struct quota_mark *mark)
         touch_keys(call, book->evictor, mark);
 }
 
+void quota_run(struct call *call, void (*run)(struct call *call))
+{
+    struct quota_mark mark;
+    quota_before(call, &mark);
+    run(call);
+    quota_after(call, &mark);
+}
+
 const char *quota_refusal(const struct op_host *host)
 {
     return host->quotas->refusal;
 }
 
-bool quota_is_open(struct op_host *host, uint16_t bucket)
+bool quota_is_open(struct op_host *host, const struct queued_command *queued)
 {
-    struct book *book = book_of(host, bucket);
+    struct book *book = quota_concerns(queued->command) ? book_of(host, queued->bucket) : NULL;
     if (book == NULL) return true;
     book_open(book);
     if (book_admits(book, (struct quota_amount){0})) return true;

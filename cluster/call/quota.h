@@ -19,15 +19,15 @@ struct quota_mark {
     bool frees; /* it wraps a command that is never refused */
 };
 
-/* It may be refused, or have to wait. */
-bool quota_concerns(const struct command *command);
 /* Around a command's run and the closing of its collections. */
 void quota_before(struct call *call, struct quota_mark *mark_out);
 void quota_after(struct call *call, const struct quota_mark *mark);
+/* Calls run() between these two. */
+void quota_run(struct call *call, void (*run)(struct call *call));
 /* The sentence of the last refusal. */
 const char *quota_refusal(const struct op_host *host);
-/* For a transaction, which cannot begin again: it need not wait for this bucket. If it has to, the host is woken. */
-bool quota_is_open(struct op_host *host, uint16_t bucket);
+/* For a transaction, which cannot begin again: it need not wait for this command. If it has to, the host is woken. */
+bool quota_is_open(struct op_host *host, const struct queued_command *queued);
 /* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
 bool quota_is_awaited(const struct node_execution *execution);
 /* Finds the buckets that are to be tended although no command has written there: keys have expired, or were cleared;

@@ -1,7 +1,6 @@
 #include "base/check.h"
 #include "cluster/call/collections.h"
-#include "cluster/call/messages.h"
-#include "cluster/call/quota.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/wait.h"
 #include "cluster/codec/wire.h"
 #include "cluster/node/past.h"
@@ -15,6 +14,8 @@
  * effect (SET NX of a key that is there).
  *
  * An error means that nothing was changed: the transaction is dropped. */
+
+struct exec_hooks exec_hooks;
 
 struct answer client_answer(const struct op_client *client)
 {
@@ -34,8 +35,6 @@ struct call client_call(struct op_client *client, const struct command *command,
         .argv = argv,
         .answer = client_answer(client),
         .bucket = client->bucket,
-        .mode = client->mode,
-        .place = client->place,
     };
 }
 
@@ -153,7 +152,20 @@ struct bytes client_unwrap(struct op_client *client, struct bytes written)
         struct bytes denials = take_text(&written);
         if (host->denied != NULL) host->denied(host->ctx, client, denials);
     }
-    return outbox_take(client, written);
+    return exec_hooks.take_messages(client, written);
+}
+
+/* Raises op_host.depth; call_run() lowers it again. */
+static void run_body(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    call->host->depth++;
+    if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
+        answer_null_array(&call->answer);
+    } else {
+        call->command->run(call);
+    }
+    if (call->collections != NULL) call_close_collections(call, before);
 }
 
 void call_run(struct call *call)
@@ -168,19 +180,13 @@ void call_run(struct call *call)
     bool signs = call->client->author != 0;
     struct buffer derived;
     if (signs) sign(call, &derived);
-    struct quota_mark mark;
-    bool limited = host->quotas != NULL;
-    if (limited) quota_before(call, &mark);
-    host->depth++;
-    if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
-        answer_null_array(&call->answer);
+    if (host->quotas != NULL) {
+        exec_hooks.run_within_quota(call, run_body);
     } else {
-        call->command->run(call);
+        run_body(call);
     }
-    if (call->collections != NULL) call_close_collections(call, before);
-    if (limited) quota_after(call, &mark);
     host->depth--;
-    if (host->outbox.size != call->outbox_before) outbox_ran(call, before);
+    if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     bool answered = !call->retry && !call_waits(call);
     if (answered) {
@@ -254,7 +260,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
         node_txn_abort(node);
         answer_back(&call->answer, before);
         call->host->throttled += !command_has(call->command, COMMAND_SCRIPT);
-        quota_tend(call->host);
+        host_end_transaction(call->host);
         return false;
     }
     ticket_t ticket = 0;
@@ -268,6 +274,6 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     }
     *ticket_out = ticket;
     if (ticket == 0) *ticket_out = call_read_ticket(call, NODE_PENDING);
-    quota_tend(call->host);
+    host_end_transaction(call->host);
     return true;
 }

@@ -1,6 +1,7 @@
 #include "cluster/call/messages.h"
 #include "cluster/call/module.h"
 #include "cluster/call/part_store.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/waiter.h"
 #include "cluster/call/watch.h"
 #include "cluster/command/families.h"
@@ -13,6 +14,7 @@
 #include "cluster/op/leaderless.h"
 #include "cluster/op/own.h"
 #include "cluster/op/quota.h"
+#include "cluster/op/rights.h"
 #include "cluster/op/tail.h"
 #include "cluster/op/together.h"
 #include "cluster/op/users_news.h"
@@ -24,6 +26,20 @@
 
 void modules_register(void)
 {
+    exec_hooks = (struct exec_hooks){.check_permission = rights_check,
+        .needs_user = rights_travel_with,
+        .put_user = rights_put_user,
+        .get_user = rights_get_user,
+        .release_user = user_release,
+        .run_within_quota = quota_run,
+        .quota_tend = quota_tend_due,
+        .quota_is_open = quota_is_open,
+        .quota_is_awaited = quota_is_awaited,
+        .quota_refusal = quota_refusal,
+        .may_publish = messages_may_publish,
+        .published = outbox_ran,
+        .take_messages = outbox_take,
+        .confirm_spread = together_check};
     module_register(&users_module, 13);
     module_register(&quota_module, 1);
     module_register(&timer_module, 0);

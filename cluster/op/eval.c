@@ -2,9 +2,8 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "cluster/leaderless/leaderless.h"
+#include "cluster/op/dispatch.h"
 #include "cluster/op/eval_internal.h"
-#include "cluster/op/own.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/transaction.h"
 
@@ -19,19 +18,14 @@
 /* Compiling may take so long for each byte, beside a trial: some ten times of what it takes. */
 #define COMPILE_NS UINT64_C(256)
 
-/* One string may be given thousands of times, and a command is not interrupted. */
-enum { ARGUMENT_BYTES_MAX = 32 << 20 };
-
 struct run {
     struct call *call;
     struct stopwatch stopwatch;
     uint16_t bucket; /* as the script has selected it */
-    bool reads_only; /* by its command or its flags */
-    bool on_copy; /* it could write, but not here: there is no transaction */
-    bool probes;
+    struct origin
+        origin; /* of its commands; `bytes` counts the arguments of those that have written */
     const struct script_run *what;
     uint64_t command_errors; /* a bit for each enum answer_error that its commands have answered */
-    size_t written; /* bytes of arguments */
     bool overflowed; /* it has asked for more than a transaction may have */
     /* why it was stopped: to be begun anew, or with an error */
     bool again;
@@ -50,63 +44,6 @@ static bool stop_for_now(struct run *run)
     return false;
 }
 
-/* ---- where its commands run ---- */
-
-static bool is_in_directory(struct run *run, const struct call *one)
-{
-    struct own_use script, use;
-    const char *text;
-    if (run->call->place == 0 || one->bucket != run->call->bucket) {
-        return stop(run, ANSWER_NOT_IN_MODE,
-            "a script can use keys of a directory bucket only if it was given one of them");
-    }
-    enum answer_error error = own_use_of_command(run->call, &script, &text);
-    if (error == ANSWER_SOUND) error = own_use_of_command(one, &use, &text);
-    if (error != ANSWER_SOUND) return stop(run, error, text);
-    return bytes_equal(use.object.tag, script.object.tag) ||
-        stop(run, ANSWER_SEVERAL_RANGES,
-            "keys that are used together in a directory bucket must share a hash tag");
-}
-
-/* The script has no range yet, and this is that of its first key. */
-static bool settle_in(struct run *run, uint16_t range)
-{
-    struct call *call = run->call;
-    if (call->in_exec && !run->probes) return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    call->range = range;
-    return (!run->probes && node_serves(call->node, range)) || stop_for_now(run);
-}
-
-/* The command's keys are where the script runs. False: the script is stopped. */
-static bool is_in_reach(struct run *run, struct call *one)
-{
-    struct call *call = run->call;
-    struct node *node = call->node;
-    uint16_t range;
-    if (leaderless_concerns(node, one->bucket))
-        return stop(run, ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
-    if (node_bucket_access(node, one->bucket) != NODE_ACCESS_OPEN)
-        return stop(run, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
-    if (call->place != 0 || own_concerns(node, one->bucket)) return is_in_directory(run, one);
-    if (call->range == 0 && node_alone(node)) return true;
-    if (command_has(one->command, COMMAND_KEYSPACE)) {
-        range = transaction_keyspace_range(node, one->bucket, one->command);
-        if (range == 0) {
-            return stop(run, ANSWER_SEVERAL_RANGES,
-                "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
-                "nodes, and a script runs in one range");
-        }
-    } else if (!command_range(node, one->bucket, one->command, one->argc, one->argv, &range)) {
-        return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    }
-    if (range == 0) return true; /* it has no keys after all, and will say so */
-    if (call->range == 0 && !settle_in(run, range)) return false;
-    if (range != call->range) return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    one->range = range;
-    return one->bucket == call->bucket || node_has_bucket(node, range, one->bucket) ||
-        stop(run, ANSWER_AGAIN, "this node has yet to hear of the bucket; nothing was changed");
-}
-
 /* ---- its commands ---- */
 
 static bool is_for_scripts(const struct command *command)
@@ -122,69 +59,30 @@ static bool is_for_scripts(const struct command *command)
 /* NULL: an error is answered, in the words that Redis has for scripts. */
 static const struct command *resolve(uint32_t argc, const struct bytes *argv, struct answer *reply)
 {
-    const struct command *command = command_resolve(argc, argv, reply);
+    enum command_lookup why;
+    const struct command *command = command_lookup(argc, argv, reply, &why);
     const char *text = "This Redis command is not allowed from script";
-    struct bytes said;
     if (command != NULL && is_for_scripts(command)) return command;
-    if (command == NULL) {
-        if (answer_error_in(reply->format, buffer_view(reply->out), &said) == ANSWER_SOUND ||
-            bytes_have_prefix(said, bytes_of_text("too many")))
-            return NULL;
-        text = bytes_have_prefix(said, bytes_of_text("unknown"))
-            ? "Unknown Redis command called from script"
-            : "Wrong number of args calling Redis command from script";
-    }
+    if (why == LOOKUP_TOO_MANY) return NULL;
+    if (why == LOOKUP_UNKNOWN) text = "Unknown Redis command called from script";
+    if (why == LOOKUP_ARITY) text = "Wrong number of args calling Redis command from script";
     answer_back(reply, 0);
     answer_error(reply, ANSWER_WRONG, "%s", text);
     return NULL;
 }
 
-/* Whether the command may run. If not, an error is answered, or the script is stopped. */
+/* Dispatches the command. If it may not run, an error is its reply, or the script is stopped. */
 static bool admit(struct run *run, struct call *one)
 {
-    const struct command *command = one->command;
-    bool writes = command_has(command, COMMAND_WRITE | COMMAND_PUBLISHES);
-    size_t most = node_key_max(one->node);
-    int64_t number;
-    uint16_t bucket;
-    struct refusal refusal;
-    if (!rights_allow(one, &refusal)) {
-        /* of a probe nobody is told */
-        struct answer_failure failure = run->probes ? answer_failure_of(ANSWER_FORBIDDEN, "")
-                                                    : rights_refuse(one->client, &refusal);
-        answer_error(&one->answer, failure.error, "%s", failure.text);
-        return false;
-    }
-    if (writes && run->reads_only) {
-        answer_error(
-            &one->answer, ANSWER_WRONG, "Write commands are not allowed from read-only scripts.");
-        return false;
-    }
-    if (writes && run->on_copy) return stop_for_now(run);
-    if (one->size > ARGUMENT_BYTES_MAX) {
-        answer_error(&one->answer, ANSWER_TOO_LARGE,
-            "the command is larger than the limit of %d bytes", (int)ARGUMENT_BYTES_MAX);
-        return false;
-    }
-    if (!command_keys_fit(command, one->argc, one->argv, most)) {
-        answer_error(&one->answer, ANSWER_WRONG, KEY_TOO_LONG_TEXT);
-        return false;
-    }
-    if (command_has(command, COMMAND_SELECTS) && !bytes_integer(one->argv[1], &number) &&
-        node_bucket_find(one->node, one->argv[1], &bucket) != OK) {
-        reply_not_integer(one); /* a script makes no bucket */
-        return false;
-    }
-    if (command_has(command, COMMAND_KEYS | COMMAND_KEYSPACE) && !is_in_reach(run, one))
-        return false;
-    if (command_has(command, COMMAND_COUNTS) && !node_counted(one->node)) return stop_for_now(run);
-    if (call_awaits_cursor(one)) return stop_for_now(run);
-    if (!command_has(command, COMMAND_WRITE)) return true;
-    enum err err = command_admit(one->node, command, run->written + one->size);
-    if (err == OK || err == ERR_AGAIN) return err == OK || stop_for_now(run);
-    const char *text;
-    enum answer_error error = command_refusal(err, &text);
-    answer_error(&one->answer, error, "%s", text);
+    struct plan plan = dispatch(one, &run->origin);
+    if (plan.action == PLAN_RUN) return true;
+    if (plan.action == PLAN_WAIT) return stop_for_now(run);
+    ASSERT(plan.action == PLAN_REFUSE);
+    /* a script cannot catch the error that a key is out of its reach */
+    if (plan.error == ANSWER_SEVERAL_RANGES || plan.error == ANSWER_NOT_IN_MODE ||
+        plan.error == ANSWER_BAD_KEY || plan.error == ANSWER_AGAIN)
+        return stop(run, plan.error, plan.text);
+    answer_error(&one->answer, plan.error, "%s", plan.text);
     return false;
 }
 
@@ -197,7 +95,7 @@ static void perform(struct run *run, struct call *one)
     uint64_t ran_ns = client->ran_ns;
     int dialect = client->dialect;
     client->bucket = run->bucket;
-    client->dialect = one->answer.format->nests_pairs ? 3 : 2;
+    client->dialect = one->answer.format == one->host->format(3) ? 3 : 2;
     call_run_limited(one);
     run->bucket = client->bucket;
     client->bucket = bucket;
@@ -257,7 +155,7 @@ static bool run_command(
         host->refused(host->ctx, call->client, one.command, reply->out, 0);
         return true;
     }
-    if (run->probes && command_has(one.command, COMMAND_PUBLISHES)) {
+    if (run->origin.probes && command_has(one.command, COMMAND_PUBLISHES)) {
         answer_integer(reply, 0);
         return true;
     }
@@ -272,7 +170,7 @@ static bool run_command(
     run->overflowed |=
         one.abort || reply->error == ANSWER_TOO_LARGE || call->steps > TRANSACTION_STEPS_MAX;
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
-    run->written += writes ? one.size : 0;
+    run->origin.bytes += writes ? one.size : 0;
     if (reply->error == ANSWER_WRONG_TYPE && command_has(one.command, COMMAND_BLOCKS) &&
         one.command->kind != KIND_STREAM_READ) {
         /* Redis 7.0 refuses these in any case, and later ones name the type: both are recognised */
@@ -327,7 +225,7 @@ static void on_log(void *ctx, int level, struct bytes text)
     static const enum log_level levels[] = {LOG_DEBUG, LOG_DEBUG, LOG_INFO, LOG_WARN};
     char line[1025];
     size_t size = text.size < sizeof line ? text.size : sizeof line - 1;
-    if (((const struct run *)ctx)->probes) return;
+    if (((const struct run *)ctx)->origin.probes) return;
     for (size_t i = 0; i < size; i++)
         line[i] = (char)(text.at[i] == '\0' ? ' ' : text.at[i]); /* the logger escapes the rest */
     logger_line(levels[level], "a script called redis.log", "text=\"%.*s\"", (int)size, line);
@@ -496,7 +394,7 @@ static bool take_script(struct run *run, const struct source *source, struct scr
         return false;
     }
     unsigned flags = of_library ? what->function->flags | SCRIPT_DECLARED : what->script->flags;
-    run->reads_only = reads || (flags & SCRIPT_NO_WRITES) != 0;
+    run->origin.read_only = reads || (flags & SCRIPT_NO_WRITES) != 0;
     if (!reads || (flags & (SCRIPT_DECLARED | SCRIPT_NO_WRITES)) != SCRIPT_DECLARED) return true;
     answer_error(&call->answer, ANSWER_WRONG,
         "Can not execute a script with write flag using *_ro command.");
@@ -518,7 +416,7 @@ static enum script_outcome attempt(struct run *run)
         return stopwatch_read(&run->stopwatch) >= run->stopwatch.allowed_ns ? SCRIPT_EXCEEDED
                                                                             : SCRIPT_FAILED;
     }
-    bool writes = !run->reads_only && !run->on_copy;
+    bool writes = !run->origin.read_only && !run->origin.on_replica;
     struct call_savepoint before = {0};
     if (writes) before = call_savepoint(call);
     size_t mark = answer_size(&call->answer);
@@ -547,9 +445,12 @@ static enum script_outcome run_timed(struct run *run)
     struct call *call = run->call;
     struct scripts *scripts = call->host->scripts;
     run->bucket = call->bucket;
-    run->on_copy = command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
+    run->origin.kind = FROM_SCRIPT;
+    run->origin.script = call;
+    run->origin.on_replica =
+        command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
     stopwatch_begin(&run->stopwatch, call->host, &scripts->time, use_of(call, call->argv[1]));
-    uint64_t most_ns = run->probes ? PROBE_NS : SCRIPTS_NS_MAX;
+    uint64_t most_ns = run->origin.probes ? PROBE_NS : SCRIPTS_NS_MAX;
     if (call->scripts_ns != NULL) stopwatch_share(&run->stopwatch, most_ns, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
     bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && !run->again);
@@ -557,7 +458,7 @@ static enum script_outcome run_timed(struct run *run)
         : exceeded                                      ? STOPWATCH_EXCEEDED
                                                         : STOPWATCH_OTHER;
     uint64_t spent_ns =
-        stopwatch_end(&run->stopwatch, &scripts->time, run->probes ? STOPWATCH_OTHER : how);
+        stopwatch_end(&run->stopwatch, &scripts->time, run->origin.probes ? STOPWATCH_OTHER : how);
     scripts->figures.spent_ns += spent_ns;
     if (call->scripts_ns != NULL) *call->scripts_ns += spent_ns;
     return outcome;
@@ -565,7 +466,8 @@ static enum script_outcome run_timed(struct run *run)
 
 uint16_t eval_probe(struct call *call)
 {
-    if (*call->scripts_ns < PROBE_NS) (void)run_timed(&(struct run){.call = call, .probes = true});
+    if (*call->scripts_ns < PROBE_NS)
+        (void)run_timed(&(struct run){.call = call, .origin.probes = true});
     return call->range;
 }
 

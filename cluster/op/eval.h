@@ -1,6 +1,7 @@
 #ifndef CLUSTER_OP_EVAL_H
 #define CLUSTER_OP_EVAL_H
 
+#include "cluster/call/hooks.h"
 #include "cluster/op/catalog_copy.h"
 
 /* Scripts and functions as commands: EVAL and its kin (COMMAND_SCRIPT).
@@ -14,27 +15,8 @@
 
 /* ---- before it runs (cluster/op/eval_prepare.c) ---- */
 
-enum eval_state {
-    EVAL_READY,
-    /* The command comes again: its client is blocked or tries in the next turn, or its execution awaits something. */
-    EVAL_LATER,
-    EVAL_REFUSED, /* *failure_out says why */
-};
-
-/* The command, or the one that it wraps, has to do with scripts. */
-static inline bool eval_concerns(const struct command *command)
-{
-    return command_has(command, COMMAND_SCRIPT | COMMAND_CATALOG | COMMAND_WRAPS) ||
-        command->kind == KIND_SCRIPT_TEXT;
-}
-/* For such a command: when it is taken from its client, once the node knows the cluster's level, and before it runs
- * here. The latter is also for EXEC. */
-enum eval_state eval_receive(struct call *call, struct answer_failure *failure_out);
-enum eval_state eval_prepare(struct call *call, struct answer_failure *failure_out);
-/* The client's command is done with. */
-void eval_end(struct op_client *client);
-/* The range of the first key that a script of the client's transaction touches; 0: none does. Changes nothing. */
-uint16_t eval_probe_transaction(struct op_client *client);
+/* For the rows of all commands that run scripts, bring their texts or use the catalog. */
+extern const struct command_hooks eval_hooks;
 
 /* Before a command takes something back from the catalog. False: it has answered, and comes again. */
 bool eval_revoke(struct call *call);

@@ -5,7 +5,6 @@
 #include "cluster/call/module.h"
 #include "cluster/op/eval_internal.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/transaction.h"
 
 /* All that a command about scripts may have to wait for: the copy of the catalog, the end of
  * leases, and time to run in. It waits before it has done anything, and comes again as a whole: a client's door keeps
@@ -38,13 +37,8 @@ static void held_wake(struct waiter *waiter)
     client_unblock(waiter->client);
 }
 
-static const struct waiter_kind held_kind = {.end = held_end, .wake = held_wake};
-
-void eval_end(struct op_client *client)
-{
-    struct held *held = waiter_find(client, &held_kind);
-    if (held != NULL) waiter_end(&held->waiter);
-}
+static const struct waiter_kind held_kind = {
+    .end = held_end, .wake = held_wake, .per_command = true};
 
 static void on_alarm(struct waiter *alarm)
 {
@@ -106,32 +100,27 @@ static struct held *hold(struct call *call, uint64_t since_ns, uint64_t due_ns)
 }
 
 /* The command comes again after the next reply to the copy, or after so long. */
-static enum eval_state await(struct call *call, uint64_t since_ns, uint64_t for_ns)
+static struct plan await(struct call *call, uint64_t since_ns, uint64_t for_ns)
 {
     struct scripts *scripts = call->host->scripts;
     uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
     if (call->execution == NULL) {
         struct held *held = hold(call, since_ns, due_ns);
         if (held != NULL) list_append(&scripts->waiting, &held->waiting);
-        return EVAL_LATER;
+    } else {
+        set_alarm(&scripts->catalog_alarm, due_ns);
+        call->execution->awaits = AWAITS_CATALOG;
     }
-    set_alarm(&scripts->catalog_alarm, due_ns);
-    call->execution->awaits = AWAITS_CATALOG;
-    return EVAL_LATER;
+    return plan_of(PLAN_WAIT);
 }
 
-static enum eval_state follow(struct call *call, enum copy_state state,
-    const struct copy_need *need, struct answer_failure *failure_out)
+static struct plan follow(struct call *call, enum copy_state state, const struct copy_need *need)
 {
-    if (state == COPY_READY) return EVAL_READY;
-    if (state == COPY_FAILED) {
-        *failure_out = need->failure;
-        return EVAL_REFUSED;
-    }
-    if (call->execution != NULL && call->execution->late) {
-        *failure_out = answer_failure_of(ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
-        return EVAL_REFUSED;
-    }
+    if (state == COPY_READY) return plan_of(PLAN_PASS);
+    if (state == COPY_FAILED)
+        return plan_refusef(call, need->failure.error, "%s", need->failure.text);
+    if (call->execution != NULL && call->execution->late)
+        return plan_refuse(ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
     uint64_t waited_ns = need->now_ns - need->since_ns;
     return await(call, need->since_ns, COPY_PATIENCE_NS - waited_ns % COPY_PATIENCE_NS);
 }
@@ -211,16 +200,16 @@ static bool eval_execute(
 
 /* ---- changes of the catalog ---- */
 
-static enum eval_state await_leases(struct call *call)
+static struct plan await_leases(struct call *call)
 {
     uint64_t left_ns = catalog_revoke(call->host, &call->host->scripts->leases);
-    return left_ns == 0 ? EVAL_READY : await(call, need_of(call).since_ns, left_ns);
+    return left_ns == 0 ? plan_of(PLAN_PASS) : await(call, need_of(call).since_ns, left_ns);
 }
 
 bool eval_revoke(struct call *call)
 {
     /* EXEC cannot come again once it has begun: it has waited before */
-    if (call->scripts_ns != NULL || await_leases(call) == EVAL_READY) return true;
+    if (call->scripts_ns != NULL || await_leases(call).action == PLAN_PASS) return true;
     call_refuse_no_room(call, ERR_AGAIN);
     return false;
 }
@@ -240,24 +229,14 @@ bool eval_reads_catalog(const struct call *call)
 
 /* ---- taking a command ---- */
 
-static enum eval_state refuse(
-    struct answer_failure *failure_out, enum answer_error error, const char *text)
-{
-    *failure_out = answer_failure_of(error, text);
-    return EVAL_REFUSED;
-}
-
 /* FUNCTION FLUSH has always been answered: there are no functions then. */
-static enum eval_state check_level(
-    struct call *call, const struct command *command, struct answer_failure *failure_out)
+static struct plan check_level(struct call *call, const struct command *command)
 {
-    if (node_level(call->node) >= LEVEL_PROGRAMS) return EVAL_READY;
-    if (command->kind == KIND_FUNCTION_FLUSH) return EVAL_READY;
-    failure_out->error = ANSWER_WRONG;
-    snprintf(failure_out->text, sizeof failure_out->text,
+    if (node_level(call->node) >= LEVEL_PROGRAMS) return plan_of(PLAN_PASS);
+    if (command->kind == KIND_FUNCTION_FLUSH) return plan_of(PLAN_PASS);
+    return plan_refusef(call, ANSWER_WRONG,
         "scripts and functions cannot be used until all members run %s or newer",
         release_with(LEVEL_PROGRAMS));
-    return EVAL_REFUSED;
 }
 
 /* What does not compile is not added; the command will say why. */
@@ -272,77 +251,66 @@ static bool compiles(const struct call *call, struct bytes text)
     return sound;
 }
 
-static enum eval_state add_text(
-    struct call *call, struct bytes text, bool loaded, struct answer_failure *failure_out)
+static struct plan add_text(struct call *call, struct bytes text, bool loaded)
 {
     struct scripts *scripts = call->host->scripts;
     struct copy_need need = need_of(call);
     struct bytes known;
     struct sha sha;
-    if (text.size > CATALOG_TEXT_MAX) return EVAL_READY;
+    if (text.size > CATALOG_TEXT_MAX) return plan_of(PLAN_PASS);
     script_sha(text, sha.digits);
     if (!copy_script(scripts->copy, &sha, &known)) {
-        if (is_put_off(call)) return EVAL_LATER;
-        if (!compiles(call, text)) return EVAL_READY;
+        if (is_put_off(call)) return plan_of(PLAN_WAIT);
+        if (!compiles(call, text)) return plan_of(PLAN_PASS);
     }
-    return follow(call, copy_add(scripts->copy, &sha, text, loaded, &need), &need, failure_out);
+    return follow(call, copy_add(scripts->copy, &sha, text, loaded, &need), &need);
 }
 
-/* Returns the command of scripts that these arguments are or wrap, and where its own are; NULL: none. */
-static const struct command *unwrap(
-    const struct command *command, uint32_t *argc, const struct bytes **argv)
+static struct plan take_command(struct call *call)
 {
     uint32_t skipped;
-    command = command_inner(command, *argc, *argv, &skipped);
-    if (command == NULL || command_has(command, COMMAND_WRAPS) || !eval_concerns(command))
-        return NULL;
-    *argc -= skipped;
-    *argv += skipped;
-    return command;
-}
-
-enum eval_state eval_receive(struct call *call, struct answer_failure *failure_out)
-{
-    const struct bytes *argv = call->argv;
-    uint32_t argc = call->argc;
-    const struct command *command = unwrap(call->command, &argc, &argv);
-    if (command == NULL) return EVAL_READY;
-    enum eval_state state = check_level(call, command, failure_out);
-    if (state != EVAL_READY) return state;
-    if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
+    PLAN_TRY(check_level(call, command));
+    if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
     if (command->kind == KIND_SCRIPT_FLUSH && !call->client->in_multi) {
         script_forget(call->host->scripts->interpreter, SCRIPT_PLAIN);
         copy_forget_scripts(call->host->scripts->copy);
     }
-    if (command->kind != KIND_SCRIPT_TEXT) return EVAL_READY;
+    if (command->kind != KIND_SCRIPT_TEXT) return plan_of(PLAN_PASS);
     bool loaded = !command_has(command, COMMAND_SCRIPT);
-    return add_text(call, argv[loaded ? 2 : 1], loaded, failure_out);
+    return add_text(call, call->argv[skipped + (loaded ? 2 : 1)], loaded);
+}
+
+/* A node that does not know the cluster version yet refuses nothing for good. */
+static struct plan eval_receive(struct call *call)
+{
+    bool known = node_knows_level(call->node);
+    if (!known && !command_has(call->command, COMMAND_WRAPS)) return plan_await_level(call);
+    struct plan plan = take_command(call);
+    if (!known && plan.action == PLAN_REFUSE) return plan_await_level(call);
+    return plan;
 }
 
 /* ---- before it runs ---- */
 
-/* `call` is the command itself, or its EXEC. */
-static enum eval_state prepare(struct call *call, const struct command *command, uint32_t argc,
-    const struct bytes *argv, struct answer_failure *failure_out)
+static struct plan eval_prepare(
+    struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv)
 {
-    command = unwrap(command, &argc, &argv);
-    if (command == NULL) return EVAL_READY;
-    if (!open_scripts(call->host)) return refuse(failure_out, ANSWER_FAILED, "out of memory");
+    if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     struct scripts *scripts = call->host->scripts;
-    bool exec = call->scripts_ns != NULL || command_has(call->command, COMMAND_EXEC);
-    bool first = call->scripts_ns == NULL || *call->scripts_ns == 0;
-    if (first && is_put_off(call)) return EVAL_LATER;
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    if (is_put_off(call)) return plan_of(PLAN_WAIT);
     if (!command_has(command, COMMAND_SCRIPT)) {
         bool changes = command_has(command, COMMAND_CATALOG) &&
             command_has(command, COMMAND_WRITE) && call->range == CATALOG_RANGE;
-        return exec && changes ? await_leases(call) : EVAL_READY;
+        return exec && changes ? await_leases(call) : plan_of(PLAN_PASS);
     }
     /* in EXEC it cannot be tried first and rest then */
     struct script_use use = {.called = argv[1], .argc = argc, .argv = argv};
     if (exec && time_to_wait(call->host, &scripts->time, use) > 0 && eval_rest(call, use))
-        return EVAL_LATER;
-    if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return EVAL_READY;
+        return plan_of(PLAN_WAIT);
+    if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return plan_of(PLAN_PASS);
     struct copy_need need = need_of(call);
     enum copy_state state = COPY_READY;
     struct sha sha;
@@ -351,45 +319,10 @@ static enum eval_state prepare(struct call *call, const struct command *command,
     } else if (sha_of_argument(argv[1], &sha)) {
         state = copy_need_script(scripts->copy, &sha, &need);
     }
-    return follow(call, state, &need, failure_out);
+    return follow(call, state, &need);
 }
 
-enum eval_state eval_prepare(struct call *call, struct answer_failure *failure_out)
-{
-    if (!command_has(call->command, COMMAND_EXEC))
-        return prepare(call, call->command, call->argc, call->argv, failure_out);
-    enum eval_state state = EVAL_READY;
-    const struct queued_command *queued = call->client->spoiled ? NULL : call->client->queue;
-    for (; queued != NULL && state == EVAL_READY; queued = queued->next) {
-        if (eval_concerns(queued->command))
-            state = prepare(call, queued->command, queued->argc, queued->argv, failure_out);
-    }
-    return state;
-}
-
-uint16_t eval_probe_transaction(struct op_client *client)
-{
-    struct node *node = client->host->node;
-    struct buffer unheard = {0};
-    uint16_t range = 0, bucket = client->bucket;
-    uint64_t spent_ns = 0;
-    node_txn_begin(node);
-    for (const struct queued_command *queued = client->queue; queued != NULL && range == 0;
-         queued = queued->next) {
-        if (command_has(queued->command, COMMAND_SCRIPT)) {
-            struct call call = client_call(client, queued->command, queued->argc, queued->argv);
-            call.answer.out = &unheard;
-            call.bucket = bucket;
-            call.view = NODE_PENDING;
-            call.in_exec = true;
-            call.scripts_ns = &spent_ns;
-            range = eval_probe(&call);
-            buffer_reset(&unheard, 0);
-        }
-        bucket = transaction_bucket_behind(node, queued, bucket);
-    }
-    node_txn_abort(node);
-    return range;
-}
+const struct command_hooks eval_hooks = {
+    .receive = eval_receive, .prepare = eval_prepare, .probe = eval_probe};
 
 struct module lua_module = {.close = eval_close, .requests = {[FORWARD_CATALOG] = eval_execute}};

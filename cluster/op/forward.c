@@ -1,14 +1,13 @@
 #include "cluster/op/forward.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
+#include "cluster/call/mode.h"
 #include "cluster/call/slices.h"
 #include "cluster/call/watch.h"
 #include "cluster/codec/versioned_v1.h"
-#include "cluster/op/own.h"
-#include "cluster/op/rights.h"
 #include "cluster/op/transaction.h"
 
 /* A command or transaction that another node runs for a blocked client. */
@@ -40,6 +39,18 @@ void forward_take_answer(struct answer *answer, struct bytes written)
     }
 }
 
+size_t forward_begin_frame(struct buffer *reply)
+{
+    codec_put_u32(reply, 0);
+    return buffer_view(reply).size;
+}
+
+void forward_end_frame(struct buffer *reply, size_t frame)
+{
+    uint32_t size = (uint32_t)(buffer_view(reply).size - frame);
+    if (!reply->failed) store_u32(reply->at + reply->head + frame - sizeof size, size);
+}
+
 static void answer_failure(struct answer *answer, struct codec_reader *reader)
 {
     struct answer_failure failure;
@@ -65,24 +76,19 @@ static bool has_keys(const struct queued_command *queued)
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
 static void merge_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
 {
-    struct queued_command *queue = client->queue;
-    uint32_t count = client->queue_count;
     ASSERT(client->in_multi && !client->spoiled);
-    client->queue = NULL;
-    transaction_discard(client);
-    answer_array(answer, count);
-    while (queue != NULL) {
-        struct queued_command *next = queue->next;
-        if (has_keys(queue)) {
+    answer_array(answer, client->queue_count);
+    struct queued_command *queue = transaction_take_queue(client);
+    for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
+        if (has_keys(queued)) {
             forward_take_answer(answer, client_unwrap(client, codec_get_text(reader)));
         } else {
-            struct call call = client_call(client, queue->command, queue->argc, queue->argv);
+            struct call call = client_call(client, queued->command, queued->argc, queued->argv);
             call.in_exec = true;
             call_run(&call);
         }
-        free(queue);
-        queue = next;
     }
+    transaction_free_queue(queue);
     client->read_nothing = false; /* that is not said of a transaction */
 }
 
@@ -131,7 +137,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
     case FORWARD_COMMAND:
     case FORWARD_NEW_KEY:
         if (forwarded->epoch != 0 && answer_error_in(answer->format, reply, &text) == ANSWER_FENCED)
-            own_note_loss(forwarded->waiter.client, forwarded->epoch);
+            modes_note_fenced(forwarded->waiter.client, forwarded->epoch);
         forward_take_answer(answer, client_unwrap(forwarded->waiter.client, reply));
         break;
     case FORWARD_KEY: {
@@ -286,11 +292,10 @@ static void answer_here(struct call *call, enum answer_error error, const char *
 /* It matters where it runs whose the command is, or one of the transaction that it runs. */
 static bool needs_user(const struct call *call)
 {
-    for (const struct queued_command *queued = call->client->queue; queued != NULL;
-         queued = queued->next) {
-        if (rights_travel_with(queued->command)) return true;
+    QUEUE_EACH (call->client, queued) {
+        if (exec_hooks.needs_user(queued->command)) return true;
     }
-    return rights_travel_with(call->command);
+    return exec_hooks.needs_user(call->command);
 }
 
 /* Returns the client's request, with the head in its body. NULL: no memory, the error is answered. */
@@ -307,7 +312,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->kind = kind;
     forwarded->epoch = call->epoch;
     forwarded->generation = node_bucket_generation(call->node);
-    if (needs_user(call)) rights_put_user(&forwarded->body, call->client);
+    if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
     forward_put_signed(&forwarded->body, call->client->author, kind);
     forwarded->kind_at = forwarded->body.size - 1;
     return forwarded;
@@ -325,7 +330,7 @@ static void start(struct call *call, struct forwarded *forwarded)
     answer_here(call, error, text);
 }
 
-void forward_watch(struct call *call)
+static void forward_watch(struct call *call)
 {
     ASSERT(!call->client->in_multi && call->epoch == 0);
     struct forwarded *forwarded = begin(call, FORWARD_WATCH);
@@ -377,20 +382,16 @@ static void forward_v1(struct call *call)
     start(call, forwarded);
 }
 
-void forward_command(struct call *call, bool is_new)
+static void forward_command(struct call *call, uint16_t home)
 {
     ASSERT(!call->client->in_multi && command_is_of_keys(call->command));
     if (client_is_versioned(call->client) && node_level(call->node) < LEVEL_VERSIONED) {
         forward_v1(call);
         return;
     }
-    struct own_use use;
-    const char *text;
     uint16_t vertex = call->range;
-    if (is_new && own_use_of_command(call, &use, &text) == ANSWER_SOUND)
-        call->range = node_range_of(call->node, NODE_SPREAD, use.object.tag);
-    is_new = call->range != vertex;
-    struct forwarded *forwarded = begin(call, is_new ? FORWARD_NEW_KEY : FORWARD_COMMAND);
+    if (home != 0) call->range = home;
+    struct forwarded *forwarded = begin(call, home != 0 ? FORWARD_NEW_KEY : FORWARD_COMMAND);
     if (forwarded == NULL) return;
     forwarded->vertex = vertex;
     forwarded->writes = command_has(call_fenced(call), COMMAND_WRITE);
@@ -400,7 +401,7 @@ void forward_command(struct call *call, bool is_new)
     start(call, forwarded);
 }
 
-void forward_exec(struct call *call)
+static void forward_exec(struct call *call)
 {
     struct op_client *client = call->client;
     ASSERT(client->in_multi && !client->spoiled);
@@ -420,17 +421,24 @@ void forward_exec(struct call *call)
         codec_put_text(body, buffer_view(&key->key));
     }
     count = 0;
-    for (const struct queued_command *queued = client->queue; queued != NULL; queued = queued->next)
+    QUEUE_EACH (client, queued)
         count += has_keys(queued);
     codec_put_u32(body, count);
-    uint16_t bucket = client->bucket;
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
-        if (has_keys(queued)) {
-            codec_put_u16(body, bucket);
-            put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
-        }
-        bucket = transaction_bucket_behind(call->node, queued, bucket);
+    QUEUE_EACH (client, queued) {
+        if (!has_keys(queued)) continue;
+        codec_put_u16(body, queued->bucket);
+        put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
     }
     start(call, forwarded);
+}
+
+void forward_start(struct call *call, uint16_t home)
+{
+    if (command_has(call->command, COMMAND_EXEC)) {
+        forward_exec(call);
+    } else if (command_is_watch(call->command)) {
+        forward_watch(call);
+    } else {
+        forward_command(call, home);
+    }
 }

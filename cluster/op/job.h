@@ -3,6 +3,7 @@
 
 #include "cluster/acl/acl.h"
 #include "cluster/call/collections.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/score.h"
 #include "cluster/codec/wire.h"
 #include "cluster/jobs/program.h"
@@ -21,14 +22,8 @@ bool job_name_is_legal(struct bytes name);
 
 /* ---- from the name to the text (cluster/op/job_text.c) ---- */
 
-enum job_search {
-    JOB_SEARCH_DONE, /* the call has the text, or needs none, or there is none: job_work_of() will say so */
-    JOB_SEARCH_ASKED, /* the client is blocked until it is here; then its command comes again */
-    JOB_SEARCH_FAILED, /* the text cannot be read; *failure_out says why */
-};
-enum job_search job_search(struct call *call, struct answer_failure *failure_out);
-/* The client's command is done with: what was found for it is not for the next one. */
-void job_search_end(struct op_client *client);
+/* For the rows of the commands that run or submit a job. */
+extern const struct command_hooks job_hooks;
 
 /* A name with its text, as one argument. */
 void job_put_text(struct buffer *out, struct bytes name, struct bytes text);

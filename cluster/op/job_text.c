@@ -119,14 +119,6 @@ bool job_answer_text(struct op_host *host, struct bytes name, struct node_execut
 
 /* ---- for a client ---- */
 
-/* Which argument names a job that the command runs; 0: none. */
-static uint32_t place_of_name(const struct call *call)
-{
-    uint32_t skipped;
-    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
-    return command != NULL && command_has(command, COMMAND_JOB) ? skipped + JOB_NAME : 0;
-}
-
 /* Looks for the text here, or asks. False: no memory. */
 static bool search(struct job_found *found, struct bytes name)
 {
@@ -189,40 +181,49 @@ static size_t found_bytes(const struct waiter *waiter)
     return sizeof(struct job_found) + ((const struct job_found *)waiter)->text.capacity;
 }
 
-static const struct waiter_kind waits = {.end = found_end, .bytes = found_bytes};
+static const struct waiter_kind waits = {
+    .end = found_end, .bytes = found_bytes, .per_command = true};
 
-void job_search_end(struct op_client *client)
-{
-    struct job_found *found = waiter_find(client, &waits);
-    if (found == NULL) return;
-    waiter_end(&found->waiter);
-}
-
-enum job_search job_search(struct call *call, struct answer_failure *failure_out)
+/* Puts the job's text in the place of its name. If there is no such job, job_work_of() says so later. */
+static struct plan job_receive(struct call *call)
 {
     struct op_client *client = call->client;
-    uint32_t place = place_of_name(call);
+    struct plan no_memory = plan_refuse(ANSWER_FAILED, "out of memory");
+    uint32_t place;
     struct bytes name, text;
-    if (place == 0) return JOB_SEARCH_DONE;
+    (void)command_inner(call->command, call->argc, call->argv, &place);
+    place += JOB_NAME;
     /* who brings a text in the place of a name would not need the right to define a job */
-    if (!client_may_all(client) && job_get_text(call->argv[place], &name, &text)) {
-        *failure_out = answer_failure_of(ANSWER_WRONG, JOB_NAME_RULE);
-        return JOB_SEARCH_FAILED;
-    }
-    if (!job_name_is_legal(call->argv[place])) return JOB_SEARCH_DONE;
-    *failure_out = answer_failure_of(ANSWER_FAILED, "out of memory");
+    if (!client_may_all(client) && job_get_text(call->argv[place], &name, &text))
+        return plan_refuse(ANSWER_WRONG, JOB_NAME_RULE);
+    if (!job_name_is_legal(call->argv[place])) return plan_of(PLAN_PASS);
     struct job_found *found = waiter_find(client, &waits);
     if (found == NULL) found = waiter_new(&waits, sizeof *found, call->host, client);
-    if (found == NULL) return JOB_SEARCH_FAILED;
+    if (found == NULL) return no_memory;
     ASSERT(!found->rpc.active);
-    if (!found->known && pipeline_defines(client)) {
-        pipeline_await(client);
-        return JOB_SEARCH_ASKED;
-    }
-    if (!found->known && !search(found, call->argv[place])) return JOB_SEARCH_FAILED;
-    if (!found->known) return JOB_SEARCH_ASKED;
-    if (found->failure.error != ANSWER_SOUND) *failure_out = found->failure;
-    bool ready = found->failure.error == ANSWER_SOUND && substitute(found, call, place);
-    if (ready) look_whether_it_reads(found, call);
-    return ready ? JOB_SEARCH_DONE : JOB_SEARCH_FAILED;
+    if (!found->known && pipeline_defines(client)) return plan_of(PLAN_WAIT);
+    if (!found->known && !search(found, call->argv[place])) return no_memory;
+    if (!found->known) return plan_of(PLAN_WAIT);
+    if (found->failure.error != ANSWER_SOUND)
+        return plan_refuse(found->failure.error, found->failure.text);
+    if (!substitute(found, call, place)) return no_memory;
+    look_whether_it_reads(found, call);
+    return plan_of(PLAN_PASS);
 }
+
+static bool start_executable(struct call *call)
+{
+    ASSERT(!call->client->awaits_own && !call->client->in_flight);
+    return call->host->run_executable(call->host->ctx, call);
+}
+
+/* An executable reads as a client of its own, so it starts when this client's writes are committed. */
+static struct plan job_route(struct call *call)
+{
+    if (!job_is_executable(call)) return plan_of(job_is_keyless(call) ? PLAN_RUN : PLAN_PASS);
+    if (call->client->awaits_own) return plan_of(PLAN_WAIT);
+    return (struct plan){PLAN_DELEGATE, .start = start_executable};
+}
+
+const struct command_hooks job_hooks = {
+    .receive = job_receive, .route = job_route, .prefers_replica = job_prefers_copy};

@@ -299,7 +299,7 @@ static enum answer_error lease_route(struct call *call, uint16_t *home_out, cons
     enum answer_error error =
         exec ? own_use_of_transaction(client, &use, text_out) : own_use_of(call, &use, text_out);
     if (error != ANSWER_SOUND) return error;
-    ASSERT(use.range != 0 && client->place == 0);
+    ASSERT(use.range != 0 && call->place == 0);
     call->range = use.range;
     enum own_state state = OWN_AWAY;
     if (node_serves(call->node, use.range)) {

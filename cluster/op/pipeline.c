@@ -5,10 +5,10 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/ring.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/gather.h"
-#include "cluster/op/rights.h"
 
 /* A reply that comes before its turn is kept in memory, so those may not be long: a batch is answered up to
  * REPLIES_MAX, none is sent while so much waits, and what has a longer reply goes alone when everything before it is
@@ -167,7 +167,8 @@ static bool add_piece(
         .writes = command_has(call->command, COMMAND_WRITE),
         .defines = defines(call)};
     pipeline->defining += piece->defines;
-    lane->needs_user = (lane->needs_user && lane->waiting > 0) || rights_travel_with(call->command);
+    lane->needs_user =
+        (lane->needs_user && lane->waiting > 0) || exec_hooks.needs_user(call->command);
     if (lane->waiting++ == 0) lane->oldest = pipeline->dropped + pipeline->pieces.count - 1;
     if (!lane->active && !list_is_linked(&lane->idle)) list_append(&pipeline->idle, &lane->idle);
     pipeline->argument_bytes += piece->size;
@@ -562,7 +563,7 @@ static void write_request(
     bool pending = client->awaits_own && node_serves(client->host->node, lane->range);
     if (is_next && lane->sent == 1) lane->alone = true;
     lane->batch = !lane->alone || (pending && !*writes_out);
-    if (lane->needs_user) rights_put_user(body, client);
+    if (lane->needs_user) exec_hooks.put_user(body, client);
     (void)buffer_reserve(body, HEAD_MAX + bytes);
     forward_put_signed(body, client->author, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
     codec_put_u8(body, (uint8_t)client->dialect);

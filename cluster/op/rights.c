@@ -316,6 +316,22 @@ struct answer_failure rights_refuse(const struct op_client *client, const struct
     return failure;
 }
 
+struct plan rights_check(const struct call *call, bool report)
+{
+    struct refusal refusal;
+    if (rights_allow(call, &refusal)) return plan_of(PLAN_PASS);
+    if (!report) return plan_refuse(ANSWER_FORBIDDEN, "");
+    struct answer_failure failure = rights_refuse(call->client, &refusal);
+    struct plan plan = plan_refusef(call, failure.error, "%s", failure.text);
+    /* an EXEC is refused as a whole, whichever of its commands lacks a permission */
+    if (refusal.command == call->command || !command_has(call->command, COMMAND_EXEC))
+        return plan_abort_exec(call, plan);
+    return plan_refusef(call, ANSWER_FORBIDDEN,
+        "ACLs rules changed between the moment the transaction was accumulated and the EXEC call; "
+        "it was discarded: %s",
+        failure.text);
+}
+
 /* ---- after a change ---- */
 
 static void review(struct waiter *waiter, const struct acl_user *before)

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_RIGHTS_H
 #define CLUSTER_OP_RIGHTS_H
 
-#include "cluster/call/call.h"
+#include "cluster/call/plan.h"
 #include "cluster/call/sight.h"
 #include "cluster/codec/wire.h"
 
@@ -73,6 +73,8 @@ static inline bool rights_allow(const struct call *call, struct refusal *refusal
 {
     return client_may_all(call->client) || rights_judge_call(call, refusal_out);
 }
+/* The same for the dispatcher: exec_hooks.check_permission(). */
+struct plan rights_check(const struct call *call, bool report);
 /* For what is not submitted as the command that it stands for. False: it is refused, with *failure_out. */
 bool rights_demand(const struct op_client *client, const struct attempt *attempt,
     struct answer_failure *failure_out);

@@ -15,16 +15,10 @@
 void users_set(struct call *call, const struct acl_change *change);
 void users_delete(struct call *call, uint32_t count, const struct bytes *names);
 
-/* For the rows of these two commands. */
+/* For the rows of these two commands. A transaction of them is one change: all of them hold, or none. */
 void users_run_set(struct call *call);
 void users_run_delete(struct call *call);
-static inline bool users_are_changed_with(const struct command *command)
-{
-    return command->run == users_run_set || command->run == users_run_delete;
-}
-/* The EXEC of a transaction that has only these, as one change: all of them hold, or none. It blocks the client, or
- * answers an error; the transaction ends with the answer. */
-void users_exec(struct call *call);
+extern const struct command_hooks users_hooks;
 
 /* Users of a backup take the place of those with their names, all at once. `records`: text of name, text of record,
  * for each. done() comes later, never from within; failure NULL: it holds. NULL: no memory. */

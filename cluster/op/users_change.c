@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/waiter.h"
 #include "cluster/node/users.h"
 #include "cluster/op/transaction.h"
@@ -255,7 +256,7 @@ void users_run_delete(struct call *call)
 /* False: an error is answered. */
 static bool put_queued(struct call *call, struct buffer *body, const struct queued_command *queued)
 {
-    ASSERT(users_are_changed_with(queued->command));
+    ASSERT(queued->command->hooks == &users_hooks);
     if (queued->command->run == users_run_delete) {
         if (!may_delete(call, queued->argc - 2, queued->argv + 2)) return false;
         codec_put_u8(body, USERS_DELETE);
@@ -283,7 +284,7 @@ static bool may_exec(struct call *call)
     return false;
 }
 
-void users_exec(struct call *call)
+static bool users_exec(struct call *call)
 {
     struct op_client *client = call->client;
     struct buffer body = {0};
@@ -294,7 +295,10 @@ void users_exec(struct call *call)
     if (sound) start(call, USERS_MANY, &body);
     buffer_deinit(&body);
     if (!client->blocked) transaction_discard(client);
+    return client->blocked;
 }
+
+const struct command_hooks users_hooks = {.exec = users_exec};
 
 bool users_are_changed_by(const struct op_client *client)
 {

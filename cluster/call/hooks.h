@@ -1,0 +1,67 @@
+#ifndef CLUSTER_CALL_HOOKS_H
+#define CLUSTER_CALL_HOOKS_H
+
+#include "cluster/call/plan.h"
+#include "cluster/codec/wire.h"
+
+/* Hooks: how the path of a command calls the modules above it without knowing them. */
+
+/* For the commands of one module; their rows point to this. Every function is optional. */
+struct command_hooks {
+    /* Called at the client's node before the command is queued or routed, also if another command wraps it. */
+    struct plan (*receive)(struct call *call);
+    /* Called there before the usual routing, which PLAN_PASS leaves in force. */
+    struct plan (*route)(struct call *call);
+    /* The command of a READONLY client is better run on the local replica than at the leader. NULL: always. */
+    bool (*prefers_replica)(const struct call *call);
+    /* Called on the node that is about to run the command. `call` is the command, its wrapper or its EXEC. */
+    struct plan (*prepare)(
+        struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv);
+    /* For an EXEC that names no keys: runs the command without effect, and returns the range of the first key that it
+     * touches, or 0. */
+    uint16_t (*probe)(struct call *call);
+    /* Runs a transaction that consists of such commands, as plan.start. They cannot be mixed with others. */
+    bool (*exec)(struct call *call);
+};
+
+/* For all commands. Every function is set. */
+struct exec_hooks {
+    /* Permissions. check_permission() is for a client with a user; `report` puts a refusal into the ACL log. */
+    struct plan (*check_permission)(const struct call *call, bool report);
+    /* Write and read the FORWARD_AS_USER in front of an RPC whose command needs its user at the leader. */
+    bool (*needs_user)(const struct command *command);
+    void (*put_user)(struct buffer *body, const struct op_client *client);
+    enum err (*get_user)(
+        struct codec_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX]);
+    void (*release_user)(struct user *user);
+
+    /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */
+    void (*run_within_quota)(struct call *call, void (*run)(struct call *call));
+    void (*quota_tend)(struct op_host *host); /* a transaction has ended */
+    /* The queued command need not wait for its bucket's quota. */
+    bool (*quota_is_open)(struct op_host *host, const struct queued_command *queued);
+    bool (*quota_is_awaited)(const struct node_execution *execution); /* by a command of this RPC */
+    const char *(*quota_refusal)(const struct op_host *host); /* the text of the last one */
+
+    /* Pub/sub. */
+    bool (*may_publish)(struct op_host *host);
+    /* The call has added to op_host.outbox; its reply begins at `before`. */
+    void (*published)(struct call *call, size_t before);
+    /* Publishes the messages that a leader has put in front of a reply, and returns the reply. */
+    struct bytes (*take_messages)(struct op_client *client, struct bytes written);
+
+    /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
+     * put into one range. */
+    bool (*confirm_spread)(struct call *call);
+};
+
+/* Filled by modules_register(), before any other thread looks at it. */
+extern struct exec_hooks exec_hooks;
+
+/* Called when a transaction of commands has been committed or aborted. */
+static inline void host_end_transaction(struct op_host *host)
+{
+    if (host->quotas != NULL) exec_hooks.quota_tend(host);
+}
+
+#endif
