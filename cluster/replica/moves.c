@@ -235,7 +235,7 @@ static void note_sent(struct group *group, struct move *move, size_t bytes)
     move->done += bytes;
     move->sent_ns = group->host->now_ns;
     moves->bytes += bytes;
-    if (is_paced(group, move->to)) pace_sent(&moves->pace, bytes);
+    if (is_paced(group, move->to)) pace_sent(&moves->pace, bytes, group->host->now_ns);
 }
 
 void moves_sent_entries(
@@ -257,7 +257,7 @@ void moves_sent_chunk(struct group *group, uint16_t to, uint64_t number, size_t 
         move->chunk = number;
         note_sent(group, move, bytes);
     } else if (is_paced(group, to)) {
-        pace_sent(&moves_of(group)->pace, bytes);
+        pace_sent(&moves_of(group)->pace, bytes, group->host->now_ns);
     }
 }
 

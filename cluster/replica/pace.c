@@ -1,9 +1,10 @@
 #include "cluster/replica/pace.h"
 
 #include "base/check.h"
+#include "base/rate.h"
 
 enum {
-    BURST_PART = 25, /* of a second: what was not sent for longer is lost */
+    BURST_NS = 40000000, /* a sender that was idle for longer saves up no more */
     GROWTH_PART = 16,
     START_PART = 8,
     SMOOTH = 4, /* seconds that a level is the mean of, about */
@@ -13,26 +14,19 @@ enum {
 void pace_set(struct pace *pace, uint64_t limit, uint64_t now_ns)
 {
     if (pace->limit == limit) return;
-    *pace = (struct pace){.limit = limit, .rate = limit, .filled_ns = now_ns};
+    *pace = (struct pace){.limit = limit, .rate = limit, .paid_ns = now_ns + BURST_NS};
 }
 
-bool pace_may_send(struct pace *pace, uint64_t now_ns)
+bool pace_may_send(const struct pace *pace, uint64_t now_ns)
 {
-    if (pace->limit == 0) return true;
+    return pace->limit == 0 || rate_wait_ns(pace->paid_ns, BURST_NS, now_ns) == 0;
+}
+
+void pace_sent(struct pace *pace, uint64_t bytes, uint64_t now_ns)
+{
+    if (pace->limit == 0) return;
     ASSERT(pace->rate > 0 && pace->rate <= pace->limit);
-    if (now_ns > pace->filled_ns) {
-        double seconds = (double)(now_ns - pace->filled_ns) / 1e9;
-        double most = (double)pace->rate / BURST_PART;
-        pace->room += (double)pace->rate * seconds;
-        if (pace->room > most) pace->room = most;
-        pace->filled_ns = now_ns;
-    }
-    return pace->room >= 0;
-}
-
-void pace_sent(struct pace *pace, uint64_t bytes)
-{
-    if (pace->limit > 0) pace->room -= (double)bytes;
+    rate_charge(&pace->paid_ns, (uint64_t)((double)bytes * 1e9 / (double)pace->rate), now_ns);
 }
 
 void pace_adapt(struct pace *pace, bool clients_suffer)

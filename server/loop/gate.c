@@ -17,6 +17,7 @@
 #include "base/io.h"
 #include "base/list.h"
 #include "base/logger.h"
+#include "base/rate.h"
 #include "base/thread.h"
 
 /* A handshake costs as much as some thousand commands, and anybody may ask for one. Rationing them in the loop would
@@ -351,11 +352,9 @@ static uint64_t rest_ns(struct gate *gate)
 {
     if (!gate->config.frugal) return 0;
     uint64_t used_ns = thread_processor_ns();
-    if (gate->paid_ns < gate->now_ns) gate->paid_ns = gate->now_ns;
-    gate->paid_ns += (used_ns - gate->used_ns) * FRUGAL_PART;
+    rate_charge(&gate->paid_ns, (used_ns - gate->used_ns) * FRUGAL_PART, gate->now_ns);
     gate->used_ns = used_ns;
-    uint64_t owed_ns = gate->paid_ns - gate->now_ns, credit_ns = FRUGAL_BURST_MS * MILLISECOND;
-    return owed_ns > credit_ns ? owed_ns - credit_ns : 0;
+    return rate_wait_ns(gate->paid_ns, FRUGAL_BURST_MS * MILLISECOND, gate->now_ns);
 }
 
 static void end_late_visits(struct gate *gate)

@@ -26,6 +26,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/logger.h"
+#include "base/rate.h"
 #include "base/text.h"
 #include "base/thread.h"
 #include "server/ops/server.h"
@@ -191,30 +192,24 @@ static struct source *source_of(struct auth *auth, uint32_t address)
     return &auth->sources[(start + host) % SOURCES];
 }
 
-/* An allowance of `burst` that gets one back every `each_ms`, and is whole at `paid_ns`, has one left. */
-static bool has_one(uint64_t paid_ns, uint64_t now, uint64_t burst, uint64_t each_ms)
+/* Whether the source could be charged one more verdict within a burst of so many. */
+static bool has_verdict_left(const struct source *source, uint64_t burst, uint64_t now)
 {
-    return paid_ns <= now + (burst - 1) * each_ms * MILLISECOND;
-}
-
-static void spend_one(uint64_t *paid_ns, uint64_t now, uint64_t each_ms)
-{
-    *paid_ns = (*paid_ns > now ? *paid_ns : now) + each_ms * MILLISECOND;
+    return rate_wait_ns(source->verdicts_paid_ns, (burst - 1) * VERDICT_MS * MILLISECOND, now) == 0;
 }
 
 static bool may_learn(const struct auth *auth, const struct source *source, uint64_t now)
 {
-    return auth->checked != source &&
-        has_one(source->verdicts_paid_ns, now, VERDICTS_BURST, VERDICT_MS);
+    return auth->checked != source && has_verdict_left(source, VERDICTS_BURST, now);
 }
 
 /* The source has sent a wrong password: what it is told. */
 static enum auth_result charge(struct source *source, uint64_t now)
 {
-    spend_one(&source->verdicts_paid_ns, now, VERDICT_MS);
-    if (!has_one(source->mistakes_paid_ns, now, MISTAKES_BURST, MISTAKE_MS)) return AUTH_LIMITED;
-    spend_one(&source->mistakes_paid_ns, now, MISTAKE_MS);
-    return AUTH_WRONG;
+    uint64_t cost_ns = MISTAKE_MS * MILLISECOND;
+    rate_charge(&source->verdicts_paid_ns, VERDICT_MS * MILLISECOND, now);
+    bool allowed = rate_allows(&source->mistakes_paid_ns, cost_ns, MISTAKES_BURST * cost_ns, now);
+    return allowed ? AUTH_WRONG : AUTH_LIMITED;
 }
 
 static struct auth_attempt *next_of(const struct source *source)
@@ -427,8 +422,7 @@ void auth_hurry(struct server *server, struct auth_client *client)
         const struct source *source = attempt->source;
         uint64_t now = now_ns(auth);
         bool crowded = source->queue.count > VERDICTS_BURST && source->mistakes_paid_ns > now;
-        if (!crowded && has_one(source->verdicts_paid_ns, now, VERDICTS_BURST / 2, VERDICT_MS))
-            return;
+        if (!crowded && has_verdict_left(source, VERDICTS_BURST / 2, now)) return;
         hold(attempt, AUTH_LIMITED, 0);
     }
     attempt->due_ns = 0;

@@ -16,7 +16,7 @@ static uint64_t send_all(
     uint64_t sent = 0;
     for (uint64_t now = from; now < to; now += step) {
         while (pace_may_send(pace, now)) {
-            pace_sent(pace, size);
+            pace_sent(pace, size, now);
             sent += size;
             if (sent > 100 * (uint64_t)pace->limit) return sent;
         }
@@ -47,7 +47,7 @@ Test(pace, a_large_piece_is_paid_for_by_waiting)
     struct pace pace = {0};
     pace_set(&pace, MIB, SECOND);
     cr_assert(pace_may_send(&pace, SECOND));
-    pace_sent(&pace, 16 * MIB);
+    pace_sent(&pace, 16 * MIB, SECOND);
     cr_assert_not(pace_may_send(&pace, 16 * SECOND));
     cr_assert(pace_may_send(&pace, 17 * SECOND));
 }
@@ -67,7 +67,7 @@ Test(pace, without_a_limit_nothing_waits)
     struct pace pace = {0};
     for (int i = 0; i < 1000; i++) {
         cr_assert(pace_may_send(&pace, 1));
-        pace_sent(&pace, UINT64_C(1) << 40);
+        pace_sent(&pace, UINT64_C(1) << 40, 1);
     }
     pace_set(&pace, MIB, SECOND);
     cr_assert(pace_may_send(&pace, SECOND), "what was sent before a limit does not count");
