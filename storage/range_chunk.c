@@ -1,6 +1,7 @@
 #include "storage/range_chunk.h"
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "base/crc32c.h"
 #include "storage/effect.h"
 
@@ -24,16 +25,15 @@ static size_t front_size(const struct value *value)
 static void put_front(struct range_chunk *chunk, struct bytes key, const struct value *value)
 {
     ASSERT(key.size <= KEY_SIZE_MAX_STORED && value->bytes.size <= VALUE_SIZE_MAX);
-    uint8_t *at = chunk->at + chunk->size;
-    store_u16(at, (uint16_t)key.size);
-    at[2] = value->flags;
-    at[3] = value->expires_ms != 0 ? OPTION_EXPIRES : 0;
-    store_u32(at + 4, (uint32_t)value->bytes.size);
-    store_u64(at + 8, value->version);
-    if (value->expires_ms != 0) store_u64(at + ENTRY_FRONT, (uint64_t)value->expires_ms);
-    chunk->size += front_size(value);
-    memcpy(chunk->at + chunk->size, key.at, key.size);
-    chunk->size += key.size;
+    struct buffer out = buffer_fixed(chunk->at + chunk->size, chunk->capacity - chunk->size);
+    codec_put_u16(&out, (uint16_t)key.size);
+    codec_put_u8(&out, value->flags);
+    codec_put_u8(&out, value->expires_ms != 0 ? OPTION_EXPIRES : 0);
+    codec_put_u32(&out, (uint32_t)value->bytes.size);
+    codec_put_u64(&out, value->version);
+    if (value->expires_ms != 0) codec_put_u64(&out, (uint64_t)value->expires_ms);
+    codec_put_bytes(&out, key);
+    chunk->size += out.size;
     chunk->entries++;
 }
 
@@ -94,49 +94,38 @@ enum err range_chunk_open(
 }
 
 /* reads front and key; *value_out has the whole value's size and no bytes */
-static enum err get_front(struct bytes *rest, struct bytes *key_out, struct value *value_out)
+static void get_front(struct codec_reader *in, struct bytes *key_out, struct value *value_out)
 {
-    if (rest->size < ENTRY_FRONT) return ERR_CORRUPT;
-    const uint8_t *at = rest->at;
-    size_t key_size = load_u16(at), value_size = load_u32(at + 4);
-    if (key_size < 2 || key_size > KEY_SIZE_MAX_STORED || value_size > VALUE_SIZE_MAX)
-        return ERR_CORRUPT;
-    if ((at[3] & ~OPTION_EXPIRES) != 0 || load_u64(at + 8) >> 48 != 0) return ERR_CORRUPT;
-    size_t front = at[3] != 0 ? RANGE_ENTRY_FRONT_MAX : ENTRY_FRONT;
-    if (rest->size < front + key_size) return ERR_CORRUPT;
-    *value_out = (struct value){
-        .bytes = {.size = value_size},
-        .version = load_u64(at + 8),
-        .flags = at[2],
-        .expires_ms = at[3] != 0 ? (int64_t)load_u64(at + ENTRY_FRONT) : 0,
-    };
-    if (at[3] != 0 && value_out->expires_ms == 0) return ERR_CORRUPT;
-    *key_out = bytes_of(at + front, key_size);
-    *rest = bytes_of(at + front + key_size, rest->size - front - key_size);
-    return OK;
+    size_t key_size = codec_get_u16(in);
+    uint8_t flags = codec_get_u8(in), options = codec_get_u8(in);
+    *value_out = (struct value){.bytes = {.size = codec_get_u32(in)}, .flags = flags};
+    value_out->version = codec_get_u64(in);
+    if (options != 0) value_out->expires_ms = (int64_t)codec_get_u64(in);
+    *key_out = codec_get_bytes(in, key_size);
+    codec_expect(in, key_size >= 2 && key_size <= KEY_SIZE_MAX_STORED);
+    codec_expect(in, value_out->bytes.size <= VALUE_SIZE_MAX && value_out->version >> 48 == 0);
+    codec_expect(in, options == (value_out->expires_ms != 0 ? OPTION_EXPIRES : 0));
 }
 
 enum err range_chunk_next(struct bytes *rest, struct bytes *key_out, struct value *value_out)
 {
     if (rest->size == 0) return ERR_NOT_FOUND;
-    struct bytes left = *rest;
-    TRY(get_front(&left, key_out, value_out));
-    size_t size = value_out->bytes.size;
-    if (left.size < size) return ERR_CORRUPT;
-    value_out->bytes = bytes_of(left.at, size);
-    *rest = bytes_of(left.at + size, left.size - size);
+    struct codec_reader in = {.rest = *rest};
+    get_front(&in, key_out, value_out);
+    value_out->bytes = codec_get_bytes(&in, value_out->bytes.size);
+    if (in.failed) return ERR_CORRUPT;
+    *rest = in.rest;
     return OK;
 }
 
 enum err range_chunk_part_get(struct bytes entries, struct bytes *key_out, struct value *value_out,
     size_t *offset_out, size_t *whole_out)
 {
-    TRY(get_front(&entries, key_out, value_out));
-    if (entries.size <= PART_FRONT) return ERR_CORRUPT;
-    size_t offset = load_u32(entries.at), whole = value_out->bytes.size;
-    size_t size = entries.size - PART_FRONT;
-    if (offset >= whole || size > whole - offset) return ERR_CORRUPT;
-    value_out->bytes = bytes_of(entries.at + PART_FRONT, size);
+    struct codec_reader in = {.rest = entries};
+    get_front(&in, key_out, value_out);
+    size_t offset = codec_get_u32(&in), whole = value_out->bytes.size;
+    if (in.rest.size == 0 || offset >= whole || in.rest.size > whole - offset) return ERR_CORRUPT;
+    value_out->bytes = in.rest;
     *offset_out = offset;
     *whole_out = whole;
     return OK;

@@ -4,11 +4,6 @@
 /* The entries of a stream. The key of each is its id, and the value its fields and values by turns, each a varint size
  * and the bytes. */
 
-void stream_create(struct collection *stream)
-{
-    if (!stream->stream.exists) stream->changed = stream->stream.exists = true;
-}
-
 const struct stream_state *stream_state(const struct collection *stream)
 {
     return &stream->stream.state;

@@ -63,8 +63,6 @@ struct stream_state {
     uint64_t added; /* entries, ever */
 };
 
-/* Has it exist, if it does not. So does all else that adds to it. */
-void stream_create(struct collection *stream);
 const struct stream_state *stream_state(const struct collection *stream);
 /* All but `first`. */
 void stream_set_state(struct collection *stream, const struct stream_state *state);

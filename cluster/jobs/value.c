@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/codec.h"
 #include "cluster/jobs/program_internal.h"
 
 /* A value in a result: u8 type; of a number i64, of a text u32 size and its bytes. */
@@ -50,45 +51,24 @@ bool job_equal(const struct job_value *a, const struct job_value *b)
 
 enum err job_give_value(struct buffer *result, const struct job_value *value)
 {
-    uint8_t front[9] = {(uint8_t)value->type};
-    struct bytes bytes = value->type == JOB_BYTES ? value->bytes : bytes_of(NULL, 0);
-    size_t size = 1;
-    if (value->type == JOB_INTEGER) {
-        store_u64(front + 1, (uint64_t)value->integer);
-        size = 9;
-    } else if (value->type == JOB_BYTES) {
-        store_u32(front + 1, (uint32_t)bytes.size);
-        size = 5;
-    }
-    if (buffer_reserve(result, size + bytes.size) == NULL) return ERR_NOMEM;
-    TRY(buffer_append(result, front, size));
-    return buffer_append(result, bytes.at, bytes.size);
+    size_t size = value->type == JOB_BYTES ? value->bytes.size : 0;
+    if (buffer_reserve(result, 1 + sizeof(uint64_t) + size) == NULL) return ERR_NOMEM;
+    codec_put_u8(result, (uint8_t)value->type);
+    if (value->type == JOB_INTEGER) codec_put_u64(result, (uint64_t)value->integer);
+    if (value->type == JOB_BYTES) codec_put_text(result, value->bytes);
+    return OK;
 }
 
 bool job_take_value(struct bytes *rest, struct job_value *value_out)
 {
-    if (rest->size == 0) return false;
-    struct job_value value = {.type = JOB_NULL};
-    size_t size = 1;
-    switch (rest->at[0]) {
-    case JOB_NULL:
-        break;
-    case JOB_INTEGER:
-        size = 9;
-        if (rest->size < size) return false;
-        value.type = JOB_INTEGER;
-        value.integer = (int64_t)load_u64(rest->at + 1);
-        break;
-    case JOB_BYTES:
-        if (rest->size < 5 || rest->size - 5 < load_u32(rest->at + 1)) return false;
-        value.type = JOB_BYTES;
-        value.bytes = bytes_of(rest->at + 5, load_u32(rest->at + 1));
-        size = 5 + value.bytes.size;
-        break;
-    default:
-        return false;
-    }
+    struct codec_reader in = {.rest = *rest};
+    struct job_value value = {.type = codec_get_u8(&in)};
+    codec_expect(
+        &in, value.type == JOB_NULL || value.type == JOB_INTEGER || value.type == JOB_BYTES);
+    if (value.type == JOB_INTEGER) value.integer = (int64_t)codec_get_u64(&in);
+    if (value.type == JOB_BYTES) value.bytes = codec_get_text(&in);
+    if (in.failed) return false;
     *value_out = value;
-    *rest = bytes_of(rest->at + size, rest->size - size);
+    *rest = in.rest;
     return true;
 }

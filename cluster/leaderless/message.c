@@ -1,5 +1,7 @@
 #include "cluster/leaderless/internal.h"
 
+#include "base/codec.h"
+
 /* What members say to each other:
  *
  *   u8 kind | u8 way | u16 range | u32 size of the key | u64 id | u64 index | u64 time | u32 start | u16 node |
@@ -16,21 +18,21 @@ void tell(struct leaderless *leaderless, uint16_t to, const struct telling *tell
     uint8_t head[HEAD + LOCAL_KEY_MAX];
     ASSERT(telling->key.size <= LOCAL_KEY_MAX);
     ASSERT(telling->kind >= TELL_ASK && telling->kind <= TELL_CLOCK);
-    memset(head, 0, HEAD);
-    head[0] = (uint8_t)telling->kind;
-    head[1] = telling->way;
-    store_u16(head + 2, telling->range);
-    store_u32(head + 4, (uint32_t)telling->key.size);
-    store_u64(head + 8, telling->id);
-    store_u64(head + 16, telling->index);
-    store_u64(head + 24, telling->stamp.time);
-    store_u32(head + 32, telling->stamp.start);
-    store_u16(head + 36, telling->stamp.node);
-    store_u16(head + 38, (uint16_t)node_bucket_generation(leaderless->node));
-    store_u64(head + 40, node_local_index(leaderless->node));
-    store_u32(head + 48, (uint32_t)node_starts(leaderless->node));
-    if (telling->key.size > 0) memcpy(head + HEAD, telling->key.at, telling->key.size);
-    node_tell(leaderless->node, to, bytes_of(head, HEAD + telling->key.size), telling->record);
+    struct buffer out = buffer_fixed(head, sizeof head);
+    codec_put_u8(&out, (uint8_t)telling->kind);
+    codec_put_u8(&out, telling->way);
+    codec_put_u16(&out, telling->range);
+    codec_put_u32(&out, (uint32_t)telling->key.size);
+    codec_put_u64(&out, telling->id);
+    codec_put_u64(&out, telling->index);
+    codec_put_u64(&out, telling->stamp.time);
+    codec_put_u32(&out, telling->stamp.start);
+    codec_put_u16(&out, telling->stamp.node);
+    codec_put_u16(&out, (uint16_t)node_bucket_generation(leaderless->node));
+    codec_put_u64(&out, node_local_index(leaderless->node));
+    codec_put_u32(&out, (uint32_t)node_starts(leaderless->node));
+    codec_put_bytes(&out, telling->key);
+    node_tell(leaderless->node, to, buffer_view(&out), telling->record);
 }
 
 void tell_voters(struct leaderless *leaderless, const struct telling *telling)
@@ -44,22 +46,20 @@ void tell_voters(struct leaderless *leaderless, const struct telling *telling)
 
 bool telling_read(struct bytes message, struct telling *telling_out)
 {
-    if (message.size < HEAD) return false;
-    const uint8_t *at = message.at;
-    size_t key_size = load_u32(at + 4), rest = message.size - HEAD;
-    if (key_size > LOCAL_KEY_MAX || key_size > rest) return false;
-    *telling_out = (struct telling){
-        .kind = at[0],
-        .way = at[1],
-        .range = load_u16(at + 2),
-        .id = load_u64(at + 8),
-        .index = load_u64(at + 16),
-        .stamp = {.time = load_u64(at + 24), .start = load_u32(at + 32), .node = load_u16(at + 36)},
-        .generation = load_u16(at + 38),
-        .durable = load_u64(at + 40),
-        .durable_start = load_u32(at + 48),
-        .key = bytes_of(at + HEAD, key_size),
-        .record = bytes_of(at + HEAD + key_size, rest - key_size),
-    };
-    return true;
+    struct codec_reader in = {.rest = message};
+    *telling_out = (struct telling){.kind = codec_get_u8(&in)};
+    telling_out->way = codec_get_u8(&in);
+    telling_out->range = codec_get_u16(&in);
+    size_t key_size = codec_get_u32(&in);
+    telling_out->id = codec_get_u64(&in);
+    telling_out->index = codec_get_u64(&in);
+    telling_out->stamp.time = codec_get_u64(&in);
+    telling_out->stamp.start = codec_get_u32(&in);
+    telling_out->stamp.node = codec_get_u16(&in);
+    telling_out->generation = codec_get_u16(&in);
+    telling_out->durable = codec_get_u64(&in);
+    telling_out->durable_start = codec_get_u32(&in);
+    telling_out->key = codec_get_bytes(&in, key_size);
+    telling_out->record = in.rest;
+    return !in.failed && key_size <= LOCAL_KEY_MAX;
 }

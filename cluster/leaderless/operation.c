@@ -2,6 +2,8 @@
 
 #include "cluster/leaderless/internal.h"
 
+#include "base/codec.h"
+
 /* Reads and writes by quorum, coordinated here: cluster/quorum/quorum.h decides, this file tells the members and hears
  * them. A member that has not answered is asked again, with the same stamp: else the value of one write could come back
  * after a later one. */
@@ -93,32 +95,34 @@ struct replica_set replica_set_of(const struct leaderless *leaderless, uint16_t 
 
 static bool get_config(const struct telling *telling, struct quorum_config *config_out)
 {
-    const uint8_t *at = telling->record.at;
-    if (telling->record.size < 2 + 4 * QUORUM_VOTERS_MAX || at[0] == 0) return false;
-    if (at[0] > QUORUM_VOTERS_MAX || at[1] > QUORUM_VOTERS_MAX) return false;
-    *config_out =
-        (struct quorum_config){.index = telling->index, .count = at[0], .before_count = at[1]};
-    for (int i = 0; i < QUORUM_VOTERS_MAX; i++) {
-        config_out->voters[i] = load_u16(at + 2 + 2 * i);
-        config_out->before[i] = load_u16(at + 2 + 2 * (QUORUM_VOTERS_MAX + i));
-    }
-    return true;
+    struct codec_reader in = {.rest = telling->record};
+    uint8_t count = codec_get_u8(&in), before_count = codec_get_u8(&in);
+    *config_out = (struct quorum_config){
+        .index = telling->index, .count = count, .before_count = before_count};
+    for (int i = 0; i < QUORUM_VOTERS_MAX; i++)
+        config_out->voters[i] = codec_get_u16(&in);
+    for (int i = 0; i < QUORUM_VOTERS_MAX; i++)
+        config_out->before[i] = codec_get_u16(&in);
+    return !in.failed && count > 0 && count <= QUORUM_VOTERS_MAX &&
+        before_count <= QUORUM_VOTERS_MAX;
 }
 
 static void tell_config(struct leaderless *leaderless, uint16_t to, const struct telling *telling,
     const struct node_voters *voters)
 {
-    uint8_t config[2 + 4 * QUORUM_VOTERS_MAX] = {voters->count, voters->before_count};
-    for (int i = 0; i < QUORUM_VOTERS_MAX; i++) {
-        store_u16(config + 2 + 2 * i, voters->at[i]);
-        store_u16(config + 2 + 2 * (QUORUM_VOTERS_MAX + i), voters->before[i]);
-    }
+    struct buffer config = BUFFER_ON_STACK(2 + 4 * QUORUM_VOTERS_MAX);
+    codec_put_u8(&config, voters->count);
+    codec_put_u8(&config, voters->before_count);
+    for (int i = 0; i < QUORUM_VOTERS_MAX; i++)
+        codec_put_u16(&config, voters->at[i]);
+    for (int i = 0; i < QUORUM_VOTERS_MAX; i++)
+        codec_put_u16(&config, voters->before[i]);
     tell(leaderless, to,
         &(struct telling){.kind = TELL_CONFIG,
             .range = telling->range,
             .id = telling->id,
             .index = voters->index,
-            .record = bytes_of(config, sizeof config)});
+            .record = buffer_view(&config)});
 }
 
 /* This replica answers only who goes by its configuration: one that a majority has left decides nothing any more. */

@@ -1,5 +1,6 @@
 #include "cluster/map/bucket_quota.h"
 
+#include "base/codec.h"
 #include "base/registry.h"
 
 enum { POLICY = QUOTA_MEASURES, NO_PROPERTY };
@@ -91,21 +92,23 @@ void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota)
 
 void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE])
 {
-    store_u64(at, (uint64_t)quota->most.of[QUOTA_KEYS]);
-    store_u64(at + 8, (uint64_t)quota->most.of[QUOTA_BYTES]);
-    store_u32(at + 16, quota->serial);
-    at[20] = quota->policy;
+    struct buffer out = buffer_fixed(at, QUOTA_RECORD_SIZE);
+    codec_put_u64(&out, (uint64_t)quota->most.of[QUOTA_KEYS]);
+    codec_put_u64(&out, (uint64_t)quota->most.of[QUOTA_BYTES]);
+    codec_put_u32(&out, quota->serial);
+    codec_put_u8(&out, quota->policy);
 }
 
 bool quota_decode(struct bytes record, struct bucket_quota *quota_out)
 {
-    const uint8_t *at = record.at;
-    if (record.size != QUOTA_RECORD_SIZE || load_u64(at) > QUOTA_MAX ||
-        load_u64(at + 8) > QUOTA_MAX || at[20] >= QUOTA_POLICIES)
+    struct codec_reader in = {.rest = record};
+    uint64_t keys = codec_get_u64(&in), bytes = codec_get_u64(&in);
+    uint32_t serial = codec_get_u32(&in);
+    uint8_t policy = codec_get_u8(&in);
+    if (!codec_at_end(&in) || keys > QUOTA_MAX || bytes > QUOTA_MAX || policy >= QUOTA_POLICIES)
         return false;
-    *quota_out = (struct bucket_quota){.most = {{(int64_t)load_u64(at), (int64_t)load_u64(at + 8)}},
-        .serial = load_u32(at + 16),
-        .policy = at[20]};
+    *quota_out = (struct bucket_quota){
+        .most = {{(int64_t)keys, (int64_t)bytes}}, .serial = serial, .policy = policy};
     return true;
 }
 

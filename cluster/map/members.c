@@ -4,19 +4,15 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/codec.h"
 
 /* The table itself and its stored form; what may change in it is decided in members_decide.c. */
 
-enum {
-    VERSION = 1,
-    VERSION_WEIGHT = 2,
-    FIXED = 1 + 1 + 1 + 1 + 2 + 2 + 8 + 8 + MEMBERS_STORE_ID,
-    CLUSTER_SIZE = 8
-};
+enum { VERSION = 1, VERSION_WEIGHT = 2, FIXED = 1 + 1 + 2 + 2 + 2 + 8 + 8 + MEMBERS_STORE_ID };
 enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2 };
 /* Records that came later: u8 version | u8 0 | u16[3] | of a program u64 start | u8 size | text. Programs before 0.3.0
  * tell a member's record by what it has, not by the key; the 0 is where that has its state. */
-enum { LATER_HEAD = 8, PROGRAM_HEAD = LATER_HEAD + 8 };
+enum { PROGRAM_HEAD = 16 };
 
 _Static_assert(MEMBER_JOINING > 0, "none passes for a member's record");
 _Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX + 2 * MEMBERS_TLS_MAX <= MEMBERS_VALUE_MAX,
@@ -55,13 +51,12 @@ static uint16_t number_of_key(struct bytes key, const char *kind)
     return bytes_decimal(bytes_skip(key, begin), UINT16_MAX, &number) ? (uint16_t)number : 0;
 }
 
-static uint8_t *put_text(uint8_t *at, const char *text, size_t max)
+/* Reads a string that must not contain control characters. */
+static void get_printable(struct codec_reader *in, size_t capacity, char *string_out)
 {
-    size_t size = strnlen(text, max);
-    ASSERT(size < max);
-    *at++ = (uint8_t)size;
-    memcpy(at, text, size);
-    return at + size;
+    codec_get_string(in, capacity, string_out);
+    for (const char *at = string_out; !in->failed && *at != '\0'; at++)
+        codec_expect(in, (uint8_t)*at >= 0x20 && *at != 0x7f);
 }
 
 size_t member_encode(const struct member *member, uint8_t *at)
@@ -69,79 +64,53 @@ size_t member_encode(const struct member *member, uint8_t *at)
     ASSERT(member->number != 0 && member->number != UINT16_MAX);
     ASSERT(member->state >= MEMBER_JOINING && member->state <= MEMBER_REMOVED);
     ASSERT(member->weight >= PLACE_WEIGHT_LEAST && member->weight <= PLACE_WEIGHT_MOST);
+    struct buffer out = buffer_fixed(at, MEMBERS_VALUE_MAX);
     bool weighted = member->weight != PLACE_WEIGHT_ONE;
-    memset(at, 0, FIXED);
-    at[0] = weighted ? VERSION_WEIGHT : VERSION;
-    at[1] = member->state;
-    at[2] = (uint8_t)((member->joined ? FLAG_JOINED : 0) |
-        (member->replaceable ? FLAG_REPLACEABLE : 0));
-    store_u16(at + 4, member->number);
-    store_u16(at + 6, member->successor);
-    store_u64(at + 8, member->incarnation);
-    store_u64(at + 16, member->boot);
-    memcpy(at + 24, member->store_id, MEMBERS_STORE_ID);
-    uint8_t *end = at + FIXED;
-    end = put_text(end, member->name, MEMBERS_NAME_MAX);
-    end = put_text(end, member->peer, MEMBERS_ADDRESS_MAX);
-    end = put_text(end, member->resp, MEMBERS_ADDRESS_MAX);
-    end = put_text(end, member->http, MEMBERS_ADDRESS_MAX);
-    end = put_text(end, member->zone, MEMBERS_ZONE_MAX);
-    if (weighted) {
-        store_u16(end, member->weight);
-        end += 2;
-    }
-    ASSERT(end - at <= MEMBERS_VALUE_MAX);
-    return (size_t)(end - at);
-}
-
-static bool take_text(struct bytes *rest, char *text_out, size_t max)
-{
-    if (rest->size == 0 || rest->at[0] >= max || rest->at[0] > rest->size - 1) return false;
-    size_t size = rest->at[0];
-    for (size_t i = 1; i <= size; i++) {
-        if (rest->at[i] < 0x20 || rest->at[i] == 0x7f) return false;
-    }
-    memcpy(text_out, rest->at + 1, size);
-    *rest = bytes_of(rest->at + 1 + size, rest->size - 1 - size);
-    return true;
-}
-
-/* A member of weight one has the record that it always had. */
-static bool take_weight(uint8_t version, struct bytes *rest, uint16_t *weight_out)
-{
-    *weight_out = PLACE_WEIGHT_ONE;
-    if (version == VERSION) return true;
-    if (rest->size < 2) return false;
-    *weight_out = load_u16(rest->at);
-    *rest = bytes_of(rest->at + 2, rest->size - 2);
-    return *weight_out >= PLACE_WEIGHT_LEAST && *weight_out <= PLACE_WEIGHT_MOST &&
-        *weight_out != PLACE_WEIGHT_ONE;
+    codec_put_u8(&out, weighted ? VERSION_WEIGHT : VERSION);
+    codec_put_u8(&out, member->state);
+    codec_put_u16(
+        &out, (member->joined ? FLAG_JOINED : 0) | (member->replaceable ? FLAG_REPLACEABLE : 0));
+    codec_put_u16(&out, member->number);
+    codec_put_u16(&out, member->successor);
+    codec_put_u64(&out, member->incarnation);
+    codec_put_u64(&out, member->boot);
+    codec_put_bytes(&out, bytes_of(member->store_id, MEMBERS_STORE_ID));
+    codec_put_string(&out, member->name, MEMBERS_NAME_MAX);
+    codec_put_string(&out, member->peer, MEMBERS_ADDRESS_MAX);
+    codec_put_string(&out, member->resp, MEMBERS_ADDRESS_MAX);
+    codec_put_string(&out, member->http, MEMBERS_ADDRESS_MAX);
+    codec_put_string(&out, member->zone, MEMBERS_ZONE_MAX);
+    if (weighted) codec_put_u16(&out, member->weight);
+    return out.size;
 }
 
 enum err member_decode(struct bytes value, struct member *member_out)
 {
-    if (value.size < 1 || value.at[0] == 0) return ERR_CORRUPT;
-    if (value.at[0] > VERSION_WEIGHT) return ERR_MISMATCH;
-    if (value.size < FIXED || value.at[3] != 0) return ERR_CORRUPT;
-    struct member member = {.state = value.at[1],
-        .joined = (value.at[2] & FLAG_JOINED) != 0,
-        .replaceable = (value.at[2] & FLAG_REPLACEABLE) != 0,
-        .number = load_u16(value.at + 4),
-        .successor = load_u16(value.at + 6),
-        .incarnation = load_u64(value.at + 8),
-        .boot = load_u64(value.at + 16)};
-    if (member.state < MEMBER_JOINING || member.state > MEMBER_REMOVED) return ERR_CORRUPT;
-    if ((value.at[2] & ~(FLAG_JOINED | FLAG_REPLACEABLE)) != 0) return ERR_CORRUPT;
-    if (member.number == 0 || member.number == UINT16_MAX) return ERR_CORRUPT;
-    memcpy(member.store_id, value.at + 24, MEMBERS_STORE_ID);
-    struct bytes rest = bytes_of(value.at + FIXED, value.size - FIXED);
-    if (!take_text(&rest, member.name, MEMBERS_NAME_MAX) || member.name[0] == '\0' ||
-        !take_text(&rest, member.peer, MEMBERS_ADDRESS_MAX) ||
-        !take_text(&rest, member.resp, MEMBERS_ADDRESS_MAX) ||
-        !take_text(&rest, member.http, MEMBERS_ADDRESS_MAX) ||
-        !take_text(&rest, member.zone, MEMBERS_ZONE_MAX) ||
-        !take_weight(value.at[0], &rest, &member.weight) || rest.size != 0)
-        return ERR_CORRUPT;
+    struct codec_reader in = {.rest = value};
+    uint8_t version = codec_get_u8(&in);
+    if (version > VERSION_WEIGHT) return ERR_MISMATCH;
+    struct member member = {.state = codec_get_u8(&in)};
+    uint16_t flags = codec_get_u16(&in);
+    member.joined = (flags & FLAG_JOINED) != 0;
+    member.replaceable = (flags & FLAG_REPLACEABLE) != 0;
+    member.number = codec_get_u16(&in);
+    member.successor = codec_get_u16(&in);
+    member.incarnation = codec_get_u64(&in);
+    member.boot = codec_get_u64(&in);
+    codec_get_copy(&in, MEMBERS_STORE_ID, member.store_id);
+    get_printable(&in, MEMBERS_NAME_MAX, member.name);
+    get_printable(&in, MEMBERS_ADDRESS_MAX, member.peer);
+    get_printable(&in, MEMBERS_ADDRESS_MAX, member.resp);
+    get_printable(&in, MEMBERS_ADDRESS_MAX, member.http);
+    get_printable(&in, MEMBERS_ZONE_MAX, member.zone);
+    /* A member of weight one keeps the first version's record, which has no weight. */
+    member.weight = version == VERSION ? PLACE_WEIGHT_ONE : codec_get_u16(&in);
+    codec_expect(&in, version == (member.weight == PLACE_WEIGHT_ONE ? VERSION : VERSION_WEIGHT));
+    codec_expect(&in, member.weight >= PLACE_WEIGHT_LEAST && member.weight <= PLACE_WEIGHT_MOST);
+    codec_expect(&in, member.state >= MEMBER_JOINING && member.state <= MEMBER_REMOVED);
+    codec_expect(&in, (flags & ~(FLAG_JOINED | FLAG_REPLACEABLE)) == 0);
+    codec_expect(&in, member.number != 0 && member.number != UINT16_MAX && member.name[0] != '\0');
+    if (!codec_at_end(&in)) return ERR_CORRUPT;
     *member_out = member;
     return OK;
 }
@@ -150,76 +119,83 @@ size_t members_cluster_encode(uint16_t next_number, uint8_t replicas, uint8_t *a
 {
     ASSERT(next_number != 0);
     ASSERT(replicas >= 1 && replicas <= MEMBERS_REPLICAS_MAX);
-    memset(at, 0, CLUSTER_SIZE);
-    at[0] = VERSION;
-    at[1] = replicas;
-    store_u16(at + 2, next_number);
-    return CLUSTER_SIZE;
+    struct buffer out = buffer_fixed(at, MEMBERS_VALUE_MAX);
+    codec_put_u8(&out, VERSION);
+    codec_put_u8(&out, replicas);
+    codec_put_u16(&out, next_number);
+    codec_put_u32(&out, 0);
+    return out.size;
 }
 
-static size_t put_later(uint8_t *at, size_t head, const uint16_t numbers[3], const char *text)
+/* Begins the record of a program or of the level. */
+static struct buffer put_later(uint8_t *at, uint16_t first, uint16_t second, uint16_t third)
 {
-    at[0] = VERSION;
-    at[1] = 0;
-    for (int i = 0; i < 3; i++)
-        store_u16(at + 2 + 2 * i, numbers[i]);
-    return (size_t)(put_text(at + head, text, RELEASE_VERSION_MAX) - at);
+    struct buffer out = buffer_fixed(at, MEMBERS_VALUE_MAX);
+    codec_put_u8(&out, VERSION);
+    codec_put_u8(&out, 0);
+    codec_put_u16(&out, first);
+    codec_put_u16(&out, second);
+    codec_put_u16(&out, third);
+    return out;
 }
 
-/* What it has behind its text is for newer programs. */
-static enum err take_later(
-    struct bytes value, size_t head, uint16_t numbers_out[3], char text_out[RELEASE_VERSION_MAX])
+/* Reads what put_later() writes. Newer versions may append fields to these records. */
+static enum err take_later(struct codec_reader *in, uint16_t numbers_out[3])
 {
-    if (value.size < 1 || value.at[0] == 0) return ERR_CORRUPT;
-    if (value.at[0] > VERSION) return ERR_MISMATCH;
-    if (value.size < head) return ERR_CORRUPT;
+    uint8_t version = codec_get_u8(in);
+    (void)codec_get_u8(in);
     for (int i = 0; i < 3; i++)
-        numbers_out[i] = load_u16(value.at + 2 + 2 * i);
-    struct bytes rest = bytes_of(value.at + head, value.size - head);
-    return take_text(&rest, text_out, RELEASE_VERSION_MAX) ? OK : ERR_CORRUPT;
+        numbers_out[i] = codec_get_u16(in);
+    codec_expect(in, version != 0);
+    return version > VERSION ? ERR_MISMATCH : OK;
 }
 
 size_t member_program_encode(const struct member *member, uint8_t *at)
 {
     const struct release *program = &member->program;
-    const uint16_t numbers[3] = {program->lowest, program->highest, member->prepared};
-    store_u64(at + LATER_HEAD, member->incarnation);
-    uint8_t *end = at + put_later(at, PROGRAM_HEAD, numbers, program->version);
+    struct buffer out = put_later(at, program->lowest, program->highest, member->prepared);
+    codec_put_u64(&out, member->incarnation);
+    codec_put_string(&out, program->version, RELEASE_VERSION_MAX);
     if (member->tls_resp[0] != '\0' || member->tls_http[0] != '\0') {
-        end = put_text(end, member->tls_resp, MEMBERS_TLS_MAX);
-        end = put_text(end, member->tls_http, MEMBERS_TLS_MAX);
+        codec_put_string(&out, member->tls_resp, MEMBERS_TLS_MAX);
+        codec_put_string(&out, member->tls_http, MEMBERS_TLS_MAX);
     }
-    return (size_t)(end - at);
+    return out.size;
 }
 
-/* They stand behind the version, where programs without TLS do not look. What is not two addresses means none. */
-static void take_tls(struct bytes value, struct member *member)
+/* The TLS addresses are optional: anything but two valid strings means that the member has none. */
+static void take_tls(struct codec_reader in, struct member *member)
 {
-    struct bytes rest = bytes_skip(value, PROGRAM_HEAD + 1u + value.at[PROGRAM_HEAD]);
-    if (!take_text(&rest, member->tls_resp, MEMBERS_TLS_MAX) ||
-        !take_text(&rest, member->tls_http, MEMBERS_TLS_MAX))
-        memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
+    char resp[MEMBERS_TLS_MAX] = "", http[MEMBERS_TLS_MAX] = "";
+    get_printable(&in, sizeof resp, resp);
+    get_printable(&in, sizeof http, http);
+    if (in.failed) return;
+    memcpy(member->tls_resp, resp, sizeof resp);
+    memcpy(member->tls_http, http, sizeof http);
 }
 
 /* What is known of an earlier start does not hold for this one. */
 static enum err apply_program(struct members *members, uint16_t number, const struct bytes *value)
 {
+    struct codec_reader in = {.rest = value != NULL ? *value : bytes_of("", 0)};
     struct release program = {0};
-    uint16_t numbers[3] = {0};
-    if (value != NULL) TRY(take_later(*value, PROGRAM_HEAD, numbers, program.version));
+    uint16_t numbers[3];
+    TRY(take_later(&in, numbers));
     program.lowest = numbers[0];
     program.highest = numbers[1];
-    if (program.lowest > program.highest) return ERR_CORRUPT;
+    uint64_t incarnation = codec_get_u64(&in);
+    get_printable(&in, RELEASE_VERSION_MAX, program.version);
+    if (value != NULL && (in.failed || program.lowest > program.highest)) return ERR_CORRUPT;
     for (uint32_t i = 0; i < members->count; i++) {
         struct member *member = &members->at[i];
-        bool meant = member->number == number &&
-            (value == NULL || load_u64(value->at + LATER_HEAD) == member->incarnation);
+        bool meant =
+            member->number == number && (value == NULL || incarnation == member->incarnation);
         if (!meant) continue;
         member->program = program;
         member->prepared = numbers[2];
         memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
         memset(member->tls_http, 0, MEMBERS_TLS_MAX);
-        if (value != NULL) take_tls(*value, member);
+        take_tls(in, member);
     }
     return OK;
 }
@@ -227,7 +203,9 @@ static enum err apply_program(struct members *members, uint16_t number, const st
 size_t members_level_encode(uint16_t level, uint16_t goal, const char *needs, uint8_t *at)
 {
     ASSERT(level >= RELEASE_FIRST && goal >= level);
-    return put_later(at, LATER_HEAD, (const uint16_t[3]){level, goal, 0}, needs);
+    struct buffer out = put_later(at, level, goal, 0);
+    codec_put_string(&out, needs, RELEASE_VERSION_MAX);
+    return out.size;
 }
 
 static enum err apply_level(struct members *members, const struct bytes *value)
@@ -235,8 +213,10 @@ static enum err apply_level(struct members *members, const struct bytes *value)
     uint16_t numbers[3];
     char needs[RELEASE_VERSION_MAX] = "";
     if (value == NULL) return ERR_CORRUPT;
-    TRY(take_later(*value, LATER_HEAD, numbers, needs));
-    if (numbers[0] < members->level || numbers[1] < numbers[0]) return ERR_CORRUPT;
+    struct codec_reader in = {.rest = *value};
+    TRY(take_later(&in, numbers));
+    get_printable(&in, sizeof needs, needs);
+    if (in.failed || numbers[0] < members->level || numbers[1] < numbers[0]) return ERR_CORRUPT;
     members->level = numbers[0];
     members->goal = numbers[1];
     memcpy(members->needs, needs, sizeof needs);
@@ -245,11 +225,13 @@ static enum err apply_level(struct members *members, const struct bytes *value)
 
 static enum err apply_cluster(struct members *members, const struct bytes *value)
 {
-    if (value == NULL || value->size < 1 || value->at[0] == 0) return ERR_CORRUPT;
-    if (value->at[0] > VERSION) return ERR_MISMATCH;
-    if (value->size != CLUSTER_SIZE || load_u32(value->at + 4) != 0) return ERR_CORRUPT;
-    uint8_t replicas = value->at[1];
-    uint16_t next_number = load_u16(value->at + 2);
+    if (value == NULL) return ERR_CORRUPT;
+    struct codec_reader in = {.rest = *value};
+    uint8_t version = codec_get_u8(&in);
+    if (version > VERSION) return ERR_MISMATCH;
+    uint8_t replicas = codec_get_u8(&in);
+    uint16_t next_number = codec_get_u16(&in);
+    if (version == 0 || codec_get_u32(&in) != 0 || !codec_at_end(&in)) return ERR_CORRUPT;
     if (replicas < 1 || replicas > MEMBERS_REPLICAS_MAX || next_number == 0) return ERR_CORRUPT;
     members->replicas = replicas;
     members->next_number = next_number;

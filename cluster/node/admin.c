@@ -2,6 +2,8 @@
 
 #include "cluster/node/membership_internal.h"
 
+#include "base/codec.h"
+
 /* What the operator wants done: any node takes it, as a request to the range's leader. */
 
 static void reply_text(struct buffer *reply, bool done, const char *text)
@@ -15,8 +17,7 @@ static void execute_transfer(
     const struct member *member = members_by_name(&node->membership.table, name);
     struct group *group = group_of(&node->host, range);
     if (member == NULL || group == NULL) {
-        reply_text(reply, false,
-            "there is no such member or range");
+        reply_text(reply, false, "there is no such member or range");
     } else if (member->number == node->config.number) {
         reconciling_keep(node, group);
         reply_text(reply, true, "it leads already");
@@ -61,12 +62,13 @@ bool membership_execute(
 {
     char name[MEMBERS_NAME_MAX] = "";
     *ticket_out = 0;
-    if (body.size < 4 || body.size - 4 >= sizeof name) {
+    struct codec_reader in = {.rest = body};
+    uint16_t what = codec_get_u16(&in), range = codec_get_u16(&in);
+    if (in.failed || in.rest.size >= sizeof name) {
         reply_text(reply, false, "malformed request");
         return true;
     }
-    memcpy(name, body.at + 4, body.size - 4);
-    uint16_t what = load_u16(body.at), range = load_u16(body.at + 2);
+    codec_get_copy(&in, in.rest.size, name);
     if (what == NODE_LEADER_TRANSFER) {
         execute_transfer(node, range, name, reply);
     } else if (!node_serves(node, META_RANGE)) {
@@ -85,16 +87,14 @@ bool membership_execute(
 enum err node_admin_start(struct node *node, struct node_request *request, enum node_admin what,
     const char *name, uint16_t range)
 {
-    uint8_t body[4 + MEMBERS_NAME_MAX];
-    size_t size = strlen(name);
-    if (size >= MEMBERS_NAME_MAX) return ERR_TOO_LARGE;
-    store_u16(body, (uint16_t)what);
-    store_u16(body + 2, range);
-    memcpy(body + 4, name, size);
+    if (strlen(name) >= MEMBERS_NAME_MAX) return ERR_TOO_LARGE;
+    struct buffer body = BUFFER_ON_STACK(4 + MEMBERS_NAME_MAX);
+    codec_put_u16(&body, (uint16_t)what);
+    codec_put_u16(&body, range);
+    codec_put_bytes(&body, bytes_of_text(name));
     request->admin = true;
     request->read_only = false;
     bool transfer = what == NODE_LEADER_TRANSFER;
     if (transfer && range >= node->host.group_slots) return ERR_INVALID;
-    return node_request_start(
-        node, request, transfer ? range : META_RANGE, bytes_of(body, 4 + size));
+    return node_request_start(node, request, transfer ? range : META_RANGE, buffer_view(&body));
 }

@@ -185,11 +185,10 @@ static void refuse_restart(
     bool again = peer != NULL && boot != 0 && peer->refused_boot == boot;
     if (!again) log_warn("a node is refused", "number=%u why=\"%s\"", number, why);
     if (peer != NULL) peer->refused_boot = boot;
-    uint8_t bytes[8 + MEMBERS_DETAIL_MAX];
-    struct bytes text = bytes_of_text(why), body = bytes_of(bytes, 8 + text.size);
-    ASSERT(body.size <= sizeof bytes);
-    store_u64(bytes, boot);
-    memcpy(bytes + 8, text.at, text.size);
+    struct buffer out = BUFFER_ON_STACK(8 + MEMBERS_DETAIL_MAX);
+    codec_put_u64(&out, boot);
+    codec_put_bytes(&out, bytes_of_text(why));
+    struct bytes body = buffer_view(&out);
     send_to_address(node, address, (struct message){WIRE_ANNOUNCE, ANNOUNCE_REFUSAL, number, body});
 }
 
@@ -310,11 +309,11 @@ void announce_on_message(struct node *node, uint16_t from, const struct message 
     struct join_question question;
     if (message->flags == ANNOUNCE_REFUSAL) {
         /* the answer: this process must not go on */
-        if (message->group != node->config.number || message->body.size < 8) return;
-        uint64_t boot = load_u64(message->body.at);
+        struct codec_reader in = {.rest = message->body};
+        uint64_t boot = codec_get_u64(&in);
+        if (message->group != node->config.number || in.failed) return;
         if (boot != 0 && boot != own_boot(node)) return;
-        announce_refuse_self(
-            node, "%.*s", (int)message->body.size - 8, (const char *)message->body.at + 8);
+        announce_refuse_self(node, "%.*s", (int)in.rest.size, (const char *)in.rest.at);
         return;
     }
     if (join_question_decode(message->body, &question) != OK) {

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/hash.h"
 #include "cluster/node/backup_internal.h"
 #include "storage/archive/backup.h"
@@ -304,8 +305,8 @@ static void on_held(struct node_backup *backup, struct source *source, struct by
 {
     if (source->state != SOURCE_READY) return;
     source->state = SOURCE_HELD;
-    for (size_t i = 0; i + 2 <= ids.size; i += 2) {
-        uint16_t id = load_u16(ids.at + i);
+    for (struct codec_reader in = {.rest = ids}; in.rest.size >= sizeof(uint16_t);) {
+        uint16_t id = codec_get_u16(&in);
         if (id >= backup->node->host.group_slots || backup->holders[id] != 0) {
             hold_again(backup, "two nodes lead a range");
             return;
@@ -362,14 +363,13 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
 {
     if (source->state != SOURCE_HELD) return;
     source->state = SOURCE_FIXED;
-    while (content.size >= 8) {
-        uint32_t id = load_u32(content.at);
+    for (struct codec_reader in = {.rest = content}; in.rest.size >= 2 * sizeof(uint32_t);) {
+        uint32_t id = codec_get_u32(&in), features = codec_get_u32(&in);
         struct backup_range range;
-        backup->collections = backup->collections || load_u32(content.at + 4) != 0;
-        backup->users = backup->users || load_u32(content.at + 4) > 1;
-        content = bytes_of(content.at + 8, content.size - 8);
+        backup->collections = backup->collections || features != 0;
+        backup->users = backup->users || features > 1;
         if (id >= backup->node->host.group_slots || backup->holders[id] != source->node ||
-            backup_range_next(&content, BACKUP_FORMAT, &range) != OK) {
+            backup_range_next(&in.rest, BACKUP_FORMAT, &range) != OK) {
             start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
             return;
         }
@@ -440,22 +440,24 @@ static void allow(struct node_backup *backup, struct source *source)
     if (backup->out_bytes < OUT_BYTES) allowed = source->taken + window;
     bool due = since_ms(backup->node, source->asked_ns) >= ASK_AGAIN_MS;
     if (allowed - source->allowed <= window / 4 && !due) return;
-    uint8_t content[16];
-    store_u64(content, source->taken);
-    store_u64(content + 8, allowed);
+    struct buffer content = BUFFER_ON_STACK(16);
+    codec_put_u64(&content, source->taken);
+    codec_put_u64(&content, allowed);
     source->allowed = allowed;
     source->asked_ns = backup->node->host.now_ns;
     backup_tell(backup->node, source->node, backup->id, BACKUP_SEND, backup->attempt,
-        bytes_of(content, sizeof content));
+        buffer_view(&content));
 }
 
 static void on_chunk(struct node_backup *backup, struct source *source, struct bytes content)
 {
     size_t size;
-    if (content.size <= 8 || source->state != SOURCE_FIXED) return;
+    struct codec_reader in = {.rest = content};
+    uint64_t number = codec_get_u64(&in);
+    if (in.rest.size == 0 || source->state != SOURCE_FIXED) return;
     /* what is missing is sent again, and all after it */
-    if (load_u64(content.at) != source->taken + 1) return;
-    enum err err = buffer_append(&source->block, content.at + 8, content.size - 8);
+    if (number != source->taken + 1) return;
+    enum err err = buffer_append(&source->block, in.rest.at, in.rest.size);
     source->taken++;
     struct bytes block = buffer_view(&source->block);
     if (err == OK && block.size < BACKUP_BLOCK_HEAD_SIZE) err = ERR_CORRUPT;

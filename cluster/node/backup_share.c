@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "cluster/gossip/record.h"
 #include "cluster/node/backup_internal.h"
 #include "storage/archive/part.h"
@@ -187,11 +188,9 @@ static void tell_held(struct node *node)
 {
     const struct backup_share *share = node->backups.share;
     struct buffer content = {0};
-    for (size_t i = 0; i < share->ranges.count; i++) {
-        uint8_t id[2];
-        store_u16(id, share->ranges.at[i].id);
-        if (buffer_append(&content, id, sizeof id) != OK) break; /* some is missing: no moment */
-    }
+    /* without memory an id is missing, and the coordinator tries again */
+    for (size_t i = 0; i < share->ranges.count && !content.failed; i++)
+        codec_put_u16(&content, share->ranges.at[i].id);
     tell(node, BACKUP_HELD, buffer_view(&content));
     buffer_deinit(&content);
 }
@@ -281,11 +280,10 @@ static void tell_fixed(struct node *node)
     struct buffer content = {0};
     enum err err = OK;
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
-        uint8_t id[8];
-        store_u32(id, share->ranges.at[i].id);
-        store_u32(id + 4, (uint32_t)share->ranges.at[i].collections + share->ranges.at[i].users);
-        err = buffer_append(&content, id, sizeof id);
-        if (err == OK) err = backup_range_append(&content, &share->ranges.at[i].at);
+        codec_put_u32(&content, share->ranges.at[i].id);
+        codec_put_u32(
+            &content, (uint32_t)share->ranges.at[i].collections + share->ranges.at[i].users);
+        err = content.failed ? ERR_NOMEM : backup_range_append(&content, &share->ranges.at[i].at);
     }
     if (err == OK) tell(node, BACKUP_FIXED, buffer_view(&content)); /* else it is asked again */
     buffer_deinit(&content);
@@ -397,14 +395,15 @@ static void send_chunk(struct node *node, uint64_t number)
 {
     const struct backup_share *share = node->backups.share;
     struct bytes bytes = buffer_view(&share->window[number % BACKUP_WINDOW]);
-    uint8_t *at = wire_add(
-        &node->host, share->to, NET_BULK, WIRE_BACKUP, 0, BACKUP_HEAD + sizeof number + bytes.size);
-    if (at == NULL) return; /* it is sent again */
-    store_u64(at, share->id);
-    store_u32(at + 8, BACKUP_CHUNK);
-    store_u32(at + 12, share->attempt);
-    store_u64(at + BACKUP_HEAD, number);
-    memcpy(at + BACKUP_HEAD + sizeof number, bytes.at, bytes.size);
+    size_t size = BACKUP_HEAD + sizeof number + bytes.size;
+    struct buffer out =
+        buffer_fixed(wire_add(&node->host, share->to, NET_BULK, WIRE_BACKUP, 0, size), size);
+    if (out.at == NULL) return; /* it is sent again */
+    codec_put_u64(&out, share->id);
+    codec_put_u32(&out, BACKUP_CHUNK);
+    codec_put_u32(&out, share->attempt);
+    codec_put_u64(&out, number);
+    codec_put_bytes(&out, bytes);
 }
 
 static void send_end(struct node *node)
@@ -468,8 +467,9 @@ static void send_again(struct node *node)
 static void on_send(struct node *node, struct bytes content)
 {
     struct backup_share *share = node->backups.share;
-    if (share->state != SHARE_FIXED || content.size < 16) return;
-    uint64_t taken = load_u64(content.at), allowed = load_u64(content.at + 8);
+    struct codec_reader in = {.rest = content};
+    uint64_t taken = codec_get_u64(&in), allowed = codec_get_u64(&in);
+    if (share->state != SHARE_FIXED || in.failed) return;
     if (taken > share->made || taken < share->taken) return; /* late */
     if (taken > share->taken || share->made == share->taken) share->moved_ns = node->host.now_ns;
     share->taken = taken;

@@ -1,5 +1,7 @@
 #include "cluster/node/backup_internal.h"
 
+#include "base/codec.h"
+
 /* Messages about backups, and when they are looked at. What a node says to itself waits in `own` until the turn ends,
  * so that nobody is answered while he still speaks. */
 
@@ -7,34 +9,30 @@ void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step s
     uint32_t attempt, struct bytes content)
 {
     enum { SHORT = 64 << 10 };
-    uint8_t head[BACKUP_HEAD];
-    store_u64(head, id);
-    store_u32(head + 8, step);
-    store_u32(head + 12, attempt);
-    if (to != node->config.number) {
+    struct buffer head = BUFFER_ON_STACK(BACKUP_HEAD);
+    codec_put_u64(&head, id);
+    codec_put_u32(&head, step);
+    codec_put_u32(&head, attempt);
+    if (to == node->config.number) { /* a failure is like a lost message */
+        (void)!message_put(&node->backups.own, WIRE_BACKUP, 0, buffer_view(&head), content);
+    } else {
         enum net_lane lane = content.size > SHORT ? NET_DATA : NET_CONTROL;
-        (void)wire_send_pieces(
-            &node->host, to, lane, WIRE_BACKUP, 0, bytes_of(head, sizeof head), content);
-        return;
+        (void)wire_send_pieces(&node->host, to, lane, WIRE_BACKUP, 0, buffer_view(&head), content);
     }
-    uint8_t *at = message_add(&node->backups.own, WIRE_BACKUP, 0, sizeof head + content.size);
-    if (at == NULL) return; /* as if it had got lost */
-    memcpy(at, head, sizeof head);
-    if (content.size > 0) memcpy(at + sizeof head, content.at, content.size);
 }
 
 void backup_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    if (message->body.size < BACKUP_HEAD) {
+    struct codec_reader in = {.rest = message->body};
+    uint64_t id = codec_get_u64(&in);
+    uint32_t step = codec_get_u32(&in), attempt = codec_get_u32(&in);
+    if (in.failed) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
+    } else if (step >= BACKUP_PREPARING) {
+        backup_on_answer(node, from, id, (enum backup_step)step, attempt, in.rest);
+    } else {
+        backup_share_on_message(node, from, id, (enum backup_step)step, attempt, in.rest);
     }
-    const uint8_t *at = message->body.at;
-    struct bytes content = bytes_of(at + BACKUP_HEAD, message->body.size - BACKUP_HEAD);
-    uint32_t step = load_u32(at + 8);
-    bool answers = step >= BACKUP_PREPARING;
-    (answers ? backup_on_answer : backup_share_on_message)(
-        node, from, load_u64(at), (enum backup_step)step, load_u32(at + 12), content);
 }
 
 /* False: nothing was said. */

@@ -8,6 +8,7 @@
  * that it makes. */
 
 enum { DIGEST_MS = 1000, BYTES_PER_MS = 64, ENTRY_KINDS = 0xff00 /* higher ones are no ranges */ };
+enum { DIGEST_HEAD = 8 };
 
 void digest_tick(struct node *node)
 {
@@ -47,12 +48,11 @@ void digest_on_message(struct node *node, struct bytes body)
     uint64_t wait_ns = body.size / BYTES_PER_MS * 1000000;
     node->membership.digest_ns += wait_ns;
     node->membership.digest_wait_ns = wait_ns;
-    while (body.size >= DIGEST_HEAD) {
-        uint16_t range = load_u16(body.at), number = load_u16(body.at + 2);
-        uint16_t age_ms = load_u16(body.at + 4), size = load_u16(body.at + 6);
-        bool whole = size > 0 && size <= body.size - DIGEST_HEAD;
-        struct bytes entry = bytes_of(body.at + DIGEST_HEAD, whole ? size : 0);
-        bool taken = whole &&
+    for (struct codec_reader in = {.rest = body}; in.rest.size >= DIGEST_HEAD;) {
+        uint16_t range = codec_get_u16(&in), number = codec_get_u16(&in),
+                 age_ms = codec_get_u16(&in);
+        struct bytes entry = codec_get_bytes(&in, codec_get_u16(&in));
+        bool taken = entry.size > 0 &&
             (range == MEMBER_ENTRY         ? loads_take(node, number, entry)
                     : range == MOVES_ENTRY ? moving_take(node, number, entry)
                     : range >= ENTRY_KINDS ? true /* newer nodes tell of it */
@@ -61,6 +61,5 @@ void digest_on_message(struct node *node, struct bytes body)
             wire_dropped(&node->host, NODE_DROP_MALFORMED);
             return;
         }
-        body = bytes_of(body.at + DIGEST_HEAD + size, body.size - DIGEST_HEAD - size);
     }
 }

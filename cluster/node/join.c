@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "base/hash.h"
 #include "cluster/map/place.h"
 #include "cluster/net/message.h"
@@ -11,113 +12,81 @@
 enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00 };
 enum { ROUND_MAX = 16 }; /* attempts after which every seed has been asked */
 
-/* ---- codec: fixed parts, then texts as u8 size | bytes ---- */
-
-static uint8_t *put_text(uint8_t *at, const char *text)
-{
-    size_t size = strlen(text);
-    ASSERT(size < 256);
-    *at++ = (uint8_t)size;
-    memcpy(at, text, size);
-    return at + size;
-}
-
-static bool take_text(struct bytes *rest, char *out, size_t capacity)
-{
-    if (rest->size < 1) return false;
-    size_t size = rest->at[0];
-    if (size >= capacity || size > rest->size - 1 || memchr(rest->at + 1, 0, size) != NULL)
-        return false;
-    memcpy(out, rest->at + 1, size);
-    out[size] = '\0';
-    *rest = bytes_of(rest->at + 1 + size, rest->size - 1 - size);
-    return true;
-}
+/* ---- codec ---- */
 
 size_t join_question_encode(uint8_t *at, const struct join_question *question)
 {
-    uint8_t *start = at;
-    memcpy(at, question->store_id, 16);
-    memcpy(at + 16, question->rejoin_store_id, 16);
-    store_u64(at + 32, question->starts.count);
-    store_u64(at + 40, question->starts.boots[0]);
-    store_u16(at + 48, question->rejoin_number);
-    store_u16(at + 50, question->replace ? 1 : 0);
-    at = put_text(at + 52, question->name);
-    at = put_text(at, question->zone);
-    at = put_text(at, question->peer);
-    at = put_text(at, question->resp);
-    at = put_text(at, question->http);
-    for (uint32_t i = 1; i < START_HISTORY_MAX && question->starts.boots[i] != 0; i++, at += 8)
-        store_u64(at, question->starts.boots[i]);
-    /* behind an end that older nodes stop at */
-    store_u64(at, 0);
-    store_u64(at + 8, question->weight);
-    at += 16;
-    store_u16(at, question->program.lowest);
-    store_u16(at + 2, question->program.highest);
-    store_u16(at + 4, question->prepared);
-    at = put_text(at + 6, question->program.version);
-    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0' || question->founders != 0)
-        at = put_text(put_text(at, question->tls_resp), question->tls_http);
-    if (question->founders != 0) {
-        store_u64(at, question->founders);
-        at += 8;
+    struct buffer out = buffer_fixed(at, JOIN_MESSAGE_MAX);
+    codec_put_bytes(&out, bytes_of(question->store_id, 16));
+    codec_put_bytes(&out, bytes_of(question->rejoin_store_id, 16));
+    codec_put_u64(&out, question->starts.count);
+    codec_put_u64(&out, question->starts.boots[0]);
+    codec_put_u16(&out, question->rejoin_number);
+    codec_put_u16(&out, question->replace);
+    codec_put_string(&out, question->name, sizeof question->name);
+    codec_put_string(&out, question->zone, sizeof question->zone);
+    codec_put_string(&out, question->peer, sizeof question->peer);
+    codec_put_string(&out, question->resp, sizeof question->resp);
+    codec_put_string(&out, question->http, sizeof question->http);
+    for (uint32_t i = 1; i < START_HISTORY_MAX && question->starts.boots[i] != 0; i++)
+        codec_put_u64(&out, question->starts.boots[i]);
+    codec_put_u64(&out, 0); /* ends the list; older nodes read no further */
+    codec_put_u64(&out, question->weight);
+    codec_put_u16(&out, question->program.lowest);
+    codec_put_u16(&out, question->program.highest);
+    codec_put_u16(&out, question->prepared);
+    codec_put_string(&out, question->program.version, sizeof question->program.version);
+    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0' || question->founders != 0) {
+        codec_put_string(&out, question->tls_resp, sizeof question->tls_resp);
+        codec_put_string(&out, question->tls_http, sizeof question->tls_http);
     }
-    ASSERT(at - start <= JOIN_MESSAGE_MAX);
-    return (size_t)(at - start);
+    if (question->founders != 0) codec_put_u64(&out, question->founders);
+    return out.size;
 }
 
 /* Older nodes do not say what they speak, nor anything of TLS or founders. */
-static bool take_program(struct bytes rest, struct join_question *question)
+static bool take_program(struct codec_reader *in, struct join_question *question)
 {
     struct release *program = &question->program;
-    if (rest.size < 6) return true;
-    program->lowest = load_u16(rest.at);
-    program->highest = load_u16(rest.at + 2);
-    question->prepared = load_u16(rest.at + 4);
-    rest = bytes_of(rest.at + 6, rest.size - 6);
-    bool sound = take_text(&rest, program->version, sizeof program->version);
+    if (in->rest.size < 3 * sizeof(uint16_t)) return true;
+    program->lowest = codec_get_u16(in);
+    program->highest = codec_get_u16(in);
+    question->prepared = codec_get_u16(in);
+    codec_get_string(in, sizeof program->version, program->version);
     for (const char *at = program->version; *at != '\0'; at++)
-        sound = sound && *at > 0x20 && *at < 0x7f;
-    if (!take_text(&rest, question->tls_resp, sizeof question->tls_resp) ||
-        !take_text(&rest, question->tls_http, sizeof question->tls_http)) {
-        memset(question->tls_resp, 0, sizeof question->tls_resp);
-    } else if (rest.size >= 8) {
-        question->founders = load_u64(rest.at);
-    }
-    return sound && program->lowest <= program->highest;
+        codec_expect(in, *at > 0x20 && *at < 0x7f);
+    if (in->failed || program->lowest > program->highest) return false;
+    codec_get_string(in, sizeof question->tls_resp, question->tls_resp);
+    codec_get_string(in, sizeof question->tls_http, question->tls_http);
+    if (in->failed) memset(question->tls_resp, 0, sizeof question->tls_resp);
+    question->founders = codec_get_u64(in);
+    return true;
 }
 
 enum err join_question_decode(struct bytes bytes, struct join_question *question_out)
 {
+    struct codec_reader in = {.rest = bytes};
     struct join_question question = {0};
-    if (bytes.size < 52) return ERR_CORRUPT;
-    memcpy(question.store_id, bytes.at, 16);
-    memcpy(question.rejoin_store_id, bytes.at + 16, 16);
-    question.starts.count = load_u64(bytes.at + 32);
-    question.starts.boots[0] = load_u64(bytes.at + 40);
-    question.rejoin_number = load_u16(bytes.at + 48);
-    question.replace = load_u16(bytes.at + 50) != 0;
-    struct bytes rest = bytes_of(bytes.at + 52, bytes.size - 52);
-    bool whole = take_text(&rest, question.name, sizeof question.name) &&
-        take_text(&rest, question.zone, sizeof question.zone) &&
-        take_text(&rest, question.peer, sizeof question.peer) &&
-        take_text(&rest, question.resp, sizeof question.resp) &&
-        take_text(&rest, question.http, sizeof question.http);
-    if (!whole) return ERR_CORRUPT;
-    /* up to the end or the first that is not known: whoever passes this on ends there as well */
-    for (uint32_t i = 1; i < START_HISTORY_MAX && rest.size >= 8; i++) {
-        question.starts.boots[i] = load_u64(rest.at);
-        if (question.starts.boots[i] == 0) break;
-        rest = bytes_of(rest.at + 8, rest.size - 8);
-    }
-    if (rest.size >= 16 && load_u64(rest.at) == 0) {
-        uint64_t weight = load_u64(rest.at + 8);
-        if (weight > UINT16_MAX) return ERR_CORRUPT;
+    codec_get_copy(&in, 16, question.store_id);
+    codec_get_copy(&in, 16, question.rejoin_store_id);
+    question.starts.count = codec_get_u64(&in);
+    question.starts.boots[0] = codec_get_u64(&in);
+    question.rejoin_number = codec_get_u16(&in);
+    question.replace = codec_get_u16(&in) != 0;
+    codec_get_string(&in, sizeof question.name, question.name);
+    codec_get_string(&in, sizeof question.zone, question.zone);
+    codec_get_string(&in, sizeof question.peer, question.peer);
+    codec_get_string(&in, sizeof question.resp, question.resp);
+    codec_get_string(&in, sizeof question.http, question.http);
+    if (in.failed) return ERR_CORRUPT;
+    /* The remaining fields are optional. The list of earlier starts ends with a 0 or with the message. */
+    uint64_t boot = codec_get_u64(&in);
+    for (uint32_t i = 1; i < START_HISTORY_MAX && boot != 0; i++, boot = codec_get_u64(&in))
+        question.starts.boots[i] = boot;
+    uint64_t weight = codec_get_u64(&in);
+    if (boot == 0 && !in.failed) {
+        if (weight > UINT16_MAX || !take_program(&in, &question)) return ERR_CORRUPT;
         question.weight = (uint16_t)weight; /* whether it is one is decided with the rest */
-        rest = bytes_of(rest.at + 16, rest.size - 16);
-        if (!take_program(rest, &question)) return ERR_CORRUPT;
     }
     *question_out = question;
     return OK;
@@ -125,55 +94,45 @@ enum err join_question_decode(struct bytes bytes, struct join_question *question
 
 size_t join_answer_encode(uint8_t *at, bool refused, const struct join_result *result)
 {
-    uint8_t *start = at;
+    struct buffer out = buffer_fixed(at, JOIN_MESSAGE_MAX);
     ASSERT(result->peer_count <= JOIN_PEERS_MAX);
-    store_u16(at, refused ? 1 : 0);
-    store_u16(at + 2, result->number);
-    store_u32(at + 4, result->ranges);
-    store_u32(at + 8, result->replicas);
-    memcpy(at + 12, result->cluster_id, 16);
-    at = put_text(at + 28, result->name);
-    at = put_text(at, result->detail);
-    *at++ = (uint8_t)result->peer_count;
+    codec_put_u16(&out, refused);
+    codec_put_u16(&out, result->number);
+    codec_put_u32(&out, result->ranges);
+    codec_put_u32(&out, result->replicas);
+    codec_put_bytes(&out, bytes_of(result->cluster_id, 16));
+    codec_put_string(&out, result->name, sizeof result->name);
+    codec_put_string(&out, result->detail, sizeof result->detail);
+    codec_put_u8(&out, (uint8_t)result->peer_count);
     for (uint32_t i = 0; i < result->peer_count; i++) {
-        store_u16(at, result->peers[i].number);
-        at = put_text(at + 2, result->peers[i].address);
+        codec_put_u16(&out, result->peers[i].number);
+        codec_put_string(&out, result->peers[i].address, sizeof result->peers[i].address);
     }
-    memcpy(at, result->store_id, 16);
-    store_u16(at + 16, result->level);
-    at += 18;
-    ASSERT(at - start <= JOIN_MESSAGE_MAX);
-    return (size_t)(at - start);
+    codec_put_bytes(&out, bytes_of(result->store_id, 16));
+    codec_put_u16(&out, result->level);
+    return out.size;
 }
 
 enum err join_answer_decode(struct bytes bytes, bool *refused_out, struct join_result *result_out)
 {
-    if (bytes.size < 28) return ERR_CORRUPT;
-    struct join_result result = {
-        .number = load_u16(bytes.at + 2),
-        .ranges = load_u32(bytes.at + 4),
-        .replicas = load_u32(bytes.at + 8),
-    };
-    memcpy(result.cluster_id, bytes.at + 12, 16);
-    struct bytes rest = bytes_of(bytes.at + 28, bytes.size - 28);
-    if (!take_text(&rest, result.name, sizeof result.name) ||
-        !take_text(&rest, result.detail, sizeof result.detail) || rest.size < 1)
-        return ERR_CORRUPT;
-    result.peer_count = rest.at[0];
-    rest = bytes_of(rest.at + 1, rest.size - 1);
+    struct codec_reader in = {.rest = bytes};
+    bool refused = codec_get_u16(&in) != 0;
+    struct join_result result = {.number = codec_get_u16(&in)};
+    result.ranges = codec_get_u32(&in);
+    result.replicas = codec_get_u32(&in);
+    codec_get_copy(&in, 16, result.cluster_id);
+    codec_get_string(&in, sizeof result.name, result.name);
+    codec_get_string(&in, sizeof result.detail, result.detail);
+    result.peer_count = codec_get_u8(&in);
     if (result.peer_count > JOIN_PEERS_MAX) return ERR_CORRUPT;
     for (uint32_t i = 0; i < result.peer_count; i++) {
-        struct join_peer *peer = &result.peers[i];
-        if (rest.size < 2) return ERR_CORRUPT;
-        peer->number = load_u16(rest.at);
-        rest = bytes_of(rest.at + 2, rest.size - 2);
-        if (!take_text(&rest, peer->address, sizeof peer->address)) return ERR_CORRUPT;
+        result.peers[i].number = codec_get_u16(&in);
+        codec_get_string(&in, sizeof result.peers[i].address, result.peers[i].address);
     }
-    if (rest.size < 16) return ERR_CORRUPT;
-    memcpy(result.store_id, rest.at, 16);
-    if (rest.size >= 18) result.level = load_u16(rest.at + 16);
-    *refused_out = load_u16(bytes.at) != 0;
-    if (!*refused_out && result.number == 0) return ERR_CORRUPT;
+    codec_get_copy(&in, 16, result.store_id);
+    if (in.failed || (!refused && result.number == 0)) return ERR_CORRUPT;
+    result.level = codec_get_u16(&in); /* older nodes omit it: 0 */
+    *refused_out = refused;
     *result_out = result;
     return OK;
 }

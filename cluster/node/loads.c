@@ -6,8 +6,7 @@
 /* How each member is doing, as it tells the others once a second: whoever places data or shows the cluster looks at
  * it. Hints: nothing that must be right depends on them. */
 
-/* Members of an older version send the first part only. */
-enum { LOAD_SIZE = 40, LOAD_HINTS_SIZE = 8, BUSY_SIZE = 16, LOAD_FRESH_MS = 5000 };
+enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (NODE_BUSY_MAX + 2) * ENTRY_SIZE, LOAD_FRESH_MS = 5000 };
 /* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
  * members pass it on. */
 enum { TLS_ENTRY = 0xfffe, PROCESS_ENTRY = 0xffff };
@@ -34,51 +33,45 @@ static const struct node_busy *busy_of(
     return own ? node->busy : peer == NULL ? NULL : peer->busy;
 }
 
-static bool has_tls(const struct node_load *load)
+static struct bytes encode(const struct node_load *load, const struct node_busy *busy,
+    uint32_t count, uint8_t at[LOAD_MAX])
 {
-    return load->tls_expires_s[0] != 0;
-}
-
-static size_t load_size(const struct node_load *load, uint32_t busy)
-{
-    return LOAD_SIZE + LOAD_HINTS_SIZE + ((size_t)busy + 1 + has_tls(load)) * BUSY_SIZE;
-}
-
-static void encode(
-    const struct node_load *load, const struct node_busy *busy, uint32_t count, uint8_t *at)
-{
-    store_u64(at, load->disk_free);
-    store_u64(at + 8, load->disk_total);
-    store_u64(at + 16, load->store_bytes);
-    store_u32(at + 24, load->commands_per_second);
-    store_u32(at + 28, load->p50_us);
-    store_u32(at + 32, load->p99_us);
-    store_u32(at + 36, load->jobs);
-    store_u64(at + LOAD_SIZE, load->hints);
-    for (at += LOAD_SIZE + LOAD_HINTS_SIZE; count > 0; count--, busy++, at += BUSY_SIZE) {
-        store_u32(at, busy->bucket);
-        store_u32(at + 4, busy->reads);
-        store_u32(at + 8, busy->writes);
-        store_u32(at + 12, busy->errors);
+    struct buffer out = buffer_fixed(at, LOAD_MAX);
+    codec_put_u64(&out, load->disk_free);
+    codec_put_u64(&out, load->disk_total);
+    codec_put_u64(&out, load->store_bytes);
+    codec_put_u32(&out, load->commands_per_second);
+    codec_put_u32(&out, load->p50_us);
+    codec_put_u32(&out, load->p99_us);
+    codec_put_u32(&out, load->jobs);
+    codec_put_u64(&out, load->hints);
+    for (uint32_t i = 0; i < count; i++) {
+        codec_put_u32(&out, busy[i].bucket);
+        codec_put_u32(&out, busy[i].reads);
+        codec_put_u32(&out, busy[i].writes);
+        codec_put_u32(&out, busy[i].errors);
     }
-    store_u32(at, PROCESS_ENTRY);
-    store_u32(at + 4, load->troubles);
-    store_u64(at + 8, load->memory_bytes);
-    if (!has_tls(load)) return;
-    store_u32(at + BUSY_SIZE, TLS_ENTRY);
-    for (size_t i = 0; i < NODE_TLS_PARTS; i++)
-        store_u32(at + BUSY_SIZE + 4 + 4 * i, load->tls_expires_s[i]);
+    codec_put_u32(&out, PROCESS_ENTRY);
+    codec_put_u32(&out, load->troubles);
+    codec_put_u64(&out, load->memory_bytes);
+    if (load->tls_expires_s[0] != 0) {
+        codec_put_u32(&out, TLS_ENTRY);
+        for (size_t i = 0; i < NODE_TLS_PARTS; i++)
+            codec_put_u32(&out, load->tls_expires_s[i]);
+    }
+    return buffer_view(&out);
 }
 
 void loads_send(struct node *node)
 {
     if (node->membership.alone || node->load.disk_total == 0) return;
-    size_t size = load_size(&node->load, node->busy_count);
+    uint8_t bytes[LOAD_MAX];
+    struct bytes body = encode(&node->load, node->busy, node->busy_count, bytes);
     for (uint32_t i = 0; i < node->membership.informed_count; i++) {
         uint16_t number = node->membership.informed[i];
         if (number == node->config.number) continue;
-        uint8_t *at = wire_add_lazy(&node->host, number, WIRE_LOAD, 0, size);
-        if (at != NULL) encode(&node->load, node->busy, node->busy_count, at);
+        uint8_t *at = wire_add_lazy(&node->host, number, WIRE_LOAD, 0, body.size);
+        if (at != NULL) memcpy(at, body.at, body.size);
     }
 }
 
@@ -88,46 +81,46 @@ void loads_copy(struct node *node, uint16_t number, struct buffer *out)
     struct node_load load = load_of(node, number);
     const struct node_busy *busy = busy_of(node, number, &count);
     if (load.disk_total == 0) return;
-    uint8_t *at = digest_add(out, MEMBER_ENTRY, number, 0, load_size(&load, count));
-    if (at != NULL) encode(&load, busy, count, at);
+    uint8_t bytes[LOAD_MAX];
+    digest_add(out, MEMBER_ENTRY, number, 0, encode(&load, busy, count, bytes));
 }
 
-static void take_entry(struct peer *peer, const uint8_t *at)
+static void take_entry(struct peer *peer, struct bytes entry)
 {
-    uint16_t bucket = load_u16(at);
+    struct codec_reader in = {.rest = entry};
+    uint16_t bucket = (uint16_t)codec_get_u32(&in);
     if (bucket == PROCESS_ENTRY) {
-        peer->load.troubles = load_u32(at + 4);
-        peer->load.memory_bytes = load_u64(at + 8);
+        peer->load.troubles = codec_get_u32(&in);
+        peer->load.memory_bytes = codec_get_u64(&in);
     }
     for (size_t i = 0; bucket == TLS_ENTRY && i < NODE_TLS_PARTS; i++)
-        peer->load.tls_expires_s[i] = load_u32(at + 4 + 4 * i);
+        peer->load.tls_expires_s[i] = codec_get_u32(&in);
     if (bucket >= NODE_BUCKETS_MAX || peer->busy_count == NODE_BUSY_MAX) return;
     if (peer->busy == NULL) peer->busy = calloc(NODE_BUSY_MAX, sizeof *peer->busy);
     if (peer->busy == NULL) return;
-    peer->busy[peer->busy_count++] = (struct node_busy){.bucket = bucket,
-        .reads = load_u32(at + 4),
-        .writes = load_u32(at + 8),
-        .errors = load_u32(at + 12)};
+    struct node_busy *busy = &peer->busy[peer->busy_count++];
+    *busy = (struct node_busy){.bucket = bucket, .reads = codec_get_u32(&in)};
+    busy->writes = codec_get_u32(&in);
+    busy->errors = codec_get_u32(&in);
 }
 
 bool loads_take(struct node *node, uint16_t number, struct bytes body)
 {
     struct peer *peer = peer_of(node, number);
-    if (peer == NULL || body.size < LOAD_SIZE) return false;
-    peer->load = (struct node_load){.disk_free = load_u64(body.at),
-        .disk_total = load_u64(body.at + 8),
-        .store_bytes = load_u64(body.at + 16),
-        .commands_per_second = load_u32(body.at + 24),
-        .p50_us = load_u32(body.at + 28),
-        .p99_us = load_u32(body.at + 32),
-        .jobs = load_u32(body.at + 36)};
-    body = bytes_of(body.at + LOAD_SIZE, body.size - LOAD_SIZE);
-    if (body.size >= LOAD_HINTS_SIZE) {
-        peer->load.hints = load_u64(body.at);
-        peer->busy_count = 0;
-        for (size_t at = LOAD_HINTS_SIZE; at + BUSY_SIZE <= body.size; at += BUSY_SIZE)
-            take_entry(peer, body.at + at);
-    }
+    struct codec_reader in = {.rest = body};
+    struct node_load load = {.disk_free = codec_get_u64(&in)};
+    load.disk_total = codec_get_u64(&in);
+    load.store_bytes = codec_get_u64(&in);
+    load.commands_per_second = codec_get_u32(&in);
+    load.p50_us = codec_get_u32(&in);
+    load.p99_us = codec_get_u32(&in);
+    load.jobs = codec_get_u32(&in);
+    if (peer == NULL || in.failed) return false;
+    load.hints = codec_get_u64(&in); /* the message of an older version ends before this field */
+    peer->load = load;
+    if (!in.failed) peer->busy_count = 0;
+    while (in.rest.size >= ENTRY_SIZE)
+        take_entry(peer, codec_get_bytes(&in, ENTRY_SIZE));
     peer->load_ns = node->host.now_ns;
     return true;
 }

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_NODE_MEMBERSHIP_INTERNAL_H
 #define CLUSTER_NODE_MEMBERSHIP_INTERNAL_H
 
+#include "base/codec.h"
 #include "cluster/node/node_internal.h"
 
 /* What the files share that know who belongs to the cluster: membership.c has the table and its changes, announce.c
@@ -59,19 +60,16 @@ void digest_tick(struct node *node);
 void digest_on_wanted(struct node *node, uint16_t from);
 void digest_on_message(struct node *node, struct bytes body);
 /* What an entry is about: a range, or one of these. */
-enum { MOVES_ENTRY = 0xfffe, MEMBER_ENTRY = 0xffff, DIGEST_HEAD = 8 };
-/* Appends an entry of `size` bytes, which member `number` said `age_ms` ago. Returns their place; NULL: no memory. */
-static inline uint8_t *digest_add(
-    struct buffer *out, uint16_t what, uint16_t number, uint16_t age_ms, size_t size)
+enum { MOVES_ENTRY = 0xfffe, MEMBER_ENTRY = 0xffff };
+/* Appends an entry that member `number` reported `age_ms` ago. */
+static inline void digest_add(
+    struct buffer *out, uint16_t what, uint16_t number, uint16_t age_ms, struct bytes entry)
 {
-    uint8_t *at = buffer_reserve(out, DIGEST_HEAD + size);
-    if (at == NULL) return NULL;
-    store_u16(at, what);
-    store_u16(at + 2, number);
-    store_u16(at + 4, age_ms);
-    store_u16(at + 6, (uint16_t)size);
-    buffer_wrote(out, DIGEST_HEAD + size);
-    return at + DIGEST_HEAD;
+    codec_put_u16(out, what);
+    codec_put_u16(out, number);
+    codec_put_u16(out, age_ms);
+    codec_put_u16(out, (uint16_t)entry.size);
+    codec_put_bytes(out, entry);
 }
 
 /* announce.c */

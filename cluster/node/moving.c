@@ -6,6 +6,7 @@
  * make; and how fast they may be for the clients of both ends. */
 
 enum { MOVE_SIZE = 40, TOLD_MAX = 512, TOLD_FRESH_MS = 5000 };
+enum { TOLD_SIZE_MAX = 8 + TOLD_MAX * MOVE_SIZE };
 enum { TOLD_PAUSED = 1, TOLD_REPAIR = 2 };
 
 /* ---- settings ---- */
@@ -51,37 +52,37 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
 
 /* ---- what leaders tell ---- */
 
-static void encode_moves(uint8_t *at, const struct node_move *moves, uint32_t count)
+static struct bytes encode_moves(
+    uint8_t at[TOLD_SIZE_MAX], const struct node_move *moves, uint32_t count)
 {
-    store_u64(at, count);
-    at += 8;
-    for (uint32_t i = 0; i < count; i++, at += MOVE_SIZE) {
+    struct buffer out = buffer_fixed(at, TOLD_SIZE_MAX);
+    codec_put_u64(&out, count);
+    for (uint32_t i = 0; i < count; i++) {
         const struct node_move *move = &moves[i];
-        store_u16(at, move->range);
-        store_u16(at + 2, move->to);
-        store_u32(at + 4,
-            (move->paused ? TOLD_PAUSED : 0u) | (move->repair ? (unsigned)TOLD_REPAIR : 0u));
-        store_u64(at + 8, move->bytes_done);
-        store_u64(at + 16, move->bytes_left);
-        store_u64(at + 24, move->rate);
-        store_u64(at + 32, move->seconds);
+        codec_put_u16(&out, move->range);
+        codec_put_u16(&out, move->to);
+        codec_put_u32(&out, (move->paused ? TOLD_PAUSED : 0) | (move->repair ? TOLD_REPAIR : 0));
+        codec_put_u64(&out, move->bytes_done);
+        codec_put_u64(&out, move->bytes_left);
+        codec_put_u64(&out, move->rate);
+        codec_put_u64(&out, move->seconds);
     }
+    return buffer_view(&out);
 }
 
 /* To those with a replica of range 0; from them the others have it (digest.c). Nothing is said as long as there is
  * nothing to tell; that there is nothing more is told once. */
 static void tell(struct node *node, const struct node_move *moves, uint32_t count)
 {
-    uint8_t bytes[8 + TOLD_MAX * MOVE_SIZE];
+    uint8_t bytes[TOLD_SIZE_MAX];
     if (count == 0 && !node->host.catchup.moves.told) return;
     node->host.catchup.moves.told = count > 0;
-    encode_moves(bytes, moves, count);
-    size_t size = 8 + (size_t)count * MOVE_SIZE;
+    struct bytes body = encode_moves(bytes, moves, count);
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
         if (member->state == MEMBER_REMOVED || member->number == node->config.number) continue;
         if (!membership_informed(node, member->number)) continue;
-        wire_send(&node->host, member->number, NET_CONTROL, WIRE_MOVES, 0, bytes_of(bytes, size));
+        wire_send(&node->host, member->number, NET_CONTROL, WIRE_MOVES, 0, body);
     }
 }
 
@@ -89,23 +90,25 @@ bool moving_take(struct node *node, uint16_t from, struct bytes body)
 {
     if (from == node->config.number) return true; /* its own, back by a digest */
     struct peer *peer = peer_of(node, from);
-    uint64_t count = body.size < 8 ? UINT64_MAX : load_u64(body.at);
-    if (peer == NULL || count > TOLD_MAX || body.size < 8 + count * MOVE_SIZE) return false;
+    struct codec_reader in = {.rest = body};
+    uint64_t count = codec_get_u64(&in);
+    if (peer == NULL || in.failed || count > TOLD_MAX || in.rest.size < count * MOVE_SIZE)
+        return false;
     struct node_move *moves = count == 0 ? NULL : calloc(count, sizeof *moves);
     if (count > 0 && moves == NULL) return true; /* they will be told again */
-    const uint8_t *at = body.at + 8;
-    for (uint32_t i = 0; i < count; i++, at += MOVE_SIZE) {
-        uint32_t flags = load_u32(at + 4);
-        uint64_t seconds = load_u64(at + 32);
-        moves[i] = (struct node_move){.range = load_u16(at),
-            .from = from,
-            .to = load_u16(at + 2),
-            .paused = (flags & TOLD_PAUSED) != 0,
-            .repair = (flags & TOLD_REPAIR) != 0,
-            .bytes_done = load_u64(at + 8),
-            .bytes_left = load_u64(at + 16),
-            .rate = load_u64(at + 24),
-            .seconds = seconds > UINT32_MAX ? UINT32_MAX : (uint32_t)seconds};
+    for (uint32_t i = 0; i < count; i++) {
+        struct node_move *move = &moves[i];
+        move->from = from;
+        move->range = codec_get_u16(&in);
+        move->to = codec_get_u16(&in);
+        uint32_t flags = codec_get_u32(&in);
+        move->paused = (flags & TOLD_PAUSED) != 0;
+        move->repair = (flags & TOLD_REPAIR) != 0;
+        move->bytes_done = codec_get_u64(&in);
+        move->bytes_left = codec_get_u64(&in);
+        move->rate = codec_get_u64(&in);
+        uint64_t seconds = codec_get_u64(&in);
+        move->seconds = seconds > UINT32_MAX ? UINT32_MAX : (uint32_t)seconds;
     }
     free(peer->moves);
     peer->moves = moves;
@@ -135,8 +138,8 @@ void moving_copy(struct node *node, uint16_t number, struct buffer *out)
         moves = peer->moves;
         count = peer->move_count;
     }
-    uint8_t *at = digest_add(out, MOVES_ENTRY, number, 0, 8 + (size_t)count * MOVE_SIZE);
-    if (at != NULL) encode_moves(at, moves, count);
+    uint8_t bytes[TOLD_SIZE_MAX];
+    digest_add(out, MOVES_ENTRY, number, 0, encode_moves(bytes, moves, count));
 }
 
 /* After an election the new leader goes on with it, and tells so itself. */

@@ -1,5 +1,7 @@
 #include "cluster/node/membership_internal.h"
 
+#include "base/codec.h"
+
 /* Frames of other nodes: who may say what, and who takes it. */
 
 static void dispatch(struct node *node, const struct net_peer *from, enum net_lane lane,
@@ -17,19 +19,15 @@ static void take_part(struct node *node, const struct net_peer *from, enum net_l
     const struct message *message)
 {
     struct peer *peer = peer_of(node, from->node);
-    if (peer == NULL || message->body.size <= WIRE_PART_HEADER) {
+    struct codec_reader in = {.rest = message->body};
+    uint64_t id = codec_get_u64(&in), total = codec_get_u64(&in);
+    uint32_t offset = codec_get_u32(&in), type = codec_get_u32(&in);
+    bool known = peer != NULL && id != 0 && type != WIRE_PART && type <= UINT16_MAX;
+    if (!known || in.rest.size == 0 || total > (uint64_t)NODE_REQUEST_MAX + (8u << 20)) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
-    const uint8_t *at = message->body.at;
-    uint64_t id = load_u64(at), total = load_u64(at + 8);
-    uint32_t offset = load_u32(at + 16), type = load_u32(at + 20);
     struct assembly *assembly = &peer->assembly[lane];
-    bool known = id != 0 && type != WIRE_PART && type <= UINT16_MAX;
-    if (!known || total > (uint64_t)NODE_REQUEST_MAX + (8u << 20)) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
     if (offset == 0) {
         buffer_reset(&assembly->body, 0);
         assembly->id = id;
@@ -40,9 +38,8 @@ static void take_part(struct node *node, const struct net_peer *from, enum net_l
         drop_parts(node, assembly, id, NODE_DROP_PART_MISSING);
         return;
     }
-    size_t size = message->body.size - WIRE_PART_HEADER;
-    bool fits = size <= total - offset;
-    if (!fits || buffer_append(&assembly->body, at + WIRE_PART_HEADER, size) != OK) {
+    bool fits = in.rest.size <= total - offset;
+    if (!fits || buffer_append(&assembly->body, in.rest.at, in.rest.size) != OK) {
         drop_parts(node, assembly, id, fits ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
         assembly->id = 0;
         return;

@@ -8,9 +8,8 @@
 enum {
     HEARSAY_MS = 5000, /* what is older is not passed on */
     COUNTED_MS = 1500, /* nor is an older count of keys */
-    REPORT_HEAD = 72,
-    REPORT_REPLICA = 16,
     REPLICAS_TOLD = 16,
+    REPORT_MAX = 72 + 16 * REPLICAS_TOLD, /* bytes */
     REPORT_CONFIG_COMMITTED = 1, /* the configuration is committed */
     REPORT_JOINT = 2,
 };
@@ -62,24 +61,24 @@ static uint32_t replicas_of(struct group *group, struct node_replica *out, uint3
 
 static size_t encode(const struct range_report *report, struct index_hash hash, uint8_t *at)
 {
-    store_u64(at, report->term);
-    store_u64(at + 8, report->applied);
-    store_u64(at + 16, report->committed);
-    store_u64(at + 24, report->config_index);
-    store_u64(at + 32, hash.index);
-    store_u64(at + 40, hash.hash);
-    store_u64(at + 48, report->count);
-    store_u64(at + 56, report->keys);
-    store_u64(at + 64,
-        (report->settled ? REPORT_CONFIG_COMMITTED : 0) | (report->joint ? REPORT_JOINT : 0));
+    struct buffer out = buffer_fixed(at, REPORT_MAX);
+    codec_put_u64(&out, report->term);
+    codec_put_u64(&out, report->applied);
+    codec_put_u64(&out, report->committed);
+    codec_put_u64(&out, report->config_index);
+    codec_put_u64(&out, hash.index);
+    codec_put_u64(&out, hash.hash);
+    codec_put_u64(&out, report->count);
+    codec_put_u64(&out, report->keys);
+    codec_put_u64(
+        &out, (report->settled ? REPORT_CONFIG_COMMITTED : 0) | (report->joint ? REPORT_JOINT : 0));
     for (uint32_t i = 0; i < report->count; i++) {
         const struct node_replica *from = &report->replicas[i];
-        uint8_t *replica = at + REPORT_HEAD + (size_t)i * REPORT_REPLICA;
-        store_u64(
-            replica, from->number | (uint64_t)from->voter << 16 | (uint64_t)from->whole << 17);
-        store_u64(replica + 8, from->match);
+        codec_put_u64(
+            &out, from->number | (uint64_t)from->voter << 16 | (uint64_t)from->whole << 17);
+        codec_put_u64(&out, from->match);
     }
-    return REPORT_HEAD + (size_t)report->count * REPORT_REPLICA;
+    return out.size;
 }
 
 /* What the leader of a range says about it. */
@@ -148,7 +147,7 @@ static bool concerns(const struct group *group, uint16_t number)
 
 void reports_send(struct node *node)
 {
-    uint8_t bytes[REPORT_HEAD + REPLICAS_TOLD * REPORT_REPLICA];
+    uint8_t bytes[REPORT_MAX];
     struct bytes address = bytes_of_text(text_or_empty(node->config.peer));
     bool told[MEMBERS_MAX] = {false};
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
@@ -212,34 +211,33 @@ static void look_for_self(
 }
 
 /* Not well-formed: false. */
-static bool decode(
-    const struct node *node, uint16_t leader, struct bytes body, struct range_report *report_out)
+static bool decode(const struct node *node, uint16_t leader, struct bytes body,
+    struct range_report *report_out, struct index_hash *hash_out)
 {
-    const uint8_t *at = body.at;
-    uint64_t count = body.size >= REPORT_HEAD ? load_u64(at + 48) : UINT64_MAX;
-    if (count > REPLICAS_TOLD || body.size < REPORT_HEAD + count * REPORT_REPLICA) return false;
-    *report_out = (struct range_report){
-        .term = load_u64(at),
-        .applied = load_u64(at + 8),
-        .committed = load_u64(at + 16),
-        .config_index = load_u64(at + 24),
-        .keys = load_u64(at + 56),
-        .leader = leader,
-        .settled = (load_u64(at + 64) & REPORT_CONFIG_COMMITTED) != 0,
-        .joint = (load_u64(at + 64) & REPORT_JOINT) != 0,
-        .count = (uint32_t)count,
-    };
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t word = load_u64(at + REPORT_HEAD + i * REPORT_REPLICA);
-        report_out->replicas[i] = (struct node_replica){
+    struct codec_reader in = {.rest = body};
+    *report_out = (struct range_report){.leader = leader, .term = codec_get_u64(&in)};
+    report_out->applied = codec_get_u64(&in);
+    report_out->committed = codec_get_u64(&in);
+    report_out->config_index = codec_get_u64(&in);
+    hash_out->index = codec_get_u64(&in);
+    hash_out->hash = codec_get_u64(&in);
+    uint64_t count = codec_get_u64(&in);
+    report_out->keys = codec_get_u64(&in);
+    uint64_t flags = codec_get_u64(&in);
+    report_out->settled = (flags & REPORT_CONFIG_COMMITTED) != 0;
+    report_out->joint = (flags & REPORT_JOINT) != 0;
+    if (count > REPLICAS_TOLD) return false;
+    while (report_out->count < count) {
+        uint64_t word = codec_get_u64(&in);
+        report_out->replicas[report_out->count++] = (struct node_replica){
             .number = (uint16_t)word,
             .voter = (word >> 16 & 1) != 0,
             .whole = (word >> 17 & 1) != 0,
-            .match = load_u64(at + REPORT_HEAD + i * REPORT_REPLICA + 8),
+            .match = codec_get_u64(&in),
             .local = (uint16_t)word == node->config.number,
         };
     }
-    return true;
+    return !in.failed;
 }
 
 static bool names(const struct range_report *report, uint16_t number)
@@ -253,8 +251,9 @@ static bool names(const struct range_report *report, uint16_t number)
 void reports_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct range_report told;
+    struct index_hash hash;
     if (!wire_check(&node->host, message, 0)) return;
-    if (!decode(node, from, message->body, &told)) {
+    if (!decode(node, from, message->body, &told, &hash)) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
@@ -265,9 +264,8 @@ void reports_on_message(struct node *node, uint16_t from, const struct message *
     struct group *group = node->host.groups[message->group];
     if (group == NULL) return;
     bool named = names(report, node->config.number);
-    const uint8_t *at = message->body.at;
     if (named && report->term == group->raft.term)
-        compare_hash(node, from, group, load_u64(at + 32), load_u64(at + 40));
+        compare_hash(node, from, group, hash.index, hash.hash);
     look_for_self(node, group, report, named);
 }
 
@@ -278,16 +276,17 @@ void reports_copy(struct node *node, uint32_t range, struct buffer *out)
     struct range_report report = leads ? report_of(group) : node->host.reports[range];
     uint64_t age_ms = leads ? 0 : (node->host.now_ns - report.heard_ns) / 1000000;
     if (report.leader == 0 || report.count == 0 || age_ms > HEARSAY_MS) return;
-    size_t size = REPORT_HEAD + (size_t)report.count * REPORT_REPLICA;
-    uint8_t *at = digest_add(out, (uint16_t)range, report.leader, (uint16_t)age_ms, size);
-    if (at != NULL) (void)encode(&report, (struct index_hash){0}, at);
+    uint8_t bytes[REPORT_MAX];
+    size_t size = encode(&report, (struct index_hash){0}, bytes);
+    digest_add(out, (uint16_t)range, report.leader, (uint16_t)age_ms, bytes_of(bytes, size));
 }
 
 bool reports_take(
     struct node *node, uint32_t range, uint16_t leader, uint32_t age_ms, struct bytes body)
 {
     struct range_report told;
-    if (range >= node->host.group_slots || leader == 0 || !decode(node, leader, body, &told))
+    struct index_hash hash;
+    if (range >= node->host.group_slots || leader == 0 || !decode(node, leader, body, &told, &hash))
         return false;
     struct range_report *report = &node->host.reports[range];
     uint64_t age_ns = (uint64_t)age_ms * 1000000;

@@ -2,6 +2,8 @@
 
 #include "cluster/node/node_internal.h"
 
+#include "base/codec.h"
+
 /* Which start of a member's folder takes part. A vote is a promise, and an older copy of a folder has forgotten what
  * was promised since. So a member that has started hears nothing of Raft from a peer before that peer has confirmed
  * the start: the peer looks at what it knows of the folder's starts (the member table, and the log beyond what is
@@ -92,16 +94,15 @@ static bool take_stock(struct node *node, struct peer *peer)
 {
     ASSERT(peer->number != node->config.number);
     struct buffer *out = &peer->acknowledged;
-    buffer_reset(out, 0);
+    buffer_deinit(out);
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         uint64_t term, index;
         if (!acknowledged(node, (uint16_t)i, peer->number, &term, &index)) continue;
-        uint8_t bytes[ACKNOWLEDGED_SIZE];
-        store_u64(bytes, i);
-        store_u64(bytes + 8, term);
-        store_u64(bytes + 16, index);
-        if (buffer_append(out, bytes, sizeof bytes) != OK) return false;
+        codec_put_u64(out, i);
+        codec_put_u64(out, term);
+        codec_put_u64(out, index);
     }
+    if (out->failed) return false;
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
@@ -205,15 +206,17 @@ static void compare(struct node *node, uint16_t range, uint64_t term, uint64_t i
 void starts_on_confirmed(struct node *node, uint16_t from, struct bytes body, uint64_t boot)
 {
     struct peer *peer = peer_of(node, from);
-    if (body.size < 8) {
+    struct codec_reader in = {.rest = body};
+    uint64_t confirmed_boot = codec_get_u64(&in);
+    if (in.failed) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
-    if (peer == NULL || peer->confirms || load_u64(body.at) != boot) return;
-    for (size_t at = 8; at + ACKNOWLEDGED_SIZE <= body.size; at += ACKNOWLEDGED_SIZE) {
-        uint64_t range = load_u64(body.at + at);
+    if (peer == NULL || peer->confirms || confirmed_boot != boot) return;
+    while (in.rest.size >= ACKNOWLEDGED_SIZE) {
+        uint64_t range = codec_get_u64(&in), term = codec_get_u64(&in), index = codec_get_u64(&in);
         if (range >= node->host.group_slots) return;
-        compare(node, (uint16_t)range, load_u64(body.at + at + 8), load_u64(body.at + at + 16));
+        compare(node, (uint16_t)range, term, index);
     }
     peer->confirms = true;
 }

@@ -2,6 +2,8 @@
 
 #include "cluster/node/request_internal.h"
 
+#include "base/codec.h"
+
 /* Requests that stay at the leader: the side where they started.
  *
  * One that is known to stay rests: it is in no list that a tick walks, and has no deadline. It is roused when it is
@@ -19,11 +21,10 @@ enum { STAY_HEAD = 8, UNANSWERED_MAX = 2 };
 static void say(
     struct node *node, uint16_t to, uint16_t range, enum stay_word word, struct bytes ids)
 {
-    uint8_t head[STAY_HEAD];
-    store_u32(head, word);
-    store_u32(head + 4, (uint32_t)(ids.size / 8));
-    (void)wire_send_pieces(
-        &node->host, to, NET_DATA, WIRE_STAY, range, bytes_of(head, sizeof head), ids);
+    struct buffer head = BUFFER_ON_STACK(STAY_HEAD);
+    codec_put_u32(&head, word);
+    codec_put_u32(&head, (uint32_t)(ids.size / 8));
+    (void)wire_send_pieces(&node->host, to, NET_DATA, WIRE_STAY, range, buffer_view(&head), ids);
 }
 
 static void say_of(struct node *node, const struct node_request *request, enum stay_word word)
@@ -31,13 +32,6 @@ static void say_of(struct node *node, const struct node_request *request, enum s
     uint8_t id[8];
     store_u64(id, request->id);
     say(node, request->sent_to, request->range, word, bytes_of(id, sizeof id));
-}
-
-static void add_id(struct buffer *ids, uint64_t id)
-{
-    uint8_t at[8];
-    store_u64(at, id);
-    if (buffer_append(ids, at, sizeof at) != OK) ids->failed = true;
 }
 
 /* ---- resting ---- */
@@ -104,7 +98,7 @@ static void call_roll(struct node *node, uint16_t id, struct stay_range *range)
 {
     struct buffer ids = {0};
     LIST_EACH (&range->away, struct node_request, link, request)
-        add_id(&ids, request->id);
+        codec_put_u64(&ids, request->id);
     if (!ids.failed) say(node, range->leader, id, STAY_ROLL, buffer_view(&ids));
     buffer_deinit(&ids);
     if (range->unanswered++ > 0) routing_doubt(node, id);
@@ -143,18 +137,19 @@ static void take_missing(struct node *node, uint16_t from, uint64_t id)
 void stays_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     if (!wire_check(&node->host, message, STAY_HEAD)) return;
-    uint32_t word = load_u32(message->body.at), count = load_u32(message->body.at + 4);
+    struct codec_reader in = {.rest = message->body};
+    uint32_t word = codec_get_u32(&in), count = codec_get_u32(&in);
     uint16_t range = (uint16_t)message->group;
-    if (word < STAY_END || word > STAY_MISSING || count > (message->body.size - STAY_HEAD) / 8) {
+    if (word < STAY_END || word > STAY_MISSING || count > in.rest.size / 8) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     struct buffer missing = {0};
     for (size_t i = 0; i < count; i++) {
-        uint64_t id = load_u64(message->body.at + STAY_HEAD + 8 * i);
+        uint64_t id = codec_get_u64(&in);
         if (word == STAY_END) stay_end(node, from, id);
         if (word == STAY_WITHDRAW) stay_withdraw(node, from, id);
-        if (word == STAY_ROLL && !stay_renew(node, from, id)) add_id(&missing, id);
+        if (word == STAY_ROLL && !stay_renew(node, from, id)) codec_put_u64(&missing, id);
         if (word == STAY_MISSING) take_missing(node, from, id);
     }
     if (word == STAY_ROLL && !missing.failed)

@@ -126,9 +126,7 @@ static bool copy_one(void *ctx, struct bytes key, const struct value *value)
 static bool copy_replica(struct node *node, struct buffer *out)
 {
     const struct group *meta = node->host.groups[META_RANGE];
-    uint8_t index[8];
-    store_u64(index, meta->applied);
-    if (buffer_append(out, index, sizeof index) != OK) return false;
+    codec_put_u64(out, meta->applied);
     enum err err =
         engine_scan(node->host.engine, META_RANGE, bytes_of(NULL, 0), false, copy_one, out);
     engine_read_done(node->host.engine);
@@ -174,9 +172,9 @@ static bool is_sound(struct bytes effects)
 
 void table_copy_on_table(struct node *node, struct bytes body)
 {
-    uint64_t index = body.size >= 8 ? load_u64(body.at) : 0;
-    /* the message is padded to 8, as effects are */
-    struct bytes effects = bytes_of(body.at + 8, body.size >= 8 ? body.size - 8 : 0);
+    struct codec_reader in = {.rest = body};
+    uint64_t index = codec_get_u64(&in);
+    struct bytes effects = in.rest; /* the message is padded to 8, as effects are */
     if (index == 0 || !is_sound(effects)) {
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;

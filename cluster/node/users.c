@@ -1,5 +1,6 @@
 #include "cluster/node/users.h"
 
+#include "base/codec.h"
 #include "cluster/node/node_internal.h"
 
 /* In META_BUCKET:
@@ -37,8 +38,10 @@ static enum err ledger_read(struct node *node, enum node_view view, struct ledge
     *ledger_out = (struct ledger){0};
     if (err != OK) return err == ERR_NOT_FOUND ? OK : err;
     if (value.bytes.size != LEDGER_SIZE) return ERR_CORRUPT;
-    const uint8_t *at = value.bytes.at;
-    *ledger_out = (struct ledger){load_u64(at), load_u32(at + 8), load_u32(at + 12)};
+    struct codec_reader in = {.rest = value.bytes};
+    ledger_out->version = codec_get_u64(&in);
+    ledger_out->count = codec_get_u32(&in);
+    ledger_out->bytes = codec_get_u32(&in);
     return OK;
 }
 
@@ -240,7 +243,7 @@ enum err node_users_proposed(struct node *node, uint64_t *version_out)
 
 enum err node_user_write(struct node *node, struct bytes name, const struct bytes *record)
 {
-    uint8_t key[PREFIX_SIZE + USER_NAME_MAX], at[LEDGER_SIZE];
+    uint8_t key[PREFIX_SIZE + USER_NAME_MAX];
     struct ledger ledger;
     struct bytes before;
     ASSERT(node_level(node) >= LEVEL_USERS);
@@ -251,15 +254,16 @@ enum err node_user_write(struct node *node, struct bytes name, const struct byte
     uint64_t bytes = ledger.bytes + (record != NULL ? name.size + record->size : 0) -
         (found == OK ? name.size + before.size : 0);
     if (count > USERS_MAX || bytes > USERS_BYTES_MAX) return ERR_FULL;
-    store_u64(at, ledger.version + 1);
-    store_u32(at + 8, (uint32_t)count);
-    store_u32(at + 12, (uint32_t)bytes);
+    struct buffer out = BUFFER_ON_STACK(LEDGER_SIZE);
+    codec_put_u64(&out, ledger.version + 1);
+    codec_put_u32(&out, (uint32_t)count);
+    codec_put_u32(&out, (uint32_t)bytes);
     bool room = record == NULL ? node_delete_in(node, META_RANGE, META_BUCKET, user_key(key, name))
                                : node_put_value(node, META_RANGE, META_BUCKET, user_key(key, name),
                                      &(struct value){.bytes = *record});
     room = room &&
         node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(META_USERS_KEY),
-            &(struct value){.bytes = bytes_of(at, sizeof at)});
+            &(struct value){.bytes = buffer_view(&out)});
     return room ? OK : ERR_NOMEM;
 }
 

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "cluster/pubsub/internal.h"
 
 /* A stream of bytes each way between two nodes, over packets that may be lost or overtaken:
@@ -226,12 +227,14 @@ static void take_ack(struct pubsub *pubsub, struct link *link, uint64_t acked, b
 
 void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
 {
-    if (packet.size < HEAD || from == 0 || from == pubsub->config.self) return;
+    struct codec_reader in = {.rest = packet};
+    (void)codec_get_u8(&in); /* PUBSUB_WORD */
+    uint8_t flags = codec_get_u8(&in);
+    uint64_t peer_id = codec_get_u64(&in), own_id = codec_get_u64(&in);
+    uint64_t offset = codec_get_u64(&in), acked = codec_get_u64(&in), mark = codec_get_u64(&in);
+    if (in.failed || from == 0 || from == pubsub->config.self) return;
     struct link *link = link_open(pubsub, from);
     if (link == NULL) return;
-    uint8_t flags = packet.at[1];
-    uint64_t peer_id = load_u64(packet.at + 2), own_id = load_u64(packet.at + 10);
-    uint64_t mark = load_u64(packet.at + 34);
     reach(pubsub, link);
     if (peer_id > link->peer_id) {
         link->peer_id = peer_id;
@@ -248,8 +251,8 @@ void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
     if (!link->open) open_streams(pubsub, link);
     if ((flags & PACKET_ASKS) != 0) link->owes = true;
     if (mark > link->confirmed && mark <= link->marked) link->confirmed = mark;
-    take_ack(pubsub, link, load_u64(packet.at + 26), (flags & PACKET_GAP) != 0);
-    take_bytes(pubsub, link, load_u64(packet.at + 18), bytes_skip(packet, HEAD));
+    take_ack(pubsub, link, acked, (flags & PACKET_GAP) != 0);
+    take_bytes(pubsub, link, offset, in.rest);
 }
 
 void pubsub_turn(struct pubsub *pubsub)
@@ -272,16 +275,17 @@ void pubsub_turn(struct pubsub *pubsub)
 
 static void send_packet(struct pubsub *pubsub, struct link *link, struct bytes bytes)
 {
-    uint8_t head[HEAD] = {PUBSUB_WORD};
-    head[1] = (uint8_t)((link->asks ? PACKET_ASKS : 0) | (link->has_gap ? PACKET_GAP : 0));
-    store_u64(head + 2, link->own_id);
-    store_u64(head + 10, link->peer_id);
-    store_u64(head + 18, link->sent);
-    store_u64(head + 26, link->taken);
-    store_u64(head + 34, link->peer_mark);
+    struct buffer head = BUFFER_ON_STACK(HEAD);
+    codec_put_u8(&head, PUBSUB_WORD);
+    codec_put_u8(&head, (link->asks ? PACKET_ASKS : 0) | (link->has_gap ? PACKET_GAP : 0));
+    codec_put_u64(&head, link->own_id);
+    codec_put_u64(&head, link->peer_id);
+    codec_put_u64(&head, link->sent);
+    codec_put_u64(&head, link->taken);
+    codec_put_u64(&head, link->peer_mark);
     link->sent += bytes.size;
     link->owes = link->asks = link->has_gap = false;
-    pubsub->config.tell(pubsub->config.ctx, link->number, bytes_of(head, HEAD), bytes);
+    pubsub->config.tell(pubsub->config.ctx, link->number, buffer_view(&head), bytes);
 }
 
 static void flush_link(struct pubsub *pubsub, struct link *link, uint64_t now)

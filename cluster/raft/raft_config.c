@@ -2,9 +2,11 @@
 
 #include <string.h>
 
+#include "base/codec.h"
+
 /* Who is in the group. An entry's payload: version 1, the three counts, then the nodes as u16. */
 
-enum { CONFIG_VERSION = 1, CONFIG_HEADER = 4 };
+enum { CONFIG_VERSION = 1 };
 
 static bool contains(const raft_node *nodes, size_t count, raft_node node)
 {
@@ -53,53 +55,47 @@ bool raft_config_valid(const struct raft_config *config)
     return true;
 }
 
-static uint8_t *put_nodes(uint8_t *at, const raft_node *nodes, size_t count)
+static void put_nodes(struct buffer *out, const raft_node *nodes, size_t count)
 {
-    for (size_t i = 0; i < count; i++, at += sizeof *nodes) {
-        store_u16(at, nodes[i]);
+    for (size_t i = 0; i < count; i++) {
+        codec_put_u16(out, nodes[i]);
     }
-    return at;
 }
 
-static const uint8_t *get_nodes(const uint8_t *at, raft_node *nodes, size_t count)
+static void get_nodes(struct codec_reader *in, raft_node *nodes, size_t count, size_t capacity)
 {
-    for (size_t i = 0; i < count; i++, at += sizeof *nodes) {
-        nodes[i] = load_u16(at);
+    codec_expect(in, count <= capacity);
+    for (size_t i = 0; i < count && !in->failed; i++) {
+        nodes[i] = codec_get_u16(in);
     }
-    return at;
 }
 
 size_t raft_config_encode(uint8_t *at, const struct raft_config *config)
 {
     ASSERT(raft_config_valid(config));
-    at[0] = CONFIG_VERSION;
-    at[1] = config->voter_count;
-    at[2] = config->old_count;
-    at[3] = config->learner_count;
-    uint8_t *end = put_nodes(at + CONFIG_HEADER, config->voters, config->voter_count);
-    end = put_nodes(end, config->old_voters, config->old_count);
-    end = put_nodes(end, config->learners, config->learner_count);
-    ASSERT(end <= at + RAFT_CONFIG_BYTES_MAX);
-    return (size_t)(end - at);
+    struct buffer out = buffer_fixed(at, RAFT_CONFIG_BYTES_MAX);
+    codec_put_u8(&out, CONFIG_VERSION);
+    codec_put_u8(&out, config->voter_count);
+    codec_put_u8(&out, config->old_count);
+    codec_put_u8(&out, config->learner_count);
+    put_nodes(&out, config->voters, config->voter_count);
+    put_nodes(&out, config->old_voters, config->old_count);
+    put_nodes(&out, config->learners, config->learner_count);
+    return out.size;
 }
 
 enum err raft_config_decode(struct bytes bytes, struct raft_config *config_out)
 {
-    if (bytes.size < CONFIG_HEADER || bytes.at[0] != CONFIG_VERSION) return ERR_CORRUPT;
+    struct codec_reader in = {.rest = bytes};
+    if (codec_get_u8(&in) != CONFIG_VERSION) return ERR_CORRUPT;
     struct raft_config config = {0};
-    config.voter_count = bytes.at[1];
-    config.old_count = bytes.at[2];
-    config.learner_count = bytes.at[3];
-    if (config.voter_count > RAFT_VOTERS_MAX || config.old_count > RAFT_VOTERS_MAX ||
-        config.learner_count > RAFT_LEARNERS_MAX) {
-        return ERR_CORRUPT;
-    }
-    size_t nodes = (size_t)config.voter_count + config.old_count + config.learner_count;
-    if (bytes.size != CONFIG_HEADER + nodes * sizeof(raft_node)) return ERR_CORRUPT;
-    const uint8_t *at = get_nodes(bytes.at + CONFIG_HEADER, config.voters, config.voter_count);
-    at = get_nodes(at, config.old_voters, config.old_count);
-    get_nodes(at, config.learners, config.learner_count);
-    if (!raft_config_valid(&config)) return ERR_CORRUPT;
+    config.voter_count = codec_get_u8(&in);
+    config.old_count = codec_get_u8(&in);
+    config.learner_count = codec_get_u8(&in);
+    get_nodes(&in, config.voters, config.voter_count, RAFT_VOTERS_MAX);
+    get_nodes(&in, config.old_voters, config.old_count, RAFT_VOTERS_MAX);
+    get_nodes(&in, config.learners, config.learner_count, RAFT_LEARNERS_MAX);
+    if (!codec_at_end(&in) || !raft_config_valid(&config)) return ERR_CORRUPT;
     *config_out = config;
     return OK;
 }

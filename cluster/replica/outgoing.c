@@ -2,6 +2,8 @@
 
 #include "cluster/replica/catchup_internal.h"
 
+#include "base/codec.h"
+
 /* Snapshots of ranges that are sent: in chunks with a window, over the bulk lane, acknowledged and sent again. When the
  * peer has taken the last chunk, the place is free for the next one, while the peer still writes this one. */
 
@@ -130,12 +132,11 @@ static void send_pulse(struct replica_host *host, const struct outgoing *out)
 /* The message as it is sent, and kept until the peer has it. */
 static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct bytes bytes)
 {
-    uint8_t head[16];
-    store_u64(head, out->id);
-    store_u64(head + 8, out->made + 1);
+    struct buffer head = BUFFER_ON_STACK(16);
+    codec_put_u64(&head, out->id);
+    codec_put_u64(&head, out->made + 1);
     buffer_reset(&chunk->bytes, 2 * SNAPSHOT_CHUNK_MAX);
-    if (!message_put(
-            &chunk->bytes, WIRE_SNAPSHOT_CHUNK, out->group, bytes_of(head, sizeof head), bytes))
+    if (!message_put(&chunk->bytes, WIRE_SNAPSHOT_CHUNK, out->group, buffer_view(&head), bytes))
         return ERR_NOMEM;
     chunk->number = ++out->made;
     out->sent += bytes.size;
@@ -267,8 +268,9 @@ void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct mess
 {
     struct outgoing *out = outgoing_find(host, (uint16_t)message->group, from);
     if (out == NULL || (out->source == NULL && !out->taken)) return;
-    if (out->id != load_u64(message->body.at)) return;
-    uint64_t taken = load_u64(message->body.at + 8), state = load_u64(message->body.at + 16);
+    struct codec_reader in = {.rest = message->body};
+    uint64_t id = codec_get_u64(&in), taken = codec_get_u64(&in), state = codec_get_u64(&in);
+    if (out->id != id) return;
     /* a process that has taken less than it had is another one, which knows nothing of the begin */
     if (state == ACK_FAILED || taken < out->acked) {
         outgoing_wait(host, out, RESEND_MS);
@@ -291,8 +293,10 @@ void outgoing_on_done(struct replica_host *host, uint16_t from, const struct mes
 {
     struct outgoing *out = outgoing_find(host, (uint16_t)message->group, from);
     if (out == NULL || (out->source == NULL && !out->taken)) return;
-    if (out->id != load_u64(message->body.at)) return;
-    if (load_u64(message->body.at + 16) == 0) {
+    struct codec_reader in = {.rest = message->body};
+    uint64_t id = codec_get_u64(&in), index = codec_get_u64(&in), installed = codec_get_u64(&in);
+    if (out->id != id) return;
+    if (installed == 0) {
         outgoing_wait(host, out, RESEND_MS);
         return;
     }
@@ -300,7 +304,7 @@ void outgoing_on_done(struct replica_host *host, uint16_t from, const struct mes
     outgoing_free(host, out);
     struct group *group = group_of(host, (uint16_t)message->group);
     if (group == NULL) return;
-    group_snapshot_ended(group, from, true, load_u64(message->body.at + 8));
+    group_snapshot_ended(group, from, true, index);
     outgoing_place_free(host);
 }
 

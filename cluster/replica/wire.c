@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/hash.h"
 #include "cluster/replica/replica.h"
 
@@ -173,14 +174,14 @@ static bool send_parts(struct replica_host *host, uint16_t to, enum net_lane lan
         size_t size = total - offset < PART_BYTES ? total - offset : PART_BYTES;
         uint8_t *at = wire_add(host, to, lane, WIRE_PART, group, WIRE_PART_HEADER + size);
         if (at == NULL) return false;
-        store_u64(at, id);
-        store_u64(at + 8, total);
-        store_u32(at + 16, (uint32_t)offset);
-        store_u32(at + 20, type);
+        struct buffer out = buffer_fixed(at, WIRE_PART_HEADER + size);
+        codec_put_u64(&out, id);
+        codec_put_u64(&out, total);
+        codec_put_u32(&out, (uint32_t)offset);
+        codec_put_u32(&out, type);
         size_t of_head = offset == 0 ? head.size : 0;
-        if (of_head > 0) memcpy(at + WIRE_PART_HEADER, head.at, of_head);
-        memcpy(at + WIRE_PART_HEADER + of_head, body.at + (offset + of_head - head.size),
-            size - of_head);
+        codec_put_bytes(&out, bytes_of(head.at, of_head));
+        codec_put_bytes(&out, bytes_of(body.at + (offset + of_head - head.size), size - of_head));
         offset += size;
     }
     return true;

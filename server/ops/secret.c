@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/call/module.h"
@@ -18,9 +19,8 @@ enum { ASK_AGAIN_MS = 100 };
 
 /* The second byte. docs/formats/wire.md has the rest. */
 enum kind { KIND_QUESTION = 1, KIND_ANSWER, KIND_ORDER, KIND_GIVE };
-enum { AT_KIND = 1, AT_STEP = 2, AT_FLAGS = 3, AT_NUMBER = 4, HEAD_SIZE = 12 };
+enum { HEAD_SIZE = 12, ANSWER_MAX = 18 + SECRET_WHY_SIZE };
 enum { FLAG_CHOSEN = 1, FLAG_SETTLED = 2, FLAG_WRITABLE = 4 };
-enum { AT_OTHER = 8, AT_JOINED = 16, AT_TROUBLE = 18 }; /* behind the head of an answer */
 
 struct answer_of {
     uint16_t number;
@@ -159,9 +159,13 @@ static bool follow(
 static void tell(struct server *server, uint16_t to, enum kind kind, unsigned step, unsigned flags,
     uint64_t number, struct bytes body)
 {
-    uint8_t head[HEAD_SIZE] = {SECRET_WORD, (uint8_t)kind, (uint8_t)step, (uint8_t)flags};
-    store_u64(head + AT_NUMBER, number);
-    node_tell(server->node, to, bytes_of(head, sizeof head), body);
+    struct buffer head = BUFFER_ON_STACK(HEAD_SIZE);
+    codec_put_u8(&head, SECRET_WORD);
+    codec_put_u8(&head, (uint8_t)kind);
+    codec_put_u8(&head, (uint8_t)step);
+    codec_put_u8(&head, (uint8_t)flags);
+    codec_put_u64(&head, number);
+    node_tell(server->node, to, buffer_view(&head), body);
 }
 
 static bool has_the_new(const struct rotation_member *member, uint64_t to)
@@ -209,17 +213,15 @@ static void on_order(struct server *server, const struct rotation_order *order, 
 
 static void on_question(struct server *server, uint16_t from, uint64_t asked_ns)
 {
-    uint8_t body[AT_TROUBLE + SECRET_WHY_SIZE];
+    struct buffer body = BUFFER_ON_STACK(ANSWER_MAX);
     struct rotation_member own = own_secrets(server);
-    struct bytes trouble = bytes_of_text(server->secret->trouble);
     unsigned flags = (own.settled ? FLAG_SETTLED : 0u) |
         (secret_file_is_writable(path_of(server)) ? FLAG_WRITABLE : 0u);
-    store_u64(body, own.used);
-    store_u64(body + AT_OTHER, own.other);
-    store_u16(body + AT_JOINED, node_joined(server->node));
-    memcpy(body + AT_TROUBLE, trouble.at, trouble.size);
-    tell(server, from, KIND_ANSWER, own.stage, flags, asked_ns,
-        bytes_of(body, AT_TROUBLE + trouble.size));
+    codec_put_u64(&body, own.used);
+    codec_put_u64(&body, own.other);
+    codec_put_u16(&body, node_joined(server->node));
+    codec_put_bytes(&body, bytes_of_text(server->secret->trouble));
+    tell(server, from, KIND_ANSWER, own.stage, flags, asked_ns, buffer_view(&body));
 }
 
 static struct answer_of *find_answer(const struct secret_state *state, uint16_t number)
@@ -230,38 +232,36 @@ static struct answer_of *find_answer(const struct secret_state *state, uint16_t 
     return NULL;
 }
 
-static void on_answer(struct server *server, uint16_t from, struct bytes message)
+static void on_answer(struct server *server, uint16_t from, uint8_t stage, uint8_t flags,
+    uint64_t asked_ns, struct codec_reader *in)
 {
     struct answer_of *answer = find_answer(server->secret, from);
-    uint64_t asked_ns = load_u64(message.at + AT_NUMBER);
-    struct bytes body = bytes_skip(message, HEAD_SIZE);
-    uint8_t stage = message.at[AT_STEP], flags = message.at[AT_FLAGS];
-    if (answer == NULL || body.size < AT_TROUBLE || stage < SECRETS_ONE || stage > SECRETS_OLD)
-        return;
+    uint64_t used = codec_get_u64(in), other = codec_get_u64(in);
+    uint16_t joined = codec_get_u16(in);
+    if (answer == NULL || in->failed || stage < SECRETS_ONE || stage > SECRETS_OLD) return;
     if (asked_ns < answer->asked_ns || asked_ns > server->secret->asked_ns) return;
     /* it knows of a member that was not asked, and would be left behind: the table here has to catch up first */
-    if (load_u16(body.at + AT_JOINED) > server->secret->joined) return;
+    if (joined > server->secret->joined) return;
     answer->asked_ns = asked_ns;
-    answer->has = (struct rotation_member){.stage = stage,
-        .used = load_u64(body.at),
-        .other = load_u64(body.at + AT_OTHER),
-        .settled = (flags & FLAG_SETTLED) != 0};
+    answer->has = (struct rotation_member){
+        .stage = stage, .used = used, .other = other, .settled = (flags & FLAG_SETTLED) != 0};
     answer->writable = (flags & FLAG_WRITABLE) != 0;
-    snprintf(answer->trouble, sizeof answer->trouble, "%.*s", (int)(body.size - AT_TROUBLE),
-        (const char *)body.at + AT_TROUBLE);
+    snprintf(answer->trouble, sizeof answer->trouble, "%.*s", (int)in->rest.size,
+        (const char *)in->rest.at);
 }
 
 void secret_told(struct server *server, uint16_t from, struct bytes message)
 {
-    if (message.size < HEAD_SIZE || server->secret == NULL) return;
-    uint64_t number = load_u64(message.at + AT_NUMBER);
-    struct rotation_order order = {.step = message.at[AT_STEP],
-        .to = number,
-        .chosen = (message.at[AT_FLAGS] & FLAG_CHOSEN) != 0};
-    uint8_t kind = message.at[AT_KIND];
+    struct codec_reader in = {.rest = message};
+    (void)codec_get_u8(&in); /* SECRET_WORD */
+    uint8_t kind = codec_get_u8(&in), step = codec_get_u8(&in), flags = codec_get_u8(&in);
+    uint64_t number = codec_get_u64(&in);
+    if (in.failed || server->secret == NULL) return;
+    struct rotation_order order = {
+        .step = step, .to = number, .chosen = (flags & FLAG_CHOSEN) != 0};
     if (kind == KIND_QUESTION) on_question(server, from, number);
-    if (kind == KIND_ANSWER) on_answer(server, from, message);
-    if (kind == KIND_ORDER) on_order(server, &order, bytes_skip(message, HEAD_SIZE));
+    if (kind == KIND_ANSWER) on_answer(server, from, step, flags, number, &in);
+    if (kind == KIND_ORDER) on_order(server, &order, in.rest);
     if (kind == KIND_GIVE && order.step == ROTATION_ACCEPT) send_order(server, from, &order);
 }
 

@@ -4,6 +4,7 @@
 #include <zstd.h>
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "base/crc32c.h"
 
 /* Header, 256 bytes:
@@ -243,56 +244,38 @@ enum err backup_entry_append(struct buffer *raw, const struct backup_entry *entr
     const struct value *value = &entry->value;
     ASSERT(entry->key.size >= 2 && entry->key.size <= KEY_SIZE_MAX_STORED);
     size_t most = BACKUP_ENTRY_HEAD + 8 + entry->key.size + value->bytes.size;
-    uint8_t *at = buffer_reserve(raw, most);
-    if (at == NULL) return ERR_NOMEM;
+    if (buffer_reserve(raw, most) == NULL) return ERR_NOMEM;
     bool expires = value->expires_ms != 0;
-    store_u16(at, entry->range);
-    store_u16(at + 2, (uint16_t)entry->key.size);
-    store_u32(at + 4, (uint32_t)value->bytes.size);
-    store_u64(at + 8, value->version << 16 | (uint64_t)expires << 8 | value->flags);
-    uint8_t *end = at + BACKUP_ENTRY_HEAD;
-    if (expires) {
-        store_u64(end, (uint64_t)value->expires_ms);
-        end += 8;
-    }
-    memcpy(end, entry->key.at, entry->key.size);
-    end += entry->key.size;
-    if (value->bytes.size > 0) memcpy(end, value->bytes.at, value->bytes.size);
-    end += value->bytes.size;
-    buffer_wrote(raw, (size_t)(end - at));
+    codec_put_u16(raw, entry->range);
+    codec_put_u16(raw, (uint16_t)entry->key.size);
+    codec_put_u32(raw, (uint32_t)value->bytes.size);
+    codec_put_u64(raw, value->version << 16 | (uint64_t)expires << 8 | value->flags);
+    if (expires) codec_put_u64(raw, (uint64_t)value->expires_ms);
+    codec_put_bytes(raw, entry->key);
+    codec_put_bytes(raw, value->bytes);
     return OK;
 }
 
 enum err backup_entry_next(struct bytes *rest, uint32_t ranges, struct backup_entry *entry_out)
 {
     if (rest->size == 0) return ERR_NOT_FOUND;
-    if (rest->size < BACKUP_ENTRY_HEAD) return ERR_CORRUPT;
-    const uint8_t *at = rest->at;
-    size_t key_size = load_u16(at + 2);
-    size_t value_size = load_u32(at + 4);
-    uint64_t packed = load_u64(at + 8);
+    struct codec_reader in = {.rest = *rest};
+    struct backup_entry entry = {.range = codec_get_u16(&in)};
+    size_t key_size = codec_get_u16(&in), value_size = codec_get_u32(&in);
+    uint64_t packed = codec_get_u64(&in);
     uint8_t options = (uint8_t)(packed >> 8);
-    if (options > OPTION_EXPIRES || load_u16(at) > ranges) return ERR_CORRUPT;
+    entry.value.flags = (uint8_t)packed;
+    entry.value.version = packed >> 16;
+    if (options != 0) entry.value.expires_ms = (int64_t)codec_get_u64(&in);
+    entry.key = codec_get_bytes(&in, key_size);
+    entry.value.bytes = codec_get_bytes(&in, value_size);
     /* behind the number of its range, a record's key has to fit, too */
-    size_t most = KEY_SIZE_MAX_STORED - ((uint8_t)packed == TYPE_RECORD ? 2u : 0u);
-    if (key_size < 2 || key_size > most || value_size > VALUE_SIZE_MAX) return ERR_CORRUPT;
-    size_t head = BACKUP_ENTRY_HEAD + (options == OPTION_EXPIRES ? 8u : 0u);
-    size_t size = head + key_size + value_size;
-    if (rest->size < size) return ERR_CORRUPT;
-    int64_t expires_ms = head > BACKUP_ENTRY_HEAD ? (int64_t)load_u64(at + BACKUP_ENTRY_HEAD) : 0;
-    if (options == OPTION_EXPIRES && expires_ms <= 0) return ERR_CORRUPT;
-    *entry_out = (struct backup_entry){
-        .range = load_u16(at),
-        .key = bytes_of(at + head, key_size),
-        .value =
-            {
-                .bytes = bytes_of(at + head + key_size, value_size),
-                .expires_ms = expires_ms,
-                .version = packed >> 16,
-                .flags = (uint8_t)packed,
-            },
-    };
-    *rest = bytes_of(at + size, rest->size - size);
+    size_t most = KEY_SIZE_MAX_STORED - (entry.value.flags == TYPE_RECORD ? 2u : 0u);
+    codec_expect(&in, key_size >= 2 && key_size <= most && value_size <= VALUE_SIZE_MAX);
+    codec_expect(&in, options == (entry.value.expires_ms > 0 ? OPTION_EXPIRES : 0));
+    if (in.failed || entry.range > ranges) return ERR_CORRUPT;
+    *entry_out = entry;
+    *rest = in.rest;
     return OK;
 }
 

@@ -56,3 +56,19 @@ Test(codec, a_failed_reader_stays_failed_and_returns_zeros)
     cr_assert_eq(codec_get_bytes(&in, 0).size, 0);
     cr_assert(in.failed);
 }
+
+Test(codec, a_string_must_fit_and_have_no_nul)
+{
+    struct buffer out = BUFFER_ON_STACK(4);
+    char string[4] = "old";
+    codec_put_string(&out, "new", sizeof string);
+    struct codec_reader fits = {.rest = buffer_view(&out)}, too_long = fits;
+    struct codec_reader with_nul = {.rest = bytes_of("\2a\0", 3)};
+    codec_get_string(&too_long, sizeof string - 1, string);
+    codec_get_string(&with_nul, sizeof string, string);
+    cr_assert(too_long.failed && with_nul.failed);
+    cr_assert_str_eq(string, "old");
+    codec_get_string(&fits, sizeof string, string);
+    cr_assert(codec_at_end(&fits));
+    cr_assert_str_eq(string, "new");
+}
