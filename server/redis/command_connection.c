@@ -17,7 +17,7 @@
  * Passwords are verified on another thread. While that lasts the session is blocked: it parses nothing
  * more, and the reply is written from the loop when the answer is there. */
 
-#define WRONG_PASSWORD "WRONGPASS invalid username-password pair or user is disabled."
+#define WRONG_PASSWORD "invalid username-password pair or user is disabled."
 
 static struct login_client login_client_of(struct session *session)
 {
@@ -94,19 +94,19 @@ static void run_ping(struct call *call)
     if (call->argc > 2) {
         reply_wrong_arity(call);
     } else if (client_is_in_subscribed_mode(call->client)) {
-        resp_array(call->answer.out, 2);
+        answer_array(&call->answer, 2);
         answer_text(&call->answer, "pong");
         answer_bytes(&call->answer, call->argc == 2 ? call->argv[1] : bytes_of("", 0));
     } else if (call->argc == 2) {
-        resp_bulk(call->answer.out, call->argv[1]);
+        answer_bytes(&call->answer, call->argv[1]);
     } else {
-        resp_simple(call->answer.out, "PONG");
+        answer_status(&call->answer, "PONG");
     }
 }
 
 static void run_echo(struct call *call)
 {
-    resp_bulk(call->answer.out, call->argv[1]);
+    answer_bytes(&call->answer, call->argv[1]);
 }
 
 static void run_quit(struct call *call)
@@ -121,7 +121,7 @@ static void run_reset(struct call *call)
     seat_leave(&call_session(call)->seat);
     client_set_user(call->client, NULL);
     session_log_in(call_session(call));
-    resp_simple(call->answer.out, "RESET");
+    answer_status(&call->answer, "RESET");
 }
 
 static void run_readonly(struct call *call)
@@ -147,7 +147,7 @@ struct hello {
 
 static void reply_hello(struct call *call)
 {
-    resp_map(call->answer.out, call_version(call), 7);
+    answer_map(&call->answer, 7);
     reply_text_field(call, "server", "redis");
     reply_text_field(call, "version", REDIS_COMPATIBLE_VERSION);
     reply_integer_field(call, "proto", call_version(call));
@@ -156,7 +156,7 @@ static void reply_hello(struct call *call)
     reply_text_field(call, "mode", cluster ? "cluster" : "standalone");
     reply_text_field(call, "role", "master");
     answer_text(&call->answer, "modules");
-    resp_array(call->answer.out, 0);
+    answer_array(&call->answer, 0);
 }
 
 /* What AUTH and HELLO do once the password (if any) is settled. */
@@ -169,14 +169,15 @@ static void finish_hello(struct call *call, const struct hello *hello)
     }
     if (hello->named) memcpy(session->name, hello->name, sizeof session->name);
     if (!session->client.known) {
-        resp_error(call->answer.out,
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
+        answer_error(&call->answer, ANSWER_NOT_KNOWN,
+            "HELLO must be called with the client already authenticated, otherwise the "
             "HELLO "
             "AUTH <user> <pass> option can be used to authenticate the client and select the RESP "
             "protocol version at the same time");
         return;
     }
     if (hello->version != 0) session->client.dialect = hello->version;
+    call->answer.format = call->host->format(session->client.dialect);
     reply_hello(call);
 }
 
@@ -193,15 +194,16 @@ static void conclude(
         finish_hello(call, hello);
         break;
     case AUTH_LIMITED:
-        resp_error(call->answer.out,
-            "ERR too many failed authentications from this address; try again later");
+        answer_error(&call->answer, ANSWER_WRONG,
+            "too many failed authentications from this address; try again later");
         break;
     case AUTH_BUSY:
-        resp_error(call->answer.out, "ERR too many passwords are being checked; try again");
+        answer_error(
+            &call->answer, ANSWER_WRONG, "too many passwords are being checked; try again");
         break;
     case AUTH_WRONG:
     case AUTH_WAIT:
-        resp_error(call->answer.out, WRONG_PASSWORD);
+        answer_error_as(&call->answer, "WRONGPASS", WRONG_PASSWORD);
         break;
     }
 }
@@ -236,12 +238,12 @@ static void authenticate(
         return;
     }
     if (call->in_exec) {
-        resp_error(call->answer.out, "ERR AUTH is not possible inside a transaction");
+        answer_error(&call->answer, ANSWER_WRONG, "AUTH is not possible inside a transaction");
         return;
     }
     struct waiting_auth *waiting = malloc(sizeof *waiting);
     if (waiting == NULL) {
-        resp_error(call->answer.out, "ERR out of memory");
+        answer_error(&call->answer, ANSWER_WRONG, "out of memory");
         return;
     }
     *waiting = (struct waiting_auth){.session = call_session(call), .hello = *hello};
@@ -264,8 +266,8 @@ static void run_auth(struct call *call)
         return;
     }
     if (call->argc == 2 && user_needs_no_password(call->host, login_default(call_server(call)))) {
-        resp_error(call->answer.out,
-            "ERR AUTH <password> called without any password configured for the "
+        answer_error(&call->answer, ANSWER_WRONG,
+            "AUTH <password> called without any password configured for the "
             "default user. Are you sure your configuration is correct?");
         return;
     }
@@ -287,12 +289,13 @@ static bool client_name_valid(struct call *call, struct bytes name)
 {
     enum { MOST = sizeof((struct session *)NULL)->name - 1 };
     if (!text_valid(name)) {
-        resp_error(call->answer.out,
-            "ERR Client names cannot contain spaces, newlines or special characters.");
+        answer_error(&call->answer, ANSWER_WRONG,
+            "Client names cannot contain spaces, newlines or special characters.");
         return false;
     }
     if (name.size > MOST) {
-        resp_error(call->answer.out, "ERR Client names cannot be longer than %d bytes.", (int)MOST);
+        answer_error(
+            &call->answer, ANSWER_WRONG, "Client names cannot be longer than %d bytes.", (int)MOST);
         return false;
     }
     return true;
@@ -312,11 +315,12 @@ static void run_hello(struct call *call)
     if (call->argc >= 2) {
         int64_t version;
         if (!bytes_integer(call->argv[1], &version)) {
-            resp_error(call->answer.out, "ERR Protocol version is not an integer or out of range");
+            answer_error(
+                &call->answer, ANSWER_WRONG, "Protocol version is not an integer or out of range");
             return;
         }
         if (version < 2 || version > 3) {
-            resp_error(call->answer.out, "NOPROTO unsupported protocol version");
+            answer_error_as(&call->answer, "NOPROTO", "unsupported protocol version");
             return;
         }
         hello.version = (int)version;
@@ -332,8 +336,8 @@ static void run_hello(struct call *call)
             set_text(hello.name, sizeof hello.name, call->argv[i + 1]);
             i++;
         } else {
-            resp_error(
-                call->answer.out, "ERR Syntax error in HELLO option '%.*s'", QUOTED(call->argv[i]));
+            answer_error(&call->answer, ANSWER_WRONG, "Syntax error in HELLO option '%.*s'",
+                QUOTED(call->argv[i]));
             return;
         }
     }
@@ -411,7 +415,7 @@ static void list_clients(struct call *call, uint32_t count, const struct bytes *
     ASSERT(count <= COMMAND_OPTIONS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         if (bytes_integer(ids[i], &wanted[i])) continue;
-        resp_error(call->answer.out, "ERR Invalid client ID");
+        answer_error(&call->answer, ANSWER_WRONG, "Invalid client ID");
         return;
     }
     LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
@@ -443,7 +447,7 @@ static bool type_argument(struct call *call, struct bytes type, enum client_type
         argument_is(type, "slave")) {
         return true;
     }
-    resp_error(call->answer.out, "ERR Unknown client type '%.*s'", QUOTED(type));
+    answer_error(&call->answer, ANSWER_WRONG, "Unknown client type '%.*s'", QUOTED(type));
     return false;
 }
 
@@ -478,13 +482,13 @@ static void run_client_info(struct call *call)
 
 static void run_client_id(struct call *call)
 {
-    resp_integer(call->answer.out, (int64_t)call_session(call)->id);
+    answer_integer(&call->answer, (int64_t)call_session(call)->id);
 }
 
 static void run_client_getname(struct call *call)
 {
     if (call_session(call)->name[0] == 0) {
-        resp_null(call->answer.out, call_version(call));
+        answer_null(&call->answer);
     } else {
         answer_text(&call->answer, call_session(call)->name);
     }
@@ -503,13 +507,13 @@ static void run_client_setinfo(struct call *call)
     struct bytes option = call->argv[2], text = call->argv[3];
     bool name = argument_is(option, "lib-name");
     if (!name && !argument_is(option, "lib-ver")) {
-        resp_error(call->answer.out, "ERR Unrecognized option '%.*s'", QUOTED(option));
+        answer_error(&call->answer, ANSWER_WRONG, "Unrecognized option '%.*s'", QUOTED(option));
         return;
     }
     const char *label = name ? "lib-name" : "lib-ver";
     if (!text_valid(text)) {
-        resp_error(call->answer.out,
-            "ERR %s cannot contain spaces, newlines or special characters.", label);
+        answer_error(&call->answer, ANSWER_WRONG,
+            "%s cannot contain spaces, newlines or special characters.", label);
         return;
     }
     size_t most = (name ? sizeof session->lib_name : sizeof session->lib_version) - 1;
@@ -542,7 +546,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         struct bytes argument = call->argv[i + 1];
         if (argument_is(option, "id")) {
             if (!bytes_integer(argument, &filter->id) || filter->id < 1) {
-                resp_error(call->answer.out, "ERR client-id should be greater than 0");
+                answer_error(&call->answer, ANSWER_WRONG, "client-id should be greater than 0");
                 return false;
             }
         } else if (argument_is(option, "type")) {
@@ -554,7 +558,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         } else if (argument_is(option, "user")) {
             filter->user = &call->argv[i + 1];
             if (users_find(call->host, argument) == NULL) {
-                resp_error(call->answer.out, "ERR No such user '%.*s'", QUOTED(argument));
+                answer_error(&call->answer, ANSWER_WRONG, "No such user '%.*s'", QUOTED(argument));
                 return false;
             }
         } else if (argument_is(option, "skipme") && argument_is(argument, "yes")) {
@@ -597,9 +601,9 @@ static void run_client_kill(struct call *call)
         }
     }
     if (call->argc != 3) {
-        resp_integer(call->answer.out, killed);
+        answer_integer(&call->answer, killed);
     } else if (killed == 0) {
-        resp_error(call->answer.out, "ERR No such client");
+        answer_error(&call->answer, ANSWER_WRONG, "No such client");
     } else {
         reply_ok(call);
     }
@@ -610,14 +614,15 @@ static void run_client_unblock(struct call *call)
     int64_t id;
     bool fails = call->argc == 4 && argument_is(call->argv[3], "error");
     if (call->argc > 4) {
-        resp_error(call->answer.out,
-            "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.",
+        answer_error(&call->answer, ANSWER_WRONG,
+            "unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.",
             (int)call->argv[1].size, (const char *)call->argv[1].at);
     } else if (call->argc == 4 && !fails && !argument_is(call->argv[3], "timeout")) {
-        resp_error(call->answer.out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        answer_error(
+            &call->answer, ANSWER_WRONG, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (integer_argument(call, call->argv[2], &id)) {
         struct session *session = session_find(call_server(call), (uint64_t)id);
-        resp_integer(call->answer.out,
+        answer_integer(&call->answer,
             session != NULL && block_end(&session->client, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT));
     }
 }
