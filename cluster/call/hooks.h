@@ -1,6 +1,7 @@
 #ifndef CLUSTER_CALL_HOOKS_H
 #define CLUSTER_CALL_HOOKS_H
 
+#include "cluster/call/key_sight.h"
 #include "cluster/call/plan.h"
 #include "cluster/codec/wire.h"
 
@@ -34,6 +35,10 @@ struct exec_hooks {
     enum err (*get_user)(
         struct codec_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX]);
     void (*release_user)(struct user *user);
+    /* Which keys a client may list: sight_has_all_keys(), sight_has_key() and sight_resumes(). */
+    bool (*sees_all_keys)(const struct sight *sight);
+    bool (*sees_key)(const struct sight *sight, struct bytes key);
+    bool (*sees_keys_after)(const struct sight *sight, struct bytes key, struct bytes *start_out);
 
     /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */
     void (*run_within_quota)(struct call *call, void (*run)(struct call *call));

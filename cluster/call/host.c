@@ -49,13 +49,6 @@ struct own *op_own(struct op_host *host)
     return host->own;
 }
 
-bool own_concerns(const struct node *node, uint16_t bucket)
-{
-    if (bucket < NODE_BUCKETS_NUMBERED) return false;
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    return settings != NULL && settings->mode == BUCKET_DIRECTORY;
-}
-
 struct leaderless *op_leaderless(struct op_host *host)
 {
     uint32_t after_ms =

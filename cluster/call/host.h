@@ -146,8 +146,6 @@ enum err op_request(struct op_host *host, struct node_request *request, uint16_t
 /* Return the node's state of directory buckets, and of those without leaders; NULL: no memory. */
 struct own *op_own(struct op_host *host);
 struct leaderless *op_leaderless(struct op_host *host);
-/* The bucket is a directory. */
-bool own_concerns(const struct node *node, uint16_t bucket);
 /* A bucket with leaders has keys in the pending view, or parts without keys; only_range as in node_count(). */
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
 /* ---- cursors of SCAN (cluster/call/cursor.c) ---- */

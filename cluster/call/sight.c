@@ -1,11 +1,5 @@
 #include "cluster/call/sight.h"
 
-struct bytes sight_bucket(const struct node *node, uint16_t bucket)
-{
-    const char *name = node_bucket_name(node, bucket);
-    return name != NULL ? bytes_of_text(name) : EVERY_BUCKET;
-}
-
 bool selector_has_bucket(const struct acl_selector *selector, struct bytes bucket)
 {
     return acl_has_all_buckets(selector) ||

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_CALL_SIGHT_H
 #define CLUSTER_CALL_SIGHT_H
 
+#include "cluster/call/key_sight.h"
 #include "cluster/call/users.h"
 #include "cluster/pubsub/pubsub.h"
 
@@ -13,36 +14,12 @@ static inline bool client_may_all(const struct op_client *client)
     return client->user == NULL || client->user->acl->unrestricted;
 }
 
-/* Rights know a bucket by its name. This stands for one whose name is not known, and for all: only a selector that has
- * all buckets has it. */
-#define EVERY_BUCKET ((struct bytes){0})
-struct bytes sight_bucket(const struct node *node, uint16_t bucket);
 bool selector_has_bucket(const struct acl_selector *selector, struct bytes bucket);
-
-/* The keys of a bucket that a client may read. */
-struct sight {
-    const struct op_client *client;
-    const struct command *command; /* in a selector that allows this; NULL: in any */
-    struct bytes bucket;
-};
-
-static inline struct sight sight_of(
-    const struct op_client *client, const struct command *command, uint16_t bucket)
-{
-    return (struct sight){client, command, sight_bucket(client->host->node, bucket)};
-}
 
 /* Some selector counts for it, whichever keys that has. */
 bool sight_is_open(const struct sight *sight);
 bool sight_has_key(const struct sight *sight, struct bytes key);
 bool sight_has_all_keys(const struct sight *sight);
-/* How many keys out of sight one page of a list passes over at most. Until then it does not show that there are any;
- * and the number is drawn, so that a page which ends early does not tell how many. */
-static inline uint64_t sight_patience(struct op_host *host)
-{
-    enum { LEAST = 1 << 15 };
-    return LEAST + op_random(host, LEAST);
-}
 /* False: no key behind this one is in sight. Else none of those is before *start_out, which is borrowed. */
 bool sight_resumes(const struct sight *sight, struct bytes key, struct bytes *start_out);
 

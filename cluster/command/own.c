@@ -280,19 +280,13 @@ enum { FENCE_WRAPPED = 2 }; /* where the command begins */
 /* The dispatcher has looked already; but a transaction may have more than one. */
 static void run_fence(struct call *call)
 {
-    struct own_use use;
     const char *text;
     if (!call_has(call, MODE_LEASES)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a fence is only for keys in a bucket of MODE directory");
         return;
     }
-    enum answer_error error = own_use_of_command(call, &use, &text);
-    if (error == ANSWER_SOUND) {
-        struct own *own = op_own(call->host);
-        error = own_state_error(
-            own_look(own, NODE_PENDING, call->place, &use.object, use.epoch), &text);
-    }
+    enum answer_error error = own_check_fence(call, &text);
     if (error != ANSWER_SOUND) {
         call->abort = true;
         answer_error(&call->answer, error, "%s", text);

@@ -436,7 +436,6 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         .reader = {.rest = execution->body},
         .client = {.host = host, .address = "another node", .name = ""},
         .origin = {.kind = FROM_PEER, .bytes = execution->body.size}};
-    if (op_own(host) == NULL) return false;
     execution->ticket = 0;
     enum forward_kind kind = forward_get_head(&context.reader);
     char address[CLIENT_PLACE_MAX];

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/messages.h"
-#include "cluster/call/sight.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/scatter.h"
 
@@ -101,7 +101,7 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
     command->ranges = scatter_ranges(call->node, command->bucket);
     command->shows = true;
     struct sight sight = sight_of(call->client, call->command, call->bucket);
-    if (!sight_has_all_keys(&sight)) command->sifts = call->command;
+    if (!exec_hooks.sees_all_keys(&sight)) command->sifts = call->command;
     return command;
 }
 
@@ -170,7 +170,7 @@ static bool is_wanted(const struct keyspace_command *command, struct bytes key)
     const struct key_filter *filter = &command->filter;
     if (command->sifts != NULL) {
         struct sight sight = sight_of(command->waiter.client, command->sifts, command->bucket);
-        if (!sight_has_key(&sight, key)) return false;
+        if (!exec_hooks.sees_key(&sight, key)) return false;
     }
     return filter->wanted == NULL || filter->wanted(key, filter->number);
 }

@@ -33,7 +33,9 @@ uint64_t own_epoch_of(const struct op_client *client, const struct own_object *o
     return known == NULL ? 0 : known->epoch;
 }
 
-void own_note_loss(struct op_client *client, uint64_t epoch)
+/* A reply has said that the epoch is fenced. The client's writes go on using it, and so are refused, because they may
+ * have been sent before that reply. Its reads run without an epoch. */
+static void note_loss(struct op_client *client, uint64_t epoch)
 {
     for (struct client_epoch *at = client->epochs; at != NULL; at = at->next)
         at->lost = at->lost || at->epoch == epoch;
@@ -81,9 +83,14 @@ void own_remember(struct op_client *client, const struct own_object *object, uin
 
 /* ---- what a command uses ---- */
 
-/* Adds the command's keys to what is used. */
+static struct own_object object_of(const struct key_lease *lease)
+{
+    return (struct own_object){.bucket = lease->bucket, .tag = lease->tag};
+}
+
+/* Adds the command's keys to the lease, which starts zeroed. */
 static enum answer_error use_keys(const struct command *command, uint32_t argc,
-    const struct bytes *argv, uint16_t bucket, struct own_use *use, const char **text_out)
+    const struct bytes *argv, uint16_t bucket, struct key_lease *lease, const char **text_out)
 {
     struct key_list keys;
     if (command_has(command, COMMAND_WRAPS)) {
@@ -96,7 +103,7 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
             *text_out = "the fence is an epoch, a number that OWN has given";
             return ANSWER_WRONG;
         }
-        use->epoch = (uint64_t)epoch;
+        lease->epoch = (uint64_t)epoch;
     }
     uint32_t skipped;
     const struct command *inner = command_inner(command, argc, argv, &skipped);
@@ -120,49 +127,31 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
             *text_out = "in a directory bucket a hash tag must be at the beginning of the key";
             return ANSWER_BAD_KEY;
         }
-        bool same = use->object.tag.at == NULL ||
-            (use->object.bucket == bucket && bytes_equal(use->object.tag, object.tag));
+        bool same = lease->tag.at == NULL ||
+            (lease->bucket == bucket && bytes_equal(lease->tag, object.tag));
         if (!same) {
             *text_out = "keys that are used together in a directory bucket must share a hash tag";
             return ANSWER_SEVERAL_RANGES;
         }
-        use->object = object;
+        lease->bucket = bucket;
+        lease->tag = object.tag;
     }
     return ANSWER_SOUND;
 }
 
-static enum answer_error find_range(
-    const struct op_client *client, bool writes, struct own_use *use, const char **text_out)
+static enum answer_error lease_find(
+    const struct call *call, struct key_lease *lease_out, const char **text_out)
 {
-    struct op_host *host = client->host;
-    const struct client_epoch *known = use->epoch != 0 ? NULL : find_epoch(client, &use->object);
-    if (known != NULL && (writes || !known->lost)) use->epoch = known->epoch;
-    use->range = use->epoch != 0 ? own_epoch_range(host->node, use->epoch)
-                                 : own_vertex_of(op_own(host), &use->object);
-    return use->range != 0 ? ANSWER_SOUND : own_state_error(OWN_FENCED, text_out);
+    *lease_out = (struct key_lease){0};
+    return use_keys(call->command, call->argc, call->argv, call->bucket, lease_out, text_out);
 }
 
-enum answer_error own_use_of_command(
-    const struct call *call, struct own_use *use_out, const char **text_out)
-{
-    *use_out = (struct own_use){0};
-    return use_keys(call->command, call->argc, call->argv, call->bucket, use_out, text_out);
-}
-
-enum answer_error own_use_of(
-    const struct call *call, struct own_use *use_out, const char **text_out)
-{
-    enum answer_error error = own_use_of_command(call, use_out, text_out);
-    bool writes = command_has(call->command, COMMAND_WRITE);
-    return error != ANSWER_SOUND ? error : find_range(call->client, writes, use_out, text_out);
-}
-
-enum answer_error own_use_of_transaction(
-    const struct op_client *client, struct own_use *use_out, const char **text_out)
+static enum answer_error lease_find_for_exec(
+    const struct op_client *client, struct key_lease *lease_out, const char **text_out)
 {
     uint16_t bucket = client->bucket;
     ASSERT(client->in_multi && client->queue != NULL);
-    *use_out = (struct own_use){0};
+    *lease_out = (struct key_lease){0};
     if (client->watched != NULL) {
         *text_out =
             "NOTINMODE WATCH is not for directory buckets, whose keys nobody else can change";
@@ -173,12 +162,12 @@ enum answer_error own_use_of_transaction(
         const struct command *command = queued->command;
         if (command_is_of_keys(command)) {
             enum answer_error error =
-                use_keys(command, queued->argc, queued->argv, bucket, use_out, text_out);
+                use_keys(command, queued->argc, queued->argv, bucket, lease_out, text_out);
             if (error != ANSWER_SOUND) return error;
         }
         bucket = transaction_bucket_behind(client->host->node, queued, bucket);
     }
-    return find_range(client, true, use_out, text_out);
+    return ANSWER_SOUND;
 }
 
 /* ---- whether it may run ---- */
@@ -204,28 +193,88 @@ enum answer_error own_state_error(enum own_state state, const char **text_out)
     return ANSWER_DAMAGED;
 }
 
-enum own_entry own_enter(struct op_host *host, const struct own_use *use,
-    struct node_execution *execution, enum answer_error *error_out, const char **text_out)
+static enum answer_error lease_route(struct call *call, uint16_t *home_out, const char **text_out)
+{
+    struct op_client *client = call->client;
+    struct own *own = op_own(call->host);
+    struct key_lease lease;
+    bool exec = command_has(call->command, COMMAND_EXEC);
+    bool writes = command_has(call->command, COMMAND_WRITE);
+    ASSERT(call->place == 0);
+    *home_out = 0;
+    *text_out = "out of memory";
+    if (own == NULL) return ANSWER_FAILED;
+    enum answer_error error =
+        exec ? lease_find_for_exec(client, &lease, text_out) : lease_find(call, &lease, text_out);
+    if (error != ANSWER_SOUND) return error;
+    struct own_object object = object_of(&lease);
+    const struct client_epoch *held = lease.epoch != 0 ? NULL : find_epoch(client, &object);
+    if (held != NULL && (writes || !held->lost)) lease.epoch = held->epoch;
+    uint16_t range =
+        lease.epoch != 0 ? own_epoch_range(call->node, lease.epoch) : own_vertex_of(own, &object);
+    if (range == 0) return own_state_error(OWN_FENCED, text_out);
+    call->range = range;
+    enum node_view view = writes || client->awaits_own ? NODE_PENDING : NODE_COMMITTED;
+    enum own_state state = node_serves(call->node, range)
+        ? own_look(own, view, range, &object, lease.epoch)
+        : OWN_AWAY;
+    if (state == OWN_AWAY || state == OWN_NEW) {
+        uint16_t home = node_range_of(call->node, NODE_SPREAD, lease.tag);
+        if (state == OWN_NEW && !exec && home != range) *home_out = home;
+        call->epoch = lease.epoch;
+        return ANSWER_SOUND;
+    }
+    if (state == OWN_HERE) {
+        call->mode = BUCKET_DIRECTORY;
+        call->place = range;
+    }
+    if (state == OWN_FENCED) note_loss(client, lease.epoch);
+    return own_state_error(state, text_out);
+}
+
+static enum answer_error lease_acquire(struct op_host *host, const struct key_lease *lease,
+    struct node_execution *execution, const char **text_out)
 {
     struct own *own = op_own(host);
+    struct own_object object = object_of(lease);
     uint16_t range = execution->range;
-    enum own_state state = own_look(own, NODE_PENDING, range, &use->object, use->epoch);
-    ASSERT_IF(use->epoch != 0, state != OWN_NEW);
+    if (own == NULL) return ANSWER_AGAIN;
+    enum own_state state = own_look(own, NODE_PENDING, range, &object, lease->epoch);
+    ASSERT_IF(lease->epoch != 0, state != OWN_NEW);
     if ((state == OWN_AWAY || state == OWN_NEW) && !execution->late) {
-        enum err err = own_want(own, range, &use->object);
-        if (err == ERR_AGAIN) return OWN_COMES_AGAIN;
-        if (err != OK && err != ERR_CORRUPT) {
-            *error_out = command_refusal(err, text_out);
-            return OWN_REFUSED;
-        }
-        state = err != OK ? OWN_UNREADABLE : own_look(own, NODE_PENDING, range, &use->object, 0);
+        enum err err = own_want(own, range, &object);
+        if (err == ERR_AGAIN) return ANSWER_AGAIN;
+        if (err != OK && err != ERR_CORRUPT) return command_refusal(err, text_out);
+        state = err != OK ? OWN_UNREADABLE : own_look(own, NODE_PENDING, range, &object, 0);
         if (state == OWN_AWAY || state == OWN_NEW) {
-            execution->awaits = own_awaits(range, &use->object);
-            return OWN_COMES_AGAIN;
+            execution->awaits = own_awaits(range, &object);
+            return ANSWER_AGAIN;
         }
     }
-    *error_out = own_state_error(state, text_out);
-    return state == OWN_HERE ? OWN_ENTERS : OWN_REFUSED;
+    return own_state_error(state, text_out);
+}
+
+enum answer_error own_check_fence(const struct call *call, const char **text_out)
+{
+    struct key_lease lease;
+    enum answer_error error = lease_find(call, &lease, text_out);
+    if (error != ANSWER_SOUND) return error;
+    struct own_object object = object_of(&lease);
+    return own_state_error(
+        own_look(op_own(call->host), NODE_PENDING, call->place, &object, lease.epoch), text_out);
+}
+
+static void lease_release(struct op_host *host, const struct key_lease *lease, uint16_t range)
+{
+    struct own_object object = object_of(lease);
+    ASSERT(lease->bucket >= NODE_BUCKETS_NUMBERED);
+    own_used(host->own, range, &object);
+}
+
+static bool lease_exists(struct op_host *host, const struct key_lease *lease)
+{
+    struct own_object object = object_of(lease);
+    return op_own(host) == NULL || own_is_known(host->own, &object);
 }
 
 /* ---- writing keys ---- */
@@ -274,83 +323,13 @@ static bool delete_owned(struct call *call, struct bytes key)
 
 /* ---- the row of the mode ---- */
 
-static struct own_object object_of(const struct key_lease *lease)
-{
-    return (struct own_object){.bucket = lease->bucket, .tag = lease->tag};
-}
-
-static enum answer_error lease_find(
-    const struct call *call, struct key_lease *lease_out, const char **text_out)
-{
-    struct own_use use;
-    enum answer_error error = own_use_of_command(call, &use, text_out);
-    *lease_out = (struct key_lease){use.object.bucket, use.object.tag, use.epoch};
-    return error;
-}
-
-static enum answer_error lease_route(struct call *call, uint16_t *home_out, const char **text_out)
-{
-    struct op_client *client = call->client;
-    struct own_use use;
-    bool exec = command_has(call->command, COMMAND_EXEC);
-    *home_out = 0;
-    *text_out = "out of memory";
-    if (op_own(call->host) == NULL) return ANSWER_FAILED;
-    enum answer_error error =
-        exec ? own_use_of_transaction(client, &use, text_out) : own_use_of(call, &use, text_out);
-    if (error != ANSWER_SOUND) return error;
-    ASSERT(use.range != 0 && call->place == 0);
-    call->range = use.range;
-    enum own_state state = OWN_AWAY;
-    if (node_serves(call->node, use.range)) {
-        bool reads = !command_has(call->command, COMMAND_WRITE) && !client->awaits_own;
-        state = own_look(call->host->own, reads ? NODE_COMMITTED : NODE_PENDING, use.range,
-            &use.object, use.epoch);
-    }
-    if (state == OWN_AWAY || state == OWN_NEW) {
-        uint16_t home = node_range_of(call->node, NODE_SPREAD, use.object.tag);
-        if (state == OWN_NEW && !exec && home != use.range) *home_out = home;
-        call->epoch = use.epoch;
-        return ANSWER_SOUND;
-    }
-    if (state == OWN_HERE) {
-        call->mode = BUCKET_DIRECTORY;
-        call->place = use.range;
-    }
-    if (state == OWN_FENCED) own_note_loss(client, use.epoch);
-    return own_state_error(state, text_out);
-}
-
-static enum answer_error lease_acquire(struct op_host *host, const struct key_lease *lease,
-    struct node_execution *execution, const char **text_out)
-{
-    struct own_use use = {.object = object_of(lease), .epoch = lease->epoch};
-    enum answer_error error;
-    if (op_own(host) == NULL) return ANSWER_AGAIN;
-    return own_enter(host, &use, execution, &error, text_out) == OWN_COMES_AGAIN ? ANSWER_AGAIN
-                                                                                 : error;
-}
-
-static void lease_release(struct op_host *host, const struct key_lease *lease, uint16_t range)
-{
-    struct own_object object = object_of(lease);
-    ASSERT(lease->bucket >= NODE_BUCKETS_NUMBERED);
-    own_used(host->own, range, &object);
-}
-
-static bool lease_exists(struct op_host *host, const struct key_lease *lease)
-{
-    struct own_object object = object_of(lease);
-    return op_own(host) == NULL || own_is_known(host->own, &object);
-}
-
 static const struct mode_leases leases = {
     .find = lease_find,
     .route = lease_route,
     .acquire = lease_acquire,
     .release = lease_release,
     .exists = lease_exists,
-    .fenced = own_note_loss,
+    .fenced = note_loss,
     .close_client = own_forget_all,
 };
 

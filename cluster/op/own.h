@@ -11,36 +11,14 @@ extern const struct mode mode_directory;
 
 /* ---- commands ---- */
 
-/* What a command uses: all its keys share one right. */
-struct own_use {
-    struct own_object object;
-    uint64_t epoch; /* that the client has, or says it has; 0: none */
-    uint16_t range; /* where the keys are to be used */
-};
-
-/* Fills *use_out for the call's command, or for the client's transaction. ANSWER_SOUND, or why not, and the text says
- * it: nothing is answered. own_use_of_command() leaves it open where. */
-enum answer_error own_use_of_command(
-    const struct call *call, struct own_use *use_out, const char **text_out);
-enum answer_error own_use_of(
-    const struct call *call, struct own_use *use_out, const char **text_out);
-enum answer_error own_use_of_transaction(
-    const struct op_client *client, struct own_use *use_out, const char **text_out);
+/* Checks the epoch of a FENCE that runs where its keys are. An error is returned with its text, and is not answered. */
+enum answer_error own_check_fence(const struct call *call, const char **text_out);
 /* What a state means to a client; ANSWER_SOUND: OWN_HERE. */
 enum answer_error own_state_error(enum own_state state, const char **text_out);
-
-enum own_entry { OWN_ENTERS, OWN_COMES_AGAIN, OWN_REFUSED };
-/* For a command that another node, or this one, has sent to the vertex. OWN_COMES_AGAIN: the execution does, as it is;
- * OWN_REFUSED: as the error and text say. After OWN_ENTERS the command is run, and own_used() follows. */
-enum own_entry own_enter(struct op_host *host, const struct own_use *use,
-    struct node_execution *execution, enum answer_error *error_out, const char **text_out);
 
 /* ---- epochs that a client has, so that it need not give them ---- */
 
 uint64_t own_epoch_of(const struct op_client *client, const struct own_object *object);
-/* An answer says that it has the right no longer. What it writes goes on being refused, because it may have been sent
- * before that answer; what it reads is read as by anybody. */
-void own_note_loss(struct op_client *client, uint64_t epoch);
 /* 0: it has the right no longer. */
 void own_remember(struct op_client *client, const struct own_object *object, uint64_t epoch);
 void own_forget(struct op_client *client, uint64_t epoch);

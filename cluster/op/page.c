@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/sight.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/waiter.h"
 
 /* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged.
@@ -146,9 +146,9 @@ static bool sift(void *ctx, struct bytes key, const struct value *value)
     struct sight sight = sight_for(&page->request);
     struct bytes start;
     go_behind(page, key);
-    if (!sight_has_key(&sight, key)) {
+    if (!exec_hooks.sees_key(&sight, key)) {
         page->passed++;
-        page->over = !sight_resumes(&sight, key, &start);
+        page->over = !exec_hooks.sees_keys_after(&sight, key, &start);
         return !page->over && !jump_before(page, start);
     }
     page->over = kept->more = kept->left == page->request.limit ||
@@ -217,7 +217,7 @@ static bool is_sifted(const struct page_request *request)
 {
     if (request->client == NULL) return false;
     struct sight sight = sight_for(request);
-    return !sight_has_all_keys(&sight);
+    return !exec_hooks.sees_all_keys(&sight);
 }
 
 struct bytes page_passed(const struct page *page)
