@@ -4,8 +4,6 @@
 
 /* Passes the node's events to cluster/leaderless, the core of the modes quorum and gossip. */
 
-enum { MESSAGE_LAST = 63 };
-
 static void on_turn(struct op_host *host)
 {
     if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
@@ -52,7 +50,7 @@ struct module leaderless_module = {.turn = on_turn,
     .ending = on_ending,
     .close = on_close,
     .message = on_message,
-    .message_last = MESSAGE_LAST,
+    .message_last = LEADERLESS_WORDS_END - 1,
     .has_spread = has_spread,
     .settled = is_settled,
     .gathered = has_gathered};
