@@ -6,6 +6,7 @@
 #include "cluster/gossip/record.h"
 #include "cluster/leaderless/leaderless.h"
 #include "cluster/map/map.h"
+#include "cluster/op/leaderless.h"
 #include "sim/sim_caller.h"
 
 /* Keys of a bucket of mode gossip: registers, counters and sets that every node changes by itself. What is judged:
@@ -58,7 +59,8 @@ struct merged {
     int64_t ahead_ns; /* up to then its stamps may be ahead */
     /* A counter: additions since there was certainly none. Of a single one a deletion sees all or nothing, */
     uint32_t additions;
-    bool deleted; /* unless it finds what was deleted before, at a replica that has not heard of that */
+    bool
+        deleted; /* unless it finds what was deleted before, at a replica that has not heard of that */
     bool vague; /* a deletion may have missed some of them */
     int64_t sum, more, less; /* a counter: what is certain, and what may come on top or go off */
     uint32_t tried, added, taken; /* a set: members; `taken`: somebody has tried to remove them */
@@ -256,7 +258,7 @@ static struct leaderless_stats stats_of(const struct caller *caller)
 {
     struct leaderless_stats stats = {0};
     const struct machine *machine = &caller->workload->cluster->machines[caller->machine];
-    if (machine->op.leaderless != NULL) leaderless_stats(machine->op.leaderless, &stats);
+    if (leaderless_of(&machine->op) != NULL) leaderless_stats(leaderless_of(&machine->op), &stats);
     return stats;
 }
 
@@ -758,7 +760,8 @@ static bool has_hints(const struct sim_cluster *cluster, char *why, size_t why_s
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
         struct leaderless_stats stats = {0};
-        if (machine->op.leaderless != NULL) leaderless_stats(machine->op.leaderless, &stats);
+        if (leaderless_of(&machine->op) != NULL)
+            leaderless_stats(leaderless_of(&machine->op), &stats);
         snprintf(why, why_size, "m%u has %llu hints", i, (unsigned long long)stats.hints);
         if (stats.hints > 0) return true;
     }

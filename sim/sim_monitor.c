@@ -4,6 +4,8 @@
 
 #include "base/buffer.h"
 #include "cluster/leaderless/leaderless.h"
+#include "cluster/op/leaderless.h"
+#include "cluster/op/own.h"
 #include "cluster/op/structure.h"
 #include "cluster/own/own.h"
 #include "sim/sim_cluster_internal.h"
@@ -156,8 +158,8 @@ static void check_level(struct machine *machine)
 
 void monitor_machine(struct machine *machine)
 {
-    if (machine->op.own != NULL) own_check(machine->op.own);
-    if (machine->op.leaderless != NULL) leaderless_check(machine->op.leaderless);
+    if (own_of(&machine->op) != NULL) own_check(own_of(&machine->op));
+    if (leaderless_of(&machine->op) != NULL) leaderless_check(leaderless_of(&machine->op));
     check_level(machine);
     for (uint16_t group = 0; group <= machine->cluster->ranges; group++)
         check_group(machine, group);
@@ -186,9 +188,9 @@ void monitor_collect(struct machine *machine)
     seen[SIM_SEEN_REPEATED] += stats.repeated;
     seen[SIM_SEEN_DIVERGENCES] += stats.divergences;
     seen[SIM_SEEN_REPAIRS] += stats.repairs;
-    if (machine->op.leaderless != NULL) {
+    if (leaderless_of(&machine->op) != NULL) {
         struct leaderless_stats quorum;
-        leaderless_stats(machine->op.leaderless, &quorum);
+        leaderless_stats(leaderless_of(&machine->op), &quorum);
         seen[SIM_SEEN_QUORUM] += quorum.reads + quorum.writes;
         seen[SIM_SEEN_FAST] += quorum.fast_reads;
     }

@@ -325,7 +325,7 @@ static void on_close(struct actor *actor)
 
 static void check(struct machine *machine)
 {
-    const struct messages *messages = machine->op.messages;
+    const struct messages *messages = messages_of(&machine->op);
     const char *why = messages == NULL ? NULL : pubsub_check(messages->pubsub);
     if (why != NULL) sim_cluster_violation(machine->cluster, "m%u: %s", machine->index, why);
 }

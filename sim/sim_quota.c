@@ -196,7 +196,7 @@ static void on_reply(struct actor *actor, struct bytes reply)
         ASSERT(buffer_append(&own->reply, reply.at, reply.size) == OK);
     if (own->step == STEP_DEFINE && !is_error) all->defined = true;
     if (own->step == STEP_FINAL && !is_error) all->final_step++;
-    uint64_t evicted = actor->cluster->machines[actor->machine].op.keys_evicted;
+    uint64_t evicted = quota_host(&actor->cluster->machines[actor->machine].op)->keys_evicted;
     if (evicted > all->evicted[actor->machine])
         actor->cluster->result->seen[SIM_SEEN_EVICTED] += evicted - all->evicted[actor->machine];
     all->evicted[actor->machine] = evicted;

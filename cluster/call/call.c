@@ -1,7 +1,7 @@
 #include "cluster/call/call.h"
 
 #include "base/check.h"
-#include "cluster/call/messages.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
 #include "cluster/call/watch.h"
@@ -116,10 +116,16 @@ void call_refuse_no_room(struct call *call, enum err err)
     }
 }
 
+void call_notify_now(struct call *call, uint32_t class, const char *event, struct bytes key)
+{
+    if (call_has(call, MODE_LEADERS) && !command_has(call->command, COMMAND_NAMES))
+        exec_hooks.notify(call->host, class, event, call->bucket, key);
+}
+
 uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value)
 {
     ASSERT(call->view == NODE_PENDING);
-    if (call->host->notifies != 0) outbox_note_put(call, key, value->flags);
+    if (call->host->notifies != 0) exec_hooks.notify_put(call, key, value->flags);
     watch_touch(call->host, call->bucket, key);
     uint8_t *at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
     if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
@@ -183,7 +189,7 @@ bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t e
 
 bool call_delete_in_range(struct call *call, struct bytes key)
 {
-    if (call->host->notifies != 0) outbox_note_delete(call, key);
+    if (call->host->notifies != 0) exec_hooks.notify_delete(call, key);
     if (node_delete_in(call->node, call_range_of(call, key), call->bucket, key)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;

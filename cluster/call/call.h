@@ -96,7 +96,7 @@ bool value_fits(struct call *call, uint64_t size);
 /* True: the command has a cursor of another node, which is being asked for its position. Try again in a later turn. */
 bool call_awaits_cursor(const struct call *call);
 
-/* ---- keyspace events (cluster/call/outbox.c) ---- */
+/* ---- keyspace events ---- */
 
 enum notify_class {
     NOTIFY_KEYSPACE = 1 << 0, /* these two say on which channels */
@@ -115,14 +115,15 @@ enum notify_class {
     NOTIFY_MODULE = 1 << 13, /* it can be set, and has no events */
 };
 
-void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key);
+/* For call_notify(). */
+void call_notify_now(struct call *call, uint32_t class, const char *event, struct bytes key);
 
 /* Says what the command does to a key, in Redis' word. Subscribers hear of it if it is committed. "new", and "del" for
  * a collection that becomes empty, need not be said. */
 static inline void call_notify(
     struct call *call, uint32_t class, const char *event, struct bytes key)
 {
-    if ((call->host->notifies & class) != 0) outbox_event(call, class, event, key);
+    if ((call->host->notifies & class) != 0) call_notify_now(call, class, event, key);
 }
 
 /* ---- arguments and replies (cluster/call/reply.c); false: an error is answered ---- */

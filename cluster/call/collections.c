@@ -1,8 +1,8 @@
 #include "cluster/call/collections.h"
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/large_copy.h"
-#include "cluster/call/messages.h"
 #include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
 #include "cluster/collection/stream.h"
@@ -155,7 +155,7 @@ static bool put_whole(struct call *call, struct bytes key, const struct value *v
         struct opened *opened = open_value(call, key, value); /* for fields that expire */
         if (opened == NULL) return false;
         opened->moved = true;
-        (void)outbox_note_hash(call, key);
+        if (call->host->notifies != 0) (void)exec_hooks.notify_hash(call, key);
     }
     return call_put_value(call, key, value);
 }
@@ -232,7 +232,7 @@ static bool remove_key(struct call *call, struct bytes key)
 {
     struct value value;
     if (call_look(call, key, &value) == ERR_NOT_FOUND) return true;
-    outbox_note_emptied(call, key);
+    if (call->host->notifies != 0) exec_hooks.notify_emptied(call, key);
     return call_delete(call, key);
 }
 
@@ -243,7 +243,7 @@ static void report_expired_fields(struct call *call, struct opened *opened)
     enum { REMOVED_MAX = 128 };
     struct collection *hash = opened->collection;
     if (collection_type(hash) == TYPE_HASH && collection_exists(hash) &&
-        outbox_note_hash(call, opened->parts.key))
+        exec_hooks.notify_hash(call, opened->parts.key))
         collection_expire(hash, REMOVED_MAX);
 }
 

@@ -25,6 +25,8 @@ struct command_hooks {
     bool (*exec)(struct call *call);
 };
 
+enum { SCOPED_ID_SIZE = 32 };
+
 /* For all commands. Every function is set. */
 struct exec_hooks {
     /* Permissions. check_permission() is for a client with a user; `report` puts a refusal into the ACL log. */
@@ -39,6 +41,11 @@ struct exec_hooks {
     bool (*sees_all_keys)(const struct sight *sight);
     bool (*sees_key)(const struct sight *sight, struct bytes key);
     bool (*sees_keys_after)(const struct sight *sight, struct bytes key, struct bytes *start_out);
+    /* These two are for a client with a user. Checks the command of a blocked client again, and logs a refusal.
+     * A NULL command could not be read: only a user without restrictions keeps waiting. */
+    bool (*may_keep_waiting)(const struct call *call, struct answer_failure *failure_out);
+    /* Hashes an id that the client has chosen together with its user. False: the user is `default`. */
+    bool (*scope_id)(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
 
     /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */
     void (*run_within_quota)(struct call *call, void (*run)(struct call *call));
@@ -47,6 +54,11 @@ struct exec_hooks {
     bool (*quota_is_open)(struct op_host *host, const struct queued_command *queued);
     bool (*quota_is_awaited)(const struct node_execution *execution); /* by a command of this RPC */
     const char *(*quota_refusal)(const struct op_host *host); /* the text of the last one */
+    /* The open transaction has written this chore, which removes parts that still count as used. */
+    void (*quota_note_garbage)(
+        struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
+    /* For any host: so many more bytes fit into the bucket without evictions. */
+    bool (*quota_has_room)(struct op_host *host, uint16_t bucket, size_t bytes);
 
     /* Pub/sub. */
     bool (*may_publish)(struct op_host *host);
@@ -54,6 +66,16 @@ struct exec_hooks {
     void (*published)(struct call *call, size_t before);
     /* Publishes the messages that a leader has put in front of a reply, and returns the reply. */
     struct bytes (*take_messages)(struct op_client *client, struct bytes written);
+
+    /* Keyspace events, for a host whose `notifies` is not 0. Each adds to the open transaction's outbox. */
+    void (*notify)(
+        struct op_host *host, uint32_t class, const char *event, uint16_t bucket, struct bytes key);
+    /* The call is about to write or delete a key, or has emptied a collection: the events that no command reports. */
+    void (*notify_put)(struct call *call, struct bytes key, uint8_t flags);
+    void (*notify_delete)(struct call *call, struct bytes key);
+    void (*notify_emptied)(struct call *call, struct bytes key);
+    /* The call is about to write the parts of a hash. True: "hexpired" was reported for the old value. */
+    bool (*notify_hash)(struct call *call, struct bytes key);
 
     /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
      * put into one range. */

@@ -1,8 +1,7 @@
 #include "cluster/call/host.h"
 
 #include "base/check.h"
-#include "cluster/leaderless/leaderless.h"
-#include "cluster/own/own.h"
+#include "base/logger.h"
 
 uint64_t op_hash_seed(struct op_host *host)
 {
@@ -32,30 +31,15 @@ bool op_in_time(struct op_host *host)
     return false;
 }
 
-enum err op_request(
-    struct op_host *host, struct node_request *request, uint16_t range, struct buffer *body)
+void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete)
 {
-    ASSERT(range <= node_ranges(host->node));
-    enum err err = body->failed ? ERR_NOMEM : node_request_adopt(host->node, request, range, body);
-    buffer_deinit(body);
-    return err;
+    const char *name = bucket < NODE_BUCKETS_MAX ? node_bucket_name(node, bucket) : "*";
+    log_info(complete ? "keys were flushed" : "a flush was not confirmed; it may have removed keys",
+        "command=%s bucket=%s client=%.*s", bucket < NODE_BUCKETS_MAX ? "FLUSHDB" : "FLUSHALL",
+        name != NULL ? name : "-", (int)client.size, (const char *)client.at);
 }
 
 /* ---- modes of buckets ---- */
-
-struct own *op_own(struct op_host *host)
-{
-    if (host->own == NULL) host->own = own_new(host->node);
-    return host->own;
-}
-
-struct leaderless *op_leaderless(struct op_host *host)
-{
-    uint32_t after_ms =
-        host->forget_after_ms == 0 ? LEADERLESS_FORGET_AFTER_MS : host->forget_after_ms;
-    if (host->leaderless == NULL) host->leaderless = leaderless_new(host->node, after_ms);
-    return host->leaderless;
-}
 
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket)
 {

@@ -21,7 +21,7 @@ struct refusal; /* cluster/op/rights.h */
 enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
 #define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
 
-enum { MODULES_MAX = 32, TIMER_SLOTS = 1024 };
+enum { MODULES_MAX = 32, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
 
 /* The waiters that sleep: cluster/call/waiter.c. */
 struct timers {
@@ -90,28 +90,19 @@ struct op_host {
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
     struct blocks *blocks; /* cluster/op/block.c's; NULL: no command has waited for keys yet */
-    struct scripts *scripts; /* cluster/op/eval.h's; NULL: there was no command about them yet */
     struct watches *watches; /* cluster/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; cluster/op/once.c's */
-    struct messages *messages; /* op_messages()'s */
     struct buffer outbox; /* what the commands that run now will publish: cluster/call/outbox.c */
     /* ACL LOG entries of the running command, if its client is on another node. They travel with the reply. */
     struct buffer denials;
     uint32_t notifies; /* enum notify_class: the events that are published */
     uint32_t depth; /* so many calls run, each within the other */
     struct quotas *quotas; /* cluster/call/quota.h's; NULL: no bucket has one */
-    uint64_t quotas_seen, quotas_tidy_ns; /* likewise */
-    uint64_t keys_evicted;
-    struct own *own; /* op_own()'s */
-    struct leaderless *leaderless; /* op_leaderless()'s */
-    uint32_t forget_after_ms; /* for that; 0: LEADERLESS_FORGET_AFTER_MS */
-    struct list clearings; /* cluster/op/clear.c's */
-    uint64_t jobs_run, jobs_run_on_copies; /* where the keys are led, and elsewhere */
+    uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
     struct list large_copies; /* cluster/call/large_copy.c's */
     struct range_counts *key_counts; /* by range; cluster/op/key_counts.c's */
-    struct tail *tail; /* cluster/op/tail.c's; NULL: nobody reads changes */
-    struct job_queue *jobs; /* cluster/op/job_queue.c's */
-    void *module_states[MODULES_MAX]; /* cluster/call/module.h */
+    /* cluster/call/module.h */
+    _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
     struct timers timers;
 };
 
@@ -130,6 +121,12 @@ static inline bool op_client_wrote(const struct op_client *client)
     const struct op_host *host = client->host;
     return client->wrote_ns != 0 && host->turn_ns(host->ctx) - client->wrote_ns < host->deadline_ns;
 }
+static inline struct bytes client_address(const struct op_client *client)
+{
+    return bytes_of_text(client->address != NULL ? client->address : "-");
+}
+/* Logs a flush of a bucket, or of all if that is NODE_BUCKETS_MAX or more. */
+void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete);
 /* Walks over many keys, of all clients together, get 0.5 ms of a turn: whether some of it is left. If not, the host is
  * woken for another turn. */
 bool op_in_time(struct op_host *host);
@@ -137,15 +134,9 @@ bool op_in_time(struct op_host *host);
 uint64_t op_random(struct op_host *host, uint64_t most);
 /* Returns the seed of hash tables whose keys clients choose. */
 uint64_t op_hash_seed(struct op_host *host);
-/* Starts a request to a range, which takes the memory of `body`. ERR_NOMEM, also if that has failed; ERR_TOO_LARGE. */
-enum err op_request(struct op_host *host, struct node_request *request, uint16_t range,
-    struct buffer *body) MUST_CHECK;
 
 /* ---- modes of buckets ---- */
 
-/* Return the node's state of directory buckets, and of those without leaders; NULL: no memory. */
-struct own *op_own(struct op_host *host);
-struct leaderless *op_leaderless(struct op_host *host);
 /* A bucket with leaders has keys in the pending view, or parts without keys; only_range as in node_count(). */
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
 /* ---- cursors of SCAN (cluster/call/cursor.c) ---- */

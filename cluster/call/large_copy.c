@@ -2,8 +2,8 @@
 
 #include <stdlib.h>
 
+#include "cluster/call/hooks.h"
 #include "cluster/call/part_store.h"
-#include "cluster/call/quota.h"
 #include "cluster/call/waiter.h"
 
 /* The parts are copied byte for byte under a new id, each page before those that it refers to. Until the command takes
@@ -104,9 +104,7 @@ static bool start(struct large_copy *copy, struct work *work, const struct value
 /* As node_admit(). The copy counts against a quota beside its source, and must not cause evictions. */
 static enum err admit(const struct large_copy *copy, size_t bytes)
 {
-    struct quota_figures figures = quota_figures(copy->waiter.host, copy->to_bucket);
-    int64_t most = figures.quota.most.of[QUOTA_BYTES];
-    if (most != 0 && figures.use.of[QUOTA_BYTES] + (int64_t)bytes > most) return ERR_FULL;
+    if (!exec_hooks.quota_has_room(copy->waiter.host, copy->to_bucket, bytes)) return ERR_FULL;
     return node_admit(copy->waiter.host->node, bytes);
 }
 

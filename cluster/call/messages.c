@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/module.h"
 #include "cluster/call/sight.h"
 #include "cluster/call/slices.h"
 
@@ -73,12 +72,12 @@ static void on_deliver(
 {
     struct op_host *host = ctx;
     if (message->kind == TOPIC_MONITOR) {
-        if (host->messages->show != NULL) host->messages->show(host->ctx, message->payload);
+        if (messages_of(host)->show != NULL) messages_of(host)->show(host->ctx, message->payload);
         return;
     }
     struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
     if (client == NULL) return; /* it has left */
-    struct buffer *both = host->messages->encoded, *encoded = &both[client->dialect > 2];
+    struct buffer *both = messages_of(host)->encoded, *encoded = &both[client->dialect > 2];
     if (!message->again) both[0].size = both[1].size = 0;
     if (client->closing || (!client_may_all(client) && !client_may_hear(client, message))) return;
     if (encoded->size == 0)
@@ -107,7 +106,7 @@ static void on_wake(void *ctx)
 
 struct messages *op_messages(struct op_host *host)
 {
-    if (host->messages != NULL) return host->messages;
+    if (messages_of(host) != NULL) return messages_of(host);
     struct messages *messages = calloc(1, sizeof *messages);
     if (messages == NULL) return NULL;
     messages->pubsub = pubsub_new(&(struct pubsub_config){.ctx = host,
@@ -121,7 +120,8 @@ struct messages *op_messages(struct op_host *host)
         .deliver = on_deliver,
         .on_setting = on_setting,
         .wake = on_wake});
-    if (messages->pubsub != NULL) return host->messages = messages;
+    if (messages->pubsub != NULL)
+        return MODULE_STATE(host, pubsub_module, struct messages *) = messages;
     free(messages);
     return NULL;
 }
@@ -137,22 +137,22 @@ struct messages *call_messages(struct call *call)
     } else if (op_messages(call->host) == NULL) {
         reply_no_memory(call);
     } else {
-        return call->host->messages;
+        return messages_of(call->host);
     }
     return NULL;
 }
 
 struct pubsub_stats messages_stats(const struct op_host *host)
 {
-    if (host->messages == NULL) return (struct pubsub_stats){0};
-    struct pubsub_stats stats = pubsub_stats(host->messages->pubsub);
+    if (messages_of(host) == NULL) return (struct pubsub_stats){0};
+    struct pubsub_stats stats = pubsub_stats(messages_of(host)->pubsub);
     stats.subscribers -= stats.topics[TOPIC_MONITOR]; /* that is no client */
     return stats;
 }
 
 bool messages_may_publish(struct op_host *host)
 {
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     return messages == NULL ||
         (messages->parcel_bytes <= PARCEL_BYTES_READY && pubsub_is_ready(messages->pubsub));
 }
@@ -168,7 +168,7 @@ static void release(struct listener *listener)
 
 static void messages_turn(struct op_host *host)
 {
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     if (messages == NULL) return;
     pubsub_turn(messages->pubsub);
     for (int i = 0; i < 2; i++)
@@ -184,7 +184,7 @@ static void messages_turn(struct op_host *host)
 
 static void messages_close(struct op_host *host)
 {
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     buffer_deinit(&host->outbox);
     host->notifies = 0;
     if (messages == NULL) return;
@@ -198,7 +198,7 @@ static void messages_close(struct op_host *host)
     buffer_deinit(&messages->encoded[1]);
     buffer_deinit(&messages->channel);
     free(messages);
-    host->messages = NULL;
+    MODULE_STATE(host, pubsub_module, struct messages *) = NULL;
 }
 
 /* ---- subscribers ---- */
@@ -217,7 +217,7 @@ static void recount(struct listener *listener)
 /* Ends up to so many subscriptions; true: those were all. */
 static bool unsubscribe_some(struct listener *listener, size_t most)
 {
-    struct pubsub *pubsub = listener->waiter.host->messages->pubsub;
+    struct pubsub *pubsub = messages_of(listener->waiter.host)->pubsub;
     struct bytes name;
     for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
         for (; subscriber_oldest(&listener->subscriber, kind, &name); most--) {
@@ -257,7 +257,7 @@ static void listener_end(struct waiter *waiter)
     client->subscriptions = 0;
     if (unsubscribe_some(listener, SLICE_ARGUMENTS)) return;
     waiter_add(waiter, &leaves, host, NULL);
-    list_append(&host->messages->leavers, &listener->withheld);
+    list_append(&messages_of(host)->leavers, &listener->withheld);
     slices_go_on(waiter);
 }
 
@@ -287,7 +287,7 @@ static const struct waiter_kind listens = {
 static struct listener *listener_of(struct op_client *client)
 {
     struct listener *listener = waiter_find(client, &listens);
-    ASSERT(client_takes_pushes(client) && client->host->messages != NULL);
+    ASSERT(client_takes_pushes(client) && messages_of(client->host) != NULL);
     return listener != NULL ? listener
                             : waiter_new(&listens, sizeof *listener, client->host, client);
 }
@@ -296,7 +296,7 @@ static struct listener *listener_of(struct op_client *client)
 static void withhold(struct listener *listener)
 {
     struct op_client *client = listener->waiter.client;
-    struct messages *messages = client->host->messages;
+    struct messages *messages = messages_of(client->host);
     recount(listener);
     listener->changes = pubsub_changes(messages->pubsub);
     if (pubsub_confirmed(messages->pubsub) == listener->changes) {
@@ -330,10 +330,10 @@ bool client_subscribe(struct op_client *client, enum topic_kind kind, struct byt
     size_t bytes = subscriber->bytes;
     /* memory that counts for nobody any more is freed at least as fast as new is taken */
     struct listener *leaver =
-        LIST_HEAD_OF(&client->host->messages->leavers, struct listener, withheld);
+        LIST_HEAD_OF(&messages_of(client->host)->leavers, struct listener, withheld);
     if (leaver != NULL && unsubscribe_some(leaver, 1)) waiter_end(&leaver->waiter);
     bool done = !client_is_greedy(client, bytes + name.size) &&
-        pubsub_subscribe(client->host->messages->pubsub, subscriber, kind, name);
+        pubsub_subscribe(messages_of(client->host)->pubsub, subscriber, kind, name);
     if (client->door->keeps != NULL) client->door->keeps(client, subscriber->bytes - bytes);
     withhold(listener);
     return done;
@@ -343,7 +343,7 @@ void client_unsubscribe(struct op_client *client, enum topic_kind kind, struct b
 {
     struct listener *listener = waiter_find(client, &listens);
     if (listener == NULL) return;
-    pubsub_unsubscribe(client->host->messages->pubsub, &listener->subscriber, kind, name);
+    pubsub_unsubscribe(messages_of(client->host)->pubsub, &listener->subscriber, kind, name);
     withhold(listener);
 }
 
@@ -368,7 +368,7 @@ bool client_awaits_confirmation(const struct op_client *client)
 
 void client_withhold(struct op_client *client)
 {
-    struct listener *listener = client->host->messages == NULL ? NULL : listener_of(client);
+    struct listener *listener = messages_of(client->host) == NULL ? NULL : listener_of(client);
     if (listener != NULL) withhold(listener); /* else it is answered a moment too early */
 }
 
@@ -377,7 +377,7 @@ void client_withhold(struct op_client *client)
 void messages_monitor(struct op_host *host, void (*show)(void *ctx, struct bytes line))
 {
     if (show != NULL && node_level(host->node) < LEVEL_ANY_NODE) return;
-    struct messages *messages = show != NULL ? op_messages(host) : host->messages;
+    struct messages *messages = show != NULL ? op_messages(host) : messages_of(host);
     if (messages == NULL || messages->show == show) return;
     if (show == NULL) {
         pubsub_unsubscribe(messages->pubsub, &messages->monitor, TOPIC_MONITOR, bytes_of("", 0));
@@ -390,7 +390,7 @@ void messages_monitor(struct op_host *host, void (*show)(void *ctx, struct bytes
 
 bool messages_are_monitored(const struct op_host *host)
 {
-    const struct messages *messages = host->messages;
+    const struct messages *messages = messages_of(host);
     return messages != NULL &&
         pubsub_count(messages->pubsub, TOPIC_MONITOR, bytes_of("", 0), false) >
         messages->monitor.subscriptions[TOPIC_MONITOR].count;
@@ -399,7 +399,7 @@ bool messages_are_monitored(const struct op_host *host)
 void messages_tell_monitors(struct op_host *host, struct bytes line)
 {
     if (!messages_are_monitored(host)) return;
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     void (*show)(void *, struct bytes) = messages->show;
     messages->show = NULL;
     (void)pubsub_publish(messages->pubsub, TOPIC_MONITOR, bytes_of("", 0), line);
@@ -410,7 +410,7 @@ void messages_tell_monitors(struct op_host *host, struct bytes line)
 
 void messages_take_classes(struct op_host *host, uint32_t classes)
 {
-    host->messages->classes = classes;
+    messages_of(host)->classes = classes;
     host->notifies = (classes & (NOTIFY_KEYSPACE | NOTIFY_KEYEVENT)) != 0 ? classes : 0;
 }
 
@@ -418,7 +418,7 @@ void client_set_classes(struct op_client *client, uint32_t classes)
 {
     struct op_host *host = client->host;
     messages_take_classes(host, classes);
-    pubsub_set(host->messages->pubsub, classes, (uint64_t)node_now_ms(host->node));
+    pubsub_set(messages_of(host)->pubsub, classes, (uint64_t)node_now_ms(host->node));
     client_withhold(client);
 }
 
@@ -426,12 +426,12 @@ void client_set_classes(struct op_client *client, uint32_t classes)
 
 static void on_ending(struct op_host *host)
 {
-    if (host->messages != NULL) pubsub_flush(host->messages->pubsub);
+    if (messages_of(host) != NULL) pubsub_flush(messages_of(host)->pubsub);
 }
 
 static void on_message(struct op_host *host, uint16_t from, struct bytes message)
 {
-    if (op_messages(host) != NULL) pubsub_told(host->messages->pubsub, from, message);
+    if (op_messages(host) != NULL) pubsub_told(messages_of(host)->pubsub, from, message);
 }
 
 static void on_expired(struct op_host *host, uint16_t bucket, struct bytes key)

@@ -3,6 +3,7 @@
 
 #include "base/ring.h"
 #include "cluster/call/call.h"
+#include "cluster/call/module.h"
 #include "cluster/pubsub/pubsub.h"
 
 /* Clients and transactions as subscribers and publishers of cluster/pubsub. */
@@ -14,7 +15,7 @@ struct parcel {
     uint64_t after; /* the number of its client's parcel before it; 0: none */
 };
 
-/* Of one node: op_host.messages. */
+/* Of one node: messages_of(). */
 struct messages {
     struct pubsub *pubsub;
     uint32_t classes; /* notify-keyspace-events */
@@ -41,6 +42,11 @@ struct messages *op_messages(struct op_host *host);
 /* The same for a command. NULL: an error is answered. */
 struct messages *call_messages(struct call *call);
 extern struct module pubsub_module;
+/* Returns the node's; NULL: op_messages() was not called yet. */
+static inline struct messages *messages_of(const struct op_host *host)
+{
+    return MODULE_STATE(host, pubsub_module, struct messages *);
+}
 struct pubsub_stats messages_stats(const struct op_host *host);
 /* False: a command that may publish has to wait. */
 bool messages_may_publish(struct op_host *host);
@@ -100,13 +106,8 @@ void outbox_note_delete(struct call *call, struct bytes key);
 bool outbox_note_hash(struct call *call, struct bytes key);
 /* A collection was removed because it is empty. */
 void outbox_note_emptied(struct call *call, struct bytes key);
-/* Logs a flush of a bucket, or of all if that is NODE_BUCKETS_MAX or more: now; when the call's transaction commits. */
-void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete);
+/* Has flush_log() called when the call's transaction commits. */
 void outbox_note_flush(struct call *call, uint16_t bucket);
-static inline struct bytes client_address(const struct op_client *client)
-{
-    return bytes_of_text(client->address != NULL ? client->address : "-");
-}
 /* For call_run(): the call has staged something. Its answer begins at `before`. */
 void outbox_ran(struct call *call, size_t before);
 /* Publishes what comes with an answer from another node, and returns the answer itself. */

@@ -1,7 +1,6 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/logger.h"
 #include "cluster/call/messages.h"
 #include "cluster/call/mode.h"
 #include "cluster/call/part_store.h"
@@ -55,14 +54,6 @@ static bool next_record(struct codec_reader *reader, struct record *record_out)
     return !reader->failed;
 }
 
-void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete)
-{
-    const char *name = bucket < NODE_BUCKETS_MAX ? node_bucket_name(node, bucket) : "*";
-    log_info(complete ? "keys were flushed" : "a flush was not confirmed; it may have removed keys",
-        "command=%s bucket=%s client=%.*s", bucket < NODE_BUCKETS_MAX ? "FLUSHDB" : "FLUSHALL",
-        name != NULL ? name : "-", (int)client.size, (const char *)client.at);
-}
-
 /* ---- publishing ---- */
 
 static void publish_to(struct messages *messages, const char *space, const char *bucket,
@@ -82,9 +73,9 @@ static void publish_event(struct op_host *host, const struct record *event)
     const char *bucket = node_bucket_name(host->node, event->bucket);
     if (bucket == NULL) return;
     if ((host->notifies & NOTIFY_KEYSPACE) != 0)
-        publish_to(host->messages, "keyspace", bucket, event->name, event->text);
+        publish_to(messages_of(host), "keyspace", bucket, event->name, event->text);
     if ((host->notifies & NOTIFY_KEYEVENT) != 0)
-        publish_to(host->messages, "keyevent", bucket, event->text, event->name);
+        publish_to(messages_of(host), "keyevent", bucket, event->text, event->name);
 }
 
 static void publish_records(struct op_host *host, struct bytes records)
@@ -94,7 +85,7 @@ static void publish_records(struct op_host *host, struct bytes records)
         if (record.what == EVENT) publish_event(host, &record);
         if (record.what == FLUSH) flush_log(host->node, record.bucket, record.name, true);
         if (record.what == TOPIC_CHANNEL || record.what == TOPIC_SHARD)
-            (void)pubsub_publish(host->messages->pubsub, record.what, record.name, record.text);
+            (void)pubsub_publish(messages_of(host)->pubsub, record.what, record.name, record.text);
     }
 }
 
@@ -113,7 +104,7 @@ static enum ticket_state state_of(const struct op_host *host, ticket_t ticket)
 
 void outbox_tickets(struct op_host *host)
 {
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     if (messages == NULL) return;
     for (size_t i = 0; i < messages->parcels.count; i++) {
         struct parcel *parcel = RING_AT(&messages->parcels, i);
@@ -134,7 +125,7 @@ void outbox_tickets(struct op_host *host)
 static void post(
     struct op_host *host, struct op_client *client, ticket_t ticket, struct bytes records)
 {
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     struct parcel parcel = {.ticket = ticket, .after = client == NULL ? 0 : client->last_parcel};
     if (records.size == 0) return;
     if (ticket == 0 && !is_waiting(messages, parcel.after)) {
@@ -164,7 +155,7 @@ struct bytes outbox_take(struct op_client *client, struct bytes written)
 static void on_end(void *ctx, bool committed, ticket_t ticket)
 {
     struct op_host *host = ctx;
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     struct op_client *client = messages->publisher;
     /* it has changed nothing, but may tell of what it has read */
     if (committed && ticket == 0 && client != NULL && host->outbox.size > 0) {
@@ -188,8 +179,8 @@ static bool stage(struct op_host *host, size_t place, const struct record *recor
     outbox->size = place;
     put_record(outbox, record);
     outbox->size = end + size;
-    if (!host->messages->follows)
-        host->messages->follows = node_txn_follow(host->node, on_end, host);
+    if (!messages_of(host)->follows)
+        messages_of(host)->follows = node_txn_follow(host->node, on_end, host);
     return true;
 }
 
@@ -248,7 +239,7 @@ static void send_back(struct call *call, size_t before)
 void outbox_ran(struct call *call, size_t before)
 {
     struct op_host *host = call->host;
-    struct messages *messages = host->messages;
+    struct messages *messages = messages_of(host);
     struct op_client *client = call->client->door != NULL ? call->client : NULL;
     if (call->abort || call->retry || call->answer.error != ANSWER_SOUND) {
         host->outbox.size = call->outbox_before;
@@ -269,7 +260,7 @@ void outbox_ran(struct call *call, size_t before)
 
 static bool is_wanted(const struct op_host *host, uint32_t class)
 {
-    return (host->notifies & class) != 0 && pubsub_has_audience(host->messages->pubsub);
+    return (host->notifies & class) != 0 && pubsub_has_audience(messages_of(host)->pubsub);
 }
 
 /* Without memory it is lost. */
@@ -285,12 +276,6 @@ void outbox_notify(
     struct op_host *host, uint32_t class, const char *event, uint16_t bucket, struct bytes key)
 {
     if (is_wanted(host, class)) stage_event(host, host->outbox.size, event, bucket, key);
-}
-
-void outbox_event(struct call *call, uint32_t class, const char *event, struct bytes key)
-{
-    if (call_has(call, MODE_LEADERS) && !command_has(call->command, COMMAND_NAMES))
-        outbox_notify(call->host, class, event, call->bucket, key);
 }
 
 /* Where the call's first event of the key begins, or its last one ends; behind all if it has none. A collection is

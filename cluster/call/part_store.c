@@ -1,9 +1,8 @@
 #include "cluster/call/part_store.h"
 
 #include "cluster/call/collections.h"
-#include "cluster/call/messages.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/module.h"
-#include "cluster/call/quota_book.h"
 #include "cluster/node/chore.h"
 
 /* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
@@ -68,7 +67,8 @@ static bool remove_part(struct collection_store *store, struct bytes key)
 static bool sweep_later(struct collection_store *store, struct bytes key, struct bytes chore)
 {
     const struct part_store *parts = (struct part_store *)store;
-    book_note_garbage(book_of(parts->host, parts->bucket), parts->range, key);
+    if (parts->host->quotas != NULL)
+        exec_hooks.quota_note_garbage(parts->host, parts->bucket, parts->range, key);
     return put_chore(parts, key, chore, node_now_ms(parts->host->node));
 }
 
@@ -145,14 +145,15 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     if (hash == NULL) return -1;
     collection_expire(hash, most);
     int64_t due_ms = collection_next_expiry(hash);
-    bool room = true;
-    if (collection_is_changed(hash))
-        outbox_notify(parts->host, NOTIFY_HASH, "hexpired", parts->bucket, parts->key);
+    bool room = true, notifies = parts->host->notifies != 0;
+    if (notifies && collection_is_changed(hash))
+        exec_hooks.notify(parts->host, NOTIFY_HASH, "hexpired", parts->bucket, parts->key);
     if (collection_is_changed(hash) && collection_save(hash, &value)) {
         room = node_put_value(node, parts->range, parts->bucket, parts->key, &value);
     } else if (collection_is_changed(hash) && work_error(work) == OK) {
         room = node_delete_in(node, parts->range, parts->bucket, parts->key);
-        outbox_notify(parts->host, NOTIFY_GENERIC, "del", parts->bucket, parts->key);
+        if (notifies)
+            exec_hooks.notify(parts->host, NOTIFY_GENERIC, "del", parts->bucket, parts->key);
         due_ms = 0;
     }
     if (!room || work_error(work) != OK) return -1;

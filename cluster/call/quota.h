@@ -2,6 +2,7 @@
 #define CLUSTER_CALL_QUOTA_H
 
 #include "cluster/call/call.h"
+#include "cluster/call/module.h"
 #include "cluster/quota/heat.h"
 
 /* Holds commands to the quotas of buckets (docs/QUOTAS.md).
@@ -10,6 +11,18 @@
  * runs again when other leaders have heard of this one's growth. Evictions follow its transaction.
  *
  * Functions that are not marked are for hosts whose `quotas` is not NULL. */
+
+/* What the module keeps in any host, beside op_host.quotas. */
+struct quota_host {
+    uint64_t table_seen; /* node_table_version() when the buckets' quotas were last read */
+    uint64_t tidy_ns; /* when node_use_tidy() is due */
+    uint64_t keys_evicted;
+};
+extern struct module quota_module;
+static inline struct quota_host *quota_host(const struct op_host *host)
+{
+    return &MODULE_STATE(host, quota_module, struct quota_host);
+}
 
 struct quota_mark {
     struct node_savepoint node;
@@ -30,8 +43,8 @@ const char *quota_refusal(const struct op_host *host);
 bool quota_is_open(struct op_host *host, const struct queued_command *queued);
 /* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
 bool quota_is_awaited(const struct node_execution *execution);
-/* Finds the buckets that are to be tended although no command has written there: keys have expired, or were cleared;
- * rounds are due, or under way. */
+/* Any host: finds the buckets that are to be tended although no command has written there: keys have expired, or were
+ * cleared; rounds are due, or under way. */
 void quota_sweep(struct op_host *host);
 void quota_tend_due(struct op_host *host);
 /* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
@@ -39,6 +52,10 @@ static inline void quota_tend(struct op_host *host)
 {
     if (host->quotas != NULL) quota_tend_due(host);
 }
+
+/* As struct exec_hooks describes them. */
+void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
+bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
 
 /* Any host: for quota_module. */
 void quota_turn(struct op_host *host);

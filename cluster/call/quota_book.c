@@ -87,6 +87,24 @@ void book_open(struct book *book)
     put_in(&book->host->quotas->due, book);
 }
 
+/* The open transaction, or the last, has written such a chore. `book` may be NULL. */
+static void book_note_garbage(struct book *book, uint16_t range, struct bytes chore)
+{
+    if (book == NULL || book->ledger.quota.most.of[QUOTA_BYTES] == 0 ||
+        book->garbage_count == GARBAGE_MAX)
+        return;
+    struct garbage *garbage = &book->garbage[book->garbage_count++];
+    ASSERT(chore.size == sizeof garbage->chore);
+    *garbage = (struct garbage){.write = book->host->quotas->write, .range = range};
+    memcpy(garbage->chore, chore.at, chore.size);
+    book->stale = true; /* other leaders must hear of it before they evict */
+}
+
+void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore)
+{
+    book_note_garbage(book_of(host, bucket), range, chore);
+}
+
 /* An earlier write has left garbage, and this one might be refused for it. */
 static bool waits_for_garbage(const struct book *book, struct quota_amount growth)
 {
@@ -192,7 +210,7 @@ static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
         return false;
     }
     book->evictions++;
-    book->host->keys_evicted++;
+    quota_host(book->host)->keys_evicted++;
     if (eviction.large && node_level(book->host->node) < LEVEL_USAGE)
         book_note_garbage(book, eviction.range, bytes_of(eviction.chore, sizeof eviction.chore));
     follow(book);
@@ -477,13 +495,13 @@ static void follow_table(struct op_host *host)
 {
     uint64_t version = node_table_version(host->node);
     bool whole = true, any = false;
-    if (version == host->quotas_seen) return;
+    if (version == quota_host(host)->table_seen) return;
     for (uint32_t id = 0; id < node_bucket_count(host->node); id++) {
         whole = follow_bucket(host, (uint16_t)id) && whole;
         any = any || (host->quotas != NULL && host->quotas->books[id] != NULL);
     }
     if (!any) quota_close(host);
-    if (whole) host->quotas_seen = version;
+    if (whole) quota_host(host)->table_seen = version;
 }
 
 static bool has_drifted(const struct book *book)
@@ -495,6 +513,7 @@ static bool has_drifted(const struct book *book)
 void quota_sweep(struct op_host *host)
 {
     struct quotas *quotas = host->quotas;
+    if (quotas == NULL) return;
     uint32_t buckets = node_bucket_count(host->node), first = quotas->sweep_at, begun = 0;
     quotas->sweep_ns = now_ns(host) + SWEEP_MS * MS;
     for (uint32_t i = 1; i <= buckets; i++) {
@@ -516,8 +535,8 @@ void quota_sweep(struct op_host *host)
 void quota_turn(struct op_host *host)
 {
     follow_table(host);
-    if (now_ns(host) >= host->quotas_tidy_ns) {
-        host->quotas_tidy_ns = now_ns(host) + TIDY_MS * MS;
+    if (now_ns(host) >= quota_host(host)->tidy_ns) {
+        quota_host(host)->tidy_ns = now_ns(host) + TIDY_MS * MS;
         node_use_tidy(host->node);
     }
     if (host->quotas == NULL) return;
@@ -594,4 +613,11 @@ struct quota_figures quota_figures(struct op_host *host, uint16_t bucket)
     figures.refusals = book->refusals;
     figures.evictions = book->evictions;
     return figures;
+}
+
+bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes)
+{
+    struct quota_figures figures = quota_figures(host, bucket);
+    int64_t most = figures.quota.most.of[QUOTA_BYTES];
+    return most == 0 || figures.use.of[QUOTA_BYTES] + (int64_t)bytes <= most;
 }

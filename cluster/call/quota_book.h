@@ -6,7 +6,7 @@
 #include "cluster/call/quota.h"
 #include "cluster/node/chore.h"
 
-/* What a node keeps of buckets whose quotas limit; for quota.c, quota_book.c and part_store.c. */
+/* What a node keeps of buckets whose quotas limit; for quota.c and quota_book.c. */
 
 /* What requests await (node_wake()) has this upper part, and their bucket and their place in its line below. */
 #define QUOTA_AWAITS UINT64_C(0x7175000000000000)
@@ -61,19 +61,6 @@ struct quotas {
 static inline struct book *book_of(const struct op_host *host, uint16_t bucket)
 {
     return host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
-}
-
-/* The open transaction, or the last, has written such a chore. `book` may be NULL. */
-static inline void book_note_garbage(struct book *book, uint16_t range, struct bytes chore)
-{
-    if (book == NULL || book->ledger.quota.most.of[QUOTA_BYTES] == 0 ||
-        book->garbage_count == GARBAGE_MAX)
-        return;
-    struct garbage *garbage = &book->garbage[book->garbage_count++];
-    ASSERT(chore.size == sizeof garbage->chore);
-    *garbage = (struct garbage){.write = book->host->quotas->write, .range = range};
-    memcpy(garbage->chore, chore.at, chore.size);
-    book->stale = true; /* other leaders must hear of it before they evict */
 }
 
 /* What a request awaits that takes the next place. */

@@ -43,8 +43,7 @@ void rpc_cancel(struct rpc *rpc)
 
 /* ---- errors ---- */
 
-enum answer_error forward_outcome_error(
-    enum node_outcome outcome, bool writes, const char **text_out)
+enum answer_error rpc_outcome_error(enum node_outcome outcome, bool writes, const char **text_out)
 {
     ASSERT(outcome != NODE_REPLIED);
     if (outcome == NODE_UNKNOWN && writes) {
@@ -55,7 +54,7 @@ enum answer_error forward_outcome_error(
     return ANSWER_UNAVAILABLE;
 }
 
-enum answer_error forward_start_error(enum err err, const char **text_out)
+enum answer_error rpc_start_error(enum err err, const char **text_out)
 {
     if (err == ERR_TOO_LARGE) {
         *text_out = "the command is too large to be forwarded to another node; nothing was changed";
@@ -70,7 +69,7 @@ const struct answer_failure *rpc_failure(struct rpc_reply *reply)
     if (reply->outcome != NODE_REPLIED) {
         const char *text;
         bool writes = !reply->rpc->request.read_only;
-        enum answer_error error = forward_outcome_error(reply->outcome, writes, &text);
+        enum answer_error error = rpc_outcome_error(reply->outcome, writes, &text);
         reply->failure = answer_failure_of(error, text);
         return &reply->failure;
     }

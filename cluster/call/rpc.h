@@ -62,8 +62,7 @@ const struct answer_failure *rpc_failure_saying(
     struct rpc_reply *reply, const char *unknown, const char *unavailable);
 
 /* The error of an outcome that is not NODE_REPLIED, or of a request that could not be started. */
-enum answer_error forward_outcome_error(
-    enum node_outcome outcome, bool writes, const char **text_out);
-enum answer_error forward_start_error(enum err err, const char **text_out);
+enum answer_error rpc_outcome_error(enum node_outcome outcome, bool writes, const char **text_out);
+enum answer_error rpc_start_error(enum err err, const char **text_out);
 
 #endif

@@ -13,7 +13,6 @@
 #include "cluster/op/key_counts.h"
 #include "cluster/op/leaderless.h"
 #include "cluster/op/own.h"
-#include "cluster/op/quota.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/tail.h"
 #include "cluster/op/together.h"
@@ -22,7 +21,8 @@
 /* The list of modules, in the order of their turns, each with its rank at closing (0: it closes nothing).
  *
  * Users and quotas have their turns before the timers, which resume clients: a resumed client runs its commands under
- * the newest permissions and quotas. A module closes before those that it uses. */
+ * the newest permissions and quotas. The changefeed's record of a flush is the first of its transaction.
+ * A module closes before those that it uses. */
 
 void modules_register(void)
 {
@@ -34,14 +34,23 @@ void modules_register(void)
         .sees_all_keys = sight_has_all_keys,
         .sees_key = sight_has_key,
         .sees_keys_after = sight_resumes,
+        .may_keep_waiting = rights_recheck,
+        .scope_id = rights_scope_id,
         .run_within_quota = quota_run,
         .quota_tend = quota_tend_due,
         .quota_is_open = quota_is_open,
         .quota_is_awaited = quota_is_awaited,
         .quota_refusal = quota_refusal,
+        .quota_note_garbage = quota_note_garbage,
+        .quota_has_room = quota_has_room,
         .may_publish = messages_may_publish,
         .published = outbox_ran,
         .take_messages = outbox_take,
+        .notify = outbox_notify,
+        .notify_put = outbox_note_put,
+        .notify_delete = outbox_note_delete,
+        .notify_emptied = outbox_note_emptied,
+        .notify_hash = outbox_note_hash,
         .confirm_spread = together_check};
     module_register(&users_module, 13);
     module_register(&quota_module, 1);

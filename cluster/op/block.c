@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/forward.h"
-#include "cluster/op/rights.h"
 
 /* A command that may wait is a request also where this node leads its keys. So those of all nodes are in one queue,
  * each pop has a receipt, and a change of leaders is the same for all. Only a node alone first runs the command as any
@@ -44,6 +44,19 @@ static struct blocks *blocks_of(struct op_host *host)
 }
 
 /* ---- the request's body ---- */
+
+/* Takes a FORWARD_AS_USER off the front of a body, and returns it; nothing, if there is none. */
+static struct bytes skip_user(struct bytes *body)
+{
+    enum { TEXTS = 3 };
+    struct codec_reader reader = {.rest = *body};
+    if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
+    for (int i = 0; i < TEXTS; i++)
+        (void)codec_get_text(&reader);
+    struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
+    *body = reader.rest;
+    return user;
+}
 
 struct block_head block_get_head(struct codec_reader *reader)
 {
@@ -92,7 +105,7 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
     bool sound = blocks_of(host) != NULL;
     if (sound && head.arrival == 0) note_arrival(host, wait, &head);
     if (execution->stay == NULL) {
-        struct bytes body = execution->body, user = rights_skip_user(&body);
+        struct bytes body = execution->body, user = skip_user(&body);
         (void)!buffer_append(reply, user.at, user.size); /* reply->failed */
         put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
     }
@@ -140,7 +153,7 @@ static size_t on_bytes(const struct waiter *waiter)
 static struct block_head head_of(const struct block *block, struct codec_reader *reader_out)
 {
     *reader_out = (struct codec_reader){.rest = buffer_view(&block->rpc.request.body)};
-    (void)rights_skip_user(&reader_out->rest);
+    (void)skip_user(&reader_out->rest);
     (void)forward_get_head(reader_out);
     return block_get_head(reader_out);
 }
@@ -151,16 +164,16 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
     struct block *block = (struct block *)waiter;
     struct forward_arguments arguments = {0};
     struct codec_reader reader;
-    if (!block->waits || client_may_all(waiter->client)) return;
-    struct attempt attempt = {
-        .bucket = sight_bucket(waiter->host->node, head_of(block, &reader).bucket)};
+    if (!block->waits || waiter->client->user == NULL) return;
+    struct call call = client_call(waiter->client, NULL, 0, NULL);
+    call.bucket = head_of(block, &reader).bucket;
     if (forward_get_arguments(&reader, &arguments)) {
-        attempt.argc = arguments.argc;
-        attempt.argv = arguments.argv;
-        attempt.command = command_resolve(attempt.argc, attempt.argv, NULL);
+        call.argc = arguments.argc;
+        call.argv = arguments.argv;
+        call.command = command_resolve(call.argc, call.argv, NULL);
     }
     block->refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
-    if (attempt.command == NULL || !rights_demand(waiter->client, &attempt, &block->refusal))
+    if (!exec_hooks.may_keep_waiting(&call, &block->refusal))
         (void)block_end(waiter->client, BLOCK_FORBIDDEN);
     forward_arguments_deinit(&arguments);
 }
@@ -248,7 +261,7 @@ static enum err send(const struct call *call, struct block *block)
         pins = buffer_view(&call->wait->pins);
         range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
     }
-    if (rights_travel_with(call->command)) rights_put_user(&body, call->client);
+    if (exec_hooks.needs_user(call->command)) exec_hooks.put_user(&body, call->client);
     put_body(&body, &head, call->argc, call->argv, pins);
     bool writes = command_has(call_fenced(call), COMMAND_WRITE);
     struct rpc_options options = {.range = range,
@@ -277,7 +290,7 @@ void block_start(struct call *call)
         }
         if (block != NULL) waiter_end(&block->waiter);
         text = "too many clients of this node wait for the keys of this range";
-        if (err != ERR_FULL) error = forward_start_error(err, &text);
+        if (err != ERR_FULL) error = rpc_start_error(err, &text);
     }
     size_t before = answer_size(&call->answer);
     answer_error(&call->answer, error, "%s", text);

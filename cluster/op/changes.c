@@ -1,6 +1,8 @@
 #include "cluster/op/changes.h"
 
 #include "base/check.h"
+#include "cluster/call/mode.h"
+#include "cluster/call/module.h"
 #include "cluster/node/past.h"
 #include "cluster/op/execute.h"
 
@@ -14,9 +16,14 @@ struct collecting {
     uint32_t looked_at;
 };
 
-bool changes_note_flush(struct node *node, uint16_t range, uint16_t bucket)
+bool changes_note_flush(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    return node_clear(node, bucket == CHANGE_ALL_BUCKETS ? FLUSH_ALL_BUCKET : bucket, range);
+    struct node *node = host->node;
+    /* the removal of a bucket's keys is its own record */
+    if (node_level(node) < LEVEL_PROGRAMS || !bucket_has(node, bucket, MODE_LEADERS) ||
+        (bucket != ALL_BUCKETS && op_has_data(node, range, bucket)))
+        return true;
+    return node_clear(node, bucket == ALL_BUCKETS ? FLUSH_ALL_BUCKET : bucket, range);
 }
 
 /* False: it is none, or not one that is asked for. */

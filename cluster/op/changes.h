@@ -13,8 +13,7 @@ struct changes_reply changes_collect(struct op_host *host, uint16_t range,
 /* As op_execute(), for FORWARD_CHANGES. */
 bool changes_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
-/* In the open transaction, before anything else: it is the range's part of a FLUSHDB, or with CHANGE_ALL_BUCKETS of a
- * FLUSHALL. Ranges that have no keys log that too, so that a changefeed can wait for all. False: no room. */
-bool changes_note_flush(struct node *node, uint16_t range, uint16_t bucket);
+/* As module.flushing(). A range that has no keys logs the flush too, so that a changefeed can wait for all ranges. */
+bool changes_note_flush(struct op_host *host, uint16_t range, uint16_t bucket);
 
 #endif

@@ -25,7 +25,7 @@ struct deletion {
 };
 
 struct clearing {
-    struct list_link link; /* in host->clearings */
+    struct list_link link; /* in clearings_of() */
     struct op_host *host;
     uint64_t id;
     uint16_t range;
@@ -42,6 +42,11 @@ struct clearing {
     struct deletion *idle, deletions[AT_ONCE];
 };
 
+static struct list *clearings_of(const struct op_host *host)
+{
+    return &MODULE_STATE(host, clear_module, struct list);
+}
+
 static uint64_t awaits_of(const struct clearing *clearing)
 {
     return clearing->id + clearing->range;
@@ -56,7 +61,7 @@ static void clearing_free(struct clearing *clearing)
 {
     list_remove(&clearing->link);
     for (uint32_t i = 0; i < AT_ONCE; i++) {
-        leaderless_cancel(clearing->host->leaderless, &clearing->deletions[i].request);
+        leaderless_cancel(leaderless_of(clearing->host), &clearing->deletions[i].request);
         buffer_deinit(&clearing->deletions[i].request.record);
     }
     buffer_deinit(&clearing->keys);
@@ -99,7 +104,7 @@ static void start(struct clearing *clearing, struct bytes key)
     struct deletion *deletion = clearing->idle;
     ASSERT(clearing->running < AT_ONCE && clearing->bucket <= clearing->last);
     deletion->request = (struct leaderless_request){.done = on_deleted, .change = remove_all};
-    if (leaderless_start(clearing->host->leaderless, &deletion->request, LEADERLESS_WRITE,
+    if (leaderless_start(leaderless_of(clearing->host), &deletion->request, LEADERLESS_WRITE,
             clearing->bucket, key) != OK) {
         clearing->outcome = NODE_UNAVAILABLE;
         return;
@@ -138,7 +143,7 @@ static bool list(struct clearing *clearing)
             continue;
         }
         buffer_reset(&clearing->keys, SIZE_MAX);
-        enum err err = leaderless_walk(clearing->host->leaderless, clearing->bucket,
+        enum err err = leaderless_walk(leaderless_of(clearing->host), clearing->bucket,
             &clearing->position, AT_ONCE, &clearing->listed, note_key, clearing);
         if (err != OK || clearing->keys.failed) clearing->outcome = NODE_UNAVAILABLE;
         if (clearing->outcome != NODE_REPLIED) return false;
@@ -169,7 +174,7 @@ static void go_on(struct clearing *clearing)
 
 static struct clearing *find(const struct op_host *host, uint64_t id, uint16_t range)
 {
-    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
+    LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         if (clearing->id == id && clearing->range == range) return clearing;
     }
     return NULL;
@@ -193,7 +198,7 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
         clearing->deletions[i] = (struct deletion){.clearing = clearing, .next = clearing->idle};
         clearing->idle = &clearing->deletions[i];
     }
-    list_append(&host->clearings, &clearing->link);
+    list_append(clearings_of(host), &clearing->link);
     return clearing;
 }
 
@@ -201,7 +206,7 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
 static bool fail(struct node_execution *execution, enum node_outcome outcome)
 {
     const char *text;
-    enum answer_error error = forward_outcome_error(outcome, true, &text);
+    enum answer_error error = rpc_outcome_error(outcome, true, &text);
     return !execution_fail(execution, error, text);
 }
 
@@ -245,9 +250,9 @@ void execution_cleared(struct op_host *host, const struct node_execution *execut
 
 void clearings_turn(struct op_host *host)
 {
-    if (host->clearings.count == 0) return;
+    if (clearings_of(host)->count == 0) return;
     uint64_t now_ns = host->turn_ns(host->ctx);
-    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
+    LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         if (now_ns - clearing->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
             clearing_free(clearing);
             continue;
@@ -255,7 +260,7 @@ void clearings_turn(struct op_host *host)
         bool exchanges = clearing->stage == FETCHES || clearing->stage == SPREADS;
         if (exchanges &&
             !leaderless_gathered(
-                host->leaderless, clearing->range, awaits_of(clearing) + clearing->stage))
+                leaderless_of(host), clearing->range, awaits_of(clearing) + clearing->stage))
             continue;
         if (clearing->stage == FETCHES) {
             clearing->stage = FETCHED;
@@ -269,7 +274,7 @@ void clearings_turn(struct op_host *host)
 
 void clearings_close(struct op_host *host)
 {
-    LIST_EACH (&host->clearings, struct clearing, link, clearing) {
+    LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         clearing_free(clearing);
     }
 }

@@ -258,7 +258,7 @@ static const struct script *compile(
     stopwatch_extend(stopwatch, text.size * COMPILE_NS);
     struct script_limits limits = limits_of(stopwatch);
     const struct script *script =
-        script_compile(call->host->scripts->interpreter, kind, text, &limits, &call->answer);
+        script_compile(scripts_of(call->host)->interpreter, kind, text, &limits, &call->answer);
     if (script != NULL) stopwatch_extend(stopwatch, stopwatch_read(stopwatch));
     return script;
 }
@@ -278,7 +278,7 @@ static bool rests(struct call *call, const struct stopwatch *stopwatch)
 const struct script *eval_compile(
     struct call *call, enum script_kind kind, struct bytes text, uint64_t *spent_ns)
 {
-    struct script_time *time = &call->host->scripts->time;
+    struct script_time *time = &scripts_of(call->host)->time;
     struct stopwatch stopwatch;
     size_t mark = answer_size(&call->answer);
     stopwatch_begin(&stopwatch, call->host, time, use_of(call, text));
@@ -304,7 +304,7 @@ struct source {
 /* False, here and below: an error is answered. */
 static bool find_function(struct call *call, struct source *source_out)
 {
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     struct catalog_copy *copy = scripts->copy;
     enum err err = eval_reads_catalog(call) ? copy_read_libraries(copy) : OK;
     uint64_t version = copy_figures(copy)->library_version;
@@ -329,7 +329,7 @@ static bool find_script(struct call *call, struct source *source_out)
         err = catalog_find(call->node, NODE_PENDING, &source_out->sha, &stored);
         if (err == OK) source_out->text = stored.text;
     } else if (err == OK &&
-        !copy_script(call->host->scripts->copy, &source_out->sha, &source_out->text)) {
+        !copy_script(scripts_of(call->host)->copy, &source_out->sha, &source_out->text)) {
         err = ERR_NOT_FOUND;
     }
     if (err == ERR_NOT_FOUND) {
@@ -385,7 +385,8 @@ static bool take_script(struct run *run, const struct source *source, struct scr
     bool reads = !command_has(call->command, COMMAND_WRITE);
     enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
     if (call->command->kind != KIND_SCRIPT_TEXT)
-        what->script = script_find(call->host->scripts->interpreter, kind, sha_bytes(&source->sha));
+        what->script =
+            script_find(scripts_of(call->host)->interpreter, kind, sha_bytes(&source->sha));
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;
     what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;
@@ -423,7 +424,7 @@ static enum script_outcome attempt(struct run *run)
     what.limits = limits_of(&run->stopwatch);
     run->what = &what;
     enum script_outcome outcome =
-        script_run(call->host->scripts->interpreter, &what, &call->answer);
+        script_run(scripts_of(call->host)->interpreter, &what, &call->answer);
     run->what = NULL;
     /* a command's error that the script has not caught means what it says: the script is rolled back */
     uint64_t trusted = run->command_errors | UINT64_C(1) << ANSWER_WRONG;
@@ -443,7 +444,7 @@ static enum script_outcome attempt(struct run *run)
 static enum script_outcome run_timed(struct run *run)
 {
     struct call *call = run->call;
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     run->bucket = call->bucket;
     run->origin.kind = FROM_SCRIPT;
     run->origin.script = call;
@@ -473,7 +474,7 @@ uint16_t eval_probe(struct call *call)
 
 void eval_run(struct call *call)
 {
-    struct eval_figures *figures = &call->host->scripts->figures;
+    struct eval_figures *figures = &scripts_of(call->host)->figures;
     struct run run = {.call = call};
     size_t mark = answer_size(&call->answer);
     enum script_outcome outcome = run_timed(&run);

@@ -2,6 +2,7 @@
 #define CLUSTER_OP_EVAL_H
 
 #include "cluster/call/hooks.h"
+#include "cluster/call/module.h"
 #include "cluster/op/catalog_copy.h"
 
 /* Scripts and functions as commands: EVAL and its kin (COMMAND_SCRIPT).
@@ -23,6 +24,11 @@ bool eval_revoke(struct call *call);
 /* The command has changed the catalog. */
 void eval_outdate(struct call *call);
 extern struct module lua_module;
+/* Returns the node's state of scripts; NULL: there was no command about them yet. */
+static inline struct scripts *scripts_of(const struct op_host *host)
+{
+    return MODULE_STATE(host, lua_module, struct scripts *);
+}
 
 /* ---- running (cluster/op/eval.c) ---- */
 

@@ -42,7 +42,7 @@ static const struct waiter_kind held_kind = {
 
 static void on_alarm(struct waiter *alarm)
 {
-    bool rest = alarm == &alarm->host->scripts->rest_alarm;
+    bool rest = alarm == &scripts_of(alarm->host)->rest_alarm;
     node_wake(alarm->host->node, rest ? AWAITS_REST : AWAITS_CATALOG);
 }
 
@@ -54,10 +54,10 @@ static void set_alarm(struct waiter *alarm, uint64_t due_ns)
 
 static void on_answered(struct op_host *host)
 {
-    LIST_EACH (&host->scripts->waiting, struct held, waiting, held)
+    LIST_EACH (&scripts_of(host)->waiting, struct held, waiting, held)
         waiter_sleep(&held->waiter, 0, AWAITS_NOTHING);
     node_wake(host->node, AWAITS_CATALOG);
-    if (host->scripts->waiting.count > 0) host->wake(host->ctx);
+    if (scripts_of(host)->waiting.count > 0) host->wake(host->ctx);
 }
 
 static struct copy_need need_of(const struct call *call)
@@ -84,7 +84,7 @@ static bool is_put_off(const struct call *call)
     enum comer comer = COMER_FORWARDED;
     if (call->execution == NULL)
         comer = waiter_find(call->client, &held_kind) != NULL ? COMER_PUT_OFF : COMER_NEW;
-    if (!time_is_over(call->host, &call->host->scripts->time, comer)) return false;
+    if (!time_is_over(call->host, &scripts_of(call->host)->time, comer)) return false;
     if (comer == COMER_NEW) (void)held_of(call, op_clock_ns(call->host));
     return true;
 }
@@ -102,7 +102,7 @@ static struct held *hold(struct call *call, uint64_t since_ns, uint64_t due_ns)
 /* The command comes again after the next reply to the copy, or after so long. */
 static struct plan await(struct call *call, uint64_t since_ns, uint64_t for_ns)
 {
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
     if (call->execution == NULL) {
         struct held *held = hold(call, since_ns, due_ns);
@@ -127,7 +127,7 @@ static struct plan follow(struct call *call, enum copy_state state, const struct
 
 bool eval_rest(struct call *call, struct script_use use)
 {
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     struct copy_need need = need_of(call);
     uint64_t due_ns = need.now_ns + time_to_wait(call->host, &scripts->time, use);
     uint64_t patience_ns = PATIENCE_NS, in_time_ns = call->host->deadline_ns / 8 * 5;
@@ -156,8 +156,9 @@ static void eval_close(struct op_host *host);
 static bool open_scripts(struct op_host *host)
 {
     static const struct waiter_kind alarm_kind = {.wake = on_alarm};
-    if (host->scripts != NULL) return true;
-    struct scripts *scripts = host->scripts = calloc(1, sizeof *scripts);
+    if (scripts_of(host) != NULL) return true;
+    struct scripts *scripts = MODULE_STATE(host, lua_module, struct scripts *) =
+        calloc(1, sizeof *scripts);
     if (scripts == NULL) return false;
     scripts->interpreter = script_open(REDIS_COMPATIBLE_VERSION, op_random(host, UINT64_MAX));
     scripts->copy = copy_new(host, &scripts->leases, on_answered);
@@ -172,17 +173,17 @@ static bool open_scripts(struct op_host *host)
 
 static void eval_close(struct op_host *host)
 {
-    struct scripts *scripts = host->scripts;
+    struct scripts *scripts = scripts_of(host);
     if (scripts == NULL) return;
     if (scripts->interpreter != NULL) script_close(scripts->interpreter);
     copy_free(scripts->copy);
     free(scripts);
-    host->scripts = NULL;
+    MODULE_STATE(host, lua_module, struct scripts *) = NULL;
 }
 
 struct eval_figures eval_figures(const struct op_host *host)
 {
-    const struct scripts *scripts = host->scripts;
+    const struct scripts *scripts = scripts_of(host);
     if (scripts == NULL) return (struct eval_figures){0};
     struct eval_figures figures = scripts->figures;
     figures.copy = *copy_figures(scripts->copy);
@@ -195,14 +196,14 @@ static bool eval_execute(
 {
     if (execution->range != CATALOG_RANGE) return execution_malformed(execution);
     if (!open_scripts(host)) return execution_refuse(execution, ERR_NOMEM);
-    return catalog_execute(host, &host->scripts->leases, reader, execution);
+    return catalog_execute(host, &scripts_of(host)->leases, reader, execution);
 }
 
 /* ---- changes of the catalog ---- */
 
 static struct plan await_leases(struct call *call)
 {
-    uint64_t left_ns = catalog_revoke(call->host, &call->host->scripts->leases);
+    uint64_t left_ns = catalog_revoke(call->host, &scripts_of(call->host)->leases);
     return left_ns == 0 ? plan_of(PLAN_PASS) : await(call, need_of(call).since_ns, left_ns);
 }
 
@@ -216,14 +217,14 @@ bool eval_revoke(struct call *call)
 
 void eval_outdate(struct call *call)
 {
-    call->host->scripts->leases.none_until_ns = 0;
-    copy_outdate(call->host->scripts->copy);
+    scripts_of(call->host)->leases.none_until_ns = 0;
+    copy_outdate(scripts_of(call->host)->copy);
 }
 
 bool eval_reads_catalog(const struct call *call)
 {
     return call->in_exec && call->view == NODE_PENDING &&
-        copy_is_outdated(call->host->scripts->copy) &&
+        copy_is_outdated(scripts_of(call->host)->copy) &&
         (call->range == CATALOG_RANGE || node_alone(call->node));
 }
 
@@ -253,7 +254,7 @@ static bool compiles(const struct call *call, struct bytes text)
 
 static struct plan add_text(struct call *call, struct bytes text, bool loaded)
 {
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     struct copy_need need = need_of(call);
     struct bytes known;
     struct sha sha;
@@ -274,8 +275,8 @@ static struct plan take_command(struct call *call)
     if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
     if (command->kind == KIND_SCRIPT_FLUSH && !call->client->in_multi) {
-        script_forget(call->host->scripts->interpreter, SCRIPT_PLAIN);
-        copy_forget_scripts(call->host->scripts->copy);
+        script_forget(scripts_of(call->host)->interpreter, SCRIPT_PLAIN);
+        copy_forget_scripts(scripts_of(call->host)->copy);
     }
     if (command->kind != KIND_SCRIPT_TEXT) return plan_of(PLAN_PASS);
     bool loaded = !command_has(command, COMMAND_SCRIPT);
@@ -298,7 +299,7 @@ static struct plan eval_prepare(
     struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv)
 {
     if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
-    struct scripts *scripts = call->host->scripts;
+    struct scripts *scripts = scripts_of(call->host);
     bool exec = command_has(call->command, COMMAND_EXEC);
     if (is_put_off(call)) return plan_of(PLAN_WAIT);
     if (!command_has(command, COMMAND_SCRIPT)) {

@@ -2,18 +2,16 @@
 
 #include "base/check.h"
 #include "cluster/call/mode.h"
-#include "cluster/call/quota.h"
+#include "cluster/call/module.h"
 #include "cluster/codec/glob.h"
 #include "cluster/node/users.h"
 #include "cluster/op/bucket_request.h"
-#include "cluster/op/changes.h"
 #include "cluster/op/execute.h"
-#include "cluster/op/fill.h"
 #include "cluster/op/key_counts.h"
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
 
-enum { WALK_BYTES = 256 << 10, ALL_BUCKETS = 0xffff, RANDOM_STEPS_MAX = 256 };
+enum { WALK_BYTES = 256 << 10, RANDOM_STEPS_MAX = 256 };
 
 static bool fail_with(struct node_execution *execution, enum err err)
 {
@@ -142,15 +140,10 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     uint32_t first = bucket == ALL_BUCKETS ? 0 : bucket;
     uint32_t end = bucket == ALL_BUCKETS ? NODE_BUCKETS_MAX : (uint32_t)bucket + 1;
     node_txn_begin(node);
-    bool all = bucket == ALL_BUCKETS, room = true;
-    if (node_level(node) >= LEVEL_PROGRAMS && bucket_has(node, bucket, MODE_LEADERS) &&
-        (all || !op_has_data(node, range, bucket)))
-        room = changes_note_flush(node, range, all ? CHANGE_ALL_BUCKETS : bucket);
-    room = room && (!all || fill_forget(host, range));
+    bool all = bucket == ALL_BUCKETS, room = modules_flushing(host, range, bucket);
     for (uint32_t id = first; id < end && room; id++) {
         if (all && !bucket_has(node, (uint16_t)id, MODE_LISTING)) continue;
-        if (op_has_data(node, range, (uint16_t)id))
-            room = fill_forget(host, range) && node_clear(node, (uint16_t)id, range);
+        if (op_has_data(node, range, (uint16_t)id)) room = node_clear(node, (uint16_t)id, range);
     }
     if (!room) {
         node_txn_abort(node);
@@ -315,7 +308,7 @@ static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_read
         return done;
     if (!answer_clear(host, bucket, execution)) return false;
     if (coordinator != NULL) coordinator->cleared(host, execution, id);
-    if (host->quotas != NULL) quota_sweep(host);
+    modules_flushed(host);
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
     return true;

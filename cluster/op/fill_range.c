@@ -384,7 +384,7 @@ static bool go_on_from(const struct filling *filling)
     struct op_host *host = filling->host;
     return filling->epoch == 0 ||
         (op_own(host) != NULL &&
-            own_raise_epochs(host->own, filling->execution->range, filling->epoch) == OK);
+            own_raise_epochs(own_of(host), filling->execution->range, filling->epoch) == OK);
 }
 
 /* It does not go on with what it has put here before. A beginning that merely comes twice does. */
@@ -485,4 +485,12 @@ static bool fill_execute(
     return true;
 }
 
-struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute}};
+/* A flush that removes keys makes the range forget its restore. */
+static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    return (bucket != ALL_BUCKETS && !op_has_data(host->node, range, bucket)) ||
+        fill_forget(host, range);
+}
+
+struct module restore_module = {
+    .requests = {[FORWARD_FILL] = fill_execute}, .flushing = on_flushing};

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/call/mode.h"
+#include "cluster/op/leaderless.h"
 
 enum { IN_FLIGHT_MAX = 256 };
 
@@ -85,7 +86,7 @@ static bool start(struct fill_record *record, enum leaderless_kind kind)
         .ctx = record,
         .change = change,
         .adds = record->gossips && record->value.flags == TYPE_RECORD};
-    return leaderless_start(record->records->host->leaderless, &record->request, kind,
+    return leaderless_start(leaderless_of(record->records->host), &record->request, kind,
                record->bucket, record->key) == OK;
 }
 
@@ -175,7 +176,7 @@ void fill_records_free(struct fill_records *records)
 {
     for (size_t i = 0; i < records->all.count; i++) {
         struct fill_record *record = records->all.at[i];
-        if (i < records->next) leaderless_cancel(records->host->leaderless, &record->request);
+        if (i < records->next) leaderless_cancel(leaderless_of(records->host), &record->request);
         buffer_deinit(&record->request.record);
         free(record);
     }

@@ -13,10 +13,9 @@
 /* A command or transaction that another node runs for a blocked client. */
 struct forwarded {
     struct waiter waiter;
-    struct node_request request;
+    struct rpc rpc;
     enum forward_kind kind;
     size_t kind_at; /* in the body: a signature may be before it */
-    bool active;
     bool writes;
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
     uint32_t generation; /* of the numbers of buckets in the body */
@@ -156,27 +155,25 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
     }
 }
 
-static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+static void on_done(void *ctx, struct rpc_reply *result);
 
 /* Sends the body to the leader of a range. */
 static enum err send(struct forwarded *forwarded, uint16_t range)
 {
-    const struct op_client *client = forwarded->waiter.client;
-    struct node *node = client->host->node;
-    struct buffer *body = &forwarded->body;
-    ASSERT(!forwarded->active && range != 0);
-    if (body->failed) return ERR_NOMEM;
-    forwarded->request = (struct node_request){.done = on_done,
-        .ctx = forwarded,
-        .read_only = !forwarded->writes,
-        .once = forwarded->writes && forwarded->kind != FORWARD_KEY,
+    struct buffer *body = &forwarded->body, copy = {0};
+    const struct node *node = forwarded->waiter.host->node;
+    struct rpc_options options = {.range = range,
+        .retry = forwarded->kind == FORWARD_KEY ? RPC_NO_RETRY : RPC_DEDUPLICATED,
+        .done = on_done,
         .generations_old = node_bucket_generation(node) - forwarded->generation};
+    ASSERT(range != 0);
+    if (!forwarded->writes) options.retry = RPC_IDEMPOTENT;
     /* the body of a new key may have to be sent again */
-    TRY(forwarded->kind == FORWARD_NEW_KEY
-            ? node_request_start(node, &forwarded->request, range, buffer_view(body))
-            : node_request_adopt(node, &forwarded->request, range, body));
-    forwarded->active = true;
-    return OK;
+    if (forwarded->kind == FORWARD_NEW_KEY && !body->failed) {
+        (void)!buffer_append(&copy, body->at, body->size); /* copy.failed */
+        body = &copy;
+    }
+    return waiter_rpc(&forwarded->waiter, &forwarded->rpc, options, body);
 }
 
 /* The key is not new: the command goes to this node's own vertex. False: no memory. */
@@ -232,32 +229,30 @@ static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
     enum err err = send(forwarded, forwarded->range);
     if (err == OK) return true;
     const char *text;
-    enum answer_error error = forward_start_error(err, &text);
+    enum answer_error error = rpc_start_error(err, &text);
     struct answer_failure failure = answer_failure_of(error, text);
     forget(forwarded, error);
     waiter_fail(&forwarded->waiter, &failure);
     return true;
 }
 
-static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_done(void *ctx, struct rpc_reply *result)
 {
-    struct forwarded *forwarded = request->ctx;
-    ASSERT(forwarded->active && forwarded->waiter.client->blocked);
-    forwarded->active = false;
+    struct forwarded *forwarded = ctx;
+    bool replied = result->outcome == NODE_REPLIED;
+    struct bytes reply = result->reader.rest;
+    ASSERT(forwarded->waiter.client->blocked);
     if (forwarded->writes) op_client_writes(forwarded->waiter.client);
-    bool known = forwarded->kind == FORWARD_NEW_KEY && outcome == NODE_REPLIED && reply.size == 0;
+    bool known = forwarded->kind == FORWARD_NEW_KEY && replied && reply.size == 0;
     if (known && send_to_vertex(forwarded)) return;
-    if (forwarded->kind == FORWARD_WATCH && outcome == NODE_REPLIED &&
-        watch_goes_on(forwarded, reply))
-        return;
+    if (forwarded->kind == FORWARD_WATCH && replied && watch_goes_on(forwarded, reply)) return;
     struct answer answer = waiter_call(&forwarded->waiter).answer;
-    if (outcome == NODE_REPLIED) {
+    if (replied) {
         on_reply(forwarded, &answer, reply);
     } else {
-        const char *text;
-        enum answer_error error = forward_outcome_error(outcome, forwarded->writes, &text);
-        forget(forwarded, error);
-        answer_error(&answer, error, "%s", text);
+        const struct answer_failure *failure = rpc_failure(result);
+        forget(forwarded, failure->error);
+        answer_error(&answer, failure->error, "%s", failure->text);
     }
     waiter_finish(&forwarded->waiter);
 }
@@ -265,7 +260,6 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
 static void forwarded_end(struct waiter *waiter)
 {
     struct forwarded *forwarded = (struct forwarded *)waiter;
-    if (forwarded->active) node_request_cancel(waiter->host->node, &forwarded->request);
     buffer_deinit(&forwarded->body);
     slices_deinit(&forwarded->keys);
 }
@@ -273,7 +267,7 @@ static void forwarded_end(struct waiter *waiter)
 static size_t forwarded_bytes(const struct waiter *waiter)
 {
     const struct forwarded *forwarded = (const struct forwarded *)waiter;
-    return sizeof *forwarded + forwarded->body.capacity + forwarded->request.body.capacity +
+    return sizeof *forwarded + forwarded->body.capacity + forwarded->rpc.request.body.capacity +
         forwarded->keys.bytes;
 }
 
@@ -324,7 +318,7 @@ static void start(struct call *call, struct forwarded *forwarded)
     call->client->blocked = err == OK;
     if (err == OK) return;
     const char *text;
-    enum answer_error error = forward_start_error(err, &text);
+    enum answer_error error = rpc_start_error(err, &text);
     forget(forwarded, error);
     waiter_end(&forwarded->waiter);
     answer_here(call, error, text);

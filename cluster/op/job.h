@@ -4,6 +4,7 @@
 #include "cluster/acl/acl.h"
 #include "cluster/call/collections.h"
 #include "cluster/call/hooks.h"
+#include "cluster/call/module.h"
 #include "cluster/call/score.h"
 #include "cluster/codec/wire.h"
 #include "cluster/jobs/program.h"
@@ -122,6 +123,16 @@ void job_ready(struct op_host *host, uint16_t range);
 /* How many there are. */
 uint32_t job_queue_length(const struct op_host *host);
 extern struct module job_module;
+
+/* What the module keeps in a host. */
+struct job_host {
+    struct job_queue *queue; /* NULL: no job has waited yet */
+    uint64_t runs, runs_on_copies; /* where the keys are led, and elsewhere */
+};
+static inline struct job_host *job_host(const struct op_host *host)
+{
+    return &MODULE_STATE(host, job_module, struct job_host);
+}
 
 /* ---- what others ask (cluster/op/job_ask.c) ---- */
 

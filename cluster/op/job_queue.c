@@ -4,7 +4,6 @@
 
 #include "base/check.h"
 #include "base/ring.h"
-#include "cluster/call/module.h"
 #include "cluster/op/job.h"
 #include "cluster/op/once.h"
 
@@ -44,26 +43,27 @@ struct job_queue {
 static struct job_queue *queue_of(struct op_host *host)
 {
     uint32_t count = node_ranges(host->node) + 1;
-    if (host->jobs != NULL) return host->jobs;
-    host->jobs = calloc(1, sizeof *host->jobs + count * sizeof host->jobs->ranges[0]);
-    if (host->jobs != NULL) host->jobs->range_count = count;
-    return host->jobs;
+    struct job_queue *queue = job_host(host)->queue;
+    if (queue != NULL) return queue;
+    queue = job_host(host)->queue = calloc(1, sizeof *queue + count * sizeof queue->ranges[0]);
+    if (queue != NULL) queue->range_count = count;
+    return queue;
 }
 
 static void job_close(struct op_host *host)
 {
-    struct job_queue *queue = host->jobs;
+    struct job_queue *queue = job_host(host)->queue;
     if (queue == NULL) return;
     for (uint32_t i = 0; i < queue->range_count; i++)
         free(queue->ranges[i].submitted.at);
     free(queue->ready.at);
     free(queue);
-    host->jobs = NULL;
+    job_host(host)->queue = NULL;
 }
 
 uint32_t job_queue_length(const struct op_host *host)
 {
-    const struct job_queue *queue = host->jobs;
+    const struct job_queue *queue = job_host(host)->queue;
     uint64_t length = 0;
     for (size_t i = 0; queue != NULL && i < queue->ready.count; i++) {
         length +=
@@ -75,8 +75,8 @@ uint32_t job_queue_length(const struct op_host *host)
 /* What is known of the range in its present term. */
 static struct job_range *range_of(struct op_host *host, uint16_t range)
 {
-    struct job_range *known = &host->jobs->ranges[range];
-    ASSERT(range < host->jobs->range_count);
+    struct job_range *known = &job_host(host)->queue->ranges[range];
+    ASSERT(range < job_host(host)->queue->range_count);
     uint64_t term = node_term(host->node, range);
     if (known->term == term) return known;
     known->term = term;
@@ -90,7 +90,7 @@ static struct job_range *range_of(struct op_host *host, uint16_t range)
 /* False: no memory. */
 static bool make_ready(struct op_host *host, uint16_t range, struct job_range *known)
 {
-    uint16_t *place = known->ready ? NULL : RING_ADD(&host->jobs->ready);
+    uint16_t *place = known->ready ? NULL : RING_ADD(&job_host(host)->queue->ready);
     if (place != NULL) *place = range;
     known->ready = known->ready || place != NULL;
     host->wake(host->ctx);
@@ -229,7 +229,7 @@ static enum step run_next(struct op_host *host, uint16_t range)
 
 static void job_turn(struct op_host *host)
 {
-    struct job_queue *queue = host->jobs;
+    struct job_queue *queue = job_host(host)->queue;
     size_t later = 0; /* ranges, one behind the other, that cannot go on now */
     if (queue == NULL || queue->ready.count == 0) return;
     uint64_t until_ns = op_clock_ns(host) + TURN_NS;

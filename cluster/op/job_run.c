@@ -309,7 +309,8 @@ static void count(const struct call *call, const struct job_work *work)
 {
     bool led =
         work->input.key_count == 0 || node_serves(call->node, range_of(call, work->input.keys[0]));
-    *(led ? &call->host->jobs_run : &call->host->jobs_run_on_copies) += 1;
+    struct job_host *jobs = job_host(call->host);
+    *(led ? &jobs->runs : &jobs->runs_on_copies) += 1;
 }
 
 bool job_prefers_copy(const struct call *call)

@@ -16,7 +16,6 @@ enum {
     BYTES_PER_KEY = 1024, /* of values, which cost as much of the budget as a key */
     SLICE_KEYS = 256,
     HURRIED_NS = 2000000,
-    ALL_BUCKETS = 0xffff,
 };
 #define SECOND_NS UINT64_C(1000000000)
 #define ASK_FOR_NS (SECOND_NS / 4)

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "cluster/call/hooks.h"
-#include "cluster/call/messages.h"
+#include "cluster/call/module.h"
 #include "cluster/op/bucket_request.h"
 #include "cluster/op/scatter.h"
 
@@ -18,7 +18,7 @@
  * For a client that may not see all keys, COUNT counts those that are answered, and a page ends behind one of them. So
  * neither its length nor its cursor depends on the others. */
 
-enum { KEYS_PAGE = 10000, SCAN_PAGE_MIN = 2, SCAN_RANGES_MAX = 64, ALL_BUCKETS = 0xffff };
+enum { KEYS_PAGE = 10000, SCAN_PAGE_MIN = 2, SCAN_RANGES_MAX = 64 };
 
 /* Of a long pattern: the command's own, that in its one request, and that where the request is evaluated. */
 enum { PATTERN_COPIES = 3 };
@@ -401,7 +401,6 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .first = first,
         .last = last,
         .writes = command->work == WORK_CLEAR,
-        .once = command->work == WORK_CLEAR,
         .begins =
             command->work == WORK_CLEAR && mode_any_leaderless(command->waiter.host->node) != NULL,
         .mode = mode_of(command->waiter.host->node, command->bucket),

@@ -35,7 +35,7 @@ static void command_end(struct waiter *waiter)
 {
     struct leaderless_command *command = (struct leaderless_command *)waiter;
     for (uint32_t i = 0; i < command->staged.count && command->running > 0; i++)
-        leaderless_cancel(waiter->host->leaderless, &command->keys[i].request);
+        leaderless_cancel(leaderless_of(waiter->host), &command->keys[i].request);
     staged_deinit(&command->staged);
     buffer_deinit(&command->answer);
 }
@@ -87,7 +87,7 @@ static void answer_failure(struct leaderless_command *command)
     struct answer answer = begin_answer(command);
     const char *text;
     bool partly = command->writing && command->failed < command->staged.count;
-    enum answer_error error = forward_outcome_error(command->outcome, command->writing, &text);
+    enum answer_error error = rpc_outcome_error(command->outcome, command->writing, &text);
     if (command->disk_full && command->outcome != NODE_UNKNOWN)
         error = command_refusal(ERR_FULL, &text);
     if (partly)
@@ -145,7 +145,7 @@ static bool start_some(struct leaderless_command *command)
         key->request.change = change;
         key->request.adds = key->change.make != NULL;
         enum err err = leaderless_start(
-            host->leaderless, &key->request, kind_of(command, key), command->bucket, key->key);
+            leaderless_of(host), &key->request, kind_of(command, key), command->bucket, key->key);
         if (err == OK) {
             command->running++;
         } else {

@@ -2,6 +2,7 @@
 #define CLUSTER_OP_LEADERLESS_H
 
 #include "cluster/call/mode.h"
+#include "cluster/call/module.h"
 #include "cluster/leaderless/leaderless.h"
 
 /* Commands in buckets of mode quorum and gossip, where a key has no leader that could run them.
@@ -20,6 +21,13 @@ enum answer_error leaderless_command_start(struct call *call, const char **text_
 bool leaderless_command_joins(const struct call *call);
 
 extern struct module leaderless_module;
+/* Returns the node's state of buckets without leaders; NULL: op_leaderless() was not called yet. */
+static inline struct leaderless *leaderless_of(const struct op_host *host)
+{
+    return MODULE_STATE(host, leaderless_module, struct leaderless *);
+}
+/* The same, but makes the state if there is none. NULL: no memory. */
+struct leaderless *op_leaderless(struct op_host *host);
 
 /* ---- cluster/op/clear.c: clear() and cleared() of struct mode_coordinator, and the module that drives them ---- */
 

@@ -4,45 +4,56 @@
 
 /* Passes the node's events to cluster/leaderless, the core of the modes quorum and gossip. */
 
+struct leaderless *op_leaderless(struct op_host *host)
+{
+    uint32_t after_ms =
+        host->forget_after_ms == 0 ? LEADERLESS_FORGET_AFTER_MS : host->forget_after_ms;
+    if (leaderless_of(host) == NULL)
+        MODULE_STATE(host, leaderless_module, struct leaderless *) =
+            leaderless_new(host->node, after_ms);
+    return leaderless_of(host);
+}
+
 static void on_turn(struct op_host *host)
 {
-    if (op_leaderless(host) != NULL) leaderless_turn(host->leaderless, host->turn_ns(host->ctx));
+    if (op_leaderless(host) != NULL) leaderless_turn(leaderless_of(host), host->turn_ns(host->ctx));
 }
 
 static void on_tickets(struct op_host *host)
 {
-    if (host->leaderless != NULL && leaderless_tickets(host->leaderless)) host->wake(host->ctx);
+    if (leaderless_of(host) != NULL && leaderless_tickets(leaderless_of(host)))
+        host->wake(host->ctx);
 }
 
 static void on_ending(struct op_host *host)
 {
-    if (host->leaderless != NULL) leaderless_ending(host->leaderless);
+    if (leaderless_of(host) != NULL) leaderless_ending(leaderless_of(host));
 }
 
 static void on_close(struct op_host *host)
 {
-    leaderless_free(host->leaderless);
-    host->leaderless = NULL;
+    leaderless_free(leaderless_of(host));
+    MODULE_STATE(host, leaderless_module, struct leaderless *) = NULL;
 }
 
 static void on_message(struct op_host *host, uint16_t from, struct bytes message)
 {
-    if (op_leaderless(host) != NULL) leaderless_told(host->leaderless, from, message);
+    if (op_leaderless(host) != NULL) leaderless_told(leaderless_of(host), from, message);
 }
 
 static bool has_spread(const struct op_host *host)
 {
-    return host->leaderless == NULL || leaderless_has_spread(host->leaderless);
+    return leaderless_of(host) == NULL || leaderless_has_spread(leaderless_of(host));
 }
 
 static bool is_settled(struct op_host *host, uint16_t range)
 {
-    return op_leaderless(host) != NULL && leaderless_settled(host->leaderless, range);
+    return op_leaderless(host) != NULL && leaderless_settled(leaderless_of(host), range);
 }
 
 static bool has_gathered(struct op_host *host, uint16_t range, uint64_t backup)
 {
-    return op_leaderless(host) != NULL && leaderless_gathered(host->leaderless, range, backup);
+    return op_leaderless(host) != NULL && leaderless_gathered(leaderless_of(host), range, backup);
 }
 
 struct module leaderless_module = {.turn = on_turn,

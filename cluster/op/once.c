@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/wait.h"
 #include "cluster/codec/versioned_v1.h"
 #include "cluster/node/quota.h"
-#include "cluster/op/rights.h"
 
 /* Exactly-once writes: DURAMEN.ONCE client sequence command ...
  *
@@ -136,12 +136,10 @@ static struct bytes record_key(
     const struct call *call, uint16_t range, struct bytes client, uint8_t at[KEY_SIZE_MAX])
 {
     bool versioned = client_is_versioned(call->client);
-    struct bytes owner = rights_owner(call->client);
-    if (owner.size == 0)
+    uint8_t scoped[SCOPED_ID_SIZE];
+    if (call->client->user == NULL || !exec_hooks.scope_id(call->client, client, scoped))
         return bytes_of(at, once_key(call->host, range, versioned ? 'h' : 'r', client, at));
-    struct acl_digest both[] = {acl_digest_of(owner), acl_digest_of(client)};
-    struct acl_digest digest = acl_digest_of(bytes_of(both, sizeof both));
-    client = bytes_of(digest.at, sizeof digest.at);
+    client = bytes_of(scoped, sizeof scoped);
     return bytes_of(at, once_key(call->host, range, versioned ? 'H' : 'R', client, at));
 }
 

@@ -268,13 +268,13 @@ static void lease_release(struct op_host *host, const struct key_lease *lease, u
 {
     struct own_object object = object_of(lease);
     ASSERT(lease->bucket >= NODE_BUCKETS_NUMBERED);
-    own_used(host->own, range, &object);
+    own_used(own_of(host), range, &object);
 }
 
 static bool lease_exists(struct op_host *host, const struct key_lease *lease)
 {
     struct own_object object = object_of(lease);
-    return op_own(host) == NULL || own_is_known(host->own, &object);
+    return op_own(host) == NULL || own_is_known(own_of(host), &object);
 }
 
 /* ---- writing keys ---- */
@@ -287,8 +287,8 @@ static enum err own_puts(struct op_host *host, uint16_t place, uint16_t bucket, 
     struct own_object object;
     bool shared = own_object_of(bucket, key, &object) && !bytes_equal(object.tag, key);
     if (size > (shared ? OWN_SHARED_VALUE_MAX : OWN_VALUE_MAX)) return ERR_TOO_LARGE;
-    if (shared) TRY(own_note_key(host->own, place, &object, key));
-    return expires_ms == 0 ? OK : own_note_end(host->own, place, &object, expires_ms);
+    if (shared) TRY(own_note_key(own_of(host), place, &object, key));
+    return expires_ms == 0 ? OK : own_note_end(own_of(host), place, &object, expires_ms);
 }
 
 static uint8_t *put_owned(struct call *call, struct bytes key, const struct value *value)

@@ -2,6 +2,7 @@
 #define CLUSTER_OP_OWN_H
 
 #include "cluster/call/mode.h"
+#include "cluster/call/module.h"
 #include "cluster/own/own.h"
 
 /* Commands in directory buckets, whose keys are where the right to them is (cluster/own/own.h), and that right itself
@@ -43,5 +44,12 @@ bool own_verify(struct own_request *own, uint64_t epoch);
 void own_request_free(struct own_request *own);
 
 extern struct module directory_module;
+/* Returns the node's state of directory buckets; NULL: op_own() was not called yet. */
+static inline struct own *own_of(const struct op_host *host)
+{
+    return MODULE_STATE(host, directory_module, struct own *);
+}
+/* The same, but makes the state if there is none. NULL: no memory. */
+struct own *op_own(struct op_host *host);
 
 #endif

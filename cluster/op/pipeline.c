@@ -47,12 +47,11 @@ struct piece {
 };
 
 struct lane {
-    struct node_request request;
+    struct rpc rpc; /* with `sent` pieces */
     struct pipeline *pipeline;
     struct lane *next;
     struct list_link idle; /* linked at least while it has pieces, and no request under way */
     uint16_t range;
-    bool active; /* the request is under way, with `sent` pieces */
     bool batch; /* it is a FORWARD_BATCH */
     bool alone; /* the oldest piece goes by itself, in its turn, and its reply may be long */
     bool needs_user; /* some piece does, or did since the lane was last empty */
@@ -90,7 +89,7 @@ static void pipeline_end(struct waiter *waiter)
     while (pipeline->lanes != NULL) {
         struct lane *lane = pipeline->lanes;
         pipeline->lanes = lane->next;
-        if (lane->active) node_request_cancel(waiter->host->node, &lane->request);
+        rpc_cancel(&lane->rpc);
         buffer_deinit(&lane->items);
         free(lane);
     }
@@ -170,7 +169,8 @@ static bool add_piece(
     lane->needs_user =
         (lane->needs_user && lane->waiting > 0) || exec_hooks.needs_user(call->command);
     if (lane->waiting++ == 0) lane->oldest = pipeline->dropped + pipeline->pieces.count - 1;
-    if (!lane->active && !list_is_linked(&lane->idle)) list_append(&pipeline->idle, &lane->idle);
+    if (!lane->rpc.active && !list_is_linked(&lane->idle))
+        list_append(&pipeline->idle, &lane->idle);
     pipeline->argument_bytes += piece->size;
     pipeline->lane_bytes += lane->items.capacity - capacity; /* it never shrinks here */
     return !lane->items.failed;
@@ -385,7 +385,7 @@ static uint32_t sent_until_write(const struct lane *lane)
 static struct answers *error_of(struct pipeline *pipeline, enum node_outcome outcome, bool writes)
 {
     const char *text;
-    enum answer_error error = forward_outcome_error(outcome, writes, &text);
+    enum answer_error error = rpc_outcome_error(outcome, writes, &text);
     return error_answers(pipeline, error, text);
 }
 
@@ -474,18 +474,17 @@ static void take_reply(struct lane *lane, struct bytes reply)
     answers_leave(lane->pipeline, answers);
 }
 
-static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_done(void *ctx, struct rpc_reply *reply)
 {
-    struct lane *lane = request->ctx;
+    struct lane *lane = ctx;
     struct pipeline *pipeline = lane->pipeline;
-    if (!request->read_only) op_client_writes(pipeline->waiter.client);
-    ASSERT(lane->active && lane->sent > 0 && lane->sent <= lane->waiting);
-    lane->active = false;
+    if (!lane->rpc.request.read_only) op_client_writes(pipeline->waiter.client);
+    ASSERT(lane->sent > 0 && lane->sent <= lane->waiting);
     list_append(&pipeline->idle, &lane->idle);
-    if (outcome == NODE_REPLIED) {
-        take_reply(lane, reply);
+    if (reply->outcome == NODE_REPLIED) {
+        take_reply(lane, reply->reader.rest);
     } else {
-        take_failure(lane, outcome);
+        take_failure(lane, reply->outcome);
     }
     lane->sent = 0;
     /* if it closes for lack of memory, the last command may not have all its parts */
@@ -600,7 +599,7 @@ static void send_lane(struct lane *lane)
     struct buffer body = {0};
     size_t first = 0, answered = 0;
     bool writes;
-    ASSERT(!lane->active && lane->waiting > 0);
+    ASSERT(!lane->rpc.active && lane->waiting > 0);
     (void)oldest(pipeline, lane, &first);
     while (answered < first && RING_AT(&pipeline->pieces, answered)->answers != NULL)
         answered++;
@@ -620,17 +619,16 @@ static void send_lane(struct lane *lane)
         refuse(lane, answers_new(pipeline, buffer_view(&error)));
         buffer_deinit(&error);
     } else {
-        lane->request = (struct node_request){.done = on_done,
+        struct rpc_options options = {.range = lane->range,
+            .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+            .done = on_done,
             .ctx = lane,
-            .read_only = !writes,
-            .once = writes,
             .generations_old = node_bucket_generation(host->node) - client->generation};
-        enum err err = op_request(host, &lane->request, lane->range, &body);
-        lane->active = err == OK;
+        enum err err = rpc_start(&lane->rpc, host, options, &body);
         lane->sent_ns = host->turn_ns(host->ctx);
         if (err != OK) {
             const char *text;
-            enum answer_error error = forward_start_error(err, &text);
+            enum answer_error error = rpc_start_error(err, &text);
             refuse(lane, error_answers(pipeline, error, text));
         }
     }
@@ -643,7 +641,7 @@ static void send_waiting(struct pipeline *pipeline)
     if (pipeline->pieces.count == 0 || client_is_crowded(pipeline->waiter.client)) return;
     LIST_EACH (&pipeline->idle, struct lane, idle, lane) {
         if (lane->waiting > 0) send_lane(lane);
-        if (lane->active || lane->waiting == 0) list_remove(&lane->idle);
+        if (lane->rpc.active || lane->waiting == 0) list_remove(&lane->idle);
     }
 }
 

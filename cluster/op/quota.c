@@ -235,4 +235,5 @@ struct module quota_module = {.turn = quota_turn,
     .requests = {[FORWARD_QUOTA] = quota_execute},
     .message = quota_told,
     .message_first = QUOTA_WORD,
-    .message_last = QUOTA_WORD};
+    .message_last = QUOTA_WORD,
+    .flushed = quota_sweep};

@@ -259,10 +259,31 @@ bool rights_demand(const struct op_client *client, const struct attempt *attempt
     return false;
 }
 
+bool rights_recheck(const struct call *call, struct answer_failure *failure_out)
+{
+    struct attempt attempt = {.command = call->command,
+        .argc = call->argc,
+        .argv = call->argv,
+        .bucket = sight_bucket(call->node, call->bucket)};
+    if (call->command == NULL) return client_may_all(call->client);
+    return rights_demand(call->client, &attempt, failure_out);
+}
+
 struct bytes rights_owner(const struct op_client *client)
 {
     bool is_named = client->user != NULL && strcmp(client->user->name, ACL_DEFAULT_NAME) != 0;
     return bytes_of_text(is_named ? client->user->owner : "");
+}
+
+bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE])
+{
+    _Static_assert((int)SCOPED_ID_SIZE == ACL_DIGEST_SIZE, "an id is scoped with one digest");
+    struct bytes owner = rights_owner(client);
+    if (owner.size == 0) return false;
+    struct acl_digest both[] = {acl_digest_of(owner), acl_digest_of(id)};
+    struct acl_digest digest = acl_digest_of(bytes_of(both, sizeof both));
+    memcpy(out, digest.at, sizeof digest.at);
+    return true;
 }
 
 /* ---- refusals, in the words of Redis 7.0 as far as it has them ---- */

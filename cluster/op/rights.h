@@ -1,7 +1,7 @@
 #ifndef CLUSTER_OP_RIGHTS_H
 #define CLUSTER_OP_RIGHTS_H
 
-#include "cluster/call/plan.h"
+#include "cluster/call/hooks.h"
 #include "cluster/call/sight.h"
 #include "cluster/codec/wire.h"
 
@@ -86,6 +86,9 @@ void rights_switch_user(struct op_client *client, struct user *user);
 
 /* The name under which a client's things are kept apart from those of others; empty for `default`, and for none. */
 struct bytes rights_owner(const struct op_client *client);
+/* As may_keep_waiting() and scope_id() of struct exec_hooks. */
+bool rights_recheck(const struct call *call, struct answer_failure *failure_out);
+bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
 
 /* ---- to other nodes (cluster/op/rights_wire.c) ---- */
 
@@ -101,7 +104,5 @@ void rights_put_user(struct buffer *body, const struct op_client *client);
  * be older or newer. The caller releases client->user. ERR_INVALID, ERR_NOMEM. */
 enum err rights_get_user(struct codec_reader *reader, struct op_client *client,
     char address_out[CLIENT_PLACE_MAX]) MUST_CHECK;
-/* Takes a FORWARD_AS_USER off the front of a body, and returns it; nothing, if there is none. */
-struct bytes rights_skip_user(struct bytes *body);
 
 #endif

@@ -54,15 +54,3 @@ enum err rights_get_user(
     client->address = address_out;
     return OK;
 }
-
-struct bytes rights_skip_user(struct bytes *body)
-{
-    enum { TEXTS = 3 };
-    struct codec_reader reader = {.rest = *body};
-    if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
-    for (int i = 0; i < TEXTS; i++)
-        (void)codec_get_text(&reader);
-    struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
-    *body = reader.rest;
-    return user;
-}

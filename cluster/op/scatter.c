@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply);
+static void on_reply(void *ctx, struct rpc_reply *reply);
 
 /* `text` NULL: nobody has said why. */
 static void note_failure(
@@ -26,18 +26,17 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
 {
     struct op_host *host = scatter->host;
     struct buffer body = {0};
-    ASSERT(!slot->active && slot->range >= scatter->first && slot->range <= scatter->last);
+    ASSERT(slot->range >= scatter->first && slot->range <= scatter->last);
     scatter->ask(scatter, slot, &body);
-    slot->request = (struct node_request){.done = on_reply,
+    struct rpc_options options = {.range = slot->range,
+        .retry = scatter->writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+        .done = on_reply,
         .ctx = slot,
-        .read_only = !scatter->writes,
-        .once = scatter->once,
         .copy = reads_own_copy(scatter, slot->range),
         .generations_old = node_bucket_generation(host->node) - scatter->generation};
-    enum err err = op_request(host, &slot->request, slot->range, &body);
-    slot->active = err == OK;
-    if (slot->active) scatter->running++;
-    return err;
+    TRY(rpc_start(&slot->rpc, host, options, &body));
+    scatter->running++;
+    return OK;
 }
 
 /* The slot's next range; false: there is none, or it could not be asked. */
@@ -97,19 +96,18 @@ static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struc
     }
 }
 
-static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+static void on_reply(void *ctx, struct rpc_reply *reply)
 {
-    struct scatter_slot *slot = request->ctx;
+    struct scatter_slot *slot = ctx;
     struct scatter *scatter = slot->scatter;
-    ASSERT(slot->active && scatter->running > 0);
-    slot->active = false;
+    ASSERT(scatter->running > 0);
     scatter->running--;
-    if (outcome != NODE_REPLIED) {
-        note_failure(scatter, outcome, ANSWER_SOUND, NULL);
+    if (reply->outcome != NODE_REPLIED) {
+        note_failure(scatter, reply->outcome, ANSWER_SOUND, NULL);
     } else if (!scatter->failed || scatter->writes) {
-        take_reply(scatter, slot, reply);
+        take_reply(scatter, slot, reply->reader.rest);
     }
-    if (!slot->active) (void)ask_next(scatter, slot);
+    if (!slot->rpc.active) (void)ask_next(scatter, slot);
     if (scatter->running > 0) return;
     free_slots(scatter);
     scatter->done(scatter, verdict(scatter));
@@ -141,9 +139,7 @@ enum err scatter_start(struct scatter *scatter)
 void scatter_cancel(struct scatter *scatter)
 {
     for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
-        struct scatter_slot *slot = &scatter->slots[i];
-        if (slot->active) node_request_cancel(scatter->host->node, &slot->request);
-        slot->active = false;
+        rpc_cancel(&scatter->slots[i].rpc);
     }
     scatter->running = 0;
     free_slots(scatter);

@@ -2,6 +2,7 @@
 #define CLUSTER_OP_SCATTER_H
 
 #include "cluster/call/mode.h"
+#include "cluster/call/rpc.h"
 #include "cluster/codec/wire.h"
 
 /* What concerns all ranges of a cluster: each is asked where it is led, a number of them at a time, and the
@@ -13,10 +14,9 @@ enum { SCATTER_SLOTS = 32, SCATTER_REPEATED_MAX = 256 << 10 };
 struct scatter;
 
 struct scatter_slot {
-    struct node_request request;
+    struct rpc rpc;
     struct scatter *scatter;
     uint16_t range;
-    bool active;
     struct buffer place; /* the owner's: where the range goes on */
 };
 
@@ -24,8 +24,7 @@ struct scatter_slot {
 struct scatter {
     struct op_host *host;
     uint16_t first, last; /* ranges */
-    bool writes;
-    bool once; /* as node_request has it */
+    bool writes; /* each range runs its request once */
     bool begins; /* who has not done it may have done a part */
     /* Of the bucket, or NULL. With MODE_MERGES a read asks this node's own replicas, once they have caught up. */
     const struct mode *mode;

@@ -37,6 +37,12 @@ struct tail {
     struct followed ranges[]; /* by range - 1 */
 };
 
+/* NULL: nobody reads changes. */
+static struct tail *tail_of(const struct op_host *host)
+{
+    return MODULE_STATE(host, changefeed_module, struct tail *);
+}
+
 static uint64_t now_of(const struct tail *tail)
 {
     return tail->host->turn_ns(tail->host->ctx);
@@ -188,7 +194,7 @@ static void take_own(struct tail *tail, struct followed *followed)
 /* Takes what has been applied in the ranges that are led here. */
 static void tail_take_own(struct op_host *host)
 {
-    struct tail *tail = host->tail;
+    struct tail *tail = tail_of(host);
     if (tail == NULL) return;
     for (uint16_t range = 1; range <= tail->count; range++) {
         struct followed *followed = &tail->ranges[range - 1];
@@ -217,7 +223,7 @@ static void tail_close(struct op_host *host);
 
 static void tail_turn(struct op_host *host)
 {
-    struct tail *tail = host->tail;
+    struct tail *tail = tail_of(host);
     if (tail == NULL) return;
     uint64_t now_ns = now_of(tail);
     bool stalled = false;
@@ -246,7 +252,7 @@ static void tail_turn(struct op_host *host)
 
 bool tail_join(struct op_host *host, struct tail_reader *reader)
 {
-    struct tail *tail = host->tail;
+    struct tail *tail = tail_of(host);
     if (tail == NULL) {
         uint16_t count = (uint16_t)node_ranges(host->node);
         tail = calloc(1, sizeof *tail + count * sizeof *tail->ranges);
@@ -254,7 +260,7 @@ bool tail_join(struct op_host *host, struct tail_reader *reader)
         *tail = (struct tail){.host = host, .count = count, .unknown = count};
         for (uint32_t i = 0; i < count; i++)
             tail->ranges[i].heard_ns = now_of(tail);
-        host->tail = tail;
+        MODULE_STATE(host, changefeed_module, struct tail *) = tail;
         tail_take_own(host);
         host->wake(host->ctx);
     }
@@ -270,17 +276,17 @@ void tail_leave(struct tail_reader *reader)
 
 bool tail_is_complete(const struct op_host *host)
 {
-    return host->tail->unknown == 0;
+    return tail_of(host)->unknown == 0;
 }
 
 uint64_t tail_oldest(const struct op_host *host)
 {
-    return host->tail->oldest;
+    return tail_of(host)->oldest;
 }
 
 const struct batch *tail_batch(const struct op_host *host, uint64_t number)
 {
-    const struct tail *tail = host->tail;
+    const struct tail *tail = tail_of(host);
     ASSERT(number >= tail->oldest);
     if (number - tail->oldest >= tail->batches.count) return NULL;
     return *RING_AT(&tail->batches, number - tail->oldest);
@@ -288,7 +294,7 @@ const struct batch *tail_batch(const struct op_host *host, uint64_t number)
 
 struct tail_span tail_span(const struct op_host *host, uint16_t range)
 {
-    const struct tail *tail = host->tail;
+    const struct tail *tail = tail_of(host);
     const struct followed *followed = &tail->ranges[range - 1];
     return (struct tail_span){.from = followed->kept,
         .to = followed->next.index != 0 ? followed->next : followed->kept,
@@ -297,7 +303,7 @@ struct tail_span tail_span(const struct op_host *host, uint16_t range)
 
 static void tail_close(struct op_host *host)
 {
-    struct tail *tail = host->tail;
+    struct tail *tail = tail_of(host);
     if (tail == NULL) return;
     LIST_EACH (&tail->readers, struct tail_reader, link, reader)
         tail_leave(reader);
@@ -309,10 +315,11 @@ static void tail_close(struct op_host *host)
     free(tail->batches.at);
     buffer_deinit(&tail->reply);
     free(tail);
-    host->tail = NULL;
+    MODULE_STATE(host, changefeed_module, struct tail *) = NULL;
 }
 
 struct module changefeed_module = {.turn = tail_turn,
     .tickets = tail_take_own,
     .close = tail_close,
-    .requests = {[FORWARD_CHANGES] = changes_execute}};
+    .requests = {[FORWARD_CHANGES] = changes_execute},
+    .flushing = changes_note_flush};

@@ -11,8 +11,8 @@ typedef void module_event(struct op_host *host);
 
 static struct {
     uint8_t count;
-    const struct module *all[MODULES_MAX]; /* in the order of closing */
-    uint8_t close_ranks[MODULES_MAX];
+    const struct module *all[MODULES_MAX];
+    uint8_t close_ranks[MODULES_MAX]; /* of `all` */
     /* The events of every turn have NULL-terminated lists of their own, so that a module without them costs nothing. */
     module_event *turn[MODULES_MAX], *tickets[MODULES_MAX], *ending[MODULES_MAX];
     module_request *by_request[FORWARD_KIND_LAST + 1];
@@ -48,18 +48,13 @@ static void claim_numbers(const struct module *module)
 void module_register(struct module *module, uint8_t close_rank)
 {
     if (module->slot != 0) return;
-    ASSERT(table.count + 1 < MODULES_MAX);
+    ASSERT(table.count + 1 < MODULES_MAX && close_rank < MODULES_MAX);
     claim_numbers(module);
     add_event(table.turn, module->turn);
     add_event(table.tickets, module->tickets);
     add_event(table.ending, module->ending);
-    uint8_t at = table.count;
-    for (; at > 0 && table.close_ranks[at - 1] > close_rank; at--) {
-        table.all[at] = table.all[at - 1];
-        table.close_ranks[at] = table.close_ranks[at - 1];
-    }
-    table.all[at] = module;
-    table.close_ranks[at] = close_rank;
+    table.all[table.count] = module;
+    table.close_ranks[table.count] = close_rank;
     module->slot = ++table.count;
 }
 
@@ -115,6 +110,22 @@ void op_told(struct op_host *host, uint16_t from, struct bytes message)
     if (module != NULL) module->message(host, from, message);
 }
 
+bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->flushing != NULL && !module->flushing(host, range, bucket)) return false;
+    }
+    return true;
+}
+
+void modules_flushed(struct op_host *host)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        if (table.all[i]->flushed != NULL) table.all[i]->flushed(host);
+    }
+}
+
 bool op_has_spread(const struct op_host *host)
 {
     for (uint8_t i = 0; i < table.count; i++) {
@@ -145,10 +156,11 @@ bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
 void op_close(struct op_host *host)
 {
     waiters_close(host);
-    for (uint8_t i = 0; i < table.count; i++) {
-        const struct module *module = table.all[i];
-        if (module->close != NULL) module->close(host);
-        ASSERT(module_state(host, module) == NULL);
+    for (int rank = 0; rank < MODULES_MAX; rank++) {
+        for (uint8_t i = 0; i < table.count; i++) {
+            if (table.close_ranks[i] == rank && table.all[i]->close != NULL)
+                table.all[i]->close(host);
+        }
     }
     ASSERT(host->waiters.count == 0);
     free(host->spare_work);

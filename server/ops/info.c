@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cluster/call/messages.h"
+#include "cluster/call/quota.h"
 #include "cluster/call/sight.h"
 #include "cluster/op/block.h"
 #include "cluster/op/eval.h"
@@ -146,7 +147,7 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("instantaneous_output_kbps", "%.2f", server->report.out_per_s / 1024);
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
     FIELD("expired_keys", "%llu", U(node_expired_count(server->node)));
-    FIELD("evicted_keys", "%llu", U(server->op.keys_evicted));
+    FIELD("evicted_keys", "%llu", U(quota_host(&server->op)->keys_evicted));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
     struct pubsub_stats pubsub = messages_stats(&server->op);

@@ -237,8 +237,8 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     script_metrics(out, &server->op);
     about(out, "jobs_total", "counter",
         "Job programs run here, as the leader of their keys or on copies.");
-    sample_of(out, "jobs_total", "place", "leader", server->op.jobs_run);
-    sample_of(out, "jobs_total", "place", "copy", server->op.jobs_run_on_copies);
+    sample_of(out, "jobs_total", "place", "leader", job_host(&server->op)->runs);
+    sample_of(out, "jobs_total", "place", "copy", job_host(&server->op)->runs_on_copies);
     gauge(out, "jobs_waiting", "Submitted jobs that this node is about to run.",
         job_queue_length(&server->op));
     counter(out, "http_requests_total", "HTTP requests begun.", counters->http_requests);

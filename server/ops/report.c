@@ -17,6 +17,7 @@
 #include "cluster/call/mode.h"
 #include "cluster/node/survey.h"
 #include "cluster/op/job.h"
+#include "cluster/op/leaderless.h"
 #include "server/ops/report_internal.h"
 #include "server/ops/tls.h"
 
@@ -205,7 +206,7 @@ const char *report_unready(struct server *server, bool for_writes)
 struct leaderless_stats report_quorum(const struct server *server)
 {
     struct leaderless_stats stats = {0};
-    if (server->op.leaderless != NULL) leaderless_stats(server->op.leaderless, &stats);
+    if (leaderless_of(&server->op) != NULL) leaderless_stats(leaderless_of(&server->op), &stats);
     return stats;
 }
 

@@ -77,7 +77,8 @@ static const char *take_classes(struct call *call, struct bytes value, bool sets
 static struct parameter classes_parameter(const struct server *server)
 {
     struct parameter parameter = {"notify-keyspace-events", .take = take_classes};
-    if (server->op.messages != NULL) classes_text(server->op.messages->classes, parameter.room);
+    const struct messages *messages = messages_of(&server->op);
+    if (messages != NULL) classes_text(messages->classes, parameter.room);
     return parameter;
 }
 
@@ -535,7 +536,7 @@ static void run_config_resetstat(struct call *call)
     memset(server->error_counts, 0, sizeof server->error_counts);
     if (server->denials != NULL) memset(server->denials->counts, 0, sizeof server->denials->counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
-    server->op.keys_evicted = 0;
+    quota_host(&server->op)->keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
         stats->calls = stats->failed = stats->rejected = stats->ns = 0;

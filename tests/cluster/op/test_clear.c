@@ -1,5 +1,6 @@
 #include <criterion/criterion.h>
 
+#include "cluster/call/module.h"
 #include "cluster/op/execute.h"
 #include "cluster/op/forward.h"
 #include "cluster/op/leaderless.h"
@@ -37,9 +38,11 @@ bool node_awaited(const struct node *node, uint64_t awaits)
     return !fixture.left;
 }
 
+struct module leaderless_module = {.slot = 1};
+
 struct leaderless *op_leaderless(struct op_host *host)
 {
-    return host->leaderless;
+    return leaderless_of(host);
 }
 
 bool leaderless_concerns(const struct node *node, uint16_t bucket)
@@ -86,8 +89,7 @@ bool execution_fail(struct node_execution *execution, enum answer_error error, c
     return true;
 }
 
-enum answer_error forward_outcome_error(
-    enum node_outcome outcome, bool writes, const char **text_out)
+enum answer_error rpc_outcome_error(enum node_outcome outcome, bool writes, const char **text_out)
 {
     (void)writes;
     *text_out = "it has failed";
@@ -114,7 +116,9 @@ static void turn(struct op_host *host)
 
 static struct op_host host_new(void)
 {
-    return (struct op_host){.leaderless = (void *)&fixture, .turn_ns = still_ns};
+    struct op_host host = {.turn_ns = still_ns};
+    MODULE_STATE(&host, leaderless_module, void *) = &fixture;
+    return host;
 }
 
 /* What comes of a request, besides enum forward_clear. */
@@ -160,7 +164,7 @@ Test(clear, a_bucket_that_has_got_its_number_meanwhile_keeps_its_keys)
     cr_assert_eq(fixture.deleted[1], 1);
     cr_assert_eq(ask(&host, true), CLEARED, "the rest of the request may have found no room");
     execution_cleared(&host, &(struct node_execution){.range = 1}, ID);
-    cr_assert_eq(host.clearings.count, 0);
+    cr_assert_eq(MODULE_STATE(&host, clear_module, struct list).count, 0);
 }
 
 Test(clear, a_former_leader_deletes_nothing_when_the_next_one_has_answered)
