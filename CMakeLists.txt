@@ -76,7 +76,8 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     cluster/replica/health cluster/replica/host cluster/replica/pending cluster/replica/ticket cluster/node/bucket
     cluster/node/numbers cluster/node/queue cluster/node/read cluster/node/serves cluster/node/slots cluster/node/together
     cluster/node/txn cluster/node/view cluster/call/call cluster/call/host cluster/call/mode cluster/call/reply cluster/call/run
-    cluster/call/table cluster/op/execute cluster/op/job_text cluster/op/job_use cluster/op/pipeline cluster/op/route
+    cluster/call/table cluster/call/cursor cluster/call/waiter cluster/op/dispatch cluster/op/execute cluster/op/locate
+    cluster/op/pipeline cluster/op/route
     cluster/command/string server/ops/buckets server/ops/clients server/ops/share server/redis/operations server/redis/session)
   list(TRANSFORM way APPEND .c)
   set_property(SOURCE ${way} DIRECTORY base storage cluster server APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)

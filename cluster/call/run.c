@@ -156,7 +156,7 @@ struct bytes client_unwrap(struct op_client *client, struct bytes written)
 }
 
 /* Raises op_host.depth; call_run() lowers it again. */
-static void run_body(struct call *call)
+static inline void run_body(struct call *call)
 {
     size_t before = answer_size(&call->answer);
     call->host->depth++;

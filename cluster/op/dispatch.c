@@ -38,7 +38,8 @@ static struct needs needs_of_exec(const struct call *call)
     return needs;
 }
 
-static struct needs needs_of(const struct call *call, const struct origin *origin)
+static inline __attribute__((always_inline)) struct needs needs_of(
+    const struct call *call, const struct origin *origin)
 {
     const struct command *command = call->command;
     if (command_has(command, COMMAND_EXEC)) return needs_of_exec(call);
@@ -294,8 +295,8 @@ static struct plan check_room(
 }
 
 /* Checks that this node has all that it needs for its own part of a plan. */
-static struct plan check_ready(struct call *call, const struct origin *origin,
-    const struct needs *needs, enum plan_action action)
+static inline __attribute__((always_inline)) struct plan check_ready(struct call *call,
+    const struct origin *origin, const struct needs *needs, enum plan_action action)
 {
     bool runs = action == PLAN_RUN || action == PLAN_RUN_STALE || action == PLAN_RUN_OR_BLOCK;
     if (!runs && action != PLAN_QUEUE && action != PLAN_SCATTER && action != PLAN_COORDINATE)
@@ -303,7 +304,9 @@ static struct plan check_ready(struct call *call, const struct origin *origin,
     if (action != PLAN_COORDINATE && call_awaits_cursor(call)) return plan_of(PLAN_WAIT);
     if (action == PLAN_QUEUE) return plan_of(PLAN_PASS);
     if (runs) {
-        PLAN_TRY(dispatch_prepare(call));
+        if (call->command->hooks != NULL ||
+            command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
+            PLAN_TRY(dispatch_prepare(call));
         PLAN_TRY(plan_wait_if((needs->flags & COMMAND_COUNTS) != 0 && !node_counted(call->node)));
         if (origin->leased != NULL) PLAN_TRY(acquire_lease(call, origin));
     }

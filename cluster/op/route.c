@@ -48,7 +48,7 @@ static void queue(struct call *call)
     call->client->door->answered(call->client, before, 0);
 }
 
-static bool run_write(struct call *call)
+static inline bool run_write(struct call *call)
 {
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
@@ -82,7 +82,7 @@ static bool run_other(struct call *call, bool stale)
     return true;
 }
 
-static bool run_here(struct call *call)
+static inline bool run_here(struct call *call)
 {
     return command_has(call->command, COMMAND_WRITE) ? run_write(call) : run_other(call, false);
 }
@@ -118,7 +118,7 @@ static void coordinate(struct call *call)
     if (error != ANSWER_SOUND) refuse(call, plan_refuse(error, text));
 }
 
-static bool carry_out(struct call *call, struct plan plan)
+static inline __attribute__((always_inline)) bool carry_out(struct call *call, struct plan plan)
 {
     size_t before = answer_size(&call->answer);
     switch (plan.action) {
@@ -169,7 +169,7 @@ static bool is_hidden(const struct call *call)
 }
 
 /* Sets call->command. If there is none, returns false and writes the error to `answer`, which may be NULL. */
-static bool resolve(struct call *call, struct answer *answer)
+static inline bool resolve(struct call *call, struct answer *answer)
 {
     call->command = command_resolve(call->argc, call->argv, answer);
     if (call->command != NULL && command_has(call->command, COMMAND_WRAPS | COMMAND_VERSIONED) &&
