@@ -1,14 +1,15 @@
 #include "base/hybrid_clock.h"
 
 #include "base/check.h"
+#include "base/units.h"
 
-enum { NS_PER_MS = 1000000, SLOWER = 100 /* by a hundredth, while ahead of the wall clock */ };
+enum { SLOWER = 100 /* by a hundredth, while ahead of the wall clock */ };
 
 static int64_t wall_ns(const struct clock *clock)
 {
     int64_t wall_ms = clock->wall_ms(clock->ctx);
     if (wall_ms < 0) return 0;
-    return (wall_ms < HYBRID_CLOCK_MAX_MS ? wall_ms : HYBRID_CLOCK_MAX_MS) * NS_PER_MS;
+    return (wall_ms < HYBRID_CLOCK_MAX_MS ? wall_ms : HYBRID_CLOCK_MAX_MS) * MILLISECOND;
 }
 
 void hybrid_clock_init(struct hybrid_clock *hybrid, const struct clock *clock)
@@ -34,11 +35,11 @@ void hybrid_clock_heard(struct hybrid_clock *hybrid, int64_t heard_ms)
 {
     if (heard_ms < 0 || heard_ms > HYBRID_CLOCK_MAX_MS) return;
     /* Not added to: what has passed since the last advance may have passed before this was said. */
-    if (heard_ms * NS_PER_MS > hybrid->heard_ns) hybrid->heard_ns = heard_ms * NS_PER_MS;
+    if (heard_ms * MILLISECOND > hybrid->heard_ns) hybrid->heard_ns = heard_ms * MILLISECOND;
 }
 
 int64_t hybrid_clock_ms(const struct hybrid_clock *hybrid)
 {
     int64_t now_ns = hybrid->now_ns > hybrid->heard_ns ? hybrid->now_ns : hybrid->heard_ns;
-    return now_ns / NS_PER_MS;
+    return now_ns / MILLISECOND;
 }

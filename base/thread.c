@@ -9,11 +9,10 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/units.h"
 
 /* Zeroed mutexes and conditions are those of the static initialisers in the C libraries of Linux, and own nothing
  * (tests/base/test_thread.c checks the former). The clock is named at each wait, so it needs no attribute. */
-
-enum { NS_PER_S = 1000000000 };
 
 static void *thread_main(void *argument)
 {
@@ -87,7 +86,7 @@ static struct timespec deadline_in(uint64_t ns)
     clock_gettime(CLOCK_MONOTONIC, &now);
     ns += (uint64_t)now.tv_nsec;
     return (struct timespec){
-        .tv_sec = now.tv_sec + (time_t)(ns / NS_PER_S), .tv_nsec = (long)(ns % NS_PER_S)};
+        .tv_sec = now.tv_sec + (time_t)(ns / SECOND), .tv_nsec = (long)(ns % SECOND)};
 }
 
 /* Returns false once the deadline has passed. */

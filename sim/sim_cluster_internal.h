@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "cluster/node/join.h"
 #include "cluster/node/node.h"
 #include "cluster/op/op.h"
@@ -18,7 +19,6 @@ enum {
     MACHINES_MAX = 10,
     RANGES_MAX = 64,
     GROUPS_MAX = RANGES_MAX + 1,
-    MILLISECOND = 1000000,
     TICK_NS = 10 * MILLISECOND,
     SLOT_SIZE = 64 * 1024,
 };

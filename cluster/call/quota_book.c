@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/call/collections.h"
 #include "cluster/node/quota.h"
 
@@ -10,8 +11,6 @@
  *   u8 QUOTA_WORD | u16 bucket | u32 generation of its number | u8 enum kind | a ledger's or an evictor's message */
 
 enum kind { KIND_LEDGER, KIND_USES };
-
-#define MS UINT64_C(1000000)
 
 enum {
     SWEEP_MS = 20,
@@ -237,9 +236,9 @@ static uint16_t evict(struct book *book)
     if (!ledger->introduced || !is_positive(ledger_excess(ledger))) return 0;
     uint16_t other = ledger_coldest(ledger, &rival);
     /* who only hears of a small excess leaves it to the writers: all that it has may be hot */
-    bool writes = now_ns(book->host) - book->grown_ns < RANKS_MS * MS;
+    bool writes = now_ns(book->host) - book->grown_ns < RANKS_MS * MILLISECOND;
     uint32_t quarters = writes || is_far_over(ledger) ? NEARLY_AS_COLD : MUCH_COLDER;
-    if (now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MS) book->stale = true;
+    if (now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MILLISECOND) book->stale = true;
     while (ledger_may_evict(ledger) && has_time(book)) {
         if (!shrink(book, hurried ? 0 : rival, quarters)) return other;
     }
@@ -400,7 +399,7 @@ static void tend(struct book *book)
     uint16_t evictor = book->evictor == NULL ? 0 : evict(book);
     if (!ledger->asking) {
         if (evictor != 0 || book->stale || ledger_wants_round(ledger)) ask(book, evictor);
-    } else if (now_ns(host) - book->asked_ns >= ASK_AGAIN_MS * MS) {
+    } else if (now_ns(host) - book->asked_ns >= ASK_AGAIN_MS * MILLISECOND) {
         ask(book, 0);
     }
     if (!book->awaited || !book_admits(book, (struct quota_amount){0})) return;
@@ -515,7 +514,7 @@ void quota_sweep(struct op_host *host)
     struct quotas *quotas = host->quotas;
     if (quotas == NULL) return;
     uint32_t buckets = node_bucket_count(host->node), first = quotas->sweep_at, begun = 0;
-    quotas->sweep_ns = now_ns(host) + SWEEP_MS * MS;
+    quotas->sweep_ns = now_ns(host) + SWEEP_MS * MILLISECOND;
     for (uint32_t i = 1; i <= buckets; i++) {
         struct book *book = quotas->books[(first + i) % buckets];
         if (book == NULL) continue;
@@ -523,7 +522,7 @@ void quota_sweep(struct op_host *host)
         uint64_t pause_ms = (uint64_t)book->ledger.leaders * ROUND_MS_EACH;
         bool due = !book->ledger.asking && begun < ROUNDS_AT_ONCE &&
             now_ns(host) - book->ledger.ended_ns >=
-                (pause_ms > ROUND_MS ? pause_ms : ROUND_MS) * MS;
+                (pause_ms > ROUND_MS ? pause_ms : ROUND_MS) * MILLISECOND;
         if (due) quotas->sweep_at = book->bucket;
         begun += due;
         book->stale = book->stale || due;
@@ -536,7 +535,7 @@ void quota_turn(struct op_host *host)
 {
     follow_table(host);
     if (now_ns(host) >= quota_host(host)->tidy_ns) {
-        quota_host(host)->tidy_ns = now_ns(host) + TIDY_MS * MS;
+        quota_host(host)->tidy_ns = now_ns(host) + TIDY_MS * MILLISECOND;
         node_use_tidy(host->node);
     }
     if (host->quotas == NULL) return;

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
+#include "base/units.h"
 #include "cluster/leaderless/internal.h"
 
 /* The time in stamps.
@@ -18,7 +19,7 @@
  * remember the stamp where this node does not, and would take an addition with an older one for removed. So the newest
  * are noted with every write, and read before another one is given. */
 
-enum { BELIEVED_MS = 10 * 1000, HEARD_MAX = 64, MILLISECOND = 1000000, DRIFT = 4096 };
+enum { BELIEVED_MS = 10 * 1000, HEARD_MAX = 64, DRIFT = 4096 };
 /* Notes of range 0. */
 enum { CORRECTION, STAMPED, STAMPED_MOST, PROMISED };
 #define BOUND_NS ((int64_t)CLOCK_BOUND_MS * MILLISECOND)

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/units.h"
 #include "cluster/call/mode.h"
 #include "cluster/call/rpc.h"
 #include "cluster/call/sight.h"
@@ -21,7 +22,6 @@
  * not come, the flush was done in part. That no event can say, and the feed is reset. */
 
 enum { LOOK_MS = 250, PAUSE_MS = 20, QUIET_MS = 2000 };
-#define MILLISECOND UINT64_C(1000000)
 
 enum stage {
     STAGE_ASKS, /* where the ranges are now */

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
 #include "cluster/op/scatter.h"
@@ -17,8 +18,7 @@ enum {
     SLICE_KEYS = 256,
     HURRIED_NS = 2000000,
 };
-#define SECOND_NS UINT64_C(1000000000)
-#define ASK_FOR_NS (SECOND_NS / 4)
+#define ASK_FOR_NS (SECOND / 4)
 
 struct scan {
     uint64_t state; /* state_of() the range when the scan began */
@@ -108,10 +108,10 @@ static bool scan(struct op_host *host, uint16_t range, struct range_counts *coun
     uint64_t asked_ns, uint64_t until_ns)
 {
     uint64_t state = state_of(host->node, range);
-    uint64_t ns_per_key = SECOND_NS * node_ranges(host->node) / KEYS_PER_SECOND;
+    uint64_t ns_per_key = (uint64_t)SECOND * node_ranges(host->node) / KEYS_PER_SECOND;
     if (counts->spent_until_ns < asked_ns) counts->spent_until_ns = asked_ns;
-    while (counts->last.state != state &&
-        counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND_NS) {
+    while (
+        counts->last.state != state && counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND) {
         if (until_ns != 0 ? op_clock_ns(host) >= until_ns : !op_in_time(host)) return false;
         if (!counts->scanning) {
             counts->running = (struct scan){.state = state};

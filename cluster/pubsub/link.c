@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/codec.h"
+#include "base/units.h"
 #include "cluster/pubsub/internal.h"
 
 /* A stream of bytes each way between two nodes, over packets that may be lost or overtaken:
@@ -28,7 +29,6 @@ enum {
     BUFFER_KEEP = 64 << 10,
     TURN_WORK = 2 << 20, /* then subscribers are sent what they have, before more is taken */
 };
-#define MILLISECOND UINT64_C(1000000)
 #define SURVEY_NS (5 * MILLISECOND)
 #define ASK_NS (50 * MILLISECOND)
 #define PATIENCE_NS (1000 * MILLISECOND)

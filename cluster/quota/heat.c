@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/units.h"
 
 /* A hash has its place in one set of slots, which is as long as a line of the processor's cache.
  *
@@ -18,7 +19,6 @@ enum {
     STEEPNESS = 10
 };
 #define TIME_MASK ((UINT64_C(1) << TIME_BITS) - 1)
-#define MINUTE_NS UINT64_C(60000000000)
 
 enum err heat_init(struct heat *heat, uint32_t keys, uint64_t seed)
 {
@@ -59,7 +59,7 @@ static uint64_t *find(const struct heat *heat, uint64_t hash)
 static struct heat_use use_of(uint64_t ticks, uint8_t frequency)
 {
     uint64_t idle_ns = (ticks < TIME_MASK ? ticks : TIME_MASK - 1) << TICK_SHIFT;
-    uint64_t minutes = idle_ns / MINUTE_NS;
+    uint64_t minutes = idle_ns / MINUTE;
     return (struct heat_use){idle_ns, minutes < frequency ? (uint8_t)(frequency - minutes) : 0};
 }
 

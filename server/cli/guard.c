@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/units.h"
 #include "server/cli/cli.h"
 
 /* Three processes: the one that was started (the caller), the guard, the command. What the command starts, and leaves
@@ -28,7 +29,6 @@
  * With a terminal the command is in the caller's group, which the terminal speaks to; else in one of its own. The guard
  * is always alone in its group, so that it gets what the caller passes on, and nothing else. */
 
-#define MS UINT64_C(1000000)
 enum {
     STOP_MS = 5000, /* that a command has to end before it is killed */
     LEAST_MS = 10,
@@ -55,7 +55,7 @@ uint64_t guard_now_ns(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 * MS + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
 }
 
 struct guard *guard_new(uint64_t ends_ns, uint64_t spare_ns)
@@ -64,7 +64,8 @@ struct guard *guard_new(uint64_t ends_ns, uint64_t spare_ns)
         mmap(NULL, sizeof *guard, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (guard == MAP_FAILED) return NULL;
     *guard = (struct guard){
-        .spare_ns = spare_ns < STOP_MS * MS ? spare_ns : STOP_MS * MS, .signals = -1};
+        .spare_ns = spare_ns < STOP_MS * MILLISECOND ? spare_ns : STOP_MS * MILLISECOND,
+        .signals = -1};
     guard->news = eventfd(0, EFD_CLOEXEC);
     atomic_store(&guard->ends_ns, ends_ns);
     return guard;
@@ -157,7 +158,7 @@ static void pause_for(const struct watch *watch)
     const struct guard *guard = watch->guard;
     uint64_t now = guard_now_ns();
     uint64_t next_ns = watch->asked ? watch->kill_ns : guard_ends_ns(guard) - guard->spare_ns;
-    uint64_t ms = next_ns > now ? (next_ns - now) / MS + 1 : LEAST_MS;
+    uint64_t ms = next_ns > now ? (next_ns - now) / MILLISECOND + 1 : LEAST_MS;
     struct pollfd fds[] = {{.fd = guard->signals, .events = POLLIN},
         {.fd = watch->caller, .events = POLLIN},
         {.fd = watch->asked ? -1 : guard->news, .events = POLLIN}};
@@ -185,7 +186,7 @@ static void ask_to_end(struct watch *watch)
 {
     uint64_t last_ns = guard_ends_ns(watch->guard) - watch->guard->spare_ns / 4;
     watch->asked = true;
-    watch->kill_ns = guard_now_ns() + STOP_MS * MS;
+    watch->kill_ns = guard_now_ns() + STOP_MS * MILLISECOND;
     if (watch->kill_ns > last_ns) watch->kill_ns = last_ns;
     pass_on(watch, SIGTERM);
 }

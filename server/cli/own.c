@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/thread.h"
+#include "base/units.h"
 #include "server/cli/guard.h"
 #include "server/cli/operator.h"
 #include "server/cli/result.h"
@@ -25,7 +26,6 @@ enum {
     ANSWER_MS = 5000, /* a node may be so late */
     RELEASE_MS = 2000, /* that a node has to hear that the right is given up */
 };
-#define MS UINT64_C(1000000)
 
 struct right {
     struct operator_input *input;
@@ -41,7 +41,7 @@ struct right {
 static uint64_t ms_until(uint64_t ns)
 {
     uint64_t now = guard_now_ns();
-    return ns > now ? (ns - now) / MS : 0;
+    return ns > now ? (ns - now) / MILLISECOND : 0;
 }
 
 /* ---- nodes ---- */
@@ -110,7 +110,7 @@ static enum said renew(struct right *right, uint64_t within_ms)
     snprintf(query, sizeof query, "epoch=%llu&ttl_ms=%llu", (unsigned long long)right->epoch,
         (unsigned long long)ttl_ms);
     enum said said = ask(right, query, false, within_ms, NULL);
-    if (said == SAID_YES) guard_extend(right->guard, sent_ns + ttl_ms * MS);
+    if (said == SAID_YES) guard_extend(right->guard, sent_ns + ttl_ms * MILLISECOND);
     return said;
 }
 
@@ -118,7 +118,7 @@ static enum said renew(struct right *right, uint64_t within_ms)
 static bool acquire(struct right *right)
 {
     const struct operator_input *input = right->input;
-    uint64_t until_ns = guard_now_ns() + input->wait_ms * MS;
+    uint64_t until_ns = guard_now_ns() + input->wait_ms * MILLISECOND;
     enum said said = SAID_NOTHING;
     for (bool first = true; first || ms_until(until_ns) > 0; first = false) {
         char query[96];
@@ -146,7 +146,7 @@ static bool acquire(struct right *right)
 static bool rest(struct right *right, uint64_t ms)
 {
     thread_lock(&right->keeper);
-    bool rested = thread_rest(&right->keeper, ms * MS);
+    bool rested = thread_rest(&right->keeper, ms * MILLISECOND);
     thread_unlock(&right->keeper);
     return rested;
 }
@@ -218,7 +218,7 @@ static int run_own(const struct command_line *line)
     if (!output_divert() || !find_nodes(input)) return CLI_FAILED;
     int code = operator_directory_path(input, "/own/", right.key, right.path, sizeof right.path);
     if (code != CLI_DONE) return code;
-    right.guard = guard_new(0, input->ttl_ms * MS / 6);
+    right.guard = guard_new(0, input->ttl_ms * MILLISECOND / 6);
     if (right.guard == NULL) return CLI_FAILED;
     code = acquire(&right) ? run(&right, line->words + 1) : CLI_FAILED;
     guard_free(right.guard);

@@ -18,6 +18,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/units.h"
 #include "server/http/internal.h"
 
 enum {
@@ -32,7 +33,6 @@ enum {
     LINGER_SECONDS = 2,
     LINGER_BYTES = 64 << 20, /* a client whose body was refused should still get to read why */
 };
-#define SECOND (1000 * MILLISECOND)
 
 static void enter(struct connection *connection, enum phase phase)
 {

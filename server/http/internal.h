@@ -3,6 +3,7 @@
 
 #include "base/json_writer.h"
 #include "base/list.h"
+#include "base/units.h"
 #include "cluster/call/users.h"
 #include "cluster/call/waiter.h"
 #include "cluster/node/backup.h"
@@ -22,7 +23,6 @@
 
 enum { ADMISSION_MS = 2000 }; /* the request deadline */
 enum { TURN_MS = 2 }; /* of a turn of the loop, for all requests together */
-#define MILLISECOND UINT64_C(1000000)
 
 struct request;
 

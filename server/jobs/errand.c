@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 
 #include "base/check.h"
+#include "base/units.h"
 #include "cluster/call/mode.h"
 #include "cluster/call/module.h"
 #include "cluster/call/waiter.h"
@@ -18,8 +19,6 @@ enum {
     ASK_EVERY_MS = 500,
     SILENCE_MS = 5000, /* then nobody is there */
 };
-
-#define MS UINT64_C(1000000)
 
 /* What nodes tell each other begins with one of these, and u64 id; smaller words are those of cluster/leaderless. */
 enum errand_word {
@@ -123,7 +122,7 @@ static void choose(struct server *server, struct errand *errand)
     /* a node that takes no more has waited before it said so */
     errand->node = schedule_choose(errand->nodes, errand->count, SCHEDULE_WAIT_MS);
     errand->heard_ns = server->now_ns;
-    waiter_sleep(&errand->waiter, server->now_ns + ASK_EVERY_MS * MS, AWAITS_NOTHING);
+    waiter_sleep(&errand->waiter, server->now_ns + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
     if (errand->node != SCHEDULE_NOBODY)
         tell(server, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
     else if (errand->was_full)
@@ -222,13 +221,13 @@ static void on_time(struct waiter *waiter)
 {
     struct errand *errand = (struct errand *)waiter;
     struct server *server = waiter->host->ctx;
-    if (server->now_ns - errand->heard_ns >= SILENCE_MS * MS) {
+    if (server->now_ns - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
         finish(errand, ANSWER_UNKNOWN,
             bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
         return;
     }
     tell(server, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
-    waiter_sleep(waiter, server->now_ns + ASK_EVERY_MS * MS, AWAITS_NOTHING);
+    waiter_sleep(waiter, server->now_ns + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
 }
 
 static struct errand *errand_new(struct server *server, struct op_client *client)
@@ -318,14 +317,14 @@ static void take_guest(struct server *server, uint16_t from, uint64_t id, struct
 static void guest_turn(struct server *server, struct guest *guest)
 {
     struct errands *errands = server->errands;
-    if (server->now_ns - guest->heard_ns >= SILENCE_MS * MS) {
+    if (server->now_ns - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
         guest_free(errands, guest);
         return;
     }
     if (guest->ended) return;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MS) return;
+            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MILLISECOND) return;
             tell(server, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
             guest_free(errands, guest);
             return;

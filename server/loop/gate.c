@@ -19,6 +19,7 @@
 #include "base/logger.h"
 #include "base/rate.h"
 #include "base/thread.h"
+#include "base/units.h"
 
 /* A handshake costs as much as some thousand commands, and anybody may ask for one. Rationing them in the loop would
  * still put a millisecond before the commands that come meanwhile; so they have a thread.
@@ -44,7 +45,6 @@ enum {
     FRUGAL_BURST_MS = 2000,
     SESSIONS_S = 2 * 60 * 60, /* the life of the key that seals tickets */
 };
-#define MILLISECOND UINT64_C(1000000)
 
 struct source {
     struct list ready;

@@ -10,12 +10,12 @@
 #include "base/hash.h"
 #include "base/json_writer.h"
 #include "base/rate.h"
+#include "base/units.h"
 #include "server/ops/audit_sink.h"
 
 /* A budget is kept as the time at which it is full again. Users and sources share a fixed number of them by a seeded
  * hash, so nobody can make the audit remember more. */
 
-#define SECOND UINT64_C(1000000000)
 enum { SLOTS = 1024, TEXT_MAX = 4096, MINUTE_S = 60 };
 
 struct allowance {

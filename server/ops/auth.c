@@ -29,6 +29,7 @@
 #include "base/rate.h"
 #include "base/text.h"
 #include "base/thread.h"
+#include "base/units.h"
 #include "server/ops/server.h"
 
 enum {
@@ -45,7 +46,6 @@ enum {
     BLAMELESS_MS = 60000, /* a source without a wrong one for so long goes first */
     POLL_MS = 5,
 };
-#define MILLISECOND UINT64_C(1000000)
 
 /* Nobody sees blanks around a password: a file may have them, and then some clients send them and others do not. A hash
  * may have been made with them. So a password has two forms. */

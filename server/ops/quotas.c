@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/rate.h"
+#include "base/units.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define REST_NS UINT64_C(20000000)
 
 enum { REFUSALS_MAX = 10000 }; /* a second */
@@ -49,9 +49,8 @@ enum rate_verdict rate_take(struct user *user, uint64_t now_ns)
     uint32_t most = user->acl->rate_max;
     if (most == 0) return RATE_WITHIN;
     if (now_ns < user->rests_until_ns) return RATE_FAR_OVER;
-    if (rate_allows(&user->requests_paid_ns, SECOND_NS / most, SECOND_NS, now_ns))
-        return RATE_WITHIN;
-    if (rate_allows(&user->refusals_paid_ns, SECOND_NS / REFUSALS_MAX, SECOND_NS, now_ns))
+    if (rate_allows(&user->requests_paid_ns, SECOND / most, SECOND, now_ns)) return RATE_WITHIN;
+    if (rate_allows(&user->refusals_paid_ns, SECOND / REFUSALS_MAX, SECOND, now_ns))
         return RATE_OVER;
     user->rests_until_ns = now_ns + REST_NS;
     return RATE_FAR_OVER;

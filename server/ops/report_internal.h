@@ -1,6 +1,7 @@
 #ifndef SERVER_OPS_REPORT_INTERNAL_H
 #define SERVER_OPS_REPORT_INTERNAL_H
 
+#include "base/units.h"
 #include "cluster/call/quota.h"
 #include "cluster/op/leaderless.h"
 #include "server/ops/server.h"
@@ -10,7 +11,6 @@
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 #define U(value) ((unsigned long long)(value)) /* for %llu */
-#define SECOND UINT64_C(1000000000) /* in ns */
 
 /* What the kernel and the engine say, gathered once a report. */
 struct sample {

@@ -4,9 +4,8 @@
 
 #include "server/ops/share.h"
 
+#include "base/units.h"
 #include "server/ops/server.h"
-
-#define MICROSECOND UINT64_C(1000)
 
 enum {
     SLICE_ALONE_US = 2000,
