@@ -45,7 +45,8 @@ static inline __attribute__((always_inline)) struct needs needs_of(
     if (command_has(command, COMMAND_EXEC)) return needs_of_exec(call);
     struct needs needs = {.flags = command->flags, .mode = mode_table[BUCKET_LEADER]};
     if (command_has(command, COMMAND_WRITE)) needs.writer = call_fenced(call);
-    if (command_has(command, COMMAND_ALL_BUCKETS) && origin->kind != FROM_SCRIPT) {
+    if (command_has(command, COMMAND_KEYSPACE) && command_has(command, COMMAND_ALL_BUCKETS) &&
+        origin->kind != FROM_SCRIPT) {
         /* in a cluster every range is asked anyway */
         const struct mode *any = node_alone(call->node) ? mode_any_leaderless(call->node) : NULL;
         if (any != NULL) needs.mode = any;

@@ -55,6 +55,13 @@ def test_an_answer_that_would_be_too_long_is_refused():
             check(client.must("EXISTS", "large") == 1 and len(client.must("GET", "large")) == 4 << 20)
 
 
+def test_commands_that_show_all_buckets_run_beside_one_without_leaders():
+    with Node() as node:
+        client = registers(node)
+        check(isinstance(client.must("SLOWLOG", "GET"), list))
+        check(client.must("MONITOR") == "OK")
+
+
 def test_values_and_their_limit():
     with Node() as node:
         for mode in ("quorum", "gossip"):
