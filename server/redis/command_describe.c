@@ -11,9 +11,9 @@
 
 static void reply_words(struct call *call, const char *const *words, uint64_t count)
 {
-    resp_set(call->answer.out, call_version(call), count);
+    answer_set(&call->answer, count);
     for (uint64_t i = 0; i < count; i++)
-        resp_simple(call->answer.out, words[i]);
+        answer_status(&call->answer, words[i]);
 }
 
 /* The number of specs that clients route by. */
@@ -79,10 +79,10 @@ static void reply_categories(struct call *call, const struct command *command)
     uint64_t count = 0;
     for (const char *at = command->categories; *at != 0; at++)
         count += *at == '@';
-    resp_set(call->answer.out, call_version(call), count);
+    answer_set(&call->answer, count);
     char word[CATEGORY_SIZE];
     for (const char *at = command->categories; next_category(&at, word);)
-        resp_simple(call->answer.out, word);
+        answer_status(&call->answer, word);
 }
 
 /* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
@@ -116,7 +116,7 @@ static void begin_search(struct call *call, const char *name, const char *type, 
 static void reply_key_spec(
     struct call *call, const struct command *command, const struct key_spec *spec)
 {
-    resp_map(call->answer.out, call_version(call), 3);
+    answer_map(&call->answer, 3);
     answer_text(&call->answer, "flags");
     reply_access(call, command, spec);
     if (spec->search != SEARCH_OPTION) {
@@ -155,10 +155,10 @@ static void reply_key_range(struct call *call, const struct command *command)
         last = (int)command->specs[i].last;
         step = command->specs[i].step;
     }
-    resp_integer(call->answer.out, first);
-    resp_integer(call->answer.out, last);
+    answer_integer(&call->answer, first);
+    answer_integer(&call->answer, last);
     /* a wrapper reports where its command begins */
-    resp_integer(call->answer.out, step + (int)command->inner_at);
+    answer_integer(&call->answer, step + (int)command->inner_at);
 }
 
 /* Returns a command that connections have. */
@@ -192,20 +192,20 @@ static uint64_t count_top_level(void)
 
 static void reply_info(struct call *call, const struct command *command)
 {
-    resp_array(call->answer.out, 10);
+    answer_array(&call->answer, 10);
     answer_text(&call->answer, command->name);
-    resp_integer(call->answer.out, command->arity);
+    answer_integer(&call->answer, command->arity);
     reply_flags(call, command);
     reply_key_range(call, command);
     reply_categories(call, command);
-    resp_set(call->answer.out, call_version(call), 0);
-    resp_set(call->answer.out, call_version(call), count_specs(command));
+    answer_set(&call->answer, 0);
+    answer_set(&call->answer, count_specs(command));
     for (uint32_t i = 0; i < count_specs(command); i++)
         reply_key_spec(call, command, &command->specs[i]);
     if (command->subcommands == 0) {
-        resp_set(call->answer.out, call_version(call), 0);
+        answer_set(&call->answer, 0);
     } else {
-        resp_array(call->answer.out, command->subcommands);
+        answer_array(&call->answer, command->subcommands);
         each_below(call, command, reply_info);
     }
 }
@@ -267,8 +267,7 @@ static void reply_argument(struct argument_docs *docs, struct bytes syntax)
     const char *type = count_parts(syntax, '|') > 1 ? "oneof"
         : count_parts(syntax, ' ') > 1              ? "block"
                                                     : type_of_word(docs, syntax);
-    resp_map(call->answer.out, call_version(call),
-        2U + (strcmp(type, "string") != 0) + (flag_count > 0));
+    answer_map(&call->answer, 2U + (strcmp(type, "string") != 0) + (flag_count > 0));
     answer_text(&call->answer, "name");
     answer_bytes(&call->answer, syntax);
     reply_text_field(call, "type", type);
@@ -291,7 +290,7 @@ static void reply_argument(struct argument_docs *docs, struct bytes syntax)
 static void reply_arguments(struct argument_docs *docs, struct bytes syntax, char separator)
 {
     answer_text(&docs->call->answer, "arguments");
-    resp_array(docs->call->answer.out, count_parts(syntax, separator));
+    answer_array(&docs->call->answer, count_parts(syntax, separator));
     while (syntax.size > 0)
         reply_argument(docs, take_part(&syntax, separator));
 }
@@ -301,8 +300,7 @@ static void reply_docs(struct call *call, const struct command *command)
     struct bytes syntax = bytes_of_text(command->syntax);
     struct argument_docs docs = {.call = call, .specs = count_specs(command)};
     answer_text(&call->answer, command->name);
-    resp_map(
-        call->answer.out, call_version(call), 4U + (syntax.size > 0) + (command->subcommands > 0));
+    answer_map(&call->answer, 4U + (syntax.size > 0) + (command->subcommands > 0));
     reply_text_field(call, "summary", command->summary);
     reply_text_field(call, "since", command->since);
     reply_text_field(call, "group", command->group);
@@ -317,13 +315,13 @@ static void reply_docs(struct call *call, const struct command *command)
 
 static void run_command_all(struct call *call)
 {
-    resp_array(call->answer.out, count_top_level());
+    answer_array(&call->answer, count_top_level());
     each_below(call, NULL, reply_info);
 }
 
 static void run_command_count(struct call *call)
 {
-    resp_integer(call->answer.out, (int64_t)count_top_level());
+    answer_integer(&call->answer, (int64_t)count_top_level());
 }
 
 static void run_command_info(struct call *call)
@@ -332,11 +330,11 @@ static void run_command_info(struct call *call)
         run_command_all(call);
         return;
     }
-    resp_array(call->answer.out, call->argc - 2);
+    answer_array(&call->answer, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct command *command = find_listed(call->argv[i]);
         if (command == NULL) {
-            resp_null(call->answer.out, call_version(call));
+            answer_null(&call->answer);
         } else {
             reply_info(call, command);
         }
@@ -346,14 +344,14 @@ static void run_command_info(struct call *call)
 static void run_command_docs(struct call *call)
 {
     if (call->argc == 2) {
-        resp_map(call->answer.out, call_version(call), count_top_level());
+        answer_map(&call->answer, count_top_level());
         each_below(call, NULL, reply_docs);
         return;
     }
     uint64_t found = 0;
     for (uint32_t i = 2; i < call->argc; i++)
         found += find_listed(call->argv[i]) != NULL;
-    resp_map(call->answer.out, call_version(call), found);
+    answer_map(&call->answer, found);
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct command *command = find_listed(call->argv[i]);
         if (command != NULL) reply_docs(call, command);
@@ -390,7 +388,7 @@ static void run_command_list(struct call *call)
             wanted = glob_match(call->argv[4], bytes_of_text(table[i].name), true, &work);
         if (work > GLOB_WORK_MAX) {
             answer_back(&call->answer, mark);
-            resp_error(call->answer.out, "ERR the pattern takes too long to match");
+            answer_error(&call->answer, ANSWER_WRONG, "the pattern takes too long to match");
             return;
         }
         if (!wanted || command_has(&table[i], COMMAND_VERSIONED)) continue;
@@ -408,32 +406,33 @@ static void run_command_getkeys(struct call *call)
     if (command != NULL && argc > 1 && command->subcommands > 0)
         command = command_resolve(argc, argv, NULL);
     if (command == NULL) {
-        resp_error(call->answer.out, "ERR Invalid command specified");
+        answer_error(&call->answer, ANSWER_WRONG, "Invalid command specified");
         return;
     }
     if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) {
-        resp_error(call->answer.out, "ERR The command has no key arguments");
+        answer_error(&call->answer, ANSWER_WRONG, "The command has no key arguments");
         return;
     }
     int64_t count = argc;
     if (command->arity >= 0 ? count != command->arity : count < -(int64_t)command->arity) {
-        resp_error(call->answer.out, "ERR Invalid number of arguments specified for command");
+        answer_error(
+            &call->answer, ANSWER_WRONG, "Invalid number of arguments specified for command");
         return;
     }
     struct key_list keys;
     if (!command_keys(command, argc, argv, &keys)) {
         if (command_has(command, COMMAND_SCRIPT)) {
-            resp_array(call->answer.out, 0);
+            answer_array(&call->answer, 0);
             return;
         }
-        resp_error(call->answer.out,
-            command_has(command, COMMAND_KEYS) ? "ERR Invalid arguments specified for command"
-                                               : "ERR The command has no key arguments");
+        answer_error(&call->answer, ANSWER_WRONG,
+            command_has(command, COMMAND_KEYS) ? "Invalid arguments specified for command"
+                                               : "The command has no key arguments");
         return;
     }
-    resp_array(call->answer.out, keys.count);
+    answer_array(&call->answer, keys.count);
     for (uint32_t i = 0; i < keys.count; i++)
-        resp_bulk(call->answer.out, key_list_at(&keys, i));
+        answer_bytes(&call->answer, key_list_at(&keys, i));
 }
 
 static void run_command_help(struct call *call)
