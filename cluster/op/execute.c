@@ -237,10 +237,13 @@ static struct plan run_transaction(struct context *context)
     exec.command = command_find(bytes_of_text("exec"));
     struct plan plan = dispatch(&exec, &context->origin);
     if (plan.action != PLAN_RUN) return plan;
+    bool writes = transaction_has(&context->client, COMMAND_WRITE);
+    struct queued_command *queue = transaction_take_queue(&context->client);
     node_txn_begin(exec.node);
     codec_put_u8(execution->reply, FORWARD_DONE);
-    plan = transaction_run(&exec, context->client.queue, 0);
-    if (plan.action == PLAN_RUN && transaction_has(&context->client, COMMAND_WRITE)) {
+    plan = transaction_run(&exec, queue, 0);
+    transaction_free_queue(queue);
+    if (plan.action == PLAN_RUN && writes) {
         node_remember(exec.node, execution);
         execution->ticket = node_txn_commit(exec.node);
     } else {

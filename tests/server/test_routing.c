@@ -424,6 +424,21 @@ Test(routing, an_executed_request_says_what_its_reply_waits_for)
 
 /* Transactions */
 
+Test(routing, a_command_that_the_leader_does_not_know_fails_in_its_place)
+{
+    int fd = dial();
+    fake_node_leads_nothing(fixture->node);
+    ASK(fd, "MULTI\r\nSET k 1\r\nDECR k\r\nINCR k\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n");
+    say(fd, "EXEC\r\n");
+    struct buffer *body = &fixture->node->requests[0]->body;
+    char *name = memmem(body->at, body->size, "DECR", 4);
+    name[3] = 'X';
+    answer(NODE_REPLIED);
+    EXPECT(
+        fd, "*3\r\n+OK\r\n-ERR unknown command 'DECX', with args beginning with: 'k' \r\n:2\r\n");
+    close(fd);
+}
+
 Test(routing, a_forwarded_transaction_keeps_its_order_and_its_buckets)
 {
     int fd = dial();
