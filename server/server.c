@@ -87,7 +87,7 @@ void server_complain(const char *format, ...)
 
 static void on_tickets(void *ctx)
 {
-    struct server *server = ctx;
+    struct server *server = CONTAINER_OF(ctx, struct server, op);
     server->busy_ns = server->now_ns;
     op_tickets(&server->op);
     sessions_on_tickets(server);
@@ -96,7 +96,7 @@ static void on_tickets(void *ctx)
 
 static void wake_loop(void *ctx)
 {
-    struct server *server = ctx;
+    struct server *server = CONTAINER_OF(ctx, struct server, op);
     loop_wake(server->loop);
 }
 
@@ -508,50 +508,14 @@ static int lead_alone(struct server *server)
 
 static bool on_execute(void *ctx, struct node_execution *execution)
 {
-    struct server *server = ctx;
+    struct server *server = CONTAINER_OF(ctx, struct server, op);
     return server->op.node != NULL && op_execute(&server->op, execution);
-}
-
-static void on_due(void *ctx, uint16_t range, uint16_t bucket, struct bytes key)
-{
-    struct server *server = ctx;
-    if (server->op.node != NULL) op_due(&server->op, range, bucket, key);
-}
-
-static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
-{
-    struct server *server = ctx;
-    if (server->op.node != NULL) op_expired(&server->op, bucket, key);
-}
-
-static void on_told(void *ctx, uint16_t from, struct bytes message)
-{
-    struct server *server = ctx;
-    if (server->op.node != NULL) op_told(&server->op, from, message);
-}
-
-static void on_ending(void *ctx)
-{
-    struct server *server = ctx;
-    if (server->op.node != NULL) op_ending(&server->op);
-}
-
-static bool is_settled(void *ctx, uint16_t range)
-{
-    struct server *server = ctx;
-    return server->op.node != NULL && op_settled(&server->op, range);
-}
-
-static bool has_gathered(void *ctx, uint16_t range, uint64_t backup)
-{
-    struct server *server = ctx;
-    return server->op.node != NULL && op_gathered(&server->op, range, backup);
 }
 
 /* Each level has the folder format of the same number, which older programs refuse. Levels 2 and 3 share format 3. */
 static bool prepare_folder(void *ctx, uint16_t level)
 {
-    struct server *server = ctx;
+    struct server *server = CONTAINER_OF(ctx, struct server, op);
     uint32_t format = level < FOLDER_FORMAT ? level : FOLDER_FORMAT;
     if (format < FOLDER_FORMAT_STRINGS) format = FOLDER_FORMAT_STRINGS;
     enum err err = folder_raise_format(server->folder, format);
@@ -597,18 +561,12 @@ static struct node_config node_config_of(
         .background = true,
         .scrub = config->scrub,
         .checker = &structure_checker,
-        .ctx = server,
         .on_tickets = on_tickets,
         .execute = on_execute,
-        .due = on_due,
-        .expired = on_expired,
-        .told = on_told,
-        .ending = on_ending,
-        .settled = is_settled,
-        .gathered = has_gathered,
         .prepare = prepare_folder,
         .wake = wake_loop,
     };
+    op_configure_node(&server->op, &node_config);
     memcpy(node_config.cluster_id, folder->identity.cluster_id, sizeof node_config.cluster_id);
     memcpy(node_config.store_id, folder->identity.node_id, sizeof node_config.store_id);
     return node_config;
@@ -825,7 +783,7 @@ static int run_in_folder(
     server->io.disk = disk;
     server->disk = &server->io.disk;
     int code = open_the_loop(server);
-    if (code == 0) disk.set_wake(disk.ctx, wake_loop, server);
+    if (code == 0) disk.set_wake(disk.ctx, wake_loop, &server->op);
     if (code == 0) code = open_node(server, folder);
     if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
     if (code == 0) code = serve(server);

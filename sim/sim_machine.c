@@ -70,14 +70,14 @@ static uint64_t drifted(const struct machine *machine, uint64_t ns)
 
 static void on_tickets(void *ctx)
 {
-    struct machine *machine = ctx;
+    struct machine *machine = CONTAINER_OF(ctx, struct machine, op);
     op_tickets(&machine->op);
     workload_on_tickets(machine);
 }
 
 static bool on_execute(void *ctx, struct node_execution *execution)
 {
-    struct machine *machine = ctx;
+    struct machine *machine = CONTAINER_OF(ctx, struct machine, op);
     if (!execution->copy && !node_serves(machine->node, execution->range))
         sim_cluster_violation(machine->cluster,
             "m%u was asked to evaluate a request for range %u, which it does not serve",
@@ -86,36 +86,6 @@ static bool on_execute(void *ctx, struct node_execution *execution)
     bool done = op_execute(&machine->op, execution);
     machine_may_freeze(machine, true);
     return done;
-}
-
-static void on_due(void *ctx, uint16_t range, uint16_t bucket, struct bytes key)
-{
-    struct machine *machine = ctx;
-    op_due(&machine->op, range, bucket, key);
-}
-
-static void on_told(void *ctx, uint16_t from, struct bytes message)
-{
-    struct machine *machine = ctx;
-    op_told(&machine->op, from, message);
-}
-
-static void on_ending(void *ctx)
-{
-    struct machine *machine = ctx;
-    op_ending(&machine->op);
-}
-
-static bool is_settled(void *ctx, uint16_t range)
-{
-    struct machine *machine = ctx;
-    return machine->op.node != NULL && op_settled(&machine->op, range);
-}
-
-static bool has_gathered(void *ctx, uint16_t range, uint64_t backup)
-{
-    struct machine *machine = ctx;
-    return machine->op.node != NULL && op_gathered(&machine->op, range, backup);
 }
 
 static uint64_t look_at_clock(void *ctx)
@@ -141,7 +111,7 @@ static int64_t look_at_wall_ns(void *ctx)
 
 static void on_wake(void *ctx)
 {
-    machine_wake(ctx);
+    machine_wake(CONTAINER_OF(ctx, struct machine, op));
 }
 
 static void process_begins(struct machine *machine)
@@ -240,16 +210,11 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .chord = (cluster->options->seed + machine->number) % 3 == 0,
         .peers = machine->peers,
         .peer_count = machine->peer_count,
-        .ctx = machine,
         .on_tickets = on_tickets,
         .execute = on_execute,
-        .due = on_due,
-        .told = on_told,
-        .ending = on_ending,
-        .settled = is_settled,
-        .gathered = has_gathered,
         .wake = on_wake,
     };
+    op_configure_node(&machine->op, &config);
     memcpy(config.cluster_id, machine->cluster_id, sizeof config.cluster_id);
     memcpy(config.store_id, machine->store_id, sizeof config.store_id);
     enum err err = node_open(&config, report, &machine->node);

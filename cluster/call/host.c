@@ -39,8 +39,6 @@ void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bo
         name != NULL ? name : "-", (int)client.size, (const char *)client.at);
 }
 
-/* ---- modes of buckets ---- */
-
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket)
 {
     return node_count(node, NODE_PENDING, only_range, bucket) > 0 ||

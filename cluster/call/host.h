@@ -134,11 +134,9 @@ bool op_in_time(struct op_host *host);
 uint64_t op_random(struct op_host *host, uint64_t most);
 /* Returns the seed of hash tables whose keys clients choose. */
 uint64_t op_hash_seed(struct op_host *host);
-
-/* ---- modes of buckets ---- */
-
 /* A bucket with leaders has keys in the pending view, or parts without keys; only_range as in node_count(). */
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
+
 /* ---- cursors of SCAN (cluster/call/cursor.c) ---- */
 
 /* Remembers the place and returns its cursor, never 0; 0: no memory. */

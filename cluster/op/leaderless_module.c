@@ -8,10 +8,9 @@ struct leaderless *op_leaderless(struct op_host *host)
 {
     uint32_t after_ms =
         host->forget_after_ms == 0 ? LEADERLESS_FORGET_AFTER_MS : host->forget_after_ms;
-    if (leaderless_of(host) == NULL)
-        MODULE_STATE(host, leaderless_module, struct leaderless *) =
-            leaderless_new(host->node, after_ms);
-    return leaderless_of(host);
+    if (leaderless_of(host) != NULL) return leaderless_of(host);
+    return MODULE_STATE(host, leaderless_module, struct leaderless *) =
+               leaderless_new(host->node, after_ms);
 }
 
 static void on_turn(struct op_host *host)

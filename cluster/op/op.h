@@ -36,13 +36,10 @@ void op_close(struct op_host *host);
 void op_turn(struct op_host *host);
 /* All that was written here without a leader is known to others, as far as these can be reached. */
 bool op_has_spread(const struct op_host *host);
-/* As node_config has them. */
-void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key);
-void op_expired(struct op_host *host, uint16_t bucket, struct bytes key);
+/* For node_config.on_tickets. */
 void op_tickets(struct op_host *host);
-void op_told(struct op_host *host, uint16_t from, struct bytes message);
-void op_ending(struct op_host *host);
-bool op_settled(struct op_host *host, uint16_t range);
-bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup);
+/* Sets the node's callbacks that only the modules need, and makes the host the `ctx` of all its callbacks. Events are
+ * dropped while host->node is NULL, as during node_open(). */
+void op_configure_node(struct op_host *host, struct node_config *config);
 
 #endif

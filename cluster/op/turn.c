@@ -82,13 +82,17 @@ void op_tickets(struct op_host *host)
     call_all(table.tickets, host);
 }
 
-void op_ending(struct op_host *host)
+static void on_ending(void *ctx)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
     call_all(table.ending, host);
 }
 
-void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+static void on_due(void *ctx, uint16_t range, uint16_t bucket, struct bytes key)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
     for (uint8_t i = 0; i < table.count; i++) {
         const struct module *module = table.all[i];
         if (module->due != NULL && bucket >= module->due_first && bucket <= module->due_last)
@@ -96,16 +100,20 @@ void op_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes 
     }
 }
 
-void op_expired(struct op_host *host, uint16_t bucket, struct bytes key)
+static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
     for (uint8_t i = 0; i < table.count; i++) {
         const struct module *module = table.all[i];
         if (module->expired != NULL) module->expired(host, bucket, key);
     }
 }
 
-void op_told(struct op_host *host, uint16_t from, struct bytes message)
+static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
     const struct module *module = message.size == 0 ? NULL : table.by_message[message.at[0]];
     if (module != NULL) module->message(host, from, message);
 }
@@ -135,8 +143,10 @@ bool op_has_spread(const struct op_host *host)
     return true;
 }
 
-bool op_settled(struct op_host *host, uint16_t range)
+static bool on_settled(void *ctx, uint16_t range)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return false;
     for (uint8_t i = 0; i < table.count; i++) {
         const struct module *module = table.all[i];
         if (module->settled != NULL && !module->settled(host, range)) return false;
@@ -144,13 +154,26 @@ bool op_settled(struct op_host *host, uint16_t range)
     return true;
 }
 
-bool op_gathered(struct op_host *host, uint16_t range, uint64_t backup)
+static bool on_gathered(void *ctx, uint16_t range, uint64_t backup)
 {
+    struct op_host *host = ctx;
+    if (host->node == NULL) return false;
     for (uint8_t i = 0; i < table.count; i++) {
         const struct module *module = table.all[i];
         if (module->gathered != NULL && !module->gathered(host, range, backup)) return false;
     }
     return true;
+}
+
+void op_configure_node(struct op_host *host, struct node_config *config)
+{
+    config->ctx = host;
+    config->due = on_due;
+    config->expired = on_expired;
+    config->told = on_told;
+    config->ending = on_ending;
+    config->settled = on_settled;
+    config->gathered = on_gathered;
 }
 
 void op_close(struct op_host *host)
