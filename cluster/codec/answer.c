@@ -4,6 +4,8 @@
 
 #include "base/check.h"
 
+enum { ARRAY_HEADER_MAX = 24 };
+
 struct answer_failure answer_failure_of(enum answer_error error, const char *text)
 {
     struct answer_failure failure = {.error = error};
@@ -94,7 +96,7 @@ static __attribute__((format(printf, 3, 0))) void write_error(
 {
     char text[1024];
     vsnprintf(text, sizeof text, format, arguments);
-    answer->format->error(answer->out, word, text);
+    resp_error(answer->out, "%s %s", word, text);
 }
 
 void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
@@ -114,6 +116,45 @@ void answer_error_as(struct answer *answer, const char *word, const char *format
     write_error(answer, word, format, arguments);
     va_end(arguments);
     answer->error = ANSWER_WRONG;
+}
+
+void answer_real(struct answer *answer, struct bytes text)
+{
+    if (answer->format->version < 3) {
+        answer_bytes(answer, text);
+        return;
+    }
+    uint8_t *at = buffer_reserve(answer->out, text.size + 3);
+    if (at == NULL) return;
+    at[0] = ',';
+    memcpy(at + 1, text.at, text.size);
+    at[text.size + 1] = '\r';
+    at[text.size + 2] = '\n';
+    buffer_wrote(answer->out, text.size + 3);
+}
+
+/* The place is counted from the live start: a buffer may slide its content when it grows. */
+size_t answer_array_begin(struct answer *answer)
+{
+    struct buffer *out = answer->out;
+    static const char room[ARRAY_HEADER_MAX] = {0};
+    size_t place = out->size - out->head;
+    if (buffer_append(out, room, sizeof room) != OK) return SIZE_MAX;
+    return place;
+}
+
+void answer_array_end(struct answer *answer, size_t place, uint64_t count)
+{
+    struct buffer *out = answer->out;
+    char header[ARRAY_HEADER_MAX];
+    if (place == SIZE_MAX) return;
+    int size = snprintf(header, sizeof header, "*%llu\r\n", (unsigned long long)count);
+    ASSERT(size > 0 && size < ARRAY_HEADER_MAX);
+    uint8_t *at = out->at + out->head + place;
+    size_t body = out->size - out->head - place - ARRAY_HEADER_MAX;
+    memcpy(at, header, (size_t)size);
+    memmove(at + size, at + ARRAY_HEADER_MAX, body);
+    out->size -= (size_t)(ARRAY_HEADER_MAX - size);
 }
 
 void answer_back(struct answer *answer, size_t size)

@@ -2,6 +2,7 @@
 #define CLUSTER_CODEC_ANSWER_H
 
 #include "base/buffer.h"
+#include "cluster/codec/resp.h"
 
 /* What an operation answers: a value (nothing, a status, a number, bytes; an array, set or map of values) or an error.
  *
@@ -85,25 +86,12 @@ struct answer_piece {
     struct bytes text; /* of the others; that of an error begins with its word */
 };
 
-/* How a door writes them, and reads what others have written for it. A failed append is remembered by the buffer. */
+/* A dialect of RESP: how replies are written for a client, and how those that another node has written are read. A
+ * failed append is remembered by the buffer. */
 struct answer_format {
-    void (*null)(struct buffer *out);
-    void (*null_array)(struct buffer *out);
-    void (*status)(struct buffer *out, const char *text);
-    void (*integer)(struct buffer *out, int64_t value);
-    void (*bytes)(struct buffer *out, struct bytes value);
-    void (*array)(struct buffer *out, uint64_t count); /* so many values follow */
-    void (*map)(struct buffer *out, uint64_t pairs); /* so many names, each followed by its value */
-    void (*set)(struct buffer *out, uint64_t count); /* so many values, in no order */
-    void (*push)(struct buffer *out, uint64_t count); /* so many values that nobody has asked for */
-    void (*real)(struct buffer *out, struct bytes text); /* a number that need not be whole */
-    void (*verbatim)(struct buffer *out, struct bytes text); /* a report for people, as of INFO */
+    int version; /* of RESP: 2 or 3 */
     bool nests_pairs; /* answer_pairs() */
-    /* An array when the count is known only at the end: begin() returns a place for end(). */
-    size_t (*array_begin)(struct buffer *out);
-    void (*array_end)(struct buffer *out, size_t place, uint64_t count);
     const char *(*word)(enum answer_error error); /* that begins the error's text */
-    void (*error)(struct buffer *out, const char *word, const char *text);
     /* It begins like an answer; cheap. */
     bool (*begins)(struct bytes answer);
     /* Takes a piece off the front; false: there is none of these types. */
@@ -124,28 +112,28 @@ struct answer {
 
 static inline void answer_null(struct answer *answer)
 {
-    answer->format->null(answer->out);
+    resp_null(answer->out, answer->format->version);
 }
 
 static inline void answer_null_array(struct answer *answer)
 {
-    answer->format->null_array(answer->out);
+    resp_null_array(answer->out, answer->format->version);
 }
 
 /* A short word, as OK. */
 static inline void answer_status(struct answer *answer, const char *text)
 {
-    answer->format->status(answer->out, text);
+    resp_simple(answer->out, text);
 }
 
 static inline void answer_integer(struct answer *answer, int64_t value)
 {
-    answer->format->integer(answer->out, value);
+    resp_integer(answer->out, value);
 }
 
 static inline void answer_bytes(struct answer *answer, struct bytes value)
 {
-    answer->format->bytes(answer->out, value);
+    resp_bulk(answer->out, value);
 }
 
 static inline void answer_text(struct answer *answer, const char *text)
@@ -155,33 +143,33 @@ static inline void answer_text(struct answer *answer, const char *text)
 
 static inline void answer_array(struct answer *answer, uint64_t count)
 {
-    answer->format->array(answer->out, count);
+    resp_array(answer->out, count);
 }
 
+/* So many names follow, each with its value. */
 static inline void answer_map(struct answer *answer, uint64_t pairs)
 {
-    answer->format->map(answer->out, pairs);
+    resp_map(answer->out, answer->format->version, pairs);
 }
 
 static inline void answer_set(struct answer *answer, uint64_t count)
 {
-    answer->format->set(answer->out, count);
+    resp_set(answer->out, answer->format->version, count);
 }
 
 /* Begins a message for client_push(). */
 static inline void answer_push(struct answer *answer, uint64_t count)
 {
-    answer->format->push(answer->out, count);
+    resp_push(answer->out, answer->format->version, count);
 }
 
-static inline void answer_real(struct answer *answer, struct bytes text)
-{
-    answer->format->real(answer->out, text);
-}
+/* A number that need not be whole. */
+void answer_real(struct answer *answer, struct bytes text);
 
+/* A report for people, as of INFO. */
 static inline void answer_verbatim(struct answer *answer, struct bytes text)
 {
-    answer->format->verbatim(answer->out, text);
+    resp_verbatim(answer->out, answer->format->version, text);
 }
 
 /* An array of pairs, as of members and scores; each is answer_pair() and two values. RESP 2 has them in one row. */
@@ -195,15 +183,9 @@ static inline void answer_pair(struct answer *answer)
     if (answer->format->nests_pairs) answer_array(answer, 2);
 }
 
-static inline size_t answer_array_begin(struct answer *answer)
-{
-    return answer->format->array_begin(answer->out);
-}
-
-static inline void answer_array_end(struct answer *answer, size_t place, uint64_t count)
-{
-    answer->format->array_end(answer->out, place, count);
-}
+/* An array whose count is known only at the end: answer_array_begin() returns the place for answer_array_end(). */
+size_t answer_array_begin(struct answer *answer);
+void answer_array_end(struct answer *answer, size_t place, uint64_t count);
 
 /* The text is for people: a sentence without a full stop. */
 void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)

@@ -248,7 +248,7 @@ static void reply_denial(struct call *call, const struct denial_entry *entry)
     answer_text(&call->answer, "username");
     answer_bytes(&call->answer, entry->user);
     answer_text(&call->answer, "age-seconds");
-    call->answer.format->real(call->answer.out, bytes_of_text(age));
+    answer_real(&call->answer, bytes_of_text(age));
     answer_text(&call->answer, "client-info");
     answer_bytes(&call->answer, buffer_view(&entry->client_info));
     reply_integer_field(call, "entry-id", (int64_t)entry->id);
