@@ -227,3 +227,20 @@ Test(ring_routing, who_has_said_that_it_stops_is_asked_no_more, .fini = end)
     answer(OWNER);
     cr_assert_eq(sent_to(OWNER, ids), 1);
 }
+
+Test(ring_routing, by_the_map_a_request_waits_while_the_reported_leader_is_gone, .fini = end)
+{
+    uint64_t ids[8];
+    open_ring();
+    world.node->config.chord = false;
+    struct range_report *report = &world.node->host.reports[1];
+    deliver(1, WIRE_STOPPING, bytes_of(NULL, 0), bytes_of(NULL, 0));
+    report->leader = 1;
+    report->heard_ns = world.node->host.now_ns;
+    start(1);
+    run(20);
+    cr_assert_eq(sent_to(1, ids), 0);
+    report->leader = OWNER;
+    run(300);
+    cr_assert_eq(sent_to(OWNER, ids), 1);
+}
