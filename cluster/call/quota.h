@@ -59,7 +59,6 @@ bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
 
 /* Any host: for quota_module. */
 void quota_turn(struct op_host *host);
-void quota_told(struct op_host *host, uint16_t from, struct bytes message);
 void quota_close(struct op_host *host);
 
 /* For tests; any host, between transactions. Returns how the bucket's ledger is wrong; NULL: it is not. */

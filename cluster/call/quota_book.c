@@ -544,7 +544,7 @@ void quota_turn(struct op_host *host)
     quota_tend(host);
 }
 
-void quota_told(struct op_host *host, uint16_t from, struct bytes message)
+static void quota_told(struct op_host *host, uint16_t from, struct bytes message)
 {
     struct codec_reader reader = {.rest = bytes_skip(message, 1)};
     uint16_t bucket = codec_get_u16(&reader);
@@ -620,3 +620,11 @@ bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes)
     int64_t most = figures.quota.most.of[QUOTA_BYTES];
     return most == 0 || figures.use.of[QUOTA_BYTES] + (int64_t)bytes <= most;
 }
+
+struct module quota_module = {.turn = quota_turn,
+    .ending = quota_tend,
+    .close = quota_close,
+    .message = quota_told,
+    .message_first = QUOTA_WORD,
+    .message_last = QUOTA_WORD,
+    .flushed = quota_sweep};

@@ -4,7 +4,6 @@
 #include "cluster/call/mode.h"
 #include "cluster/call/quota.h"
 #include "cluster/call/sight.h"
-#include "cluster/command/families.h"
 #include "cluster/op/bucket.h"
 #include "cluster/op/own_view.h"
 #include "cluster/op/quota.h"

@@ -42,16 +42,4 @@ void commands_register(void);
 /* Fills the table of modules; commands_register() calls this. */
 void modules_register(void);
 
-/* Adds to the key's counter in a bucket of mode gossip. False: the bucket is of another mode. */
-bool gossip_adds(struct call *call, struct bytes key, int64_t amount);
-/* Likewise these commands, on the key's set. */
-bool gossip_sadd(struct call *call);
-bool gossip_srem(struct call *call);
-bool gossip_scard(struct call *call);
-bool gossip_sismember(struct call *call);
-bool gossip_smembers(struct call *call);
-
-/* SCRIPT KILL and FUNCTION KILL: no other command runs while a script does. */
-void reply_not_busy(struct call *call);
-
 #endif

@@ -2,7 +2,6 @@
 
 #include "cluster/call/collections.h"
 #include "cluster/codec/glob.h"
-#include "cluster/command/families.h"
 #include "cluster/op/eval.h"
 #include "cluster/rdb/rdb.h"
 

@@ -1,5 +1,5 @@
 #include "cluster/call/staged.h"
-#include "cluster/command/families.h"
+#include "cluster/command/gossip.h"
 
 /* What only buckets of mode gossip have: counters and sets that all replicas change at the same time, and that merge.
  * */

@@ -1,6 +1,5 @@
 #include "cluster/op/job.h"
 #include "cluster/call/waiter.h"
-#include "cluster/command/families.h"
 #include "cluster/op/scatter.h"
 
 /* JOB and its kin. */

@@ -13,6 +13,7 @@
 #include "cluster/op/key_counts.h"
 #include "cluster/op/leaderless.h"
 #include "cluster/op/own.h"
+#include "cluster/op/quota.h"
 #include "cluster/op/rights.h"
 #include "cluster/op/tail.h"
 #include "cluster/op/together.h"
@@ -69,4 +70,5 @@ void modules_register(void)
     module_register(&chore_module, 0);
     module_register(&restore_module, 0);
     module_register(&together_module, 0);
+    module_register(&quota_request_module, 0);
 }

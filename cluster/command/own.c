@@ -1,7 +1,6 @@
 #include "cluster/op/own.h"
 #include "base/check.h"
 #include "cluster/call/waiter.h"
-#include "cluster/command/families.h"
 #include "cluster/op/own_view.h"
 
 /* OWN and its kin, and FENCE. All but the latter ask other ranges, and block the client until they answer. */

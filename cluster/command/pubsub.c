@@ -2,7 +2,6 @@
 #include "cluster/call/sight.h"
 #include "cluster/call/slices.h"
 #include "cluster/codec/glob.h"
-#include "cluster/command/families.h"
 
 /* Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB. Shard channels are a second space of names, and like the first
  * belong to no range: any node takes any of them. */

@@ -1,4 +1,3 @@
-#include "cluster/command/families.h"
 #include "cluster/op/eval.h"
 
 /* EVAL and its kin, which cluster/op/eval.h runs, and SCRIPT. */

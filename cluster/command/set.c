@@ -2,6 +2,7 @@
 
 #include "cluster/command/elements.h"
 #include "cluster/command/families.h"
+#include "cluster/command/gossip.h"
 
 /* Sets. Those of a gossip bucket are another thing, with five of these commands: cluster/command/gossip.c. */
 

@@ -1,5 +1,6 @@
 #include "cluster/command/expiry.h"
 #include "cluster/command/families.h"
+#include "cluster/command/gossip.h"
 #include "cluster/command/increment.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new

@@ -5,6 +5,7 @@
 #include "cluster/call/mode.h"
 #include "cluster/call/score.h"
 #include "cluster/command/families.h"
+#include "cluster/command/gossip.h"
 #include "cluster/command/stream.h"
 #include "cluster/op/rights.h"
 

@@ -48,4 +48,7 @@ struct eval_figures {
 };
 struct eval_figures eval_figures(const struct op_host *host);
 
+/* SCRIPT KILL and FUNCTION KILL: no other command runs while a script does. */
+void reply_not_busy(struct call *call);
+
 #endif

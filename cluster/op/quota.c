@@ -229,11 +229,4 @@ static bool quota_execute(
                                : execute_look(host, reader, execution);
 }
 
-struct module quota_module = {.turn = quota_turn,
-    .ending = quota_tend,
-    .close = quota_close,
-    .requests = {[FORWARD_QUOTA] = quota_execute},
-    .message = quota_told,
-    .message_first = QUOTA_WORD,
-    .message_last = QUOTA_WORD,
-    .flushed = quota_sweep};
+struct module quota_request_module = {.requests = {[FORWARD_QUOTA] = quota_execute}};

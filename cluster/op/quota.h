@@ -26,4 +26,6 @@ void quota_change_for(struct call *call, struct bytes name, const struct quota_w
 void quota_put_look(struct buffer *body, uint16_t bucket, uint32_t serial);
 struct quota_amount quota_get_use(struct codec_reader *reader);
 
+extern struct module quota_request_module;
+
 #endif

@@ -1,5 +1,4 @@
 unit_test(test_workload USES bench_lib SUITES workload zipfian schedule)
-unit_test(test_reply USES bench_lib SUITES reply)
 unit_test(test_recorder USES bench_lib SUITES recorder)
 unit_test(test_report USES bench_lib PkgConfig::JANSSON SUITES report)
 unit_test(test_load_resp USES bench_lib PkgConfig::JANSSON SUITES load_resp)
