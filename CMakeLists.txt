@@ -60,9 +60,15 @@ add_subdirectory(tls)
 add_subdirectory(wal)
 add_subdirectory(storage)
 add_subdirectory(cluster)
+add_subdirectory(types)
+add_subdirectory(resp)
+add_subdirectory(exec)
+add_subdirectory(modules)
+add_subdirectory(commands)
 add_subdirectory(server)
 add_subdirectory(sim)
 add_subdirectory(bench)
+add_subdirectory(cli)
 if(DURAMEN_TESTS)
   add_subdirectory(tests)
 endif()
@@ -71,16 +77,17 @@ endif()
 # long. Tests link the plain code of the same objects, which lets them put functions of their own in front.
 if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(way base/buffer base/bytes base/hash base/histogram base/list base/table storage/effect storage/engine storage/engine_read
-    storage/memtable cluster/codec/answer cluster/codec/resp cluster/codec/resp_answer cluster/codec/wire cluster/map/map
+    storage/memtable resp/answer resp/resp resp/resp_answer exec/wire/wire cluster/map/map
     cluster/raft/raft_log cluster/replica/copies cluster/replica/entries cluster/replica/group cluster/replica/group_check
     cluster/replica/health cluster/replica/host cluster/replica/pending cluster/replica/ticket cluster/node/bucket
     cluster/node/numbers cluster/node/queue cluster/node/read cluster/node/serves cluster/node/slots cluster/node/together
-    cluster/node/txn cluster/node/view cluster/call/call cluster/call/host cluster/call/mode cluster/call/reply cluster/call/run
-    cluster/call/table cluster/call/cursor cluster/call/waiter cluster/op/dispatch cluster/op/execute cluster/op/locate
-    cluster/op/pipeline cluster/op/route
-    cluster/command/string server/ops/buckets server/ops/clients server/ops/share server/redis/operations server/redis/session)
+    cluster/node/txn cluster/node/view exec/call/call exec/call/host exec/call/mode exec/call/reply exec/call/run
+    exec/call/table exec/call/cursor exec/call/waiter exec/dispatch/dispatch exec/dispatch/execute exec/dispatch/locate
+    exec/dispatch/pipeline exec/dispatch/route
+    commands/string server/observe/buckets server/core/clients server/core/share server/redis/operations server/redis/session)
   list(TRANSFORM way APPEND .c)
-  set_property(SOURCE ${way} DIRECTORY base storage cluster server APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
+  set_property(SOURCE ${way} DIRECTORY base storage cluster resp exec modules commands server
+    APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
   target_link_options(flags INTERFACE $<IF:$<STREQUAL:$<TARGET_PROPERTY:NAME>,duramen>,-flto=auto,-fno-lto>)
 endif()
 include(cmake/package.cmake)

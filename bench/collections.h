@@ -2,7 +2,7 @@
 #define BENCH_COLLECTIONS_H
 
 #include "bench/workload.h"
-#include "cluster/codec/reply.h"
+#include "resp/reply.h"
 
 /* The commands with which the bench uses hashes, lists, sets and sorted sets: what is sent, and what must come back.
  * Each type has keys of its own, so that one server can take all workloads in any order. */

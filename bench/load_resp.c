@@ -14,7 +14,7 @@
 #include "base/output.h"
 #include "bench/ask.h"
 #include "bench/target.h"
-#include "cluster/codec/reply.h"
+#include "resp/reply.h"
 
 /* The load generator over RESP.
  *

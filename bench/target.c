@@ -9,7 +9,7 @@
 
 #include "base/buffer.h"
 #include "base/output.h"
-#include "cluster/codec/reply.h"
+#include "resp/reply.h"
 
 /* Sends one command and waits for its reply, whose raw bytes go into *raw (if it is not NULL). */
 static bool ask(

@@ -59,7 +59,7 @@ if(LUA_HEADERS AND NOT LUA_HEADERS STREQUAL "/usr/include/lua5.1")
   target_include_directories(PkgConfig::LUA INTERFACE ${PROJECT_BINARY_DIR}/include)
 endif()
 
-# cluster/script/intern.c replaces Lua's hash of long strings, which is possible only in the static library.
+# modules/lua/sandbox/intern.c replaces Lua's hash of long strings, which is possible only in the static library.
 find_library(LUA_ARCHIVE NAMES liblua5.1.a liblua-5.1.a PATHS ${LUA_LIBRARY_DIRS} NO_DEFAULT_PATH)
 if(LUA_ARCHIVE AND LUA_VERSION STREQUAL "5.1.5")
   set_target_properties(PkgConfig::LUA PROPERTIES INTERFACE_LINK_LIBRARIES "${LUA_ARCHIVE};m"

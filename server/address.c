@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/logger.h"
-#include "server/ops/tls.h"
+#include "server/core/tls.h"
 #include "server/peer.h"
 #include "storage/folder.h"
 

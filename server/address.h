@@ -1,8 +1,8 @@
 #ifndef SERVER_ADDRESS_H
 #define SERVER_ADDRESS_H
 
-#include "server/ops/server.h"
-#include "server/ops/settings.h"
+#include "server/core/server.h"
+#include "server/observe/settings.h"
 
 /* Where a node listens: HOST:PORT as people give it. Those that return an int complain, and that is an exit code. */
 

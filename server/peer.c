@@ -15,10 +15,10 @@
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "server/address.h"
-#include "server/ops/secret.h"
-#include "server/ops/secret_file.h"
-#include "server/ops/tls.h"
+#include "server/core/tls.h"
 #include "server/rejoin.h"
+#include "server/security/secret.h"
+#include "server/security/secret_file.h"
 #include "server/seeds.h"
 
 enum {

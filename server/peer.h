@@ -2,7 +2,7 @@
 #define SERVER_PEER_H
 
 #include "cluster/map/members.h"
-#include "server/ops/server.h"
+#include "server/core/server.h"
 #include "storage/folder.h"
 
 /* The way to the other nodes: the network, and how a new folder becomes a member's. Failures are told to the operator

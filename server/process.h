@@ -3,7 +3,7 @@
 
 #include <sys/types.h>
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 
 /* What the process of a node gives up: new privileges, core dumps, root, and the system calls that it never makes.
  * Those that return an int complain, and return an exit code. */

@@ -1,7 +1,7 @@
 #ifndef SERVER_REJOIN_H
 #define SERVER_REJOIN_H
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 #include "storage/folder.h"
 
 /* A member whose data is damaged comes back by itself: its peers have everything. It must not go on

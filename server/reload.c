@@ -1,8 +1,8 @@
 #include "server/reload.h"
 
 #include "base/logger.h"
-#include "server/ops/audit.h"
-#include "server/ops/secret.h"
+#include "server/security/audit.h"
+#include "server/security/secret.h"
 #include "server/tls_ports.h"
 
 /* Each appends one sentence without its full stop, or nothing if this node has no such file; false: the operator

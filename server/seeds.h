@@ -1,7 +1,7 @@
 #ifndef SERVER_SEEDS_H
 #define SERVER_SEEDS_H
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 #include "storage/folder.h"
 
 /* What --join names when the folder is a member already: hints where the others may be, which have to be of the same

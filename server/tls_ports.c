@@ -9,7 +9,7 @@
 #include "base/logger.h"
 #include "server/address.h"
 #include "server/http/http.h"
-#include "server/ops/diagnosis.h"
+#include "server/observe/diagnosis.h"
 #include "server/peer.h"
 #include "server/redis/session.h"
 

@@ -1,7 +1,7 @@
 #ifndef SERVER_TLS_PORTS_H
 #define SERVER_TLS_PORTS_H
 
-#include "server/ops/tls.h"
+#include "server/core/tls.h"
 
 /* The ports of TLS through a node's life. What returns a number complains, and returns an exit code. All do nothing for
  * a node without such ports. */

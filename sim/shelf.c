@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp.h"
+#include "resp/resp.h"
 #include "sim/sim_command.h"
 
 /* A key is an array that is searched from end to end: nothing here is like the trees that it judges. Members come in

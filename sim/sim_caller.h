@@ -1,8 +1,8 @@
 #ifndef SIM_SIM_CALLER_H
 #define SIM_SIM_CALLER_H
 
-#include "cluster/codec/versioned.h"
-#include "cluster/op/page.h"
+#include "exec/dispatch/page.h"
+#include "exec/wire/versioned.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
 #include "sim/sim_door.h"
@@ -28,7 +28,7 @@ enum part_kind {
     PART_EXEC, /* it has those to all operations from `first` on */
     PART_ONCE, /* as PART_OPERATION, but it is sent again until the outcome is known */
     PART_ECHO, /* it was answered before: the answer is the same, and nothing happens */
-    PART_ENTRY, /* an operation that goes through cluster/codec/versioned.h */
+    PART_ENTRY, /* an operation that goes through exec/wire/versioned.h */
     PART_PAGE, /* keys and values in their order */
     PART_KEYS, /* the answers to commands about all keys */
     PART_SCAN,

@@ -6,7 +6,7 @@
 #include "base/units.h"
 #include "cluster/node/join.h"
 #include "cluster/node/node.h"
-#include "cluster/op/op.h"
+#include "exec/dispatch/op.h"
 #include "sim/sim_clock.h"
 #include "sim/sim_cluster.h"
 #include "sim/sim_disk.h"

@@ -3,9 +3,9 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp.h"
-#include "cluster/codec/resp_answer.h"
-#include "cluster/op/catalog.h"
+#include "modules/lua/catalog.h"
+#include "resp/resp.h"
+#include "resp/resp_answer.h"
 
 bool operation_writes(const struct operation *operation)
 {

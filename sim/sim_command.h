@@ -2,7 +2,7 @@
 #define SIM_SIM_COMMAND_H
 
 #include "base/buffer.h"
-#include "cluster/codec/answer.h"
+#include "resp/answer.h"
 #include "sim/history.h"
 
 /* What simulated clients ask for, as commands in RESP, and what the answers say. */

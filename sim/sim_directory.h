@@ -5,12 +5,12 @@
 #include <stdint.h>
 
 #include "base/array.h"
-#include "cluster/directory/directory.h"
+#include "modules/directory/trees/directory.h"
 
-/* `duramen sim --scenario directory`: the shipped directory trees (cluster/directory/directory.h). First many small
- * ones under faults: vertices that come, do not answer for a while and are repaired, mostly without need, while clients
- * want the right; everything is checked after each event. Then what a request costs, by policy and tree. The same
- * options give the same result. */
+/* `duramen sim --scenario directory`: the shipped directory trees (modules/directory/trees/directory.h). First many
+ * small ones under faults: vertices that come, do not answer for a while and are repaired, mostly without need, while
+ * clients want the right; everything is checked after each event. Then what a request costs, by policy and tree. The
+ * same options give the same result. */
 
 enum { DIRECTORY_SIM_VERTICES_MAX = 1000 };
 

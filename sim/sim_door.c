@@ -2,8 +2,8 @@
 
 #include <stdlib.h>
 
-#include "cluster/codec/resp_answer.h"
-#include "cluster/command/families.h"
+#include "commands/families.h"
+#include "resp/resp_answer.h"
 #include "sim/sim_cluster_internal.h"
 
 enum {

@@ -2,8 +2,8 @@
 #define SIM_SIM_DOOR_H
 
 #include "base/ring.h"
-#include "cluster/codec/resp.h"
-#include "cluster/op/op.h"
+#include "exec/dispatch/op.h"
+#include "resp/resp.h"
 
 /* The door through which simulated clients reach a machine: what server/redis/session.c is for real ones, without a
  * socket. Commands go in as RESP, and answers come out when they may be told. */

@@ -1,8 +1,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/directory/directory.h"
 #include "cluster/map/map.h"
+#include "modules/directory/trees/directory.h"
 #include "sim/sim_caller.h"
 
 /* What simulated clients ask for. */

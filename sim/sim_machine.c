@@ -3,8 +3,8 @@
 
 #include "base/hash.h"
 #include "base/thread.h"
-#include "cluster/call/users.h"
-#include "cluster/op/execute.h"
+#include "exec/dispatch/execute.h"
+#include "modules/acl/users.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 

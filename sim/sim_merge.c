@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "cluster/gossip/record.h"
-#include "cluster/leaderless/leaderless.h"
 #include "cluster/map/map.h"
-#include "cluster/op/leaderless.h"
+#include "modules/leaderless/gossip/record.h"
+#include "modules/leaderless/leaderless.h"
+#include "modules/leaderless/replica/leaderless.h"
 #include "sim/sim_caller.h"
 
 /* Keys of a bucket of mode gossip: registers, counters and sets that every node changes by itself. What is judged:

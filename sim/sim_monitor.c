@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "base/buffer.h"
-#include "cluster/leaderless/leaderless.h"
-#include "cluster/op/leaderless.h"
-#include "cluster/op/own.h"
-#include "cluster/op/structure.h"
-#include "cluster/own/own.h"
+#include "modules/directory/own.h"
+#include "modules/directory/own/own.h"
+#include "modules/leaderless/leaderless.h"
+#include "modules/leaderless/replica/leaderless.h"
+#include "modules/restore/structure.h"
 #include "sim/sim_cluster_internal.h"
 
 /* What must hold at every moment, and what must hold once everything is healed. */

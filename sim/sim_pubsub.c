@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "cluster/call/messages.h"
+#include "modules/pubsub/messages.h"
 #include "sim/sim_actor.h"
 #include "sim/sim_command.h"
 

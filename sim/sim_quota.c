@@ -1,8 +1,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/call/quota.h"
 #include "cluster/node/quota.h"
+#include "modules/quota/quota.h"
 #include "sim/sim_actor.h"
 
 /* Clients of a bucket whose quota and eviction policy change, or go and come back. They write strings, collections,

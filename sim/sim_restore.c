@@ -4,13 +4,13 @@
 #include <string.h>
 
 #include "cluster/node/backup.h"
-#include "cluster/op/bucket_request.h"
-#include "cluster/op/fill_source.h"
+#include "exec/dispatch/bucket_request.h"
+#include "modules/restore/fill_source.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 
 /* Restores under faults. One cluster, whose clocks are ahead, gets some of everything that a backup can have, and is
- * backed up. Then this is restored into another one, by the steps of `duramen restore --node` (server/cli/fill.c), of
+ * backed up. Then this is restored into another one, by the steps of `duramen restore --node` (cli/backup/fill.c), of
  * which each may fail and is repeated through any machine. Meanwhile a client looks for the keys, and so moves the
  * rights to those of the directory bucket away from where they hash to; others write keys of their own.
  *

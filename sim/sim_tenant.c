@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/op/bucket_request.h"
+#include "exec/dispatch/bucket_request.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
 #include "sim/sim_door.h"

@@ -1,9 +1,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/call/waiter.h"
-#include "cluster/op/users.h"
-#include "cluster/op/users_news.h"
+#include "exec/call/waiter.h"
+#include "modules/acl/users_news.h"
+#include "modules/acl/users_requests.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 

@@ -5,7 +5,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "cluster/node/past.h"
-#include "cluster/op/changefeed.h"
+#include "modules/changefeed/changefeed.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 

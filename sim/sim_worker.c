@@ -4,7 +4,7 @@
 
 #include "base/array.h"
 #include "cluster/map/map.h"
-#include "cluster/op/block.h"
+#include "exec/dispatch/block.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
 #include "sim/sim_door.h"

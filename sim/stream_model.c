@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp.h"
+#include "resp/resp.h"
 
 /* The n-th entry ever added has the id "n-0", so arrays by n hold all state, and every count is a loop. */
 

@@ -45,7 +45,7 @@ struct effect {
 };
 
 /* The flags of a value. TYPE_RECORD: only in backups; a replica's record of a key without a leader.
- * VALUE_LARGE: it is a header, and further keys have the elements (cluster/collection). It and they begin with its id,
+ * VALUE_LARGE: it is a header, and further keys have the elements (types/collection). It and they begin with its id,
  * and that with its hash slot, big-endian. */
 enum {
     TYPE_STRING,

@@ -4,7 +4,8 @@
 #include "storage/memtable.h"
 
 /* A check of how the keys of one range fit together. Storage does not know what keys mean, so the layer that does
- * supplies a checker (cluster/op/structure.h), and the scrub and `duramen verify` pass it what they read anyway. */
+ * supplies a checker (modules/restore/structure.h), and the scrub and `duramen verify` pass it what they read
+ * anyway. */
 
 struct range_finding {
     uint16_t bucket;

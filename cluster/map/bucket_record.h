@@ -11,7 +11,7 @@ enum { BUCKET_RECORD_MAX = 12 };
 
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
-    uint8_t policy, tree; /* of a directory; cluster/own/own.h has the values */
+    uint8_t policy, tree; /* of a directory; modules/directory/own/own.h has the values */
     bool together; /* all its keys have one hash slot, for good: */
     uint16_t slot; /* as range 0 has chosen it */
     struct bucket_quota quota; /* it has a record of its own */

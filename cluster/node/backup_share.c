@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
-#include "cluster/gossip/record.h"
 #include "cluster/node/backup_internal.h"
+#include "modules/leaderless/gossip/record.h"
 #include "storage/archive/part.h"
 
 /* A leader's part in a backup. It keeps an image ready (storage/image.h); takes no writes while the moment is looked

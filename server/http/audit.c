@@ -1,12 +1,12 @@
 /* Requests that get a line in the audit by their route. Those that become commands get it as these. */
 
 #define _GNU_SOURCE /* memmem */
-#include "server/ops/audit.h"
+#include "server/security/audit.h"
 
 #include <stdio.h>
 
-#include "cluster/call/users.h"
-#include "cluster/op/rights.h"
+#include "modules/acl/rights.h"
+#include "modules/acl/users.h"
 #include "server/http/internal.h"
 
 static bool is_audited(const struct request *request)

@@ -1,7 +1,7 @@
 /* GET /subscribe: messages of channels as server-sent events. POST /publish/{channel}: the body as a message. */
 
 #include "base/check.h"
-#include "cluster/call/messages.h"
+#include "modules/pubsub/messages.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
 

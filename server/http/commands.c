@@ -3,9 +3,9 @@
  * is never acknowledged, or be old. */
 
 #include "base/check.h"
-#include "cluster/codec/resp_answer.h"
+#include "resp/resp_answer.h"
 #include "server/http/internal.h"
-#include "server/ops/audit_commands.h"
+#include "server/security/audit_commands.h"
 
 static struct request *request_of(const struct op_client *client)
 {

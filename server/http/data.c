@@ -1,12 +1,12 @@
 #include <stdio.h>
 
 #include "base/base64.h"
-#include "cluster/call/mode.h"
-#include "cluster/codec/versioned.h"
-#include "cluster/op/once.h"
+#include "exec/call/mode.h"
+#include "exec/dispatch/once.h"
+#include "exec/wire/versioned.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
-#include "server/ops/verdict.h"
+#include "server/observe/verdict.h"
 
 /* Requests to keys, pages of keys, and the operator's changes: what may concern other nodes. */
 

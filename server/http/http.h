@@ -1,7 +1,7 @@
 #ifndef SERVER_HTTP_HTTP_H
 #define SERVER_HTTP_HTTP_H
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 
 /* The HTTP door (docs/HTTP.md). */
 

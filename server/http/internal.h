@@ -4,19 +4,19 @@
 #include "base/json_writer.h"
 #include "base/list.h"
 #include "base/units.h"
-#include "cluster/call/users.h"
-#include "cluster/call/waiter.h"
 #include "cluster/node/backup.h"
-#include "cluster/op/bucket.h"
-#include "cluster/op/fill.h"
-#include "cluster/op/own.h"
-#include "cluster/op/own_view.h"
-#include "cluster/op/page.h"
-#include "cluster/op/quota.h"
-#include "cluster/op/users.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/page.h"
+#include "modules/acl/users.h"
+#include "modules/acl/users_requests.h"
+#include "modules/buckets/bucket.h"
+#include "modules/buckets/quota_requests.h"
+#include "modules/directory/own.h"
+#include "modules/directory/own_view.h"
+#include "modules/restore/fill.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
-#include "server/ops/quotas.h"
+#include "server/observe/quotas.h"
 #include "web/assets.h"
 
 /* The parts of the HTTP door (server/http/http.c has the map). All of it belongs to the loop's thread. */
@@ -116,7 +116,7 @@ struct request {
     struct waiter review; /* request_keep_checking()'s, with: */
     const char *review_needs;
     bool counts_itself; /* it has become a command, which is counted in its bucket */
-    bool probes; /* server/ops/probe.h */
+    bool probes; /* server/observe/probe.h */
     bool remote_active;
     bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;

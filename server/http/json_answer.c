@@ -1,7 +1,7 @@
 #include "server/http/json_answer.h"
 
 #include "base/text.h"
-#include "cluster/codec/resp_answer.h"
+#include "resp/resp_answer.h"
 
 static enum err write_value(struct json_writer *json, struct bytes *rest, int depth);
 

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "server/ops/login.h"
+#include "server/security/login.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "cluster/codec/resp_answer.h"
+#include "resp/resp_answer.h"
 #include "server/http/internal.h"
 
 struct outcome outcome_err(enum err err)

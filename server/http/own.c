@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "base/text.h"
-#include "cluster/call/sight.h"
-#include "cluster/op/together.h"
+#include "modules/acl/sight.h"
+#include "modules/buckets/together.h"
 #include "server/http/internal.h"
 
 /* Buckets that are made with a kind, and, in directories, the exclusive right to a key: waited for, renewed, given up

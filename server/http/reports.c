@@ -1,9 +1,9 @@
 /* The dashboard's files, the status, history, metrics and health. */
 
-#include "cluster/codec/versioned.h"
+#include "exec/wire/versioned.h"
 #include "server/http/internal.h"
-#include "server/ops/activity.h"
-#include "server/ops/report_timeline.h"
+#include "server/observe/activity.h"
+#include "server/observe/report_timeline.h"
 
 void request_show_asset(struct request *request)
 {

@@ -5,9 +5,9 @@
  * (request_retry()), or it has put itself off until the next turn (request_defer()). */
 
 #include "base/check.h"
-#include "cluster/op/changefeed.h"
+#include "modules/changefeed/changefeed.h"
 #include "server/http/internal.h"
-#include "server/ops/probe.h"
+#include "server/observe/probe.h"
 
 void request_begin(struct request *request, struct http *http, const struct http_head *head)
 {

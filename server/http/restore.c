@@ -5,7 +5,7 @@
 #include "server/http/internal.h"
 #include "storage/archive/backup_format.h"
 
-/* What `duramen restore --node` sends: the steps of filling an empty cluster (cluster/op/fill.h).
+/* What `duramen restore --node` sends: the steps of filling an empty cluster (modules/restore/fill.h).
  *
  *     POST /restore/ID?bucket=NAME[&kind=N][&make=no]      {"bucket":N}: its number here, made if there is none, or
  *                                             65535; `kind` has a byte each for mode, policy and tree, the first one
@@ -19,7 +19,8 @@
  *     PUT  /restore/ID?done=N&bucket=N&key=KEY&expires_ms=N&type=N      one entry, whose value is the body
  *     PUT  .. &check=yes                      {"keys":N} of clients that are here, as they were put; 409: some are not
  *     POST /restore/ID?step=end&done=N
- *     PUT  /restore/ID?step=end&done=N        the same, with the users (cluster/op/users.h); &users=yes at the begin
+ *     PUT  /restore/ID?step=end&done=N        the same, with the users (modules/acl/users_requests.h); &users=yes at
+ * the begin
  *                                             asks whether they will be taken
  *
  * ID is of the backup, and `done` counts what the client knows to be there. */

@@ -1,7 +1,7 @@
 /* The cluster's secret: what the members have, and the next step of changing it. */
 
 #define _GNU_SOURCE
-#include "server/ops/secret.h"
+#include "server/security/secret.h"
 
 #include <stdlib.h>
 

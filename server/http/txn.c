@@ -5,8 +5,8 @@
 #include "base/base64.h"
 #include "base/check.h"
 #include "base/text.h"
-#include "cluster/codec/resp_answer.h"
-#include "cluster/op/transaction.h"
+#include "exec/dispatch/transaction.h"
+#include "resp/resp_answer.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
 

@@ -1,6 +1,6 @@
 /* GET /watch: a changefeed as server-sent events. They are made as the client takes them. */
 
-#include "cluster/op/changefeed.h"
+#include "modules/changefeed/changefeed.h"
 #include "server/http/internal.h"
 
 enum { AHEAD_BYTES = 64 << 10 };

@@ -6,12 +6,12 @@
 
 #include "base/check.h"
 #include "base/units.h"
-#include "cluster/call/mode.h"
-#include "cluster/call/module.h"
-#include "cluster/call/waiter.h"
-#include "cluster/jobs/schedule.h"
-#include "cluster/op/job.h"
-#include "cluster/op/own.h"
+#include "exec/call/mode.h"
+#include "exec/call/module.h"
+#include "exec/call/waiter.h"
+#include "modules/directory/own.h"
+#include "modules/jobs/job.h"
+#include "modules/jobs/language/schedule.h"
 #include "server/jobs/run.h"
 
 enum {
@@ -20,7 +20,8 @@ enum {
     SILENCE_MS = 5000, /* then nobody is there */
 };
 
-/* What nodes tell each other begins with one of these, and u64 id; smaller words are those of cluster/leaderless. */
+/* What nodes tell each other begins with one of these, and u64 id; smaller words are those of
+ * modules/leaderless/replica. */
 enum errand_word {
     ERRAND_RUN = ERRAND_WORDS, /* the order of run_put_order() */
     ERRAND_ASK, /* how does it go? */

@@ -1,13 +1,13 @@
 #ifndef SERVER_JOBS_ERRAND_H
 #define SERVER_JOBS_ERRAND_H
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 
 /* Executables as jobs: JOB RUN of a name that no program has, and the operator has said where executables are.
  *
- * The node that is asked by the client chooses who runs it (cluster/jobs/schedule.h), tells that node, and asks it
- * again and again how it goes. A node that is not asked any more gives the run up. So whoever dies, nothing runs on for
- * long that nobody waits for, and nothing is written for it. */
+ * The node that is asked by the client chooses who runs it (modules/jobs/language/schedule.h), tells that node, and
+ * asks it again and again how it goes. A node that is not asked any more gives the run up. So whoever dies, nothing
+ * runs on for long that nobody waits for, and nothing is written for it. */
 
 /* op_host's, with the server as ctx. */
 bool errand_start(void *ctx, struct call *call);

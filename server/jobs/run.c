@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp_answer.h"
-#include "cluster/op/job.h"
+#include "modules/jobs/job.h"
+#include "resp/resp_answer.h"
 #include "server/jobs/child.h"
 
 enum stage {

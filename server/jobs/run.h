@@ -1,9 +1,9 @@
 #ifndef SERVER_JOBS_RUN_H
 #define SERVER_JOBS_RUN_H
 
-#include "cluster/codec/answer.h"
-#include "cluster/jobs/program.h"
-#include "server/ops/server.h"
+#include "modules/jobs/language/program.h"
+#include "resp/answer.h"
+#include "server/core/server.h"
 
 /* An executable of the operator that runs for a client of some node, over keys of the cluster.
  *

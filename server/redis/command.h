@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "server/redis/session.h"
 
-/* Commands at the RESP door: those of cluster/op, and those about connections and this server, which are here. */
+/* Commands at the RESP door: those of exec/dispatch, and those about connections and this server, which are here. */
 
 extern const struct command commands_connection[];
 extern const struct command commands_server[];

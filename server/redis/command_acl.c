@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
-#include "cluster/op/rights.h"
-#include "cluster/op/users.h"
-#include "server/ops/denials.h"
+#include "modules/acl/rights.h"
+#include "modules/acl/users_requests.h"
+#include "server/security/denials.h"
 
-/* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (cluster/op/users.h). */
+/* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (modules/acl/users_requests.h). */
 
 static void refuse_arguments(struct call *call)
 {

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "cluster/map/map.h"
-#include "cluster/op/keyspace.h"
+#include "exec/dispatch/keyspace.h"
 #include "server/redis/command.h"
 #include "server/redis/endpoint.h"
 

@@ -2,15 +2,15 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/call/messages.h"
-#include "cluster/call/waiter.h"
-#include "cluster/op/block.h"
-#include "cluster/op/own.h"
-#include "cluster/op/rights.h"
-#include "cluster/op/transaction.h"
-#include "server/ops/login.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/block.h"
+#include "exec/dispatch/transaction.h"
+#include "modules/acl/rights.h"
+#include "modules/directory/own.h"
+#include "modules/pubsub/messages.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
+#include "server/security/login.h"
 
 /* Connections: who is there, how it speaks, where it looks.
  *

@@ -3,7 +3,7 @@
 #include <ctype.h>
 
 #include "base/check.h"
-#include "cluster/codec/glob.h"
+#include "resp/glob.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli
  * for its hints. What is not in the table (history, tips) is not in the reply; every

@@ -1,8 +1,8 @@
 #include <malloc.h>
 #include <stdio.h>
 
-#include "cluster/call/collections.h"
-#include "cluster/call/sight.h"
+#include "exec/call/collections.h"
+#include "modules/acl/sight.h"
 #include "server/redis/command.h"
 
 /* MEMORY: what a key takes, and this node. The figures are those of INFO under the names that Redis has here. */

@@ -1,11 +1,11 @@
 #include <stdio.h>
 
 #include "base/escape.h"
-#include "cluster/call/messages.h"
-#include "cluster/call/waiter.h"
-#include "cluster/op/rights.h"
-#include "server/ops/activity.h"
-#include "server/ops/slowlog.h"
+#include "exec/call/waiter.h"
+#include "modules/acl/rights.h"
+#include "modules/pubsub/messages.h"
+#include "server/observe/activity.h"
+#include "server/observe/slowlog.h"
 #include "server/redis/command.h"
 
 /* MONITOR: a line for each command that a client gives to any node, and for each that a script runs. A command is

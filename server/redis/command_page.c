@@ -1,7 +1,7 @@
-#include "cluster/call/mode.h"
-#include "cluster/call/sight.h"
-#include "cluster/call/waiter.h"
-#include "cluster/op/page.h"
+#include "exec/call/mode.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/page.h"
+#include "modules/acl/sight.h"
 #include "server/redis/command.h"
 
 /* DURAMEN.PAGE: what GET /kv is over HTTP. Unlike SCAN it goes in the order of keys, seeks its prefix, and can be

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "server/ops/tls.h"
+#include "server/core/tls.h"
 #include "server/redis/command.h"
 #include "server/redis/config_tls.h"
 #include "server/redis/tracking.h"
@@ -11,18 +11,18 @@
 
 #include "base/check.h"
 #include "base/text.h"
-#include "cluster/call/messages.h"
-#include "cluster/call/mode.h"
-#include "cluster/call/quota.h"
-#include "cluster/call/users.h"
-#include "cluster/codec/glob.h"
-#include "cluster/codec/hll.h"
-#include "cluster/op/quota.h"
-#include "cluster/op/rights.h"
-#include "cluster/op/users.h"
-#include "server/ops/denials.h"
-#include "server/ops/settings.h"
-#include "server/ops/slowlog.h"
+#include "exec/call/mode.h"
+#include "modules/acl/rights.h"
+#include "modules/acl/users.h"
+#include "modules/acl/users_requests.h"
+#include "modules/buckets/quota_requests.h"
+#include "modules/pubsub/messages.h"
+#include "modules/quota/quota.h"
+#include "resp/glob.h"
+#include "server/observe/settings.h"
+#include "server/observe/slowlog.h"
+#include "server/security/denials.h"
+#include "types/hll.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
 

@@ -1,6 +1,6 @@
-#include "cluster/call/mode.h"
-#include "cluster/call/waiter.h"
-#include "cluster/op/tail.h"
+#include "exec/call/mode.h"
+#include "exec/call/waiter.h"
+#include "modules/changefeed/tail.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 

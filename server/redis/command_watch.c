@@ -1,5 +1,5 @@
-#include "cluster/call/waiter.h"
-#include "cluster/op/changefeed.h"
+#include "exec/call/waiter.h"
+#include "modules/changefeed/changefeed.h"
 #include "server/redis/command.h"
 
 /* DURAMEN.WATCH: a changefeed as pushes. They are made as the client takes them, so a slow one is not disconnected. */

@@ -2,7 +2,7 @@
 
 #include "base/logger.h"
 #include "base/text.h"
-#include "server/ops/tls.h"
+#include "server/core/tls.h"
 
 static const char *const client_words[] = {[TLS_CLIENTS_UNASKED] = "no",
     [TLS_CLIENTS_OPTIONAL] = "optional",

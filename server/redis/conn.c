@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "base/list.h"
-#include "server/ops/probe.h"
+#include "server/observe/probe.h"
 
 enum { THROTTLED_INPUT_MAX = 64 << 10 };
 

@@ -1,7 +1,7 @@
 #ifndef SERVER_REDIS_CONN_H
 #define SERVER_REDIS_CONN_H
 
-#include "cluster/codec/resp_queue.h"
+#include "resp/resp_queue.h"
 #include "server/loop/tls.h"
 
 /* The network side of a RESP client: its socket, its queue of parsed commands and the replies that are being sent.
@@ -14,7 +14,7 @@ struct conn;
 /* Calls to the owner. The last three are those of struct loop_stream_ops. */
 struct conn_ops {
     /* `size` bytes were received and fed to the queue. The owner runs what it can, and then saves or drops the rest.
-     * `probed`: they began with the probe (server/ops/probe.h), which is not queued and needs a reply. */
+     * `probed`: they began with the probe (server/observe/probe.h), which is not queued and needs a reply. */
     void (*on_input)(struct conn *conn, size_t size, bool probed);
     void (*on_end)(struct conn *conn);
     void (*on_sent)(struct conn *conn);

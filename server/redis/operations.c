@@ -2,17 +2,17 @@
 #include <stdlib.h>
 
 #include "base/thread.h"
-#include "cluster/call/quota.h"
-#include "cluster/codec/resp_answer.h"
-#include "cluster/command/families.h"
-#include "cluster/op/rights.h"
-#include "cluster/op/users_news.h"
-#include "server/ops/activity.h"
-#include "server/ops/audit_commands.h"
-#include "server/ops/denials.h"
-#include "server/ops/slowlog.h"
+#include "commands/families.h"
+#include "modules/acl/rights.h"
+#include "modules/acl/users_news.h"
+#include "modules/quota/quota.h"
+#include "resp/resp_answer.h"
+#include "server/observe/activity.h"
+#include "server/observe/slowlog.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
+#include "server/security/audit_commands.h"
+#include "server/security/denials.h"
 
 /* What operations ask of this server: time, limits, and to be counted. */
 

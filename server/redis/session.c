@@ -2,12 +2,12 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "cluster/call/waiter.h"
-#include "cluster/op/block.h"
-#include "cluster/op/users.h"
-#include "server/ops/audit_commands.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/block.h"
+#include "modules/acl/users_requests.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
+#include "server/security/audit_commands.h"
 
 /* RESP clients.
  *

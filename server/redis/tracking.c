@@ -4,17 +4,18 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "cluster/call/mode.h"
-#include "cluster/call/sight.h"
-#include "cluster/call/waiter.h"
-#include "cluster/codec/wire.h"
-#include "cluster/op/scatter.h"
-#include "cluster/op/tail.h"
+#include "exec/call/mode.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/scatter.h"
+#include "exec/wire/wire.h"
+#include "modules/acl/sight.h"
+#include "modules/changefeed/tail.h"
 
-/* A key is noted before its read is evaluated, wherever that is, and the node's tail (cluster/op/tail.h) brings every
- * change that is committed from then on. It may bring an older one: an invalidation too many is harmless, if it comes
- * behind the reply. So each waits until the reply to the read may leave, and to the write, if that is the client's own.
- * For a command that waits for keys it waits only a moment: long enough for a pop that has just been served.
+/* A key is noted before its read is evaluated, wherever that is, and the node's tail (modules/changefeed/tail.h) brings
+ * every change that is committed from then on. It may bring an older one: an invalidation too many is harmless, if it
+ * comes behind the reply. So each waits until the reply to the read may leave, and to the write, if that is the
+ * client's own. For a command that waits for keys it waits only a moment: long enough for a pop that has just been
+ * served.
  *
  * A derived key, which a script or a pattern of SORT reads without naming it, is known only when the reply is there.
  * The tail may have brought a newer change of it by then. So the node remembers recent changes by the hash of their

@@ -2,7 +2,7 @@
 #define SERVER_REDIS_TRACKING_H
 
 #include "base/array.h"
-#include "cluster/call/waiter.h"
+#include "exec/call/waiter.h"
 #include "server/redis/session.h"
 
 /* CLIENT TRACKING: a client that keeps what it has read is told when that changes, through whichever node. An

@@ -17,7 +17,7 @@ SIZE = 1 << 30
 
 
 def made_up(nodes=3, ranges=64, names="n%d", copies=3, loads=True):
-    """A status as server/ops/status.c writes it, of a cluster at rest."""
+    """A status as server/observe/status.c writes it, of a cluster at rest."""
     members = []
     for i in range(nodes):
         name = names % (i + 1)

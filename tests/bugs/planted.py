@@ -15,7 +15,8 @@ import glob
 import os
 import re
 
-FOLDERS = ("base", "tls", "wal", "storage", "cluster", "server", "sim")
+FOLDERS = ("base", "tls", "wal", "storage", "cluster", "types", "resp", "exec", "modules", "commands", "server",
+           "cli", "sim")
 CHOICE = "base/check.c"  # has the number of the bug that was chosen: it is linked into every program
 
 

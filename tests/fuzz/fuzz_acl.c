@@ -1,5 +1,5 @@
 #include "base/check.h"
-#include "cluster/acl/acl.h"
+#include "modules/acl/rules/acl.h"
 
 /* Any bytes as rules, one a line, and as a stored text. They are refused, or make a user whose text is a fixed point;
  * and it is the same user whether the rules come at once or one by one, which is through its text each time. */

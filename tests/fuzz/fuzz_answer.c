@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp_answer.h"
+#include "resp/resp_answer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "server/cli/config.h"
+#include "server/config/config.h"
 
 /* The configuration file as a pure function over a memory buffer: whatever the bytes are, it is read or refused with a
  * sentence, and what was read is a legal setting. */

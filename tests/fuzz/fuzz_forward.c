@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/versioned_v1.h"
+#include "exec/wire/versioned_v1.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,5 +1,5 @@
 #include "base/check.h"
-#include "cluster/codec/hll.h"
+#include "types/hll.h"
 
 /* Any bytes as a HyperLogLog: they are refused, or its string is read as the same registers. So that dense ones need
  * not be guessed, the bytes are also repeated to one's size. */

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/escape.h"
 #include "base/text.h"
-#include "cluster/codec/versioned.h"
+#include "exec/wire/versioned.h"
 #include "server/http/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/jobs/program.h"
+#include "modules/jobs/language/program.h"
 
 /* Any text as the program of a job: it is refused with a sentence, or it runs to its end within its limits, and the
  * same program gives the same again. */

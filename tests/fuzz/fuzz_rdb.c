@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/rdb/rdb.h"
+#include "types/rdb/rdb.h"
 
 /* Any bytes as a payload of RESTORE, but for the checksum, which is added: they are refused, or what is read is written
  * as a payload that is read as the same. */

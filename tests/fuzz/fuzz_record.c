@@ -1,5 +1,5 @@
 #include "base/check.h"
-#include "tests/cluster/gossip/laws.h"
+#include "tests/modules/leaderless/laws.h"
 
 /* Records from a hostile replica: what is taken for sound is merged by the laws, whatever it says. Three records, the
  * first two behind their sizes, a u16 each. */

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/codec/resp_queue.h"
+#include "resp/resp_queue.h"
 
 /* The RESP parser, fed in two ways that must agree: all bytes at once, and in pieces through the queue, as a
  * connection gets them. The first byte chooses limits and pieces. */

@@ -4,12 +4,12 @@
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
-#include "server/ops/secret.h"
-#include "server/ops/secret_file.h"
+#include "server/security/secret.h"
+#include "server/security/secret_file.h"
 
-/* Three members change their secret (server/ops/secret.c); their nodes, nets and files are played here. The input is a
- * script of three bytes a step: operators ask, members restart, files cannot be written, messages come late, twice or
- * never, and are cut, changed or made up. A member's file always has what it uses. As long as no message was forged,
+/* Three members change their secret (server/security/secret.c); their nodes, nets and files are played here. The input
+ * is a script of three bytes a step: operators ask, members restart, files cannot be written, messages come late, twice
+ * or never, and are cut, changed or made up. A member's file always has what it uses. As long as no message was forged,
  * all accept the secret that any one uses. */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

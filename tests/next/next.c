@@ -3,7 +3,7 @@
 #include "base/logger.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/node.h"
-#include "cluster/op/execute.h"
+#include "exec/dispatch/execute.h"
 #include "tests/next/grow.h"
 
 /* The program as the next release may be, for tests of upgrades: its messages have a further field, it asks for

@@ -9,7 +9,7 @@
 #include "cluster/node/quota.h"
 #include "cluster/node/survey.h"
 #include "cluster/node/users.h"
-#include "cluster/op/execute.h"
+#include "exec/dispatch/execute.h"
 
 struct node *fake_node_new(void)
 {

@@ -1,7 +1,7 @@
 #ifndef TESTS_SERVER_FAKE_NODE_H
 #define TESTS_SERVER_FAKE_NODE_H
 
-#include "cluster/op/op.h"
+#include "exec/dispatch/op.h"
 
 /* A node as the server sees it, in the hands of a test: who leads what, when tickets are done, what becomes of a
  * request. Keys and values are in a short list; what is put is there at once, also for the committed view. Linked

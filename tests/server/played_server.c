@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#include "server/ops/denials.h"
+#include "server/security/denials.h"
 
 struct fixture *fixture;
 

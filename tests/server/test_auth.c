@@ -1,13 +1,13 @@
 /* The pace of passwords, on a clock that the test moves. */
 
-#include "server/ops/auth.h"
+#include "server/core/auth.h"
 
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <sched.h>
 #include <stdlib.h>
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 
 struct login {
     struct auth_client client;

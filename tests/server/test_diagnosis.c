@@ -1,6 +1,6 @@
 /* The verdict, from facts that the test makes up. */
 
-#include "server/ops/diagnosis.h"
+#include "server/observe/diagnosis.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

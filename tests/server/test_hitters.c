@@ -1,6 +1,6 @@
 /* The sampler and the summary of heavy hitters, on streams that are made to fool them. */
 
-#include "server/ops/hitters.h"
+#include "server/observe/hitters.h"
 
 #include <criterion/criterion.h>
 

@@ -6,12 +6,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cluster/codec/resp_answer.h"
-#include "cluster/op/bucket_request.h"
-#include "cluster/op/execute.h"
-#include "cluster/op/forward.h"
-#include "cluster/op/once.h"
-#include "cluster/op/pipeline.h"
+#include "exec/dispatch/bucket_request.h"
+#include "exec/dispatch/execute.h"
+#include "exec/dispatch/forward.h"
+#include "exec/dispatch/once.h"
+#include "exec/dispatch/pipeline.h"
+#include "resp/resp_answer.h"
 #include "tests/server/played_server.h"
 
 /* Where commands run and what their replies wait for, on a node that a test controls. A request to

@@ -1,11 +1,11 @@
 /* Who rests, and for how long, on clocks that the test moves. */
 
-#include "server/ops/share.h"
+#include "server/core/share.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "server/ops/server.h"
+#include "server/core/server.h"
 
 #define MILLISECOND UINT64_C(1000000)
 

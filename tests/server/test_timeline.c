@@ -2,7 +2,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
-#include "server/ops/timeline.h"
+#include "server/observe/timeline.h"
 
 /* What a node remembers of its cluster, from looks that are made up here. */
 

@@ -17,72 +17,98 @@ LINES_MAX = 900
 LINES_MORE = {"storage/memtable.c": 1100, "storage/kv_lmdb.c": 1100, "tests/": 1500}
 COLUMNS_MAX = 120
 
-# The floors of the house, from the ground up: a folder includes its own headers, those of `base`, and what is named
-# here, a whole folder or one header. It may name only what stands above it in this table, so there is no circle.
+# The layers, from the lowest up: a folder includes its own headers, those of `base`, and what is named here, a whole
+# folder or one header. It may name only what stands above it in this table, so there is no circle.
 STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
-NODE = STORE + CORES + "cluster/quota cluster/codec cluster/ring cluster/directory cluster/gossip cluster/jobs cluster/replica " \
-                       "cluster/collection/collection.h cluster/pubsub/pubsub.h cluster/acl/acl.h cluster/node "
-CALL = STORE + "cluster/codec cluster/collection/collection.h cluster/node/node.h cluster/node/past.h cluster/own/own.h " \
-               "cluster/node/quota.h cluster/node/chore.h cluster/quota " \
-               "cluster/node/users.h cluster/collection/stream.h cluster/leaderless/leaderless.h cluster/pubsub/pubsub.h cluster/acl/acl.h "
-SERVER = NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command server/loop tls "
+NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
+TYPES = "types types/collection/collection.h types/collection/stream.h "
+CALL = STORE + TYPES + "resp exec/wire cluster/node/node.h cluster/node/past.h cluster/node/chore.h " \
+    "cluster/node/quota.h cluster/node/users.h "
+EXEC = CALL + "exec/call exec/dispatch "
+ACL = "modules/acl modules/acl/rules/acl.h "
+MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
+    "modules/directory modules/directory/own modules/directory/trees modules/leaderless modules/leaderless/gossip " \
+    "modules/leaderless/replica modules/buckets modules/changefeed modules/jobs modules/jobs/language modules/lua modules/restore "
+SERVER = NODE + MODULES + "commands server/loop tls "
+DOOR = SERVER + "server/core server/security server/observe "
+CLI = DOOR + "server server/config server/http/json_answer.h server/http/parse.h cli/common "
 FOLDERS = {
     "base": "",
     "tls": "",
     "wal": "",
     "storage": "wal",
     "storage/archive": "wal storage",
-    "cluster/codec": "",
+    "types": "",
+    "types/collection": "storage/effect.h storage/memtable.h",
+    "types/rdb": TYPES,
+    "resp": "",
+    "exec/wire": "resp",
+    # the pure cores of the modules
+    "modules/acl/rules": "resp/glob.h",
+    "modules/directory/trees": "",
+    "modules/jobs/language": "",
+    "modules/leaderless/gossip": "",
+    "modules/leaderless/quorum": "modules/leaderless/gossip/record.h",
+    "modules/lua/sandbox": "resp types",
+    "modules/pubsub/core": "resp exec/wire",
     "cluster/map": "",
+    "modules/quota/ledger": "exec/wire cluster/map/bucket_quota.h",
     "cluster/raft": "",
     "cluster/swim": "",
     "cluster/ring": "",
     "cluster/net": "",
-    "cluster/jobs": "",
-    "cluster/script": "cluster/codec",
-    "cluster/quota": "cluster/codec cluster/map/bucket_quota.h",
-    "cluster/pubsub": "cluster/codec",
-    "cluster/acl": "cluster/codec/glob.h",
-    "cluster/collection": "storage/effect.h storage/memtable.h",
-    "cluster/rdb": "cluster/collection/collection.h cluster/collection/stream.h",
-    "cluster/directory": "",
-    "cluster/gossip": "",
-    "cluster/quorum": "cluster/gossip/record.h",
     "cluster/replica": STORE + "cluster/raft cluster/net cluster/map/move_settings.h",
-    "cluster/node": STORE + CORES + "cluster/ring cluster/gossip cluster/replica",
-    "cluster/own": STORE + "cluster/codec cluster/directory cluster/node/node.h",
-    "cluster/leaderless": STORE + "cluster/codec cluster/gossip cluster/quorum cluster/node/node.h",
-    "cluster/call": CALL,
-    "cluster/op": CALL + "cluster/call cluster/collection/check.h cluster/jobs cluster/script/script.h cluster/own/record.h",
-    "cluster/command": CALL + "cluster/rdb/rdb.h cluster/call cluster/op",
+    "cluster/node": STORE + CORES + "cluster/ring cluster/replica modules/leaderless/gossip/record.h",
+    "exec/call": CALL,
+    "exec/dispatch": CALL + "exec/call",
+    "modules/acl": EXEC + "modules/acl/rules/acl.h modules/pubsub/core/pubsub.h",
+    "modules/pubsub": EXEC + ACL + "modules/pubsub/core/pubsub.h",
+    "modules/quota": EXEC + "modules/quota/ledger modules/pubsub",
+    "modules/directory/own": STORE + "exec/wire cluster/node/node.h modules/directory/trees",
+    "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
+    "modules/leaderless/replica": STORE + "exec/wire cluster/node/node.h modules/leaderless/gossip modules/leaderless/quorum",
+    "modules/leaderless": EXEC + "modules/leaderless/gossip modules/leaderless/replica/leaderless.h",
+    "modules/buckets": EXEC + ACL + "modules/directory modules/quota",
+    "modules/changefeed": EXEC + ACL,
+    "modules/jobs": EXEC + ACL + "modules/jobs/language modules/directory modules/quota",
+    "modules/lua": EXEC + ACL + "types/rdb/rdb.h modules/lua/sandbox/script.h",
+    "modules/restore": MODULES + "types/collection/check.h",
+    "commands": MODULES + "types/rdb/rdb.h",
     "web": "",
-    "sim": NODE + "cluster/own cluster/leaderless cluster/call cluster/op cluster/command",
-    "bench": NODE + "tls/remote.h",
+    "sim": NODE + MODULES + "commands",
+    "bench": NODE + "resp tls/remote.h",
     "server/loop": "tls/tls.h",
-    "server/ops": SERVER,
-    "server/jobs": SERVER + "server/ops",
-    "server/redis": SERVER + "server/ops",
-    "server/http": SERVER + "server/ops web",
-    "server": SERVER + "server/ops server/jobs server/redis server/http",
-    "server/cli": SERVER + "server/ops server server/http/json_answer.h server/http/parse.h bench/bench.h sim/sim.h tls",
+    "server/core": SERVER,
+    "server/security": SERVER + "server/core",
+    "server/observe": SERVER + "server/core server/security",
+    "server/config": DOOR,
+    "server/jobs": DOOR,
+    "server/redis": DOOR,
+    "server/http": DOOR + "web",
+    "server": DOOR + "server/jobs server/redis server/http",
+    "cli/common": CLI,
+    "cli/client": CLI,
+    "cli/admin": CLI,
+    "cli/backup": CLI,
+    "cli/top": CLI + "cli/admin",
+    "cli": CLI + "cli/client cli/admin cli/backup cli/top bench/bench.h sim/sim.h",
 }
 
 # A library that is not the system's is known to the files named here and to no others.
 THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
-    "jansson.h": r"server/(http/(txn|own)|ops/report|cli/\w+)\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|server/ops/auth\.c|cluster/acl/password\.c|cluster/net/\w+\.[ch]",
+    "jansson.h": r"(server/(http/(txn|own)|observe/report)|cli/[\w/]+)\.[ch]|bench/report\w*\.c|tests/.*",
+    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
     "openssl/": r"tls/\w+\.[ch]|tests/.*",
     "xxhash.h": r"base/hash\.c",
-    "lua5.1/": r"cluster/script/\w+\.[ch]",
+    "lua5.1/": r"modules/lua/sandbox/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",
-    "ini.h": r"server/cli/config\.c",
-    "histedit.h": r"server/cli/prompt_editor\.c",
-    "curl/curl.h": r"server/cli/client_http\.c",
+    "histedit.h": r"cli/client/prompt_editor\.c",
+    "curl/curl.h": r"cli/common/client_http\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
     "event2/": r"tests/apps/.*",
@@ -124,7 +150,7 @@ BANNED = {
     "popen": "no shells",
     "fork": "LMDB does not survive it: posix_spawn",
     "vfork": "LMDB does not survive it: posix_spawn",
-    "getenv": "settings come through server/cli/config.h",
+    "getenv": "settings come through server/config/config.h",
     "setjmp": "errors are returned",
 }
 # What changes the state of a range's Raft core: whoever calls it has to do what the core wants then.
@@ -137,7 +163,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     ("getenv", r"base/(logger|check)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|(tests|examples)/.*"),
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
-    ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|server/cli/guard\.c|tests/.*"),
+    ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|cli/common/guard\.c|tests/.*"),
     ("vfork", r"server/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
     ("pthread_create", r"base/thread\.c|tests/.*"),
     ("system", r"tests/.*"),

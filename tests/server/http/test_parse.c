@@ -3,7 +3,7 @@
 
 #include "base/base64.h"
 #include "base/escape.h"
-#include "cluster/codec/wire.h"
+#include "exec/wire/wire.h"
 #include "server/http/parse.h"
 
 /* Feeds `text` in pieces of `step` bytes, as a connection would: what was consumed is taken off the front. */

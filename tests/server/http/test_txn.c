@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/prng.h"
-#include "cluster/op/bucket_request.h"
+#include "exec/dispatch/bucket_request.h"
 #include "server/http/http.h"
 #include "server/redis/command.h"
 #include "tests/server/fake_node.h"

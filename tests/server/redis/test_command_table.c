@@ -1,7 +1,7 @@
-#include "cluster/codec/resp_answer.h"
-#include "cluster/command/families.h"
-#include "cluster/op/once.h"
-#include "cluster/op/transaction.h"
+#include "commands/families.h"
+#include "exec/dispatch/once.h"
+#include "exec/dispatch/transaction.h"
+#include "resp/resp_answer.h"
 #include "server/redis/command.h"
 
 #include <criterion/criterion.h>

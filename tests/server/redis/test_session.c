@@ -8,12 +8,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cluster/op/execute.h"
-#include "cluster/op/forward.h"
-#include "server/ops/denials.h"
-#include "server/ops/slowlog.h"
-#include "server/ops/verdict.h"
+#include "exec/dispatch/execute.h"
+#include "exec/dispatch/forward.h"
+#include "server/observe/slowlog.h"
+#include "server/observe/verdict.h"
 #include "server/redis/command.h"
+#include "server/security/denials.h"
 #include "tests/temp_folder.h"
 
 /* Sessions and dispatcher over a real node, whose log writes stop at a gate: a test decides when what

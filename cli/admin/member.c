@@ -1,0 +1,115 @@
+#include "cli/admin/member.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cli/common/layout.h"
+#include "cli/common/operator.h"
+#include "cli/common/result.h"
+
+/* duramen member and duramen leader. */
+
+enum { NAME_SIZE_MAX = 63 };
+
+static const char *version_of(const json_t *member)
+{
+    const char *version = text_of(member, "version");
+    return version[0] == '\0' ? "older" : version;
+}
+
+static bool has_tls(const json_t *member)
+{
+    return text_of(member, "tls_resp")[0] != '\0' || text_of(member, "tls_http")[0] != '\0';
+}
+
+/* Each member has two rows; the second has its addresses with TLS, if there are any. */
+static bool describe_member(const void *members, size_t index, struct layout_row *row)
+{
+    static const char *const names[] = {"name", "state", "resp", "http", "peer", "zone"};
+    enum { NAME, RESP = 2, HTTP, VERSION = sizeof names / sizeof *names };
+    const json_t *member = json_array_get(members, index / 2);
+    row->continues = index % 2 == 1;
+    if (row->continues) {
+        LAYOUT_CELL(row, NAME, "  with TLS");
+        LAYOUT_CELL(row, RESP, "%s", cell_of(member, "tls_resp"));
+        LAYOUT_CELL(row, HTTP, "%s", cell_of(member, "tls_http"));
+        return has_tls(member);
+    }
+    for (int i = 0; i < VERSION; i++)
+        LAYOUT_CELL(row, i, "%s", text_of(member, names[i]));
+    LAYOUT_CELL(row, VERSION, "%s", version_of(member));
+    return true;
+}
+
+void member_print_table(const json_t *status, const char *node)
+{
+    static const struct layout_column columns[] = {{"MEMBER", .least = 19}, {"STATE", .least = 7},
+        {"RESP", .least = 21}, {"HTTP", .least = 21}, {"PEER", .least = 21}, {"ZONE", .least = 11},
+        {.title = "VERSION"}};
+    const json_t *members = json_object_get(status, "members");
+    (void)node;
+    putchar('\n');
+    layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
+        2 * json_array_size(members), describe_member, .ctx = members});
+}
+
+/* Sends a change to the member that the second word names, or to its ranges. `more`: further parameters. */
+static int change(const struct command_line *line, const char *more)
+{
+    char path[512];
+    const char *action = line->words[0], *name = line->words[1];
+    if (name == NULL) {
+        subcommand_refuse(
+            line, "%s needs the NAME of a member; `duramen member list` shows them", action);
+    }
+    snprintf(path, sizeof path, "/admin/%s/%s?name=", line->command->name, action);
+    if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX ||
+        !client_path_add(path, sizeof path - strlen(more), bytes_of_text(name))) {
+        subcommand_refuse(
+            line, "'%.80s' is not a member's name; `duramen member list` shows them", name);
+    }
+    snprintf(path + strlen(path), sizeof path - strlen(path), "%s", more);
+    return operator_change(line->values, path);
+}
+
+static int run_member(const struct command_line *line)
+{
+    if (strcmp(line->words[0], "list") != 0) return change(line, "");
+    if (line->word_count > 1) subcommand_refuse_word(line, line->words[1]);
+    if (!output_json()) return operator_show(line->values, "/status", member_print_table);
+    json_t *status = operator_fetch(line->values, "/status");
+    if (status == NULL) return CLI_FAILED;
+    int code = result_print(json_pack("{sO?}", "members", json_object_get(status, "members")));
+    json_decref(status);
+    return code;
+}
+
+static const struct option_spec node_options[] = {NODE_OPTIONS, {0}};
+
+const struct subcommand cli_member = {"member", "list, remove or replace members of the cluster",
+    run_member, OPERATOR(node_options), "list\nremove NAME\nreplace NAME", 1, 2,
+    .actions = "list|remove|replace",
+    .missing = "write member list, member remove NAME or member replace NAME (a node is added with "
+               "`duramen serve --join`)",
+    .doc = "Lists the members of the cluster, or removes one for good. replace lets a new node "
+           "with an empty folder join under the name of a dead one.\v"
+           "A change is refused if it would leave some data without a majority of its copies."};
+
+static int run_leader(const struct command_line *line)
+{
+    const struct operator_input *input = line->values;
+    char range[24];
+    snprintf(range, sizeof range, "&range=%u", input->range);
+    return change(line, subcommand_given(line, "range") ? range : "");
+}
+
+static const struct option_spec leader_options[] = {NODE_OPTIONS,
+    {"range", "N", OPTION_NUMBER, INPUT(range), "",
+        "only this range (0 holds the list of members); else all", .most = 99999},
+    {0}};
+
+const struct subcommand cli_leader = {"leader", "move the leadership of ranges to a member",
+    run_leader, OPERATOR(leader_options), "transfer NAME", 1, 2, .actions = "transfer",
+    .missing = "write leader transfer NAME",
+    .doc = "Moves the leadership of ranges to a member. It stays there for ten minutes, or until "
+           "the node that it was taken from restarts."};

@@ -1,0 +1,58 @@
+#include <jansson.h>
+#include <stdio.h>
+
+#include "cli/common/operator.h"
+
+/* `duramen route`: where a key is, and which way its requests take. */
+
+static void print_way(const char *title, const json_t *route, const char *hops, const char *path)
+{
+    size_t index;
+    const json_t *name, *count = json_object_get(route, hops);
+    printf("%-11s ", title);
+    if (json_is_integer(count))
+        printf("%" JSON_INTEGER_FORMAT " hop%s: ", json_integer_value(count),
+            json_integer_value(count) == 1 ? "" : "s");
+    else
+        printf("incomplete: ");
+    json_array_foreach(json_object_get(route, path), index, name)
+    {
+        printf("%s%s", index == 0 ? "" : " > ", json_string_value(name));
+    }
+    putchar('\n');
+}
+
+static void print_route(const json_t *route, const char *node)
+{
+    (void)node;
+    size_t index;
+    const json_t *name;
+    printf("identifier  %s\nslot        %" JSON_INTEGER_FORMAT "\nrange       %" JSON_INTEGER_FORMAT
+           "\nleader      %s\nreplicas    ",
+        text_of(route, "identifier"), number_of(route, "slot"), number_of(route, "range"),
+        text_of(route, "leader"));
+    json_array_foreach(json_object_get(route, "replicas"), index, name)
+    {
+        printf("%s%s", index == 0 ? "" : ", ", json_string_value(name));
+    }
+    printf("\nrouting     %s\n", text_of(route, "routing"));
+    print_way("by map", route, "map_hops", "map_path");
+    print_way("by chord", route, "chord_hops", "chord_path");
+}
+
+static int run_route(const struct command_line *line)
+{
+    char path[7 + KEY_ROOM + 1] = "/route/";
+    struct bytes key = bytes_of_text(line->words[0]);
+    if (key.size > KEY_SIZE_MAX || !client_path_add(path, sizeof path, key))
+        subcommand_refuse(
+            line, "the key is over the limit of %d bytes; use a shorter one", KEY_SIZE_MAX);
+    return operator_show(line->values, path, print_route);
+}
+
+static const struct option_spec options[] = {NODE_OPTIONS, {0}};
+
+const struct subcommand cli_route = {"route", "show where a key is, and how its requests get there",
+    run_route, OPERATOR(options), "KEY", 1, 1, .missing = "the key is missing; write route KEY",
+    .doc = "Shows where a key is and which way its requests take from a node: by the map of all "
+           "leaders, and by asking from node to node (serve --routing)."};

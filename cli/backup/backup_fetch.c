@@ -1,0 +1,318 @@
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "cli/backup/backup.h"
+
+/* A backup on its way from a node: checked, encrypted if there is a key, and only then written. */
+
+/* A file is written past the system's memory, piece by piece: so it does not push out what the node on this machine has
+ * there, nor does its disk have to take the whole file at once in the end, while the node wants to read. */
+enum { PIECE = 1 << 20, PIECE_ALIGNED = 4096 };
+
+struct download {
+    int fd;
+    const char *name;
+    const struct encryption_key *key;
+    uint8_t *piece; /* being filled; NULL: the bytes go as they come */
+    size_t piece_size;
+    int error; /* errno of a failed write */
+    enum err wrong; /* what the check says of the bytes */
+    struct backup_check check;
+    struct encryption *encryption;
+    struct buffer encrypted; /* not yet written */
+    bool terminal;
+    double started_s, shown_s;
+};
+
+static void download_deinit(struct download *download)
+{
+    backup_check_deinit(&download->check);
+    encryption_close(download->encryption);
+    buffer_deinit(&download->encrypted);
+}
+
+/* True: the file was written past the memory, and is not any more. */
+static bool write_through_memory(int fd)
+{
+    int flags = fcntl(fd, F_GETFL);
+    return flags >= 0 && (flags & O_DIRECT) != 0 && fcntl(fd, F_SETFL, flags & ~O_DIRECT) == 0;
+}
+
+static bool write_all(struct download *download, struct bytes bytes)
+{
+    while (bytes.size > 0) {
+        ssize_t wrote = write(download->fd, bytes.at, bytes.size);
+        if (wrote < 0 && errno == EINTR) continue;
+        if (wrote < 0 && errno == EINVAL && write_through_memory(download->fd)) continue;
+        if (wrote < 0) {
+            download->error = errno;
+            return false;
+        }
+        bytes = bytes_of(bytes.at + wrote, bytes.size - (size_t)wrote);
+    }
+    return true;
+}
+
+static bool write_pieces(struct download *download, struct bytes bytes)
+{
+    if (download->piece == NULL) return write_all(download, bytes);
+    while (bytes.size > 0) {
+        size_t room = PIECE - download->piece_size, size = bytes.size < room ? bytes.size : room;
+        memcpy(download->piece + download->piece_size, bytes.at, size);
+        download->piece_size += size;
+        bytes = bytes_of(bytes.at + size, bytes.size - size);
+        if (download->piece_size < PIECE) continue;
+        if (!write_all(download, bytes_of(download->piece, PIECE))) return false;
+        download->piece_size = 0;
+    }
+    return true;
+}
+
+static bool write_encrypted(struct download *download, struct bytes bytes, bool last)
+{
+    struct buffer *out = &download->encrypted;
+    enum err err = OK;
+    if (download->encryption == NULL)
+        err = encryption_open_writer(download->key, out, &download->encryption);
+    if (err == OK) err = encryption_write(download->encryption, bytes, out);
+    if (err == OK && last) err = encryption_finish(download->encryption, out);
+    if (err != OK) download->error = ENOMEM;
+    bool written = err == OK && write_pieces(download, buffer_view(out));
+    buffer_reset(out, SIZE_MAX);
+    return written;
+}
+
+static bool write_body(void *ctx, struct bytes bytes)
+{
+    struct download *download = ctx;
+    download->wrong = backup_check_take(&download->check, bytes);
+    if (download->wrong != OK) return false;
+    return download->key != NULL ? write_encrypted(download, bytes, false)
+                                 : write_pieces(download, bytes);
+}
+
+static bool write_end(struct download *download)
+{
+    if (download->key != NULL && !write_encrypted(download, bytes_of(NULL, 0), true)) return false;
+    if (download->piece == NULL) return true;
+    (void)write_through_memory(download->fd); /* the last piece may have any size */
+    return write_all(download, bytes_of(download->piece, download->piece_size));
+}
+
+/* One line on a terminal, ten times a second at most, removed at the end. */
+static void show_download(void *ctx, uint64_t received, uint64_t total)
+{
+    struct download *download = ctx;
+    const struct backup_check *check = &download->check;
+    (void)total; /* nobody knows the bytes in advance, but about how many entries there are */
+    if (!cli_progress_due(&download->shown_s)) return;
+    if (received == 0) {
+        fputs("\rwaiting for the cluster to take a snapshot\033[K", stderr);
+        download->started_s = download->shown_s;
+        return;
+    }
+    double elapsed = download->shown_s - download->started_s;
+    double part = check->expected == 0 ? 0 : (double)check->entries / (double)check->expected;
+    if (part > 0.99) part = 0.99; /* it was an estimate */
+    cli_bar(part, (double)received, elapsed, part > 0 ? elapsed * (1 - part) / part : -1);
+}
+
+static enum fetched complain_of_write(const char *name, int number)
+{
+    cli_complain("%s cannot be written: %s%s", name, strerror(number),
+        err_from_errno(number) == ERR_FULL ? "; make room there, or back up to another disk" : "");
+    return FETCH_FAILED;
+}
+
+static enum fetched fetch(struct operator_input *input, struct download *download)
+{
+    enum { PATIENCE_S = 300 }; /* it begins with a checkpoint */
+    const char *why = download->check.detail;
+    download->terminal = isatty(STDERR_FILENO) != 0;
+    download->started_s = download->shown_s = cli_now_s();
+    struct client_request request = {.path = input->local ? "/backup?consistency=local" : "/backup",
+        .patience_s = PATIENCE_S,
+        .on_body = write_body,
+        .on_progress = download->terminal ? show_download : NULL,
+        .ctx = download};
+    enum err err = operator_try(input, &request);
+    if (download->terminal) fputs("\r\033[K", stderr);
+    if (err == OK && download->check.complete && write_end(download)) return FETCHED;
+    if (download->error != 0) return complain_of_write(download->name, download->error);
+    if (err == OK) {
+        download->wrong = ERR_CORRUPT;
+        why = "it ends too early";
+    }
+    if (download->wrong == ERR_CLOSED) {
+        cli_complain("%s could not finish the backup: %s", operator_node(input), why);
+    } else if (download->wrong != OK) {
+        cli_complain("the backup arrived damaged or incomplete (%s); run it again",
+            why[0] != '\0' ? why : err_text(download->wrong));
+    } else {
+        cli_fail(request.code, "%s", request.detail);
+    }
+    return request.status == 200 ? FETCH_BROKE_OFF : FETCH_FAILED;
+}
+
+enum fetched backup_fetch_stream(
+    struct operator_input *input, const struct encryption_key *key, int fd, const char *name)
+{
+    struct download download = {.fd = fd, .name = name, .key = key};
+    enum fetched fetched = fetch(input, &download);
+    download_deinit(&download);
+    return fetched;
+}
+
+/* ---- files ---- */
+
+/* -1 after complaining. */
+static int open_locked(const char *path)
+{
+    for (;;) {
+        struct stat opened, named;
+        int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+        if (fd < 0) {
+            cli_complain("%s cannot be created: %m; check that its folder exists and that you may "
+                         "write to it",
+                path);
+            return -1;
+        }
+        if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+            cli_complain("%s is being written by another backup; wait until that has ended", path);
+        } else if (fstat(fd, &opened) != 0 || !S_ISREG(opened.st_mode)) {
+            cli_complain("%s is not a regular file; remove it", path);
+        } else if (stat(path, &named) != 0 || named.st_ino != opened.st_ino) {
+            close(fd); /* the other backup has just put it in its place */
+            continue;
+        } else if (fchmod(fd, 0600) == 0) {
+            return fd;
+        } else {
+            (void)complain_of_write(path, errno);
+        }
+        close(fd);
+        return -1;
+    }
+}
+
+bool partial_open(struct partial *partial, const char *path)
+{
+    backup_stop_hold(true);
+    *partial = (struct partial){.path = path, .fd = open_locked(path)};
+    if (partial->fd >= 0) backup_stop_removes(path);
+    backup_stop_hold(false);
+    return partial->fd >= 0;
+}
+
+/* *given_up_out: by the node, which has said so. */
+static enum fetched fetch_file(const struct partial *partial, struct operator_input *input,
+    const struct encryption_key *key, bool *given_up_out)
+{
+    int fd = partial->fd;
+    if (ftruncate(fd, 0) != 0 || lseek(fd, 0, SEEK_SET) != 0)
+        return complain_of_write(partial->path, errno);
+    struct download download = {
+        .fd = fd, .name = partial->path, .key = key, .piece = aligned_alloc(PIECE_ALIGNED, PIECE)};
+    if (download.piece != NULL) (void)fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_DIRECT);
+    enum fetched fetched = fetch(input, &download);
+    *given_up_out = download.wrong == ERR_CLOSED;
+    download_deinit(&download);
+    free(download.piece);
+    return fetched;
+}
+
+enum fetched partial_fill(struct partial *partial, struct operator_input *input,
+    const struct encryption_key *key, struct backup_info *info_out)
+{
+    enum { TIMES = 3 };
+    char detail[512] = "";
+    /* a leader that dies while it sends takes its moment with it; the others have another one */
+    for (int time = 1;; time++) {
+        bool given_up = false;
+        enum fetched fetched = fetch_file(partial, input, key, &given_up);
+        if (fetched == FETCHED) break;
+        if (!given_up || time == TIMES) return fetched;
+        cli_complain("the backup starts over");
+    }
+    if (fsync(partial->fd) != 0) return complain_of_write(partial->path, errno);
+    enum err err = backup_read_back(partial->path, key, NULL, info_out, detail, sizeof detail);
+    if (err == OK) return FETCHED;
+    cli_complain("the new backup failed verification and was discarded; check the disk: %s",
+        detail[0] != '\0' ? detail : err_text(err));
+    return FETCH_FAILED;
+}
+
+bool partial_rename(struct partial *partial, const char *path)
+{
+    backup_stop_hold(true);
+    partial->named = rename(partial->path, path) == 0;
+    if (partial->named) backup_stop_removes(NULL);
+    if (!partial->named) cli_complain("%s cannot be renamed to %s: %m", partial->path, path);
+    backup_stop_hold(false);
+    if (!partial->named) return false;
+    if (file_sync_folder_of(path) == OK) return true;
+    cli_complain("the folder of %s cannot be synced: %m; check the disk", path);
+    return false;
+}
+
+void partial_close(struct partial *partial)
+{
+    backup_stop_hold(true);
+    if (!partial->named) unlink(partial->path);
+    backup_stop_removes(NULL);
+    backup_stop_hold(false);
+    close(partial->fd); /* last: it holds the lock */
+}
+
+/* ---- reading back ---- */
+
+struct reading {
+    int fd;
+    bool terminal;
+    double shown_s;
+    uint64_t forgotten; /* bytes at the file's start that are not in memory */
+    struct backup_drops *drops;
+};
+
+static void on_read(void *ctx, uint64_t done, uint64_t total)
+{
+    enum { FORGET_BYTES = 32 << 20 };
+    struct reading *reading = ctx;
+    if (done - reading->forgotten >= FORGET_BYTES) {
+        (void)posix_fadvise(reading->fd, 0, (off_t)done, POSIX_FADV_DONTNEED);
+        reading->forgotten = done;
+    }
+    if (reading->terminal && total > 0 && cli_progress_due(&reading->shown_s))
+        fprintf(stderr, "\rverifying, %.0f%%\033[K", 100.0 * (double)done / (double)total);
+}
+
+static enum err on_entries(void *ctx, struct bytes entries)
+{
+    const struct reading *reading = ctx;
+    return reading->drops == NULL ? OK : backup_drops_add(reading->drops, entries);
+}
+
+enum err backup_read_back(const char *path, const struct encryption_key *key,
+    struct backup_drops *drops, struct backup_info *info_out, char *detail, size_t detail_size)
+{
+    /* if it cannot be opened, the reader says why */
+    struct reading reading = {.fd = open(path, O_RDONLY | O_CLOEXEC),
+        .terminal = isatty(STDERR_FILENO) != 0,
+        .shown_s = cli_now_s(),
+        .drops = drops};
+    struct backup_observer observer = {.ctx = &reading, .progress = on_read, .entries = on_entries};
+    if (drops != NULL) backup_drops_begin(drops);
+    (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
+    enum err err = backup_restore(path, key, NULL, true, &observer, info_out, detail, detail_size);
+    (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
+    if (reading.fd >= 0) close(reading.fd);
+    if (reading.terminal) fputs("\r\033[K", stderr);
+    return err;
+}

@@ -1,0 +1,23 @@
+#ifndef CLI_BACKUP_BACKUP_KEY_H
+#define CLI_BACKUP_BACKUP_KEY_H
+
+#include "storage/archive/backup.h"
+#include "storage/archive/encryption.h"
+
+/* The key file of encrypted backups, for the commands that write and read them. */
+
+/* The row for a table of struct operator_input. */
+#define BACKUP_KEY_OPTION(what)                                                                    \
+    {                                                                                              \
+        "key-file", "FILE", OPTION_TEXT, INPUT(key_file), "",                                      \
+            what "; also DURAMEN_BACKUP_KEY_FILE", .variable = "DURAMEN_BACKUP_KEY_FILE"           \
+    }
+
+/* Reads the key into `room`, and returns that; NULL if `path` is. Ends the process if the file has no key. */
+const struct encryption_key *backup_key_read(const char *path, struct encryption_key *room);
+/* Writes a new key file, durably, and never over another. False after complaining. */
+bool backup_key_make(const char *path);
+/* Says so if a key was given for a backup that is not encrypted, and so not vouched for by it. */
+void backup_key_note_unused(const struct encryption_key *key, const struct backup_info *info);
+
+#endif

@@ -1,0 +1,87 @@
+#include "cli/backup/backup_structure.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cli/common/cli.h"
+#include "modules/restore/structure.h"
+#include "storage/archive/backup_format.h"
+
+enum { RANGE_IDS = UINT16_MAX + 1, LINES_MAX = 1000 };
+
+struct backup_structure_range {
+    struct range_check check;
+    struct backup_structure *structure;
+    uint16_t id;
+};
+
+static void on_found(void *ctx, const struct range_finding *finding)
+{
+    const struct backup_structure_range *range = ctx;
+    struct backup_structure *structure = range->structure;
+    char text[RANGE_FINDING_TEXT_SIZE];
+    structure->orphans += finding->orphans;
+    structure->broken += finding->orphans == 0;
+    if (structure->broken <= LINES_MAX)
+        fprintf(stderr, "%s\n", range_finding_text(finding, range->id, text));
+}
+
+/* NULL: no memory. */
+static struct range_check *check_of(struct backup_structure *structure, uint16_t id)
+{
+    if (structure->ranges == NULL) {
+        structure->ranges = calloc(RANGE_IDS, sizeof(struct backup_structure_range *));
+        structure->memory = RANGE_CHECK_MEMORY;
+    }
+    if (structure->ranges == NULL) return NULL;
+    struct backup_structure_range *range = structure->ranges[id];
+    if (range != NULL) return &range->check;
+    range = structure->ranges[id] = malloc(sizeof *range);
+    if (range == NULL) return NULL;
+    *range = (struct backup_structure_range){
+        .check = {.memory = &structure->memory, .ctx = range, .found = on_found},
+        .structure = structure,
+        .id = id};
+    return &range->check;
+}
+
+enum err backup_structure_add(void *structure, struct bytes entries)
+{
+    struct backup_entry entry;
+    enum err err;
+    while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
+        if (entry.range == 0) continue;
+        struct range_check *check = check_of(structure, entry.range);
+        if (check == NULL) return ERR_NOMEM;
+        structure_checker.add(check, entry.key, &entry.value);
+    }
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+void backup_structure_end(struct backup_structure *structure, bool whole)
+{
+    bool checked = true;
+    for (size_t id = 0; structure->ranges != NULL && id < RANGE_IDS; id++) {
+        struct backup_structure_range *range = structure->ranges[id];
+        if (range != NULL && !structure_checker.end(&range->check, whole)) checked = false;
+        free(range);
+    }
+    free(structure->ranges);
+    structure->ranges = NULL;
+    if (whole && !checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
+}
+
+int backup_structure_complain(const struct backup_structure *structure, bool restored)
+{
+    if (structure->broken == 0) {
+        cli_complain("the backup has %llu orphaned pages, but all its keys can be restored; see "
+                     "docs/operations/trouble.md",
+            (unsigned long long)structure->orphans);
+    } else {
+        cli_complain("%llu collections were already broken when the backup was made, and all "
+                     "other keys %s restored; write the keys named above anew, or use an older "
+                     "backup",
+            (unsigned long long)structure->broken, restored ? "are" : "can be");
+    }
+    return CLI_DAMAGED;
+}

@@ -1,0 +1,25 @@
+#ifndef CLI_BACKUP_BACKUP_STRUCTURE_H
+#define CLI_BACKUP_BACKUP_STRUCTURE_H
+
+#include "storage/range_check.h"
+
+/* Checks the collections of a backup while the file is read. Each finding is a line on standard error. */
+
+struct backup_structure_range;
+
+/* Zeroed at first; then backup_structure_end(). */
+struct backup_structure {
+    struct backup_structure_range **ranges; /* by id; their entries alternate in the file */
+    size_t memory;
+    uint64_t broken; /* collections */
+    uint64_t orphans; /* pages */
+};
+
+/* For backup_read(): `structure` is a struct backup_structure. ERR_NOMEM, ERR_CORRUPT. */
+enum err backup_structure_add(void *structure, struct bytes entries) MUST_CHECK;
+/* Completes the counts if the `whole` file was added, and frees all memory. */
+void backup_structure_end(struct backup_structure *structure, bool whole);
+/* Sums up the findings of a backup that was `restored` or only read, and returns the exit code. */
+int backup_structure_complain(const struct backup_structure *structure, bool restored);
+
+#endif

@@ -1,0 +1,546 @@
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/thread.h"
+#include "cli/backup/backup_key.h"
+#include "cli/backup/backup_structure.h"
+#include "cli/common/operator.h"
+#include "cli/common/result.h"
+#include "modules/restore/fill_source.h"
+
+/* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and
+ * it is learnt what there is; then come its data, a comparison of all that with what is in the cluster, the large
+ * values, and the jobs and chores that wait. This thread reads batches of entries, and LANES others send them, each
+ * until it is acknowledged; batches are absolute puts and may arrive twice.
+ *
+ * How far it has come is a number of entries, counted in the file's order up to the first that is not acknowledged, and
+ * from there on for each further part. It goes with each batch, and the cluster remembers it for the next try. */
+
+enum {
+    LANES = 4,
+    BATCH_BYTES = 1 << 20, /* a larger value goes by itself */
+    /* What is remembered of numbered writes may go to many ranges of a cluster that has more of them. */
+    BATCH_BYTES_ONCE = 64 << 10,
+    WAITING_BATCHES = 8,
+    WAITING_BYTES = 20 << 20, /* more at once would miss the deadlines of a slow disk together */
+    PATIENCE_S = 30, /* without any progress */
+    TELL_S = 1,
+    PATH_SIZE = 400 + KEY_ROOM,
+};
+
+struct batch {
+    struct batch *next;
+    struct buffer body;
+    uint64_t to; /* entries of the file up to its last one */
+    uint64_t bytes;
+    bool done;
+    char more[PATH_SIZE -
+        200]; /* parameters that say whose value the body is; empty: it has entries */
+};
+
+enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
+
+struct fill_run {
+    const char *node;
+    const struct client_login *login;
+    const struct encryption_key *key;
+    char id[64];
+    struct source source;
+    struct source_room room;
+    struct backup_structure structure;
+    uint64_t entries, bytes; /* of the whole file */
+    enum pass pass;
+    uint64_t read; /* entries read in this pass */
+    uint64_t from; /* entries that were there before this pass */
+    struct batch *open; /* is being filled */
+    bool terminal;
+    double began, shown;
+    struct thread lanes[LANES]; /* all share the lock of the first */
+    /* under the lock: */
+    struct batch *first, *last; /* in the file's order, until all before them are acknowledged */
+    struct batch *unsent; /* the first that no lane has taken */
+    uint64_t waiting, waiting_bytes;
+    uint64_t done, done_bytes;
+    uint64_t keys; /* that are there, as they were put */
+    double progressed;
+    bool ended; /* there will be no further batches */
+    bool failed;
+    bool told; /* that it waits */
+    bool reached; /* some request has got to the node */
+    char code[sizeof((struct client_request *)0)->code]; /* of the last refusal */
+    char detail[512];
+};
+
+static enum source_part part_of(enum pass pass)
+{
+    return pass == PASS_JOBS ? SOURCE_JOBS : pass == PASS_LARGE ? SOURCE_LARGE : SOURCE_DATA;
+}
+
+/* ---- asking ---- */
+
+/* What may pass by itself: nobody answers, no leader, no room. */
+static bool worth_another_try(enum err err, long status)
+{
+    return err == ERR_CLOSED || status == 429 || status == 503 || status == 504;
+}
+
+/* Asks until there is an answer, and returns its status; `detail` says why it is not 200. *number_out: the one
+ * number of the answer. */
+static long ask_patiently(struct fill_run *run, const char *parameters, struct bytes body,
+    uint64_t *number_out, char *detail, size_t detail_size)
+{
+    char path[PATH_SIZE];
+    snprintf(path, sizeof path, "/restore/%s?%s", run->id, parameters);
+    struct client_request request = {.node = run->node,
+        .path = path,
+        .what = "the restore",
+        .login = run->login,
+        .post = body.at == NULL,
+        .put = body};
+    double began = cli_now_s();
+    for (;;) {
+        enum err err = client_send(&request);
+        long status = request.status;
+        json_t *answer = operator_json(&request);
+        *number_out =
+            (uint64_t)json_integer_value(json_object_iter_value(json_object_iter(answer)));
+        json_decref(answer);
+        thread_lock(run->lanes);
+        run->reached = run->reached || request.sent;
+        thread_unlock(run->lanes);
+        if (err == OK) return 200;
+        snprintf(detail, detail_size, "%s", request.detail);
+        thread_lock(run->lanes);
+        double since = run->progressed > began ? run->progressed : began;
+        double waited = cli_now_s() - since;
+        /* who has never reached the node most likely has a wrong address */
+        bool gives_up =
+            run->failed || !run->reached || !worth_another_try(err, status) || waited > PATIENCE_S;
+        if (gives_up && !run->failed) memcpy(run->code, request.code, sizeof run->code);
+        bool tells = !gives_up && !run->told && waited > TELL_S;
+        if (tells) run->told = true;
+        thread_unlock(run->lanes);
+        if (gives_up) return status == 200 ? 0 : status;
+        if (tells) cli_complain("%s; trying again for %d s", detail, PATIENCE_S);
+        usleep(200000);
+    }
+}
+
+/* ---- lanes ---- */
+
+static void free_batch(struct batch *batch)
+{
+    if (batch == NULL) return;
+    buffer_deinit(&batch->body);
+    free(batch);
+}
+
+/* under the lock: forgets what is acknowledged up to the first that is not */
+static void take_progress(struct fill_run *run)
+{
+    run->progressed = cli_now_s();
+    while (run->first != NULL && run->first->done) {
+        struct batch *batch = run->first;
+        run->first = batch->next;
+        if (run->first == NULL) run->last = NULL;
+        run->done = batch->to;
+        run->done_bytes += batch->bytes;
+        run->waiting--;
+        run->waiting_bytes -= batch->bytes;
+        free_batch(batch);
+    }
+}
+
+/* What the cluster is told to be there. */
+static uint64_t done_in_all(const struct fill_run *run)
+{
+    return run->pass == PASS_CHECK ? run->entries : part_of(run->pass) * run->entries + run->done;
+}
+
+/* Sends a batch, or has it compared; large values both. What is not there as it was put is put once more. */
+static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t done, char *detail,
+    size_t detail_size, uint64_t *keys_out)
+{
+    char put[PATH_SIZE - 100], check[PATH_SIZE - 80];
+    struct bytes body = buffer_view(&batch->body);
+    uint64_t number;
+    *keys_out = 0;
+    snprintf(put, sizeof put, "done=%llu&ranges=%u%s", (unsigned long long)done, run->source.ranges,
+        batch->more);
+    if (run->pass != PASS_CHECK &&
+        ask_patiently(run, put, body, &number, detail, detail_size) != 200)
+        return false;
+    if (run->pass != PASS_CHECK && run->pass != PASS_LARGE) return true;
+    snprintf(check, sizeof check, "%s&check=yes", put);
+    long status = ask_patiently(run, check, body, keys_out, detail, detail_size);
+    if (status == 409 && ask_patiently(run, put, body, &number, detail, detail_size) == 200)
+        status = ask_patiently(run, check, body, keys_out, detail, detail_size);
+    return status == 200;
+}
+
+static void lane(void *argument)
+{
+    struct fill_run *run = argument;
+    char detail[512];
+    thread_lock(run->lanes);
+    while (!run->failed && (run->unsent != NULL || !run->ended)) {
+        struct batch *batch = run->unsent;
+        if (batch == NULL) {
+            thread_wait(run->lanes);
+            continue;
+        }
+        run->unsent = batch->next;
+        uint64_t keys, done = done_in_all(run);
+        thread_unlock(run->lanes);
+        bool sent = deliver(run, batch, done, detail, sizeof detail, &keys);
+        thread_lock(run->lanes);
+        batch->done = sent;
+        run->keys += keys;
+        if (sent) take_progress(run);
+        if (!sent && !run->failed) {
+            run->failed = true;
+            snprintf(run->detail, sizeof run->detail, "%s", detail);
+        }
+        thread_wake(run->lanes);
+    }
+    thread_unlock(run->lanes);
+}
+
+/* under the lock */
+static void show(struct fill_run *run)
+{
+    if (!run->terminal || run->entries == 0 || !cli_progress_due(&run->shown)) return;
+    double part = (double)run->done / (double)run->entries;
+    double seconds = run->shown - run->began;
+    double fresh = (double)(run->done - run->from) / (double)run->entries;
+    cli_bar(part, (double)run->done_bytes, seconds, fresh > 0 ? seconds * (1 - part) / fresh : 0);
+}
+
+/* under the lock: until something changes, or it is time to show it */
+static void wait_a_little(struct fill_run *run)
+{
+    thread_wait_for(run->lanes, 100000000);
+    show(run);
+}
+
+/* Gives the open batch to the lanes once there is room. ERR_CLOSED: they have given up. */
+static enum err push(struct fill_run *run)
+{
+    struct batch *batch = run->open;
+    if (batch == NULL) return OK;
+    run->open = NULL;
+    batch->to = run->read;
+    thread_lock(run->lanes);
+    while (!run->failed && run->waiting > 0 &&
+        (run->waiting >= WAITING_BATCHES || run->waiting_bytes + batch->bytes > WAITING_BYTES))
+        wait_a_little(run);
+    bool failed = run->failed;
+    if (!failed) {
+        if (run->last != NULL) run->last->next = batch;
+        if (run->first == NULL) run->first = batch;
+        run->last = batch;
+        if (run->unsent == NULL) run->unsent = batch;
+        run->waiting++;
+        run->waiting_bytes += batch->bytes;
+        thread_wake(run->lanes);
+    }
+    thread_unlock(run->lanes);
+    if (failed) free_batch(batch);
+    return failed ? ERR_CLOSED : OK;
+}
+
+/* ---- the file ---- */
+
+/* First pass. */
+static enum err look(void *ctx, struct bytes raw)
+{
+    struct fill_run *run = ctx;
+    char size[32];
+    if (run->terminal && cli_progress_due(&run->shown))
+        fprintf(stderr, "\rchecked %s\033[K", cli_bytes((double)run->bytes, size, sizeof size));
+    TRY(backup_structure_add(&run->structure, raw));
+    struct backup_entry entry;
+    enum err err;
+    while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
+        run->bytes += entry.value.bytes.size;
+        TRY(source_look(&run->source, &entry));
+    }
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static struct batch *open_batch(struct fill_run *run)
+{
+    if (run->open == NULL) run->open = calloc(1, sizeof *run->open);
+    return run->open;
+}
+
+/* A large value is a body of its own; its key stands in the parameters. */
+static enum err send_alone(struct fill_run *run, const struct backup_entry *entry)
+{
+    run->read--; /* what is open ends before this one */
+    TRY(push(run));
+    run->read++;
+    struct batch *batch = open_batch(run);
+    if (batch == NULL) return ERR_NOMEM;
+    struct bytes value = entry->value.bytes;
+    struct bytes key = bytes_of(entry->key.at + 2, entry->key.size - 2);
+    snprintf(batch->more, sizeof batch->more,
+        "&bucket=%u&expires_ms=%lld&type=%u&key=", load_u16_be(entry->key.at),
+        (long long)entry->value.expires_ms, entry->value.flags);
+    if (!client_path_add(batch->more, sizeof batch->more, key)) return ERR_CORRUPT;
+    TRY(buffer_append(&batch->body, value.at, value.size));
+    batch->bytes = value.size;
+    return push(run);
+}
+
+static enum err send_entry(struct fill_run *run, const struct backup_entry *entry)
+{
+    if (entry->value.bytes.size > BATCH_BYTES) return send_alone(run, entry);
+    struct batch *batch = open_batch(run);
+    if (batch == NULL) return ERR_NOMEM;
+    TRY(backup_entry_append(&batch->body, entry));
+    batch->bytes = batch->body.size;
+    bool once = load_u16_be(entry->key.at) == ONCE_BUCKET;
+    return batch->bytes >= (once ? BATCH_BYTES_ONCE : BATCH_BYTES) ? push(run) : OK;
+}
+
+/* The others. */
+static enum err send_entries(void *ctx, struct bytes raw)
+{
+    struct fill_run *run = ctx;
+    enum source_part part = part_of(run->pass);
+    struct backup_entry entry;
+    enum err err;
+    while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
+        if (run->read++ < run->from) continue;
+        err = source_take(&run->source, part, &entry, &run->room);
+        if (err == OK) err = send_entry(run, &entry);
+        if (err != OK && err != ERR_NOT_FOUND) return err;
+    }
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* ---- the whole ---- */
+
+/* Numbered buckets are the same everywhere; the others are found by name, and made if wanted. One that is there with
+ * another mode is refused. What was together becomes so; what is together here stays so. */
+static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t detail_size)
+{
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        struct source_bucket *bucket = &run->source.buckets[id];
+        const struct bucket_settings *settings = &bucket->settings;
+        char parameters[140];
+        uint64_t there;
+        if (bucket->name[0] == '\0') continue;
+        snprintf(parameters, sizeof parameters, "bucket=%s&kind=%u%s", bucket->name,
+            settings->mode | (uint32_t)settings->policy << 8 | (uint32_t)settings->tree << 16,
+            make ? "" : "&make=no");
+        if (ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
+            return false;
+        bucket->there = (uint16_t)there;
+        snprintf(parameters, sizeof parameters, "step=together&bucket=%s", bucket->name);
+        if (make && settings->together &&
+            ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
+            return false;
+    }
+    return true;
+}
+
+/* The backup's quotas are set last, so that they evict nothing before all is compared. The quotas that they will
+ * replace are lifted first, for the same reason. */
+static bool set_quotas(struct fill_run *run, bool lift, char *detail, size_t detail_size)
+{
+    static const struct bucket_quota none = {.policy = QUOTA_NOEVICTION};
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        const struct source_bucket *bucket = &run->source.buckets[id];
+        const struct bucket_quota *quota = &bucket->quota;
+        char number[12], parameters[200];
+        uint64_t done;
+        if (!quota_is_set(quota)) continue;
+        if (lift) quota = &none;
+        snprintf(number, sizeof number, "%u", id);
+        snprintf(parameters, sizeof parameters,
+            "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
+            id < NODE_BUCKETS_NUMBERED ? number : bucket->name,
+            (long long)quota->most.of[QUOTA_KEYS], (long long)quota->most.of[QUOTA_BYTES],
+            quota_policy_name(quota->policy));
+        if (ask_patiently(run, parameters, (struct bytes){0}, &done, detail, detail_size) != 200)
+            return false;
+    }
+    return true;
+}
+
+/* All buckets can be as they were, and all ranges join. */
+static bool begin(struct fill_run *run, char *detail, size_t detail_size)
+{
+    char parameters[120];
+    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu%s%s",
+        (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source),
+        run->source.collections ? "&collections=yes" : "",
+        run->source.users.size > 0 ? "&users=yes" : "");
+    if (find_buckets(run, false, detail, detail_size) &&
+        ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
+        return find_buckets(run, true, detail, detail_size) &&
+            set_quotas(run, true, detail, detail_size);
+    /* what older versions say of parameters that they do not know */
+    if (strstr(detail, "a restore takes ?step=") != NULL)
+        snprintf(detail, detail_size, "%s runs an older version, which cannot %s: upgrade it first",
+            run->node,
+            run->source.collections || run->source.users.size > 0 ? "store all that the backup has"
+                                                                  : "compare what it is given");
+    return false;
+}
+
+static enum err send_all(
+    struct fill_run *run, const char *file, struct backup_info *info, char *detail, size_t size)
+{
+    struct thread_config config = {.name = "restore", .run = lane, .ctx = run};
+    int started = 0;
+    while (started < LANES && thread_start(&run->lanes[started], config) == OK)
+        started++;
+    enum err err = started == 0
+        ? ERR_NOMEM
+        : backup_read(file, run->key, send_entries, run, info, detail, size);
+    if (err == OK) err = push(run);
+    thread_lock(run->lanes);
+    run->ended = true;
+    run->failed = run->failed || err != OK;
+    thread_wake(run->lanes);
+    while (!run->failed && run->first != NULL)
+        wait_a_little(run);
+    thread_unlock(run->lanes);
+    for (int i = 0; i < started; i++)
+        thread_join(&run->lanes[i]);
+    while (run->first != NULL) {
+        struct batch *next = run->first->next;
+        free_batch(run->first);
+        run->first = next;
+    }
+    free_batch(run->open);
+    if (run->detail[0] == '\0') return run->failed && err == OK ? ERR_CLOSED : err;
+    snprintf(detail, size, "%s", run->detail);
+    return ERR_CLOSED;
+}
+
+/* One pass over the file, from an entry on. */
+static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, const char *file,
+    const struct backup_info *checked, char *detail, size_t size)
+{
+    struct backup_info info = {0};
+    run->pass = pass;
+    run->from = run->done = from;
+    run->read = run->done_bytes = 0;
+    run->ended = false;
+    run->began = run->progressed = cli_now_s();
+    enum err err = send_all(run, file, &info, detail, size);
+    if (run->terminal) fputs("\r\033[K", stderr);
+    if (err != OK || info.checksum == checked->checksum) return err;
+    snprintf(detail, size, "%s was changed while it was read; let nothing write to it", file);
+    return ERR_MISMATCH;
+}
+
+/* All of the file is sound. */
+static int fill(struct fill_run *run, const char *file, const struct backup_info *checked)
+{
+    char detail[512] = "", parameters[64], size[32];
+    uint64_t number, entries = run->entries;
+    if (!begin(run, detail, sizeof detail)) {
+        cli_fail(run->code, "%s", detail);
+        return CLI_FAILED;
+    }
+    uint64_t from = run->from;
+    if (from > 0)
+        fprintf(stderr, "going on after %llu of %llu entries\n",
+            (unsigned long long)(from < entries ? from : entries), (unsigned long long)entries);
+    enum err err = OK;
+    if (from < entries) err = send_pass(run, PASS_DATA, from, file, checked, detail, sizeof detail);
+    /* expiry of large values, jobs and chores change it: once they are there, it was compared */
+    if (err == OK && from <= entries)
+        err = send_pass(run, PASS_CHECK, 0, file, checked, detail, sizeof detail);
+    for (enum pass pass = PASS_LARGE; pass <= PASS_JOBS && err == OK; pass++) {
+        uint64_t before = part_of(pass) * entries, begun = from > before ? from - before : 0;
+        if (run->source.parts[part_of(pass)] > 0 && begun < entries)
+            err = send_pass(run, pass, begun, file, checked, detail, sizeof detail);
+    }
+    if (err == OK && !set_quotas(run, false, detail, sizeof detail)) err = ERR_CLOSED;
+    snprintf(parameters, sizeof parameters, "step=end&done=%llu",
+        SOURCE_PARTS * (unsigned long long)entries);
+    /* with the last request, for they may not allow another */
+    struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
+    if (err != OK || ask_patiently(run, parameters, users, &number, detail, sizeof detail) != 200) {
+        cli_complain("the restore is not complete: %s; run the same command again to go on",
+            detail[0] != '\0' ? detail : err_text(err));
+        return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
+    }
+    cli_note_time(checked->time_ms);
+    if (checked->users > 0)
+        fprintf(stderr,
+            "the backup's %llu users are restored, and replace those of the same names\n",
+            (unsigned long long)checked->users);
+    if (run->structure.broken > 0) return backup_structure_complain(&run->structure, true);
+    if (from > entries) run->keys = checked->keys; /* they were compared before */
+    if (checked->keys > run->keys)
+        fprintf(stderr,
+            "%llu keys of the backup have expired since, or were evicted by the quota of their "
+            "bucket\n",
+            (unsigned long long)(checked->keys - run->keys));
+    if (output_json()) {
+        struct backup_info restored = *checked;
+        restored.keys = run->keys;
+        return result_print(result_backup(run->node, &restored, "restored"));
+    }
+    printf("%s: restored, %llu entries as of LSN %llu, %s, %llu keys\n", run->node,
+        (unsigned long long)entries, (unsigned long long)checked->end_lsn,
+        cli_bytes((double)run->bytes, size, sizeof size), (unsigned long long)run->keys);
+    return CLI_DONE;
+}
+
+/* One node is stayed with, as the steps of a restore build on each other. False after complaining. */
+static bool find_node(struct fill_run *run, struct operator_input *input)
+{
+    struct client_request request = {.path = "/health/live"};
+    if (!operator_send(input, &request)) return false;
+    buffer_deinit(&request.answer);
+    run->node = operator_node(input);
+    run->login = operator_login(input);
+    return true;
+}
+
+int cli_fill(struct operator_input *input, const struct encryption_key *key)
+{
+    const char *file = input->in;
+    char detail[512] = "";
+    struct backup_info info = {0};
+    if (strcmp(file, "-") == 0) {
+        cli_complain("a cluster cannot be filled from standard input, as the backup is read "
+                     "several times; save it, and give --in FILE");
+        return CLI_USAGE;
+    }
+    struct fill_run *run = calloc(1, sizeof *run);
+    if (run == NULL) return CLI_FAILED;
+    run->key = key;
+    run->terminal = isatty(STDERR_FILENO) != 0;
+    enum err err = backup_read(file, key, look, run, &info, detail, sizeof detail);
+    int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
+    if (run->terminal) fputs("\r\033[K", stderr);
+    backup_structure_end(&run->structure, err == OK);
+    if (err == OK) {
+        backup_key_note_unused(key, &info);
+        run->entries = info.entries;
+        run->source.ranges = info.ranges;
+        run->source.time_ms = info.time_ms;
+        snprintf(run->id, sizeof run->id, "%s%08x%08llx", info.cluster_id, info.checksum,
+            (unsigned long long)info.end_lsn);
+        if (find_node(run, input)) code = fill(run, file, &info);
+    } else {
+        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
+    }
+    source_deinit(&run->source);
+    buffer_deinit(&run->room.value);
+    free(run);
+    return code;
+}

@@ -1,0 +1,74 @@
+#ifndef CLI_CLIENT_KEYS_H
+#define CLI_CLIENT_KEYS_H
+
+#include "base/json_writer.h"
+#include "cli/common/key_text.h"
+#include "cli/common/operator.h"
+
+/* What the commands on keys share: get, set, del, scan and watch.
+ *
+ * An address may be a node's RESP or its HTTP door, and the node may have no other. So each command can do its work in
+ * both protocols, and goes on in the one from where it has got to in the other. */
+
+struct keys_input {
+    struct operator_input nodes;
+    bool raw, hex, hex_key;
+    /* each command's table names the ones that it has: */
+    bool values, positions;
+    const char *file, *from;
+    uint64_t limit; /* 0: none */
+};
+
+/* For tables of options, and for the subcommand that has one. */
+#define KEYS_INPUT(member) OPTION_FIELD(struct keys_input, member)
+#define KEYS(options) options, sizeof(struct keys_input)
+/* clang-format off */
+#define HEX_KEY_OPTION(what)                                                                        \
+    {"hex-key", NULL, OPTION_SWITCH, KEYS_INPUT(hex_key), "", what " is written in hex digits"}
+#define FORM_OPTIONS(raw_help, hex_help)                                                            \
+    {"raw", NULL, OPTION_SWITCH, KEYS_INPUT(raw), "", raw_help},                                    \
+    {"hex", NULL, OPTION_SWITCH, KEYS_INPUT(hex), "", hex_help}
+/* clang-format on */
+
+/* The first member of a command's own struct. */
+struct keys_job {
+    /* With the current node. Over RESP the user is logged in, and in the bucket. */
+    enum client_outcome (*over_resp)(struct keys_job *job);
+    enum client_outcome (*over_http)(struct keys_job *job);
+    bool writes; /* else what is not known to be done is tried with the next node */
+    bool makes_bucket, made_bucket;
+    bool over; /* no further node is to be asked */
+    struct keys_input *input;
+    struct client_resp resp; /* has the `detail` of either protocol */
+    struct buffer key; /* or prefix */
+    struct buffer out; /* for standard output */
+    int out_error; /* errno of writing there */
+};
+
+/* Checks the flags and takes the first word as the key. Ends the process on wrong usage. */
+void keys_begin(struct keys_job *job, const struct command_line *line);
+/* Appends the key that a word stands for. Likewise. */
+void keys_take_key(const struct command_line *line, const char *word, struct buffer *out);
+/* Tries the nodes in turn. */
+enum client_outcome keys_try(struct keys_job *job);
+/* Writes what is left, complains unless the outcome is CLIENT_DONE, releases the job, and returns the exit code. */
+int keys_end(struct keys_job *job, enum client_outcome outcome);
+
+/* For over_http(): sends the request to a path of the bucket, which is `start`, the key and `end`. */
+enum client_outcome keys_http(struct keys_job *job, struct client_request *request,
+    const char *start, struct bytes key, const char *end);
+/* For over_resp(): takes a piece of that type off a reply. */
+bool keys_take(struct bytes *rest, enum answer_type type, struct answer_piece *piece_out);
+/* Says that an answer is not what a node would give. */
+enum client_outcome keys_strange(struct keys_job *job);
+
+/* How the flags want a key or a value in a line. */
+enum key_form keys_form(const struct keys_job *job);
+/* Writes what a key has: as members of `json`, or as a tab and a field if that is NULL. Only a "string" has a
+ * `value`. */
+void keys_put_value(
+    struct keys_job *job, struct json_writer *json, struct bytes type, struct bytes value);
+/* Writes `out`. False: that fails, perhaps only because nobody reads any more. */
+bool keys_flush(struct keys_job *job);
+
+#endif

@@ -1,0 +1,70 @@
+#include "cli/common/cli.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/io.h"
+
+/* Complaints, sizes and progress, as all subcommands show them. */
+
+void cli_complain(const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    output_vcomplain(NULL, NULL, format, arguments);
+    va_end(arguments);
+}
+
+void cli_fail(const char *code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    output_vcomplain(NULL, code, format, arguments);
+    va_end(arguments);
+}
+
+void cli_complain_setting(void *ctx, const char *sentence)
+{
+    (void)ctx;
+    cli_complain("%s", sentence);
+}
+
+const char *cli_bytes(double bytes, char *target, size_t capacity)
+{
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
+    size_t unit = 0;
+    while (bytes >= 1024 && unit + 1 < sizeof units / sizeof *units) {
+        bytes /= 1024;
+        unit++;
+    }
+    snprintf(
+        target, capacity, unit == 0 || bytes >= 100 ? "%.0f %s" : "%.1f %s", bytes, units[unit]);
+    return target;
+}
+
+double cli_now_s(void)
+{
+    struct clock clock = clock_real();
+    return (double)clock.monotonic_ns(clock.ctx) / 1e9;
+}
+
+bool cli_progress_due(double *shown_s)
+{
+    bool due = cli_now_s() - *shown_s >= 0.1;
+    if (due) *shown_s = cli_now_s();
+    return due;
+}
+
+void cli_bar(double part, double bytes, double seconds, double left)
+{
+    enum { WIDTH = 24 };
+    char bar[WIDTH + 1], size[32], speed[32];
+    memset(bar, '-', WIDTH);
+    memset(bar, '#', (size_t)(part * WIDTH));
+    bar[WIDTH] = '\0';
+    cli_bytes(bytes, size, sizeof size);
+    cli_bytes(seconds > 0 ? bytes / seconds : 0, speed, sizeof speed);
+    fprintf(stderr, "\r[%s] %3.0f%% %s %s/s", bar, 100 * part, size, speed);
+    if (left >= 0) fprintf(stderr, " ETA %.0fs", left);
+    fputs("\033[K", stderr);
+}

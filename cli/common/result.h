@@ -1,0 +1,21 @@
+#ifndef CLI_COMMON_RESULT_H
+#define CLI_COMMON_RESULT_H
+
+#include <jansson.h>
+
+struct backup_info;
+
+/* What a command prints with --json. docs/schemas has the shapes. */
+
+/* A JSON string of any bytes: those that are not UTF-8 become U+FFFD. NULL is null. For "o" of json_pack(). */
+json_t *result_text(const char *text);
+/* Writes the value without a line end; `digits` is the precision of real numbers, 0 for all. Errors are in `out`. */
+void result_dump(const json_t *value, int digits, FILE *out);
+/* Prints the value as one line, and releases it; NULL is a lack of memory. Returns the exit code. */
+int result_print(json_t *value);
+/* Says what a change has done: as a line, or as {"done":...}. Returns the exit code. */
+int result_done(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* What restore and verify tell of a backup: `what` has become of it at that place. */
+json_t *result_backup(const char *place, const struct backup_info *info, const char *what);
+
+#endif

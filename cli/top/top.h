@@ -1,0 +1,26 @@
+#ifndef CLI_TOP_TOP_H
+#define CLI_TOP_TOP_H
+
+#include "cli/top/top_poll.h"
+
+/* duramen top. A frame is the cluster at one moment, as docs/schemas/top.json describes it: what --json prints, and all
+ * that is drawn. */
+
+/* cli/top/top_frame.c: adds up the answers of a round. NULL: no memory. */
+json_t *top_frame(const struct top_poll *poll);
+
+struct top_look {
+    unsigned columns;
+    unsigned rows; /* 0: any number */
+    bool colors;
+};
+
+/* cli/top/top_draw.c: appends lines of printable ASCII that fit, with codes for colors if those are wanted. */
+void top_draw(const json_t *frame, struct top_look look, struct buffer *out);
+
+static inline double real_of(const json_t *object, const char *name)
+{
+    return json_number_value(json_object_get(object, name));
+}
+
+#endif

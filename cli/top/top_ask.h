@@ -1,0 +1,26 @@
+#ifndef CLI_TOP_TOP_ASK_H
+#define CLI_TOP_TOP_ASK_H
+
+#include "cli/common/operator.h"
+
+/* A node's status and activity: by HTTP, or by INFO where that cannot be had. Blocks. A line is one thread's. */
+
+struct top_line {
+    struct operator_input input; /* its current node is asked */
+    bool by_resp;
+    struct client_resp resp; /* stays open; the owner closes it */
+    /* of the last question: */
+    enum { TOP_ANSWERED, TOP_SILENT, TOP_OLDER, TOP_REFUSED } outcome;
+    char detail[CLIENT_DETAIL_SIZE]; /* if a status could not be had in turn */
+};
+
+/* Both return NULL if there is no answer. `in_turn`: all nodes of the line are tried, whatever they speak, and it is
+ * left at the one that answers. */
+json_t *top_ask_status(struct top_line *line, bool in_turn);
+json_t *top_ask_activity(struct top_line *line);
+
+/* Points the line to a member of the status that has come through `teller`. False: it has no node now. */
+bool top_line_to_member(struct top_line *line, const struct top_line *teller, const json_t *status,
+    const json_t *member);
+
+#endif

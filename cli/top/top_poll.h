@@ -1,0 +1,51 @@
+#ifndef CLI_TOP_TOP_POLL_H
+#define CLI_TOP_TOP_POLL_H
+
+#include "base/list.h"
+#include "base/thread.h"
+#include "cli/top/top_ask.h"
+
+/* Asks all members for /activity at once, and one for /status, in rounds. Each is asked by a thread of its own, so that
+ * none waits for another. Nothing here blocks, and no old answer is given out. */
+
+enum { TOP_ROUND_S = 1 }; /* a member that needs longer is not waited for the next time */
+
+/* Zero-initialised is closed. */
+struct top_poll {
+    const struct top_line *first;
+    int fd; /* readable when an answer has come */
+    struct list probes; /* the first is for the nodes of --node */
+    struct probe *source; /* is asked for /status first */
+    uint64_t round;
+    json_t *status; /* the last one */
+    uint64_t status_round;
+    double status_s; /* when that came: cli_now_s() */
+};
+
+/* `status`, which it takes, has come through `first`, which it borrows. False: no memory. */
+bool top_poll_open(struct top_poll *poll, const struct top_line *first, json_t *status);
+/* False: some threads still wait for their nodes, and the process has to end by _exit(). */
+bool top_poll_close(struct top_poll *poll);
+
+void top_poll_begin_round(struct top_poll *poll);
+/* For a round that has brought no /status: asks all that are not busy for it. */
+void top_poll_ask_others(struct top_poll *poll);
+/* Takes what has come. True: nothing that is worth waiting for is left of the round. */
+bool top_poll_take(struct top_poll *poll);
+
+/* Of this round, borrowed until the next; NULL: there is none. */
+static inline const json_t *top_poll_status(const struct top_poll *poll)
+{
+    return poll->status_round == poll->round ? poll->status : NULL;
+}
+/* Why there is none, as a sentence. */
+const char *top_poll_failure(const struct top_poll *poll);
+
+struct top_member {
+    const json_t *activity; /* as top_poll_status() */
+    const char *missing; /* why there is none, to follow the member's name */
+    bool fell_silent; /* it has answered in an earlier round, and not in this one */
+};
+struct top_member top_poll_member(const struct top_poll *poll, const char *name);
+
+#endif

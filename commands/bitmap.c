@@ -1,0 +1,516 @@
+#include "commands/families.h"
+#include "exec/call/collections.h"
+
+/* Strings as rows of bits. Bit 0 is the highest of the first byte, and behind its end a string has zeros. A change
+ * stores the whole string anew, as in string.c; a command that changes no bit and no size stores nothing. */
+
+/* Offsets are those that Redis takes. Writing behind the longest string that there is here is an error of its own. */
+#define OFFSET_MAX INT64_C(0xffffffff)
+
+enum { BYTES_PER_STEP = 64 };
+
+/* "#n" is the nth field of `width` bits; not so if that is 0. */
+static bool offset_argument(
+    struct call *call, struct bytes argument, uint32_t width, uint64_t *offset_out)
+{
+    int64_t number;
+    bool counted = width > 0 && bytes_have_prefix(argument, bytes_of_text("#"));
+    int64_t unit = counted ? width : 1;
+    if (bytes_integer(counted ? bytes_skip(argument, 1) : argument, &number) && number >= 0 &&
+        number <= OFFSET_MAX / unit) {
+        *offset_out = (uint64_t)(number * unit);
+        return true;
+    }
+    answer_error(&call->answer, ANSWER_WRONG, "bit offset is not an integer or out of range");
+    return false;
+}
+
+/* As call_get(); a key that is absent has no bytes. */
+static enum err get_bitmap(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err found = call_get(call, key, value_out);
+    if (found == ERR_NOT_FOUND) *value_out = (struct value){.bytes = bytes_of("", 0)};
+    return found;
+}
+
+/* Stores a copy of the key's value that has at least `least` bytes, for the caller to change at once. */
+static uint8_t *put_copy(struct call *call, const struct value *old, uint64_t least)
+{
+    if (!value_fits(call, least)) return NULL;
+    size_t size = least > old->bytes.size ? least : old->bytes.size;
+    uint8_t *at = call_put_begin(call, call->argv[1], size, old->expires_ms);
+    if (at == NULL) return NULL;
+    if (old->bytes.size > 0) memcpy(at, old->bytes.at, old->bytes.size);
+    memset(at + old->bytes.size, 0, size - old->bytes.size);
+    call_notify(call, NOTIFY_STRING, "setbit", call->argv[1]);
+    return at;
+}
+
+static bool bit_at(struct bytes bitmap, uint64_t offset)
+{
+    return offset / 8 < bitmap.size && (bitmap.at[offset / 8] & 0x80 >> offset % 8) != 0;
+}
+
+static void put_bit(uint8_t *at, uint64_t offset, bool bit)
+{
+    int mask = 0x80 >> offset % 8;
+    at[offset / 8] = (uint8_t)(bit ? at[offset / 8] | mask : at[offset / 8] & ~mask);
+}
+
+static void run_getbit(struct call *call)
+{
+    struct value value;
+    uint64_t offset;
+    if (!offset_argument(call, call->argv[2], 0, &offset)) return;
+    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    answer_integer(&call->answer, bit_at(value.bytes, offset));
+}
+
+static void run_setbit(struct call *call)
+{
+    struct value old;
+    uint64_t offset;
+    int64_t bit;
+    if (!offset_argument(call, call->argv[2], 0, &offset)) return;
+    if (!bounded_argument(call, call->argv[3], 0, 1, "bit is not an integer or out of range", &bit))
+        return;
+    if (get_bitmap(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    bool was = bit_at(old.bytes, offset);
+    if (was != (bit == 1) || offset / 8 >= old.bytes.size) {
+        uint8_t *at = put_copy(call, &old, offset / 8 + 1);
+        if (at == NULL) return;
+        put_bit(at, offset, bit == 1);
+    }
+    answer_integer(&call->answer, was);
+}
+
+/* ---- BITCOUNT and BITPOS ---- */
+
+/* [start [end [BYTE | BIT]]]: both ends belong to it, and negative ones count from behind. */
+struct span {
+    int64_t start, end;
+    bool has_end, in_bits;
+};
+
+static bool parse_span(struct call *call, uint32_t from, struct span *span_out)
+{
+    uint32_t count = call->argc - from;
+    const struct bytes *argv = call->argv + from;
+    *span_out = (struct span){
+        .end = -1, .has_end = count >= 2, .in_bits = count == 3 && argument_is(argv[2], "bit")};
+    if (count >= 1 && count <= 3 && !integer_argument(call, argv[0], &span_out->start))
+        return false;
+    if (count > 3 || (count == 3 && !span_out->in_bits && !argument_is(argv[2], "byte"))) {
+        reply_syntax_error(call);
+        return false;
+    }
+    return count < 2 || integer_argument(call, argv[1], &span_out->end);
+}
+
+/* Its first bit in a string of `size` bytes, and the one behind its last. False: it has none. */
+static bool span_bits(const struct span *span, size_t size, uint64_t *first_out, uint64_t *end_out)
+{
+    uint64_t unit = span->in_bits ? 1 : 8;
+    int64_t count = (int64_t)(size * 8 / unit), start = span->start, end = span->end;
+    if (start < 0) start = start < -count ? 0 : start + count;
+    if (end < 0) end = end < -count ? 0 : end + count;
+    if (end >= count) end = count - 1;
+    if (start > end) return false;
+    *first_out = (uint64_t)start * unit;
+    *end_out = (uint64_t)(end + 1) * unit;
+    return true;
+}
+
+static bool word_begins(uint64_t offset, uint64_t end)
+{
+    return offset % 8 == 0 && end - offset >= 64;
+}
+
+static void run_bitcount(struct call *call)
+{
+    struct span span;
+    struct value value;
+    uint64_t offset = 0, end = 0;
+    int64_t count = 0;
+    if (!parse_span(call, 2, &span)) return;
+    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    bool backwards = span.start < 0 && span.start > span.end;
+    if (!backwards) (void)span_bits(&span, value.bytes.size, &offset, &end);
+    while (offset < end) {
+        if (word_begins(offset, end)) {
+            count += __builtin_popcountll(load_u64(value.bytes.at + offset / 8));
+            offset += 64;
+        } else {
+            count += bit_at(value.bytes, offset++);
+        }
+    }
+    answer_integer(&call->answer, count);
+}
+
+/* Returns `end` if there is no such bit before it. */
+static uint64_t find_bit(struct bytes bitmap, bool bit, uint64_t offset, uint64_t end)
+{
+    uint64_t without = bit ? 0 : UINT64_MAX;
+    while (offset < end && bit_at(bitmap, offset) != bit) {
+        offset++;
+        while (word_begins(offset, end) && load_u64(bitmap.at + offset / 8) == without)
+            offset += 64;
+    }
+    return offset;
+}
+
+static void run_bitpos(struct call *call)
+{
+    struct span span;
+    struct value value;
+    uint64_t first, end;
+    int64_t bit, position = -1;
+    if (!integer_argument(call, call->argv[2], &bit)) return;
+    if (!bounded_argument(call, call->argv[2], 0, 1, "The bit argument must be 1 or 0.", &bit))
+        return;
+    if (!parse_span(call, 3, &span)) return;
+    enum err found = get_bitmap(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND && bit == 0) position = 0;
+    if (span_bits(&span, value.bytes.size, &first, &end)) {
+        uint64_t offset = find_bit(value.bytes, bit == 1, first, end);
+        /* if no end is given, the zeros behind the string count */
+        if (offset < end || (bit == 0 && !span.has_end)) position = (int64_t)offset;
+    }
+    answer_integer(&call->answer, position);
+}
+
+/* ---- BITOP ---- */
+
+enum bitop { BIT_AND, BIT_OR, BIT_XOR, BIT_NOT, BIT_DIFF, BIT_DIFF1, BIT_ANDOR, BIT_ONE };
+
+static bool parse_bitop(struct call *call, enum bitop *bitop_out)
+{
+    static const char *const names[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
+    for (enum bitop bitop = BIT_AND; bitop <= BIT_ONE; bitop++) {
+        if (!bytes_equal_nocase(call->argv[1], bytes_of_text(names[bitop]))) continue;
+        bool compares = bitop == BIT_DIFF || bitop == BIT_DIFF1 || bitop == BIT_ANDOR;
+        *bitop_out = bitop;
+        if (bitop == BIT_NOT ? call->argc == 4 : !compares || call->argc > 4) return true;
+        answer_error(&call->answer, ANSWER_WRONG, "BITOP %s must be called with %s.", names[bitop],
+            compares ? "at least two source keys" : "a single source key");
+        return false;
+    }
+    reply_syntax_error(call);
+    return false;
+}
+
+/* For the three that compare the first source with all others, `result` is the OR of those. */
+static inline uint64_t combined(enum bitop bitop, uint64_t result, uint64_t source)
+{
+    switch (bitop) {
+    case BIT_AND:
+    case BIT_ANDOR:
+        return result & source;
+    case BIT_OR:
+    case BIT_ONE:
+        return result | source;
+    case BIT_XOR:
+        return result ^ source;
+    case BIT_NOT:
+        return ~source;
+    case BIT_DIFF:
+        return ~result & source;
+    case BIT_DIFF1:
+        return result & ~source;
+    }
+    return result;
+}
+
+/* Changes as many bytes of the result as the source has. */
+static void combine(enum bitop bitop, uint8_t *result, struct bytes source)
+{
+    size_t i = 0;
+    for (; i + 8 <= source.size; i += 8)
+        store_u64(result + i, combined(bitop, load_u64(result + i), load_u64(source.at + i)));
+    for (; i < source.size; i++)
+        result[i] = (uint8_t)combined(bitop, result[i], source.at[i]);
+}
+
+/* Notes the bits of the source that were seen before. */
+static void note_repeated(uint8_t *repeated, const uint8_t *seen, struct bytes source)
+{
+    size_t i = 0;
+    for (; i + 8 <= source.size; i += 8) {
+        uint64_t again = load_u64(seen + i) & load_u64(source.at + i);
+        store_u64(repeated + i, load_u64(repeated + i) | again);
+    }
+    for (; i < source.size; i++)
+        repeated[i] |= seen[i] & source.at[i];
+}
+
+struct sources {
+    struct bytes *at;
+    uint32_t count;
+    size_t shortest, longest;
+    uint8_t *repeated; /* for ONE: room like the result's */
+};
+
+/* No source costs more than its own size, however long the others are. */
+static void compute(enum bitop bitop, const struct sources *sources, uint8_t *result)
+{
+    size_t size = sources->longest;
+    size_t used = bitop == BIT_AND                ? sources->shortest
+        : bitop == BIT_DIFF || bitop == BIT_ANDOR ? sources->at[0].size
+                                                  : size;
+    memset(result, bitop == BIT_AND ? 0xff : 0, size);
+    if (bitop == BIT_ONE) memset(sources->repeated, 0, size);
+    for (uint32_t i = sources->count; i-- > 0;) {
+        if (bitop == BIT_ONE) note_repeated(sources->repeated, result, sources->at[i]);
+        combine(i == 0 || bitop <= BIT_NOT ? bitop : BIT_OR, result, sources->at[i]);
+    }
+    if (bitop == BIT_ONE) combine(BIT_DIFF1, result, bytes_of(sources->repeated, size));
+    memset(result + used, 0, size - used);
+}
+
+static bool get_sources(struct call *call, enum bitop bitop, struct sources *sources)
+{
+    struct work *work = call_work(call);
+    *sources = (struct sources){.count = call->argc - 3, .shortest = SIZE_MAX};
+    sources->at = work == NULL ? NULL : work_take(work, sources->count * sizeof *sources->at);
+    if (sources->at == NULL) return false;
+    for (uint32_t i = 0; i < sources->count; i++) {
+        struct value value;
+        if (get_bitmap(call, call->argv[3 + i], &value) == ERR_CORRUPT) return false;
+        if (!work_spend(work, value.bytes.size / BYTES_PER_STEP)) return false;
+        sources->at[i] = value.bytes;
+        if (value.bytes.size < sources->shortest) sources->shortest = value.bytes.size;
+        if (value.bytes.size > sources->longest) sources->longest = value.bytes.size;
+    }
+    if (bitop == BIT_ONE) sources->repeated = work_take(work, sources->longest);
+    return work_error(work) == OK;
+}
+
+static void run_bitop(struct call *call)
+{
+    enum bitop bitop;
+    struct sources sources;
+    struct value old;
+    struct bytes key = call->argv[2];
+    if (!parse_bitop(call, &bitop) || !get_sources(call, bitop, &sources)) return;
+    if (sources.longest > 0) {
+        uint8_t *result = call_put_begin(call, key, sources.longest, 0);
+        if (result == NULL) return;
+        compute(bitop, &sources, result);
+        call_notify(call, NOTIFY_STRING, "set", key);
+    } else if (call_look(call, key, &old) != ERR_NOT_FOUND) {
+        if (!call_delete(call, key)) return;
+        call_notify(call, NOTIFY_GENERIC, "del", key);
+    }
+    answer_integer(&call->answer, (int64_t)sources.longest);
+}
+
+/* ---- BITFIELD ---- */
+
+enum field_verb { FIELD_GET, FIELD_SET, FIELD_INCRBY };
+enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
+
+/* An integer among the bits, and what is done with it. Unsigned ones have at most 63 bits, so all fit an int64_t. */
+struct field {
+    enum field_verb verb;
+    enum overflow overflow;
+    bool is_signed;
+    uint32_t width;
+    uint64_t offset;
+    int64_t amount;
+};
+
+struct fields {
+    struct field *at;
+    uint32_t count;
+    uint64_t written_size; /* of the shortest string that has all that are written; 0: none is */
+};
+
+static bool overflow_argument(struct call *call, struct bytes argument, enum overflow *overflow_out)
+{
+    static const char *const names[] = {"wrap", "sat", "fail"};
+    for (enum overflow overflow = OVERFLOW_WRAP; overflow <= OVERFLOW_FAIL; overflow++) {
+        *overflow_out = overflow;
+        if (argument_is(argument, names[overflow])) return true;
+    }
+    answer_error(&call->answer, ANSWER_WRONG, "Invalid OVERFLOW type specified");
+    return false;
+}
+
+static bool type_argument(struct call *call, struct bytes argument, struct field *field)
+{
+    int64_t width;
+    field->is_signed = bytes_have_prefix(argument, bytes_of_text("i"));
+    if ((field->is_signed || bytes_have_prefix(argument, bytes_of_text("u"))) &&
+        bytes_integer(bytes_skip(argument, 1), &width) && width >= 1 &&
+        width <= 63 + field->is_signed) {
+        field->width = (uint32_t)width;
+        return true;
+    }
+    answer_error(&call->answer, ANSWER_WRONG,
+        "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 "
+        "is.");
+    return false;
+}
+
+/* Returns how many of the `count` arguments it has taken; 0: an error is answered. */
+static uint32_t parse_field(
+    struct call *call, const struct bytes *argv, uint32_t count, struct field *field)
+{
+    if (count >= 3 && argument_is(argv[0], "get")) {
+        field->verb = FIELD_GET;
+    } else if (count >= 4 && argument_is(argv[0], "set")) {
+        field->verb = FIELD_SET;
+    } else if (count >= 4 && argument_is(argv[0], "incrby")) {
+        field->verb = FIELD_INCRBY;
+    } else {
+        reply_syntax_error(call);
+        return 0;
+    }
+    if (!type_argument(call, argv[1], field)) return 0;
+    if (!offset_argument(call, argv[2], field->width, &field->offset)) return 0;
+    if (field->verb == FIELD_GET) return 3;
+    return integer_argument(call, argv[3], &field->amount) ? 4 : 0;
+}
+
+static bool parse_fields(struct call *call, struct fields *fields)
+{
+    struct work *work = call_work(call);
+    enum overflow overflow = OVERFLOW_WRAP;
+    *fields = (struct fields){
+        .at = work == NULL ? NULL : work_take(work, call->argc / 3 * sizeof *fields->at)};
+    if (fields->at == NULL) return false;
+    for (uint32_t i = 2; i < call->argc;) {
+        if (i + 1 < call->argc && argument_is(call->argv[i], "overflow")) {
+            if (!overflow_argument(call, call->argv[i + 1], &overflow)) return false;
+            i += 2;
+            continue;
+        }
+        struct field field = {.overflow = overflow};
+        uint32_t taken = parse_field(call, call->argv + i, call->argc - i, &field);
+        if (taken == 0) return false;
+        uint64_t size = (field.offset + field.width + 7) / 8;
+        if (field.verb != FIELD_GET && size > fields->written_size) fields->written_size = size;
+        fields->at[fields->count++] = field;
+        i += taken;
+    }
+    return true;
+}
+
+/* The number that the field has if it is given the lowest of these bits. */
+static int64_t wrapped(const struct field *field, uint64_t bits)
+{
+    uint64_t all = UINT64_MAX >> (64 - field->width);
+    bool negative = field->is_signed && (bits & (all ^ all >> 1)) != 0;
+    return (int64_t)(negative ? bits | ~all : bits & all);
+}
+
+static int64_t field_get(const struct field *field, struct bytes bitmap)
+{
+    uint64_t bits = 0;
+    for (uint32_t i = 0; i < field->width; i++)
+        bits = bits << 1 | bit_at(bitmap, field->offset + i);
+    return wrapped(field, bits);
+}
+
+static void field_put(const struct field *field, uint8_t *at, int64_t number)
+{
+    for (uint32_t i = 0; i < field->width; i++)
+        put_bit(at, field->offset + i, ((uint64_t)number >> (field->width - 1 - i) & 1) != 0);
+}
+
+/* What becomes of a field that has `old`. False: it stays, because that does not fit. */
+static bool field_next(const struct field *field, int64_t old, int64_t *next_out)
+{
+    int64_t most = INT64_MAX >> (63 + field->is_signed - field->width);
+    int64_t least = field->is_signed ? -most - 1 : 0;
+    int64_t next;
+    bool beyond = __builtin_add_overflow(field->verb == FIELD_SET ? 0 : old, field->amount, &next);
+    bool fits = !beyond && next >= least && next <= most;
+    *next_out = old;
+    if (!fits && field->overflow == OVERFLOW_FAIL) return false;
+    /* As in Redis, where a number that is set is too large if it has no sign to go to, or if its distance from the
+     * largest overflows. */
+    bool high = field->amount > 0 ||
+        (field->verb == FIELD_SET && (!field->is_signed || next < most - INT64_MAX));
+    bool saturates = !fits && field->overflow == OVERFLOW_SAT;
+    *next_out = !saturates ? wrapped(field, (uint64_t)next) : high ? most : least;
+    return true;
+}
+
+/* Up to the first change all fields see the old string, so that can be found without making it. */
+static bool fields_change(const struct fields *fields, struct bytes bitmap)
+{
+    bool change = fields->written_size > bitmap.size;
+    for (uint32_t i = 0; i < fields->count && !change; i++) {
+        if (fields->at[i].verb == FIELD_GET) continue;
+        int64_t old = field_get(&fields->at[i], bitmap), next;
+        change = field_next(&fields->at[i], old, &next) && next != old;
+    }
+    return change;
+}
+
+static void run_bitfield(struct call *call)
+{
+    struct fields fields;
+    struct value value;
+    uint8_t *copy = NULL;
+    if (!parse_fields(call, &fields)) return;
+    if (fields.written_size > 0 && !command_has(call->command, COMMAND_WRITE)) {
+        answer_error(&call->answer, ANSWER_WRONG, "BITFIELD_RO only supports the GET subcommand");
+        return;
+    }
+    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    struct bytes bitmap = value.bytes;
+    if (fields_change(&fields, bitmap)) {
+        copy = put_copy(call, &value, fields.written_size);
+        if (copy == NULL) return;
+        bitmap.at = copy;
+        if (fields.written_size > bitmap.size) bitmap.size = fields.written_size;
+    }
+    answer_array(&call->answer, fields.count);
+    for (const struct field *field = fields.at; field < fields.at + fields.count; field++) {
+        int64_t old = field_get(field, bitmap), next;
+        if (field_next(field, old, &next)) {
+            if (copy != NULL && next != old) field_put(field, copy, next);
+            answer_integer(&call->answer, field->verb == FIELD_INCRBY ? next : old);
+        } else {
+            answer_null(&call->answer);
+        }
+    }
+}
+
+/* BITFIELD writes only with SET or INCRBY. */
+static bool find_bitfield_key(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    if (!arguments_have(keys->argc, keys->argv, 2, "set") &&
+        !arguments_have(keys->argc, keys->argv, 2, "incrby"))
+        keys->runs[0].access = ACCESS_READ;
+    return true;
+}
+
+const struct command commands_bitmap[] = {
+    {"bitcount", -2, COMMAND_READ, ONE_KEY(READ), run_bitcount, "key [first last [BYTE|BIT]]",
+        "bitmap", "2.6.0", "O(size of the part)", "Count the bits that are set in a string"},
+    {"bitfield", -2, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(READ_WRITE), run_bitfield,
+        "key [GET type offset|SET type offset value|INCRBY type offset amount|OVERFLOW "
+        "(WRAP|SAT|FAIL)]...",
+        "bitmap", "3.2.0", "O(size of the new value)",
+        "Get, set and increment integers among the bits of a string",
+        .find_keys = find_bitfield_key},
+    {"bitfield_ro", -2, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_bitfield,
+        "key [GET type offset]...", "bitmap", "6.0.0", "O(1) for each integer",
+        "Get integers among the bits of a string"},
+    {"bitop", -4, COMMAND_WRITE, SPECS(KEY_AT(2, OVERWRITE), KEY_RANGE(3, -1, READ)), run_bitop,
+        "(AND|OR|XOR|NOT) target key...", "bitmap", "2.6.0", "O(size of all sources)",
+        "Combine strings bit by bit and store the result"},
+    {"bitpos", -3, COMMAND_READ, ONE_KEY(READ), run_bitpos, "key bit [first [last [BYTE|BIT]]]",
+        "bitmap", "2.8.7", "O(size of the part)",
+        "Find the first bit of a string that is set, or clear"},
+    {"getbit", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_getbit, "key offset", "bitmap",
+        "2.2.0", "O(1)", "Get one bit of a string"},
+    {"setbit", 4, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_setbit, "key offset bit", "bitmap",
+        "2.2.0", "O(size of the new value)", "Set or clear one bit of a string"},
+    {.name = NULL},
+};

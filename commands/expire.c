@@ -1,0 +1,153 @@
+#include <stdio.h>
+
+#include "commands/expiry.h"
+#include "commands/families.h"
+
+/* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
+ * is evaluated; setting it stores the value again, since what the log holds are whole values. */
+
+static void expire(struct call *call, uint32_t unit)
+{
+    struct value value;
+    uint32_t options = 0;
+    int64_t when;
+    int64_t base = (unit & EXPIRY_ABSOLUTE) != 0 ? 0 : node_now_ms(call->node);
+    if (!parse_expire_options(call, 3, call->argc, &options)) return;
+    if (!integer_argument(call, call->argv[2], &when)) return;
+    /* a time in the past is legal, and deletes; one that does not fit is not */
+    bool fits = true;
+    if ((unit & EXPIRY_SECONDS) != 0) fits = !__builtin_mul_overflow(when, 1000, &when);
+    if (fits) fits = when <= INT64_MAX - base;
+    if (!fits) {
+        answer_error(&call->answer, ANSWER_WRONG, "invalid expire time in '%s' command",
+            call->command->name);
+        return;
+    }
+    when += base;
+    enum err found = call_get_any(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND || !expire_allowed(options, value.expires_ms, when)) {
+        answer_integer(&call->answer, 0);
+        return;
+    }
+    if (when <= node_now_ms(call->node)) {
+        if (!call_delete(call, call->argv[1])) return;
+        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+    } else {
+        value.expires_ms = when;
+        if (!call_put_value(call, call->argv[1], &value)) return;
+        call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
+    }
+    answer_integer(&call->answer, 1);
+}
+
+static void run_expire(struct call *call)
+{
+    expire(call, EXPIRY_SECONDS);
+}
+
+static void run_pexpire(struct call *call)
+{
+    expire(call, 0);
+}
+
+static void run_expireat(struct call *call)
+{
+    expire(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
+}
+
+static void run_pexpireat(struct call *call)
+{
+    expire(call, EXPIRY_ABSOLUTE);
+}
+
+/* -2: no such key, -1: no expiry. Seconds are rounded to the nearest. */
+static void remaining(struct call *call, uint32_t unit)
+{
+    struct value value;
+    enum err found = call_get_any(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    int64_t answer = -1;
+    if (found == ERR_NOT_FOUND) {
+        answer = -2;
+    } else if (value.expires_ms != 0) {
+        answer = value.expires_ms;
+        if ((unit & EXPIRY_ABSOLUTE) == 0) answer -= node_now_ms(call->node);
+        if (answer < 0) answer = 0;
+        if ((unit & EXPIRY_SECONDS) != 0) answer = answer / 1000 + (answer % 1000 >= 500);
+    }
+    answer_integer(&call->answer, answer);
+}
+
+static void run_ttl(struct call *call)
+{
+    remaining(call, EXPIRY_SECONDS);
+}
+
+static void run_pttl(struct call *call)
+{
+    remaining(call, 0);
+}
+
+static void run_expiretime(struct call *call)
+{
+    remaining(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
+}
+
+static void run_pexpiretime(struct call *call)
+{
+    remaining(call, EXPIRY_ABSOLUTE);
+}
+
+static void run_persist(struct call *call)
+{
+    struct value value;
+    enum err found = call_get_any(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    bool persists = found == OK && value.expires_ms != 0;
+    value.expires_ms = 0;
+    if (persists && !call_put_value(call, call->argv[1], &value)) return;
+    if (persists) call_notify(call, NOTIFY_GENERIC, "persist", call->argv[1]);
+    answer_integer(&call->answer, persists);
+}
+
+/* Tells the clock that EXPIREAT is judged by: seconds and microseconds. */
+static void run_time(struct call *call)
+{
+    int64_t now_ms = node_now_ms(call->node);
+    int64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
+    answer_array(&call->answer, 2);
+    for (size_t i = 0; i < 2; i++) {
+        char text[24];
+        snprintf(text, sizeof text, "%lld", (long long)parts[i]);
+        answer_text(&call->answer, text);
+    }
+}
+
+const struct command commands_expire[] = {
+    {"expire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
+        "key seconds [NX|XX|GT|LT]", "generic", "1.0.0", "O(size of the value)",
+        "Set a key's time to live in seconds"},
+    {"expireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expireat,
+        "key time [NX|XX|GT|LT]", "generic", "1.2.0", "O(size of the value)",
+        "Set the expiration for a key as a UNIX timestamp"},
+    {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_expiretime, "key", "generic",
+        "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key"},
+    {"persist", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_persist, "key", "generic",
+        "2.2.0", "O(size of the value)", "Remove the expiration from a key"},
+    {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpire,
+        "key ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
+        "Set a key's time to live in milliseconds"},
+    {"pexpireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpireat,
+        "key time-ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
+        "Set the expiration for a key as a UNIX timestamp specified in milliseconds"},
+    {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pexpiretime, "key",
+        "generic", "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key in milliseconds"},
+    {"pttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pttl, "key", "generic", "2.6.0",
+        "O(1)", "Get the time to live for a key in milliseconds"},
+    {"time", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_time, "", "server",
+        "2.6.0", "O(1)", "Return the current server time"},
+    {"ttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic", "1.0.0",
+        "O(1)", "Get the time to live for a key in seconds"},
+    {.name = NULL},
+};

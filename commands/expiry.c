@@ -1,0 +1,89 @@
+#include "commands/expiry.h"
+
+/* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. */
+bool parse_set_options(
+    struct call *call, uint32_t from, uint32_t end, uint32_t allowed, struct set_request *request)
+{
+    enum { LIFETIME = SET_KEEPTTL | SET_PERSIST | SET_EXPIRES };
+    static const struct known {
+        const char *word;
+        uint32_t option, kind;
+    } all[] = {
+        {"nx", SET_NX, SET_NX | SET_XX},
+        {"xx", SET_XX, SET_NX | SET_XX},
+        {"ex", SET_EX, LIFETIME},
+        {"px", SET_PX, LIFETIME},
+        {"exat", SET_EXAT, LIFETIME},
+        {"pxat", SET_PXAT, LIFETIME},
+        {"keepttl", SET_KEEPTTL, LIFETIME},
+        {"persist", SET_PERSIST, LIFETIME},
+        {"get", SET_GET, SET_GET},
+        {"fnx", SET_FNX, SET_FNX | SET_FXX},
+        {"fxx", SET_FXX, SET_FNX | SET_FXX},
+        {NULL, 0, 0},
+    };
+    for (uint32_t i = from; i < end; i++) {
+        const struct known *known = all;
+        while (known->word != NULL && !argument_is(call->argv[i], known->word))
+            known++;
+        bool amount = (known->option & SET_EXPIRES) != 0;
+        if ((known->option & allowed) == 0 || (amount && i + 1 == end) ||
+            (request->options & known->kind & ~known->option) != 0) {
+            reply_syntax_error(call);
+            return false;
+        }
+        if (amount) request->expiry = call->argv[++i];
+        request->options |= known->option;
+    }
+    return true;
+}
+
+uint32_t expiry_unit(uint32_t options)
+{
+    uint32_t unit = 0;
+    if ((options & (SET_EX | SET_EXAT)) != 0) unit |= EXPIRY_SECONDS;
+    if ((options & (SET_EXAT | SET_PXAT)) != 0) unit |= EXPIRY_ABSOLUTE;
+    return unit;
+}
+
+bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32_t *so_far)
+{
+    uint32_t options = *so_far;
+    for (uint32_t i = from; i < end; i++) {
+        struct bytes option = call->argv[i];
+        if (argument_is(option, "nx")) {
+            options |= EXPIRE_NX;
+        } else if (argument_is(option, "xx")) {
+            options |= EXPIRE_XX;
+        } else if (argument_is(option, "gt")) {
+            options |= EXPIRE_GT;
+        } else if (argument_is(option, "lt")) {
+            options |= EXPIRE_LT;
+        } else {
+            answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s",
+                (int)(option.size < 128 ? option.size : 128), (const char *)option.at);
+            return false;
+        }
+    }
+    if ((options & EXPIRE_NX) != 0 && (options & (EXPIRE_XX | EXPIRE_GT | EXPIRE_LT)) != 0) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "NX and XX, GT or LT options at the same time are not compatible");
+        return false;
+    }
+    if ((options & EXPIRE_GT) != 0 && (options & EXPIRE_LT) != 0) {
+        answer_error(
+            &call->answer, ANSWER_WRONG, "GT and LT options at the same time are not compatible");
+        return false;
+    }
+    *so_far = options;
+    return true;
+}
+
+bool expire_allowed(uint32_t options, int64_t current, int64_t when)
+{
+    if ((options & EXPIRE_NX) != 0 && current != 0) return false;
+    if ((options & EXPIRE_XX) != 0 && current == 0) return false;
+    if ((options & EXPIRE_GT) != 0 && (current == 0 || when <= current)) return false;
+    if ((options & EXPIRE_LT) != 0 && current != 0 && when >= current) return false;
+    return true;
+}

@@ -1,0 +1,44 @@
+#ifndef COMMANDS_EXPIRY_H
+#define COMMANDS_EXPIRY_H
+
+#include "exec/call/call.h"
+
+/* The options that keys and the fields of hashes have alike. Each function reads the arguments from `from` to before
+ * `end`, and adds to what it is given. False: an error is answered. */
+
+/* ---- of SET, GETEX, HSETEX, HGETEX ---- */
+
+enum set_options {
+    SET_NX = 1 << 0,
+    SET_XX = 1 << 1,
+    SET_FNX = 1 << 2,
+    SET_FXX = 1 << 3,
+    SET_GET = 1 << 4,
+    SET_KEEPTTL = 1 << 5,
+    SET_PERSIST = 1 << 6,
+    SET_EX = 1 << 7,
+    SET_PX = 1 << 8,
+    SET_EXAT = 1 << 9,
+    SET_PXAT = 1 << 10,
+    SET_EXPIRES = SET_EX | SET_PX | SET_EXAT | SET_PXAT,
+};
+
+struct set_request {
+    uint32_t options;
+    struct bytes expiry; /* if any of SET_EXPIRES is set */
+};
+
+bool parse_set_options(
+    struct call *call, uint32_t from, uint32_t end, uint32_t allowed, struct set_request *request);
+/* The `enum expiry_unit` of a request's expiry. */
+uint32_t expiry_unit(uint32_t options);
+
+/* ---- of EXPIRE, HEXPIRE and their kin ---- */
+
+enum expire_options { EXPIRE_NX = 1, EXPIRE_XX = 2, EXPIRE_GT = 4, EXPIRE_LT = 8 };
+
+bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32_t *so_far);
+/* Whether the options let `when` replace the expiry `current`. None, 0, counts as later than any. */
+bool expire_allowed(uint32_t options, int64_t current, int64_t when);
+
+#endif

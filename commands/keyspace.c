@@ -1,0 +1,373 @@
+#include <stdio.h>
+
+#include "commands/families.h"
+#include "exec/call/mode.h"
+#include "exec/dispatch/keyspace.h"
+#include "modules/acl/sight.h"
+#include "modules/pubsub/messages.h"
+#include "modules/restore/fill.h"
+#include "resp/glob.h"
+
+/* Commands on all keys of a bucket. A node alone walks its keys here, in (range, key) order, so a key that is there
+ * from the first to the last call of a SCAN is met exactly once, whatever is written meanwhile. Otherwise the ranges
+ * are asked (call.scatters). */
+
+/* More keys are not looked at in one call of SCAN, whatever its COUNT: that is a hint, the cursor has the rest. */
+enum { SCAN_COUNT_MAX = 8192 };
+
+struct keys_walk {
+    struct call *call;
+    struct sight sight;
+    struct bytes pattern;
+    bool all;
+    bool typed; /* only keys of this type are wanted: */
+    uint8_t type;
+    uint64_t matched;
+    size_t stop_at; /* size of all output at which the walk ends */
+    uint64_t work, work_max; /* of matching; likewise */
+    size_t bytes; /* read since the last look at the clock */
+};
+
+/* The range that has all keys of the bucket, which a transaction may use with several nodes, too; 0: none has. */
+static uint16_t only_range(const struct call *call)
+{
+    return node_bucket_range(call->node, call->bucket);
+}
+
+static bool is_enough(const struct keys_walk *walk)
+{
+    return answer_size(&walk->call->answer) >= walk->stop_at || walk->work >= walk->work_max;
+}
+
+static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
+{
+    enum { LOOK_BYTES = 16 << 10, VALUE_BYTES = 256 };
+    struct keys_walk *walk = ctx;
+    bool fits = (!walk->typed || value_type(value->flags) == walk->type) &&
+        sight_has_key(&walk->sight, key);
+    if (fits && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
+        answer_bytes(&walk->call->answer, key);
+        walk->matched++;
+    }
+    if (is_enough(walk)) return false;
+    walk->bytes += VALUE_BYTES + value->bytes.size;
+    /* pending keys come at the end, and all at once */
+    if (walk->bytes < LOOK_BYTES || walk->call->view == NODE_PENDING) return true;
+    walk->bytes = 0;
+    return op_in_time(walk->call->host);
+}
+
+/* Visits so many entries, or as many as there is time for in this turn. */
+static enum err walk_in_time(
+    struct keys_walk *walk, struct node_position *position, uint64_t limit, bool *done_out)
+{
+    enum { AT_ONCE = 1000 }; /* expired ones take time, too */
+    struct call *call = walk->call;
+    *done_out = false;
+    while (!*done_out && limit > 0 && !is_enough(walk)) {
+        uint64_t count = limit < AT_ONCE ? limit : AT_ONCE;
+        TRY(node_walk(
+            call->node, call->view, call->bucket, position, count, done_out, keys_visit, walk));
+        limit -= count;
+        if (!call->in_exec && !op_in_time(call->host)) break;
+    }
+    return OK;
+}
+
+static void reply_walk_error(struct call *call, enum err err)
+{
+    if (err == ERR_CORRUPT) {
+        answer_error(&call->answer, ANSWER_DAMAGED,
+            "a stored value met by the scan is damaged: it fails its checksum");
+    } else {
+        answer_error(&call->answer, ANSWER_DAMAGED, "the keys cannot be read: %s", err_text(err));
+    }
+}
+
+static void walk_keys(struct call *call)
+{
+    struct node_position position = {.only_range = only_range(call)};
+    bool done = false;
+    struct keys_walk walk = {.call = call,
+        .sight = sight_of(call->client, call->command, call->bucket),
+        .pattern = call->argv[1],
+        .all = call->argv[1].size == 1 && call->argv[1].at[0] == '*',
+        .stop_at = SIZE_MAX,
+        .work_max = UINT64_MAX};
+    size_t before = answer_size(&call->answer), mark = answer_array_begin(&call->answer);
+    if (mark != SIZE_MAX) walk.stop_at = mark + call->host->answer_max(call->host->ctx);
+    enum err err = walk_in_time(&walk, &position, UINT64_MAX, &done);
+    if (err == OK && done) {
+        answer_array_end(&call->answer, mark, walk.matched);
+        return;
+    }
+    bool long_reply = answer_size(&call->answer) >= walk.stop_at;
+    answer_back(&call->answer, before);
+    if (err != OK) {
+        reply_walk_error(call, err);
+    } else if (long_reply) {
+        call_refuse_long(call, before);
+    } else if (call->client->awaits_own) {
+        call->retry = true; /* its own writes come first: the turns below see what is committed */
+    } else {
+        keyspace_keys(call); /* too many for one turn */
+    }
+}
+
+static void run_keys(struct call *call)
+{
+    (call->scatters ? keyspace_keys : walk_keys)(call);
+}
+
+/* A name that is no type here is TYPE_COUNT, which no key has. */
+static uint8_t type_named(struct bytes name)
+{
+    uint8_t type = 0;
+    while (type < TYPE_COUNT && (type == TYPE_RECORD || !argument_is(name, type_name(type))))
+        type++;
+    return type;
+}
+
+static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
+{
+    *scan_out = (struct scan_arguments){.count = 10, .pattern = bytes_of_text("*")};
+    if (!bytes_decimal(call->argv[1], UINT64_MAX, &scan_out->cursor)) {
+        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
+        return false;
+    }
+    for (uint32_t i = 2; i < call->argc; i += 2) {
+        if (i + 1 >= call->argc) {
+            reply_syntax_error(call);
+            return false;
+        }
+        struct bytes option = call->argv[i], argument = call->argv[i + 1];
+        if (argument_is(option, "count")) {
+            if (!integer_argument(call, argument, &scan_out->count)) return false;
+            if (scan_out->count < 1) {
+                reply_syntax_error(call);
+                return false;
+            }
+            if (scan_out->count > SCAN_COUNT_MAX) scan_out->count = SCAN_COUNT_MAX;
+        } else if (argument_is(option, "match")) {
+            scan_out->pattern = argument;
+        } else if (argument_is(option, "type")) {
+            scan_out->type = type_named(argument);
+            scan_out->typed = true;
+        } else {
+            reply_syntax_error(call);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void run_scan(struct call *call)
+{
+    struct scan_arguments scan;
+    if (!scan_arguments(call, &scan)) return;
+    struct sight sight = sight_of(call->client, call->command, call->bucket);
+    bool sifts = !sight_has_all_keys(&sight);
+    if (call->scatters || (sifts && !call->in_exec)) {
+        /* that may take several turns, which see what is committed: its own writes come first */
+        call->retry = !call->scatters && call->client->awaits_own;
+        if (!call->retry) keyspace_scan(call, &scan);
+        return;
+    }
+    uint64_t cursor = scan.cursor;
+    /* pages of COUNT keys would tell how many are out of sight */
+    int64_t count = sifts ? (int64_t)sight_patience(call->host) / 8 : scan.count;
+    struct node_position position = {.only_range = only_range(call)};
+    struct keys_walk walk = {.call = call,
+        .sight = sight,
+        .pattern = scan.pattern,
+        .all = scan.pattern.size == 1 && scan.pattern.at[0] == '*',
+        .typed = scan.typed,
+        .type = scan.type,
+        .work_max = GLOB_WORK_MAX};
+    if (cursor != 0 && !cursor_find(call->host, call->bucket, cursor, &position)) {
+        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
+        return;
+    }
+    if (position.only_range != 0 && position.range != position.only_range) position.range = 0;
+    /* the cursor comes first in the reply and is known last: keys go behind, then both change places */
+    size_t mark = answer_size(&call->answer);
+    size_t array = answer_array_begin(&call->answer);
+    bool done = false;
+    /* a page may be shorter than COUNT, but not longer than a reply */
+    walk.stop_at = mark + call->host->answer_max(call->host->ctx) / 2;
+    enum err err = walk_in_time(&walk, &position, (uint64_t)count, &done);
+    uint64_t next = err == OK && !done ? cursor_keep(call->host, call->bucket, &position) : 0;
+    if (err == OK && !done && next == 0) err = ERR_NOMEM;
+    if (err != OK) {
+        answer_back(&call->answer, mark);
+        reply_walk_error(call, err);
+        return;
+    }
+    answer_array_end(&call->answer, array, walk.matched);
+
+    char text[24];
+    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)next);
+    struct buffer head = {0};
+    struct answer front = {.format = call->answer.format, .out = &head};
+    answer_array(&front, 2);
+    answer_bytes(&front, bytes_of(text, (size_t)size));
+    if (!answer_insert(&call->answer, mark, buffer_view(&head))) reply_no_memory(call);
+    buffer_deinit(&head);
+}
+
+/* RANDOMKEY: a random range, then a random number of steps into it, at most so many. Ranges hold keys
+ * by hash, so each is a fair sample of all; within a very large range the first keys are likelier. */
+enum { RANDOM_STEPS_MAX = 256 };
+
+struct random_walk {
+    struct call *call;
+    uint64_t skip;
+    bool found;
+};
+
+static bool random_visit(void *ctx, struct bytes key, const struct value *value)
+{
+    struct random_walk *walk = ctx;
+    (void)value;
+    if (walk->skip-- > 0) return true;
+    answer_bytes(&walk->call->answer, key);
+    walk->found = true;
+    return false;
+}
+
+static void run_randomkey(struct call *call)
+{
+    if (call->scatters) {
+        keyspace_random(call);
+        return;
+    }
+    uint64_t count = node_count(call->node, call->view, only_range(call), call->bucket);
+    uint32_t ranges = only_range(call) != 0 ? 1 : node_ranges(call->node);
+    if (count > 0) {
+        /* few keys: any of all; many: any of the first of a random range, from the start if it is empty */
+        for (int attempt = 0; attempt < 3; attempt++) {
+            bool few = count <= RANDOM_STEPS_MAX || attempt == 1;
+            uint64_t most = few ? count : count / ranges + 1;
+            if (attempt == 2) most = 1; /* some are expired: whichever comes first */
+            if (most > RANDOM_STEPS_MAX) most = RANDOM_STEPS_MAX;
+            struct random_walk walk = {.call = call, .skip = op_random(call->host, most)};
+            struct node_position position = {.only_range = only_range(call)};
+            bool done = false;
+            if (!few && attempt == 0 && ranges > 1)
+                position.range = (uint16_t)(1 + op_random(call->host, ranges));
+            while (!done && !walk.found) {
+                enum err err = node_walk(call->node, call->view, call->bucket, &position,
+                    walk.skip + 1, &done, random_visit, &walk);
+                if (err != OK) {
+                    reply_walk_error(call, err);
+                    return;
+                }
+                /* nearly all have expired: they are being removed */
+                call->retry = !walk.found && !done && !call->in_exec && !op_in_time(call->host);
+                if (call->retry) return;
+            }
+            if (walk.found) return;
+        }
+    }
+    answer_null(&call->answer);
+}
+
+static void run_dbsize(struct call *call)
+{
+    if (call->scatters) {
+        keyspace_count(call);
+    } else {
+        answer_integer(&call->answer,
+            (int64_t)node_count(call->node, call->view, only_range(call), call->bucket));
+    }
+}
+
+/* False: the command is answered, or the ranges are asked. */
+static bool flushes_here(struct call *call)
+{
+    if (call->argc > 2 ||
+        (call->argc == 2 && !argument_is(call->argv[1], "sync") &&
+            !argument_is(call->argv[1], "async"))) {
+        reply_syntax_error(call);
+        return false;
+    }
+    if (call->scatters) keyspace_clear(call);
+    return !call->scatters;
+}
+
+static bool clear(struct call *call, uint16_t bucket)
+{
+    uint16_t only = node_bucket_range(call->node, bucket);
+    struct range_run ranges = scatter_ranges(call->node, bucket);
+    if (!op_has_data(call->node, only, bucket)) return true;
+    bool room = true;
+    for (uint32_t range = ranges.first; range <= ranges.last && room; range++) {
+        if (op_has_data(call->node, (uint16_t)range, bucket))
+            room = fill_forget(call->host, (uint16_t)range);
+    }
+    if (room && node_clear(call->node, bucket, only != 0 ? only : NODE_ALL_RANGES)) return true;
+    reply_no_room(call);
+    return false;
+}
+
+static void run_flushdb(struct call *call)
+{
+    if (!flushes_here(call)) return;
+    if (!clear(call, call->bucket)) return;
+    outbox_note_flush(call, call->bucket);
+    reply_ok(call);
+}
+
+static void run_flushall(struct call *call)
+{
+    if (!flushes_here(call)) return;
+    uint32_t count = node_bucket_count(call->node);
+    for (uint32_t bucket = 0; bucket < count; bucket++) {
+        if (!bucket_has(call->node, (uint16_t)bucket, MODE_LEADERS) &&
+            mode_count_keys(call->host, 0, (uint16_t)bucket) > 0) {
+            answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+                "a transaction cannot empty buckets without leaders, and there are "
+                "some with keys; nothing was changed");
+            return;
+        }
+    }
+    for (uint32_t bucket = 0; bucket < count; bucket++) {
+        if (node_bucket_name(call->node, (uint16_t)bucket) == NULL ||
+            !bucket_has(call->node, (uint16_t)bucket, MODE_LISTING))
+            continue;
+        if (!clear(call, (uint16_t)bucket)) return;
+    }
+    for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
+        if (fill_forget(call->host, (uint16_t)range)) continue;
+        reply_no_room(call);
+        return;
+    }
+    outbox_note_flush(call, NODE_BUCKETS_MAX);
+    reply_ok(call);
+}
+
+const struct command commands_keyspace[] = {
+    {"dbsize", 1, COMMAND_READ | COMMAND_FAST | COMMAND_KEYSPACE | COMMAND_COUNTS,
+        SPECS(ALL_KEYS(READ)), run_dbsize, "", "server", "1.0.0", "O(1)",
+        "Return the number of keys in the selected database",
+        .categories = "@keyspace @read @fast"},
+    {"flushall", -1, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_KEYSPACE | COMMAND_ALL_BUCKETS,
+        SPECS(ALL_KEYS(WRITE)), run_flushall, "[ASYNC|SYNC]", "server", "1.0.0",
+        "O(N) where N is the number of buckets", "Remove all keys from all databases",
+        .categories = "@keyspace @write @slow @dangerous"},
+    {"flushdb", -1, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_KEYSPACE, SPECS(ALL_KEYS(WRITE)),
+        run_flushdb, "[ASYNC|SYNC]", "server", "1.0.0", "O(1)",
+        "Remove all keys from the current database",
+        .categories = "@keyspace @write @slow @dangerous"},
+    {"keys", 2, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_keys, "pattern",
+        "generic", "1.0.0", "O(N) with N being the number of keys in the database",
+        "Find all keys matching the given pattern",
+        .categories = "@keyspace @read @slow @dangerous"},
+    {"randomkey", 1, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_COUNTS, SPECS(ALL_KEYS(READ)),
+        run_randomkey, "", "generic", "1.0.0", "O(1)", "Return a random key from the keyspace"},
+    {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_scan,
+        "cursor [MATCH pattern] [COUNT count] [TYPE type]", "generic", "2.8.0",
+        "O(1) for every call, O(N) for a complete iteration",
+        "Incrementally iterate the keys space", .kind = KIND_SCAN},
+    {.name = NULL},
+};

@@ -1,0 +1,525 @@
+#include "commands/elements.h"
+#include "commands/families.h"
+
+/* Lists. */
+
+enum side { LEFT, RIGHT };
+
+static struct collection *open_list(struct call *call)
+{
+    return call_open(call, call->argv[1], TYPE_LIST);
+}
+
+static bool side_argument(struct call *call, struct bytes argument, enum side *side_out)
+{
+    *side_out = argument_is(argument, "left") ? LEFT : RIGHT;
+    if (*side_out == LEFT || argument_is(argument, "right")) return true;
+    reply_syntax_error(call);
+    return false;
+}
+
+/* Begins a walk at one end, towards the other. */
+static void walk_from(struct collection *list, enum side side)
+{
+    collection_walk(
+        list, side == LEFT ? 0 : collection_count(list) - 1, side == LEFT ? 0 : WALK_BACK);
+}
+
+/* ---- at the ends ---- */
+
+static void push(struct collection *list, enum side side, struct bytes value)
+{
+    collection_insert(list, side == LEFT ? 0 : collection_count(list), value);
+}
+
+static void cut_end(struct collection *list, enum side side, uint64_t count)
+{
+    collection_cut(list, side == LEFT ? 0 : collection_count(list) - count, count);
+}
+
+static void notify_push(struct call *call, const struct collection *list, enum side side)
+{
+    call_notify_changed(call, list, NOTIFY_LIST, side == LEFT ? "lpush" : "rpush");
+}
+
+static void notify_pop(struct call *call, const struct collection *list, enum side side)
+{
+    call_notify_changed(call, list, NOTIFY_LIST, side == LEFT ? "lpop" : "rpop");
+}
+
+/* Answers the element at one end, and removes it. False: there is none. */
+static bool pop(struct call *call, struct collection *list, enum side side, struct bytes *value_out)
+{
+    struct element element;
+    walk_from(list, side);
+    if (!collection_next(list, &element)) {
+        answer_null(&call->answer);
+        return false;
+    }
+    answer_bytes(&call->answer, element.value);
+    cut_end(list, side, 1);
+    *value_out = element.value;
+    return true;
+}
+
+static void pop_many(struct call *call, struct collection *list, enum side side, uint64_t most)
+{
+    uint64_t count = collection_count(list);
+    if (count > most) count = most;
+    answer_array(&call->answer, count);
+    walk_from(list, side);
+    reply_walk(call, list, count, SHOW_VALUE);
+    cut_end(list, side, count);
+}
+
+static void run_push(struct call *call, enum side side, bool creates)
+{
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    if (creates || collection_count(list) > 0) {
+        for (uint32_t i = 2; i < call->argc; i++)
+            push(list, side, call->argv[i]);
+    }
+    notify_push(call, list, side);
+    answer_integer(&call->answer, (int64_t)collection_count(list));
+}
+
+static void run_lpush(struct call *call)
+{
+    run_push(call, LEFT, true);
+}
+
+static void run_rpush(struct call *call)
+{
+    run_push(call, RIGHT, true);
+}
+
+static void run_lpushx(struct call *call)
+{
+    run_push(call, LEFT, false);
+}
+
+static void run_rpushx(struct call *call)
+{
+    run_push(call, RIGHT, false);
+}
+
+static void run_pop(struct call *call, enum side side)
+{
+    int64_t count = 0;
+    struct bytes value;
+    if (call->argc > 3) {
+        reply_wrong_arity(call);
+        return;
+    }
+    if (call->argc == 3 && !count_argument(call, call->argv[2], &count)) return;
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    if (call->argc == 2) {
+        (void)pop(call, list, side, &value);
+    } else if (collection_count(list) == 0) {
+        answer_null_array(&call->answer);
+    } else {
+        pop_many(call, list, side, (uint64_t)count);
+    }
+    notify_pop(call, list, side);
+}
+
+static void run_lpop(struct call *call)
+{
+    run_pop(call, LEFT);
+}
+
+static void run_rpop(struct call *call)
+{
+    run_pop(call, RIGHT);
+}
+
+static void run_blocking_pop(struct call *call, enum side side)
+{
+    struct pop_keys keys = {
+        TYPE_LIST, .first = 1, .end = call->argc - 1, .timeout = call->argc - 1};
+    struct bytes value;
+    uint32_t found;
+    struct collection *list = open_first_filled(call, &keys, &found);
+    if (list == NULL) return;
+    answer_array(&call->answer, 2);
+    answer_bytes(&call->answer, call->argv[found]);
+    (void)pop(call, list, side, &value);
+    notify_pop(call, list, side);
+}
+
+static void run_blpop(struct call *call)
+{
+    run_blocking_pop(call, LEFT);
+}
+
+static void run_brpop(struct call *call)
+{
+    run_blocking_pop(call, RIGHT);
+}
+
+/* `timeout`: as struct pop_keys has it. The number of keys follows that. */
+static void pop_of_keys(struct call *call, uint32_t timeout)
+{
+    static const char *const ends[] = {"left", "right"};
+    struct multi_pop given;
+    uint32_t found;
+    if (!multi_pop_arguments(call, TYPE_LIST, timeout, ends, &given)) return;
+    enum side side = given.last ? RIGHT : LEFT;
+    struct collection *list = open_first_filled(call, &given.keys, &found);
+    if (list == NULL) return;
+    answer_array(&call->answer, 2);
+    answer_bytes(&call->answer, call->argv[found]);
+    pop_many(call, list, side, given.count);
+    notify_pop(call, list, side);
+}
+
+static void run_lmpop(struct call *call)
+{
+    pop_of_keys(call, 0);
+}
+
+static void run_blmpop(struct call *call)
+{
+    pop_of_keys(call, 1);
+}
+
+/* `timeout`: as struct pop_keys has it. */
+static void move_element(struct call *call, enum side from, enum side to, uint32_t timeout)
+{
+    struct pop_keys keys = {TYPE_LIST, .first = 1, .end = 2, .timeout = timeout};
+    struct bytes value;
+    uint32_t found;
+    bool none;
+    struct collection *source = seek_first_filled(call, &keys, &found, &none), *target = source;
+    if (none) answer_null(&call->answer);
+    if (source == NULL) return;
+    if (!bytes_equal(call->argv[1], call->argv[2]))
+        target = call_open(call, call->argv[2], TYPE_LIST);
+    if (target == NULL || !pop(call, source, from, &value)) return;
+    push(target, to, value);
+    notify_push(call, target, to);
+    notify_pop(call, source, from);
+}
+
+static void move_by_sides(struct call *call, uint32_t timeout)
+{
+    enum side from, to;
+    if (side_argument(call, call->argv[3], &from) && side_argument(call, call->argv[4], &to))
+        move_element(call, from, to, timeout);
+}
+
+static void run_lmove(struct call *call)
+{
+    move_by_sides(call, 0);
+}
+
+static void run_blmove(struct call *call)
+{
+    move_by_sides(call, 5);
+}
+
+static void run_rpoplpush(struct call *call)
+{
+    move_element(call, RIGHT, LEFT, 0);
+}
+
+static void run_brpoplpush(struct call *call)
+{
+    move_element(call, RIGHT, LEFT, 3);
+}
+
+/* ---- by index, which counts from the end if it is negative ---- */
+
+static void run_llen(struct call *call)
+{
+    reply_count(call, TYPE_LIST);
+}
+
+/* A position that is not below the list's count means that there is no such element. */
+static bool index_argument(struct call *call, struct collection *list, uint64_t *position_out)
+{
+    int64_t index;
+    if (!integer_argument(call, call->argv[2], &index)) return false;
+    *position_out = (uint64_t)index + (index < 0 ? collection_count(list) : 0);
+    return true;
+}
+
+static void run_lindex(struct call *call)
+{
+    struct element element;
+    uint64_t position = 0;
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    if (collection_count(list) > 0 && !index_argument(call, list, &position)) return;
+    collection_walk(list, position, 0);
+    if (collection_next(list, &element)) {
+        answer_bytes(&call->answer, element.value);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+static void run_lset(struct call *call)
+{
+    uint64_t position;
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    if (collection_count(list) == 0) {
+        answer_error(&call->answer, ANSWER_WRONG, "no such key");
+        return;
+    }
+    if (!index_argument(call, list, &position)) return;
+    if (position >= collection_count(list)) {
+        answer_error(&call->answer, ANSWER_WRONG, "index out of range");
+        return;
+    }
+    collection_set(list, position, call->argv[3]);
+    call_notify(call, NOTIFY_LIST, "lset", call->argv[1]);
+    reply_ok(call);
+}
+
+/* Opens the list, and says which of its elements lie between the indexes in arguments 2 and 3. */
+static struct collection *open_span(struct call *call, uint64_t *first_out, uint64_t *count_out)
+{
+    int64_t start, stop;
+    if (!integer_argument(call, call->argv[2], &start)) return NULL;
+    if (!integer_argument(call, call->argv[3], &stop)) return NULL;
+    struct collection *list = open_list(call);
+    if (list == NULL) return NULL;
+    int64_t count = (int64_t)collection_count(list);
+    if (start < 0) start = start < -count ? 0 : start + count;
+    if (stop < 0) stop += count;
+    if (stop >= count) stop = count - 1;
+    *first_out = start > stop ? 0 : (uint64_t)start;
+    *count_out = start > stop ? 0 : (uint64_t)(stop - start + 1);
+    return list;
+}
+
+static void run_lrange(struct call *call)
+{
+    uint64_t first, count;
+    struct collection *list = open_span(call, &first, &count);
+    if (list == NULL) return;
+    answer_array(&call->answer, count);
+    collection_walk(list, first, 0);
+    reply_walk(call, list, count, SHOW_VALUE);
+}
+
+static void run_ltrim(struct call *call)
+{
+    uint64_t first, count;
+    struct collection *list = open_span(call, &first, &count);
+    if (list == NULL) return;
+    if (collection_count(list) > 0) call_notify(call, NOTIFY_LIST, "ltrim", call->argv[1]);
+    cut_end(list, RIGHT, collection_count(list) - first - count);
+    cut_end(list, LEFT, first);
+    reply_ok(call);
+}
+
+/* ---- by value ---- */
+
+struct search {
+    struct collection *list;
+    struct bytes value;
+    enum side from;
+    uint64_t count; /* of the list */
+    uint64_t seen, seen_max;
+};
+
+static struct search search_begin(struct collection *list, enum side from, struct bytes value)
+{
+    uint64_t count = collection_count(list);
+    walk_from(list, from);
+    return (struct search){list, value, from, count, .seen_max = count};
+}
+
+static bool search_next(struct search *search, uint64_t *position_out)
+{
+    struct element element;
+    while (search->seen < search->seen_max && collection_next(search->list, &element)) {
+        search->seen++;
+        if (!bytes_equal(element.value, search->value)) continue;
+        *position_out = search->from == LEFT ? search->seen - 1 : search->count - search->seen;
+        return true;
+    }
+    return false;
+}
+
+static void run_linsert(struct call *call)
+{
+    uint64_t position;
+    bool after = argument_is(call->argv[2], "after");
+    if (!after && !argument_is(call->argv[2], "before")) {
+        reply_syntax_error(call);
+        return;
+    }
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    struct search search = search_begin(list, LEFT, call->argv[3]);
+    if (search_next(&search, &position)) {
+        collection_insert(list, position + after, call->argv[4]);
+        call_notify(call, NOTIFY_LIST, "linsert", call->argv[1]);
+        answer_integer(&call->answer, (int64_t)search.count + 1);
+    } else {
+        answer_integer(&call->answer, search.count == 0 ? 0 : -1);
+    }
+}
+
+/* Neighbours that are removed by one cut. */
+struct run {
+    uint64_t first, count;
+    struct run *found_before;
+};
+
+static void run_lrem(struct call *call)
+{
+    int64_t amount;
+    if (!bounded_argument(call, call->argv[2], -INT64_MAX, INT64_MAX, NULL, &amount)) return;
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    struct search search = search_begin(list, amount < 0 ? RIGHT : LEFT, call->argv[3]);
+    uint64_t most = amount == 0 ? UINT64_MAX : (uint64_t)(amount < 0 ? -amount : amount);
+    uint64_t position, removed = 0;
+    struct run *run = NULL;
+    for (; most > 0 && search_next(&search, &position); most--) {
+        if (run == NULL || (position != run->first + run->count && position + 1 != run->first)) {
+            struct run *next = work_take(call_work(call), sizeof *next);
+            if (next == NULL) return;
+            *next = (struct run){.first = position, .found_before = run};
+            run = next;
+        }
+        if (position < run->first) run->first = position;
+        run->count++;
+    }
+    for (; run != NULL; run = run->found_before) {
+        collection_cut(list, run->first - (search.from == RIGHT ? removed : 0), run->count);
+        removed += run->count;
+    }
+    call_notify_changed(call, list, NOTIFY_LIST, "lrem");
+    answer_integer(&call->answer, (int64_t)removed);
+}
+
+struct lpos_options {
+    int64_t rank;
+    int64_t count; /* -1: not given; 0: all */
+    int64_t seen_max; /* 0: all */
+};
+
+static bool lpos_option(struct call *call, uint32_t at, struct lpos_options *options)
+{
+    struct bytes name = at + 1 < call->argc ? call->argv[at] : bytes_of("", 0);
+    if (argument_is(name, "count")) {
+        return bounded_argument(
+            call, call->argv[at + 1], 0, INT64_MAX, "COUNT can't be negative", &options->count);
+    }
+    if (argument_is(name, "maxlen")) {
+        return bounded_argument(
+            call, call->argv[at + 1], 0, INT64_MAX, "MAXLEN can't be negative", &options->seen_max);
+    }
+    if (!argument_is(name, "rank")) {
+        reply_syntax_error(call);
+        return false;
+    }
+    if (!bounded_argument(call, call->argv[at + 1], -INT64_MAX, INT64_MAX, NULL, &options->rank))
+        return false;
+    if (options->rank != 0) return true;
+    answer_error(&call->answer, ANSWER_WRONG,
+        "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use "
+        "negative to start from the end of the list");
+    return false;
+}
+
+static void run_lpos(struct call *call)
+{
+    struct lpos_options options = {.rank = 1, .count = -1};
+    uint64_t position, found = 0;
+    for (uint32_t i = 3; i < call->argc; i += 2) {
+        if (!lpos_option(call, i, &options)) return;
+    }
+    struct collection *list = open_list(call);
+    if (list == NULL) return;
+    struct search search = search_begin(list, options.rank < 0 ? RIGHT : LEFT, call->argv[2]);
+    if (options.seen_max > 0) search.seen_max = (uint64_t)options.seen_max;
+    int64_t rank = options.rank < 0 ? -options.rank : options.rank;
+    while (rank > 1 && search_next(&search, &position))
+        rank--;
+    if (options.count >= 0) {
+        uint64_t most = options.count == 0 ? UINT64_MAX : (uint64_t)options.count;
+        size_t array = answer_array_begin(&call->answer);
+        for (; found < most && search_next(&search, &position); found++)
+            answer_integer(&call->answer, (int64_t)position);
+        answer_array_end(&call->answer, array, found);
+    } else if (search_next(&search, &position)) {
+        answer_integer(&call->answer, (int64_t)position);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+#define AT_END "O(1) for each element"
+#define BY_INDEX "O(log N) with N elements"
+#define BY_VALUE "O(N) with N elements before the last that is found"
+
+const struct command commands_list[] = {
+    {"blmove", 6, COMMAND_WRITE | COMMAND_BLOCKS, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)),
+        run_blmove, "source target (LEFT|RIGHT) (LEFT|RIGHT) seconds", "list", "6.2.0", "O(1)",
+        "Pop an element from a list and push it to another, or wait for one"},
+    {"blmpop", -5, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
+        SPECS(KEYS_COUNTED(2, READ_WRITE)), run_blmpop,
+        "seconds key-count key... (LEFT|RIGHT) [COUNT count]", "list", "7.0.0",
+        "O(1) for each key and element",
+        "Pop elements from the first list that has some, or wait for them"},
+    {"blpop", -3, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blpop, "key... seconds", "list", "2.0.0",
+        "O(1) for each key", "Remove and get the first element of a list, or wait for one"},
+    {"brpop", -3, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_brpop, "key... seconds", "list", "2.0.0",
+        "O(1) for each key", "Remove and get the last element of a list, or wait for one"},
+    {"brpoplpush", 4, COMMAND_WRITE | COMMAND_BLOCKS,
+        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_brpoplpush, "source target seconds",
+        "list", "2.2.0", "O(1)",
+        "Remove the last element of a list and prepend it to another, or wait for one"},
+    {"lindex", 3, COMMAND_READ, ONE_KEY(READ), run_lindex, "key index", "list", "1.0.0", BY_INDEX,
+        "Get an element of a list by its index"},
+    {"linsert", 5, COMMAND_WRITE, ONE_KEY(WRITE), run_linsert, "key (BEFORE|AFTER) pivot element",
+        "list", "2.2.0", BY_VALUE, "Insert an element before or after another one"},
+    {"llen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_llen, "key", "list", "1.0.0",
+        "O(1)", "Get the length of a list"},
+    {"lmove", 5, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_lmove,
+        "source target (LEFT|RIGHT) (LEFT|RIGHT)", "list", "6.2.0", "O(1)",
+        "Pop an element from a list and push it to another"},
+    {"lmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_WRITE)), run_lmpop,
+        "key-count key... (LEFT|RIGHT) [COUNT count]", "list", "7.0.0",
+        "O(1) for each key and element", "Pop elements from the first list that has some"},
+    {"lpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_lpop,
+        "key [count]", "list", "1.0.0", AT_END, "Remove and get the first elements of a list"},
+    {"lpos", -3, COMMAND_READ, ONE_KEY(READ), run_lpos,
+        "key element [RANK rank] [COUNT count] [MAXLEN length]", "list", "6.0.6", BY_VALUE,
+        "Get the indexes of matching elements"},
+    {"lpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_lpush,
+        "key element...", "list", "1.0.0", AT_END, "Prepend elements to a list"},
+    {"lpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_lpushx,
+        "key element...", "list", "2.2.0", AT_END,
+        "Prepend elements to a list, only if the list exists"},
+    {"lrange", 4, COMMAND_READ, ONE_KEY(READ), run_lrange, "key first last", "list", "1.0.0",
+        "O(log N + M) for M of N elements", "Get a range of elements of a list"},
+    {"lrem", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_lrem, "key count element",
+        "list", "1.0.0", BY_VALUE, "Remove matching elements from a list"},
+    {"lset", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_lset, "key index element", "list", "1.0.0",
+        BY_INDEX, "Set an element of a list by its index"},
+    {"ltrim", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_ltrim, "key first last",
+        "list", "1.0.0", BY_INDEX, "Trim a list to the given range"},
+    {"rpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_rpop,
+        "key [count]", "list", "1.0.0", AT_END, "Remove and get the last elements of a list"},
+    {"rpoplpush", 3, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_rpoplpush,
+        "source target", "list", "1.2.0", "O(1)",
+        "Remove the last element of a list and prepend it to another"},
+    {"rpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_rpush,
+        "key element...", "list", "1.0.0", AT_END, "Append elements to a list"},
+    {"rpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_rpushx,
+        "key element...", "list", "2.2.0", AT_END,
+        "Append elements to a list, only if the list exists"},
+    {.name = NULL},
+};

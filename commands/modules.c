@@ -1,0 +1,74 @@
+#include "commands/families.h"
+#include "exec/call/module.h"
+#include "exec/call/part_store.h"
+#include "exec/call/waiter.h"
+#include "exec/call/watch.h"
+#include "exec/dispatch/block.h"
+#include "exec/dispatch/execute.h"
+#include "exec/dispatch/key_counts.h"
+#include "modules/acl/rights.h"
+#include "modules/acl/users_news.h"
+#include "modules/buckets/quota_requests.h"
+#include "modules/buckets/together.h"
+#include "modules/changefeed/tail.h"
+#include "modules/directory/own.h"
+#include "modules/jobs/job.h"
+#include "modules/leaderless/leaderless.h"
+#include "modules/lua/eval.h"
+#include "modules/pubsub/messages.h"
+#include "modules/quota/quota.h"
+#include "modules/restore/fill.h"
+
+/* The list of modules, in the order of their turns, each with its rank at closing (0: it closes nothing).
+ *
+ * Users and quotas have their turns before the timers, which resume clients: a resumed client runs its commands under
+ * the newest permissions and quotas. The changefeed's record of a flush is the first of its transaction.
+ * A module closes before those that it uses. */
+
+void modules_register(void)
+{
+    exec_hooks = (struct exec_hooks){.check_permission = rights_check,
+        .needs_user = rights_travel_with,
+        .put_user = rights_put_user,
+        .get_user = rights_get_user,
+        .release_user = user_release,
+        .sees_all_keys = sight_has_all_keys,
+        .sees_key = sight_has_key,
+        .sees_keys_after = sight_resumes,
+        .may_keep_waiting = rights_recheck,
+        .scope_id = rights_scope_id,
+        .run_within_quota = quota_run,
+        .quota_tend = quota_tend_due,
+        .quota_is_open = quota_is_open,
+        .quota_is_awaited = quota_is_awaited,
+        .quota_refusal = quota_refusal,
+        .quota_note_garbage = quota_note_garbage,
+        .quota_has_room = quota_has_room,
+        .may_publish = messages_may_publish,
+        .published = outbox_ran,
+        .take_messages = outbox_take,
+        .notify = outbox_notify,
+        .notify_put = outbox_note_put,
+        .notify_delete = outbox_note_delete,
+        .notify_emptied = outbox_note_emptied,
+        .notify_hash = outbox_note_hash,
+        .confirm_spread = together_check};
+    module_register(&users_module, 13);
+    module_register(&quota_module, 1);
+    module_register(&timer_module, 0);
+    module_register(&block_module, 2);
+    module_register(&watch_module, 12);
+    module_register(&pubsub_module, 3);
+    module_register(&directory_module, 9);
+    module_register(&leaderless_module, 6);
+    module_register(&clear_module, 5);
+    module_register(&job_module, 7);
+    module_register(&changefeed_module, 4);
+    module_register(&lua_module, 8);
+    module_register(&cursor_module, 10);
+    module_register(&key_counts_module, 11);
+    module_register(&chore_module, 0);
+    module_register(&restore_module, 0);
+    module_register(&together_module, 0);
+    module_register(&quota_request_module, 0);
+}

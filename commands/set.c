@@ -1,0 +1,381 @@
+#include <stdlib.h>
+
+#include "commands/elements.h"
+#include "commands/families.h"
+#include "modules/leaderless/commands.h"
+
+/* Sets. Those of a gossip bucket are another thing, with five of these commands: modules/leaderless/commands.c. */
+
+static struct collection *open_set(struct call *call)
+{
+    return call_open(call, call->argv[1], TYPE_SET);
+}
+
+static bool add(struct collection *set, struct bytes member)
+{
+    return collection_put(set, &(struct element){.member = member});
+}
+
+/* ---- answering members ---- */
+
+/* Redis has sets of up to so many integers sorted, and programs have come to rely on it. */
+enum { SORTED_INTEGERS_MAX = 512 };
+
+struct members {
+    struct bytes *at;
+    uint64_t count;
+};
+
+static int compare_integers(const void *left, const void *right)
+{
+    int64_t first = 0, second = 0;
+    (void)bytes_integer(*(const struct bytes *)left, &first);
+    (void)bytes_integer(*(const struct bytes *)right, &second);
+    return (first > second) - (first < second);
+}
+
+static void reply_members(struct call *call, struct members members)
+{
+    size_t mark = answer_size(&call->answer);
+    int64_t number;
+    bool sorted = members.count > 1 && members.count <= SORTED_INTEGERS_MAX;
+    for (uint64_t i = 0; i < members.count && sorted; i++)
+        sorted = bytes_integer(members.at[i], &number);
+    if (sorted) qsort(members.at, members.count, sizeof *members.at, compare_integers);
+    answer_set(&call->answer, members.count);
+    for (uint64_t i = 0; i < members.count && !call_too_long(call, mark); i++)
+        answer_bytes(&call->answer, members.at[i]);
+}
+
+/* ---- several sets ---- */
+
+struct sets {
+    struct collection **at;
+    uint32_t count;
+};
+
+static bool open_sets(struct call *call, uint32_t first, uint32_t count, struct sets *sets_out)
+{
+    struct work *work = call_work(call);
+    struct collection **at = work == NULL ? NULL : work_take(work, count * sizeof *at);
+    if (at == NULL) return false;
+    for (uint32_t i = 0; i < count; i++) {
+        at[i] = call_open(call, call->argv[first + i], TYPE_SET);
+        if (at[i] == NULL) return false;
+    }
+    *sets_out = (struct sets){at, count};
+    return true;
+}
+
+static uint64_t count_all(struct sets sets)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < sets.count; i++)
+        count += collection_count(sets.at[i]);
+    return count;
+}
+
+/* Up to `most` members of the first set that are in all others, or with `in` false in none. Like the three that
+ * follow, it returns anything if the work has ended. */
+static struct members filter(struct call *call, struct sets sets, bool in, uint64_t most)
+{
+    struct element element;
+    struct members kept = {0};
+    if (most > collection_count(sets.at[0])) most = collection_count(sets.at[0]);
+    if (most > WORK_STEPS_MAX) most = WORK_STEPS_MAX;
+    kept.at = work_take(call_work(call), most * sizeof *kept.at);
+    collection_walk(sets.at[0], 0, 0);
+    while (kept.count < most && collection_next(sets.at[0], &element)) {
+        uint32_t i = 1;
+        while (i < sets.count && collection_find(sets.at[i], element.member, NULL) == in)
+            i++;
+        if (i == sets.count) kept.at[kept.count++] = element.member;
+    }
+    return kept;
+}
+
+static struct members common(struct call *call, struct sets sets, uint64_t most)
+{
+    for (uint32_t i = 1; i < sets.count; i++) {
+        struct collection *first = sets.at[0];
+        if (collection_count(sets.at[i]) >= collection_count(first)) continue;
+        sets.at[0] = sets.at[i];
+        sets.at[i] = first;
+    }
+    return filter(call, sets, true, most);
+}
+
+static void add_all(struct distinct *all, struct collection *set)
+{
+    struct element element;
+    uint64_t left = collection_count(set);
+    collection_walk(set, 0, 0);
+    for (; left > 0 && collection_next(set, &element); left--)
+        (void)distinct_add(all, element.member);
+}
+
+static struct members union_of(struct call *call, struct sets sets)
+{
+    struct distinct all;
+    if (!distinct_init(&all, call, count_all(sets))) return (struct members){0};
+    for (uint32_t i = 0; i < sets.count; i++)
+        add_all(&all, sets.at[i]);
+    return (struct members){all.members, all.count};
+}
+
+/* Looks for each member in every other set; if that is more work, takes what the first adds to their union. */
+static struct members difference_of(struct call *call, struct sets sets)
+{
+    struct distinct all;
+    uint64_t count = count_all(sets);
+    if (collection_count(sets.at[0]) * (sets.count - 1) <= count)
+        return filter(call, sets, false, UINT64_MAX);
+    if (!distinct_init(&all, call, count)) return (struct members){0};
+    for (uint32_t i = 1; i < sets.count; i++)
+        add_all(&all, sets.at[i]);
+    uint32_t others = all.count;
+    add_all(&all, sets.at[0]);
+    return (struct members){all.members + others, all.count - others};
+}
+
+static struct members intersection_of(struct call *call, struct sets sets)
+{
+    return common(call, sets, UINT64_MAX);
+}
+
+typedef struct members combine_fn(struct call *call, struct sets sets);
+
+static void reply_combined(struct call *call, combine_fn *combine)
+{
+    struct sets sets;
+    if (open_sets(call, 1, call->argc - 1, &sets)) reply_members(call, combine(call, sets));
+}
+
+static void store_combined(struct call *call, combine_fn *combine)
+{
+    struct sets sets;
+    if (!open_sets(call, 2, call->argc - 2, &sets)) return;
+    struct members members = combine(call, sets);
+    struct collection *target = call_create(call, call->argv[1], TYPE_SET, 0);
+    if (target == NULL) return;
+    for (uint64_t i = 0; i < members.count; i++)
+        (void)add(target, members.at[i]);
+    call_notify_changed(call, target, NOTIFY_SET, call->command->name);
+    answer_integer(&call->answer, (int64_t)members.count);
+}
+
+static void run_sinter(struct call *call)
+{
+    reply_combined(call, intersection_of);
+}
+
+static void run_sunion(struct call *call)
+{
+    reply_combined(call, union_of);
+}
+
+static void run_sdiff(struct call *call)
+{
+    reply_combined(call, difference_of);
+}
+
+static void run_sinterstore(struct call *call)
+{
+    store_combined(call, intersection_of);
+}
+
+static void run_sunionstore(struct call *call)
+{
+    store_combined(call, union_of);
+}
+
+static void run_sdiffstore(struct call *call)
+{
+    store_combined(call, difference_of);
+}
+
+static void run_sintercard(struct call *call)
+{
+    struct sets sets;
+    int64_t keys, limit = 0;
+    if (!bounded_argument(
+            call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
+        return;
+    if (keys > call->argc - 2) {
+        answer_error(
+            &call->answer, ANSWER_WRONG, "Number of keys can't be greater than number of args");
+        return;
+    }
+    for (uint32_t i = 2 + (uint32_t)keys; i < call->argc; i += 2) {
+        if (i + 1 == call->argc || !argument_is(call->argv[i], "limit")) {
+            reply_syntax_error(call);
+            return;
+        }
+        if (!bounded_argument(
+                call, call->argv[i + 1], 0, INT64_MAX, "LIMIT can't be negative", &limit))
+            return;
+    }
+    if (!open_sets(call, 2, (uint32_t)keys, &sets)) return;
+    uint64_t most = limit == 0 ? UINT64_MAX : (uint64_t)limit;
+    answer_integer(&call->answer, (int64_t)common(call, sets, most).count);
+}
+
+static void run_smove(struct call *call)
+{
+    struct bytes member = call->argv[3];
+    struct collection *source = open_set(call);
+    if (source == NULL) return;
+    if (collection_count(source) == 0 || bytes_equal(call->argv[1], call->argv[2])) {
+        answer_integer(&call->answer, collection_find(source, member, NULL));
+        return;
+    }
+    struct collection *target = call_open(call, call->argv[2], TYPE_SET);
+    if (target == NULL) return;
+    bool moved = collection_remove(source, member);
+    if (moved) (void)add(target, member);
+    call_notify_changed(call, source, NOTIFY_SET, "srem");
+    call_notify_changed(call, target, NOTIFY_SET, "sadd");
+    answer_integer(&call->answer, moved);
+}
+
+/* ---- one set ---- */
+
+static void run_sadd(struct call *call)
+{
+    int64_t added = 0;
+    struct collection *set = gossip_sadd(call) ? NULL : open_set(call);
+    if (set == NULL) return;
+    for (uint32_t i = 2; i < call->argc; i++)
+        added += add(set, call->argv[i]);
+    if (added > 0) call_notify(call, NOTIFY_SET, "sadd", call->argv[1]);
+    answer_integer(&call->answer, added);
+}
+
+static void run_srem(struct call *call)
+{
+    if (!gossip_srem(call)) remove_members(call, TYPE_SET, NOTIFY_SET);
+}
+
+static void run_scard(struct call *call)
+{
+    if (!gossip_scard(call)) reply_count(call, TYPE_SET);
+}
+
+static void run_sismember(struct call *call)
+{
+    struct collection *set = gossip_sismember(call) ? NULL : open_set(call);
+    if (set != NULL) answer_integer(&call->answer, collection_find(set, call->argv[2], NULL));
+}
+
+static void run_smismember(struct call *call)
+{
+    struct collection *set = open_set(call);
+    if (set == NULL) return;
+    answer_array(&call->answer, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc; i++)
+        answer_integer(&call->answer, collection_find(set, call->argv[i], NULL));
+}
+
+static void reply_all(struct call *call, struct collection *set)
+{
+    uint64_t count = collection_count(set);
+    if (!collection_is_small(set) && count <= SORTED_INTEGERS_MAX) {
+        reply_members(call, intersection_of(call, (struct sets){&set, 1}));
+        return;
+    }
+    answer_set(&call->answer, count);
+    collection_walk(set, 0, 0);
+    reply_walk(call, set, count, SHOW_MEMBER);
+}
+
+static void run_smembers(struct call *call)
+{
+    struct collection *set = gossip_smembers(call) ? NULL : open_set(call);
+    if (set != NULL) reply_all(call, set);
+}
+
+static void run_srandmember(struct call *call)
+{
+    int64_t count;
+    if (call->argc == 2) {
+        reply_random_member(call, TYPE_SET);
+    } else if (call->argc > 3) {
+        reply_syntax_error(call);
+    } else if (random_count_argument(call, call->argv[2], &count)) {
+        struct collection *set = open_set(call);
+        if (set != NULL) reply_random(call, set, count, SHOW_MEMBER);
+    }
+}
+
+static void run_spop(struct call *call)
+{
+    struct element element;
+    size_t mark = answer_size(&call->answer);
+    int64_t count = 1;
+    bool counted = call->argc == 3;
+    if (call->argc > 3) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (counted && !count_argument(call, call->argv[2], &count)) return;
+    struct collection *set = open_set(call);
+    if (set == NULL) return;
+    if (count > 0 && collection_count(set) > 0)
+        call_notify(call, NOTIFY_SET, "spop", call->argv[1]);
+    if (counted && (uint64_t)count >= collection_count(set)) {
+        reply_all(call, set);
+        collection_clear(set);
+        return;
+    }
+    if (counted) answer_set(&call->answer, (uint64_t)count);
+    if (collection_count(set) == 0) answer_null(&call->answer);
+    for (; count > 0 && !call_too_long(call, mark) && collection_random(set, &element); count--) {
+        answer_bytes(&call->answer, element.member);
+        (void)collection_remove(set, element.member);
+    }
+}
+
+#define ONE "O(log N) with N members"
+#define EACH "O(log N) for each member"
+#define ALL "O(N) with N members in all sets"
+#define SMALLEST "O(N * M) with N members in the smallest of M sets"
+
+const struct command commands_set[] = {
+    {"sadd", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_sadd,
+        "key member...", "set", "1.0.0", EACH, "Add members to a set"},
+    {"scard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_scard, "key", "set", "1.0.0",
+        "O(1)", "Get the number of members of a set"},
+    {"sdiff", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sdiff, "key...", "set", "1.0.0",
+        ALL, "Subtract sets from the first"},
+    {"sdiffstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sdiffstore, "target key...", "set", "1.0.0", ALL,
+        "Subtract sets from the first and store the result"},
+    {"sinter", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sinter, "key...", "set",
+        "1.0.0", SMALLEST, "Intersect sets"},
+    {"sintercard", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_sintercard,
+        "key-count key... [LIMIT count]", "set", "7.0.0", SMALLEST,
+        "Count the members of the intersection of sets"},
+    {"sinterstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sinterstore, "target key...", "set", "1.0.0", SMALLEST,
+        "Intersect sets and store the result"},
+    {"sismember", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_sismember, "key member",
+        "set", "1.0.0", ONE, "Determine whether a set has a member"},
+    {"smembers", 2, COMMAND_READ, ONE_KEY(READ), run_smembers, "key", "set", "1.0.0",
+        "O(N) with N members", "Get all members of a set"},
+    {"smismember", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_smismember,
+        "key member...", "set", "6.2.0", EACH, "Determine which of the given members a set has"},
+    {"smove", 4, COMMAND_WRITE | COMMAND_FAST, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)),
+        run_smove, "source target member", "set", "1.0.0", ONE,
+        "Move a member from one set to another"},
+    {"spop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_spop,
+        "key [count]", "set", "1.0.0", EACH, "Remove and get members of a set at random"},
+    {"srandmember", -2, COMMAND_READ, ONE_KEY(READ), run_srandmember, "key [count]", "set", "1.0.0",
+        EACH, "Get members of a set at random"},
+    {"srem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_srem, "key member...", "set", "1.0.0", EACH, "Remove members from a set"},
+    {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sunion, "key...", "set",
+        "1.0.0", ALL, "Unite sets"},
+    {"sunionstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
+        run_sunionstore, "target key...", "set", "1.0.0", ALL, "Unite sets and store the result"},
+    {.name = NULL},
+};

@@ -1,0 +1,378 @@
+#include "commands/elements.h"
+#include "commands/families.h"
+#include "commands/stream.h"
+#include "exec/call/wait.h"
+
+/* XREAD and XREADGROUP: what several streams have behind an id each, or waiting for that. */
+
+struct source {
+    struct collection *stream; /* NULL: the key has taken another type while the command waited */
+    struct stream_id behind;
+    bool history; /* of a group: the consumer's pending entries, not new ones */
+    struct stream_group own_group, *group; /* a key that is named twice has one stream and group */
+};
+
+struct reading {
+    struct call *call;
+    bool grouped, no_ack, blocks, has_names;
+    struct bytes group_name, consumer_name;
+    uint64_t most; /* entries of each stream */
+    int64_t timeout_ms;
+    uint32_t first, count; /* the keys among the arguments; as many ids follow */
+    struct source *sources;
+    size_t mark; /* where the answer begins */
+};
+
+/* ---- arguments ---- */
+
+static bool parse_block(struct reading *reading, struct bytes argument)
+{
+    struct call *call = reading->call;
+    reading->blocks = true;
+    if (call->in_script) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "%.*s command is not allowed with BLOCK option from scripts",
+            NAME_SHOWN(call->argv[0]));
+        return false;
+    }
+    if (!bytes_integer(argument, &reading->timeout_ms))
+        return complain(call, "timeout is not an integer or out of range");
+    if (reading->timeout_ms < 0) return complain(call, "timeout is negative");
+    return reading->timeout_ms <= INT64_MAX - node_now_ms(call->node) ||
+        complain(call, "timeout is out of range");
+}
+
+static bool allows_option(const struct reading *reading, const char *option)
+{
+    if (reading->grouped) return true;
+    answer_error(&reading->call->answer, ANSWER_WRONG,
+        "The %s option is only supported by XREADGROUP. You called XREAD instead.", option);
+    return false;
+}
+
+static bool parse_streams(struct reading *reading, uint32_t first)
+{
+    struct call *call = reading->call;
+    reading->first = first;
+    reading->count = (call->argc - first) / 2;
+    if ((call->argc - first) % 2 == 0) {
+        return !reading->grouped || reading->has_names ||
+            complain(call, "Missing GROUP option for XREADGROUP");
+    }
+    answer_error(&call->answer, ANSWER_WRONG,
+        "Unbalanced '%s' list of streams: for each stream key an ID or '%c' must be specified.",
+        call->command->name, reading->grouped ? '>' : '$');
+    return false;
+}
+
+static bool parse(struct reading *reading)
+{
+    struct call *call = reading->call;
+    for (uint32_t i = 1; i + 1 < call->argc; i++) {
+        struct bytes option = call->argv[i];
+        int64_t most;
+        if (argument_is(option, "streams")) return parse_streams(reading, i + 1);
+        if (argument_is(option, "block")) {
+            if (!parse_block(reading, call->argv[++i])) return false;
+        } else if (argument_is(option, "count")) {
+            if (!integer_argument(call, call->argv[++i], &most)) return false;
+            reading->most = most > 0 ? (uint64_t)most : UINT64_MAX;
+        } else if (argument_is(option, "group") && i + 2 < call->argc) {
+            if (!allows_option(reading, "GROUP")) return false;
+            reading->has_names = true;
+            reading->group_name = call->argv[++i];
+            reading->consumer_name = call->argv[++i];
+        } else if (argument_is(option, "noack")) {
+            if (!allows_option(reading, "NOACK")) return false;
+            reading->no_ack = true;
+        } else {
+            break;
+        }
+    }
+    reply_syntax_error(call);
+    return false;
+}
+
+/* ---- the streams ---- */
+
+/* The stream's last id will not do: that entry may have been deleted, and XSETID may have raised the id. */
+static struct stream_id before_newest(struct collection *stream)
+{
+    struct stream_span all = STREAM_ALL;
+    struct stream_entry entry;
+    if (!stream_take(stream, &all, WALK_BACK | WALK_NO_VALUES, &entry)) return STREAM_ID_MIN;
+    (void)stream_id_decrement(&entry.id); /* no entry has the id 0-0 */
+    return entry.id;
+}
+
+static bool parse_id(const struct reading *reading, struct bytes argument, struct source *source)
+{
+    struct call *call = reading->call;
+    bool newest = argument_is(argument, "+");
+    if (argument_is(argument, ">")) {
+        return reading->grouped ||
+            complain(call,
+                "The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
+                "<consumer> option.");
+    }
+    if (!newest && !argument_is(argument, "$")) {
+        if (!id_argument(call, argument, &source->behind)) return false;
+        source->history = stream_id_compare(source->behind, STREAM_ID_MAX) != 0;
+    } else if (reading->grouped) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "The %c ID is meaningless in the context of XREADGROUP: you want to read the history "
+            "of this consumer by specifying a proper ID, or use the > ID to get new messages. The "
+            "%c ID would just return an empty result set.",
+            argument.at[0], argument.at[0]);
+        return false;
+    } else if (source->stream != NULL) {
+        source->behind =
+            newest ? before_newest(source->stream) : stream_state(source->stream)->last;
+    }
+    return true;
+}
+
+/* The key is no stream, and the command has waited for it. */
+static bool is_lost(struct call *call, struct bytes key)
+{
+    struct value value;
+    if (!call_has_waited(call)) return false;
+    enum err found = call_look(call, key, &value);
+    return found == ERR_NOT_FOUND || (found == OK && value_type(value.flags) != TYPE_STREAM);
+}
+
+static bool open_source(const struct reading *reading, struct bytes key, struct source *source)
+{
+    struct call *call = reading->call;
+    if (is_lost(call, key)) {
+        if (reading->grouped)
+            answer_error(&call->answer, ANSWER_UNBLOCKED, "the stream key no longer exists");
+        return !reading->grouped;
+    }
+    source->stream = call_open(call, key, TYPE_STREAM);
+    source->group = &source->own_group;
+    if (source->stream == NULL) return false;
+    if (!reading->grouped || stream_group_find(source->stream, reading->group_name, source->group))
+        return true;
+    answer_error(&call->answer, ANSWER_NO_GROUP,
+        "No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
+        NAME_SHOWN(key), NAME_SHOWN(reading->group_name));
+    return false;
+}
+
+static bool open_sources(struct reading *reading)
+{
+    struct call *call = reading->call;
+    const struct bytes *keys = &call->argv[reading->first];
+    struct distinct distinct;
+    if (!distinct_init(&distinct, call, reading->count)) return false;
+    reading->sources = work_take(call_work(call), reading->count * sizeof *reading->sources);
+    uint32_t *firsts = work_take(call_work(call), reading->count * sizeof *firsts);
+    if (firsts == NULL) return false;
+    for (uint32_t i = 0; i < reading->count; i++) {
+        struct source *source = &reading->sources[i];
+        uint32_t known = distinct.count, index = distinct_index(&distinct, keys[i]);
+        *source = (struct source){0};
+        if (index < known) {
+            source->stream = reading->sources[firsts[index]].stream;
+            source->group = reading->sources[firsts[index]].group;
+        } else {
+            firsts[index] = i;
+            if (!open_source(reading, keys[i], source)) return false;
+        }
+        if (!parse_id(reading, keys[reading->count + i], source)) return false;
+    }
+    return true;
+}
+
+/* ---- entries: these answer an array, and return how many it has ---- */
+
+/* Who reads a stream comes back for more, so a backlog that is over the limits is given in pieces, not refused. */
+static bool wants_more(const struct reading *reading, uint64_t count)
+{
+    struct call *call = reading->call;
+    size_t size = answer_size(&call->answer) - reading->mark;
+    if (count == 0) return true;
+    return count < reading->most &&
+        work_steps(call_work(call)) < (uint64_t)WORK_STEPS_MAX / 4 * 3 &&
+        size < call->host->answer_max(call->host->ctx) / 4 * 3;
+}
+
+static uint64_t show_new(const struct reading *reading, const struct source *source)
+{
+    struct stream_span span = stream_span_behind(source->behind);
+    struct stream_entry entry;
+    uint64_t count = 0;
+    size_t array = answer_array_begin(&reading->call->answer);
+    for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++)
+        reply_entry(reading->call, &entry);
+    answer_array_end(&reading->call->answer, array, count);
+    return count;
+}
+
+static uint64_t deliver_new(const struct reading *reading, struct source *source, uint64_t consumer)
+{
+    struct call *call = reading->call;
+    struct stream_span span = stream_span_behind(source->group->last);
+    struct stream_pending pending = {
+        .consumer = consumer, .delivered_ms = node_now_ms(call->node), .deliveries = 1};
+    struct stream_entry entry;
+    uint64_t count = 0;
+    size_t array = answer_array_begin(&call->answer);
+    for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++) {
+        pending.id = entry.id;
+        if (!reading->no_ack) stream_pending_put(source->stream, source->group->number, &pending);
+        reply_entry(call, &entry);
+    }
+    answer_array_end(&call->answer, array, count);
+    if (count == 0) return 0;
+    stream_group_advance(source->stream, source->group, pending.id);
+    stream_group_put(source->stream, source->group);
+    return count;
+}
+
+static uint64_t deliver_again(
+    const struct reading *reading, const struct source *source, uint64_t consumer)
+{
+    struct call *call = reading->call;
+    struct stream_span span = stream_span_behind(source->behind);
+    struct stream_pending pending;
+    struct stream_entry entry;
+    uint64_t count = 0, group = source->group->number;
+    size_t array = answer_array_begin(&call->answer);
+    for (; wants_more(reading, count) &&
+         stream_pending_take(source->stream, group, consumer, &span, 0, &pending);
+         count++) {
+        if (stream_find(source->stream, pending.id, &entry)) {
+            pending.delivered_ms = node_now_ms(call->node);
+            pending.deliveries++;
+            stream_pending_put(source->stream, group, &pending);
+            reply_entry(call, &entry);
+        } else {
+            answer_array(&call->answer, 2);
+            reply_id(call, pending.id);
+            answer_null_array(&call->answer);
+        }
+    }
+    answer_array_end(&call->answer, array, count);
+    return count;
+}
+
+/* ---- answering ---- */
+
+/* Answers the array of its entries. False: the stream is to be left out. */
+static bool serve(const struct reading *reading, struct bytes key, struct source *source)
+{
+    struct call *call = reading->call;
+    struct collection *stream = source->stream;
+    if (stream == NULL) return false;
+    if (!reading->grouped) return show_new(reading, source) > 0;
+    uint64_t group = source->group->number;
+    struct stream_consumer consumer =
+        consumer_arrives(call, key, stream, group, reading->consumer_name);
+    uint64_t count = source->history ? deliver_again(reading, source, consumer.number)
+                                     : deliver_new(reading, source, consumer.number);
+    consumer_leaves(
+        call, stream, group, &consumer, count > 0 && !source->history && !reading->no_ack);
+    return count > 0 || source->history;
+}
+
+/* A map from keys to entries; where pairs do not nest, an array of arrays of two. False: nothing is answered. */
+static bool serve_all(const struct reading *reading)
+{
+    struct answer *answer = &reading->call->answer;
+    bool map = answer->format->nests_pairs;
+    uint64_t served = 0;
+    for (uint32_t i = 0; i < reading->count && !call_too_long(reading->call, reading->mark); i++) {
+        struct bytes key = reading->call->argv[reading->first + i];
+        size_t before = answer_size(answer);
+        if (!map) answer_array(answer, 2);
+        answer_bytes(answer, key);
+        if (serve(reading, key, &reading->sources[i])) {
+            served++;
+        } else {
+            answer_back(answer, before);
+        }
+    }
+    if (served == 0) return false;
+    size_t end = answer_size(answer);
+    (map ? answer_map : answer_array)(answer, served);
+    reply_to_front(reading->call, reading->mark, end);
+    return true;
+}
+
+/* As call_wait(). "$" is what is last now, not when the command is run again. */
+static bool wait_for_entries(const struct reading *reading)
+{
+    struct call *call = reading->call;
+    for (uint32_t i = 0; i < reading->count; i++) {
+        uint32_t index = reading->first + reading->count + i;
+        char room[ID_TEXT_MAX];
+        if (argument_is(call->argv[index], "$"))
+            call_pin(call, index, id_text(reading->sources[i].behind, room));
+    }
+    return call_wait(call,
+        &(struct wait_terms){.first = reading->first,
+            .count = reading->count,
+            .type = TYPE_STREAM,
+            .notices_loss = reading->grouped,
+            .group = reading->group_name,
+            .timeout_ms = reading->timeout_ms});
+}
+
+static void read_streams(struct call *call, bool grouped)
+{
+    struct reading reading = {
+        .call = call, .grouped = grouped, .most = UINT64_MAX, .mark = answer_size(&call->answer)};
+    if (!parse(&reading) || !open_sources(&reading) || serve_all(&reading)) return;
+    /* what cannot be read is no reason to wait */
+    if (work_error(call_work(call)) != OK) return;
+    if (!reading.blocks || !wait_for_entries(&reading)) answer_null_array(&call->answer);
+}
+
+static void run_xread(struct call *call)
+{
+    read_streams(call, false);
+}
+
+static void run_xreadgroup(struct call *call)
+{
+    read_streams(call, true);
+}
+
+/* The keys are the first half of what follows STREAMS. */
+static bool find_stream_keys(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    uint32_t at = 1;
+    while (at < keys->argc && !argument_is(keys->argv[at], "streams")) {
+        /* names may be any word; other options have none, or a number */
+        at += argument_is(keys->argv[at], "group") ? 3 : 1;
+    }
+    if (at + 1 >= keys->argc || (keys->argc - at) % 2 == 0) return false;
+    keys->runs[0].first = at + 1;
+    keys->runs[0].count = (keys->argc - at) / 2;
+    return true;
+}
+
+static bool has_block_option(uint32_t argc, const struct bytes *argv)
+{
+    enum { OPTIONS_END = 9 }; /* BLOCK comes before this position */
+    return arguments_have(argc < OPTIONS_END ? argc : OPTIONS_END, argv, 1, "block");
+}
+
+const struct command commands_stream_read[] = {
+    {"xread", -4, COMMAND_READ | COMMAND_BLOCKS,
+        SPECS(KEY_OPTION("STREAMS", 1, READ, .last = -1, .limit = 2)), run_xread,
+        "[COUNT count] [BLOCK ms] STREAMS key... id...", "stream", "5.0.0",
+        "O(log N + entries returned) for each stream",
+        "Get the entries of streams after the given ids, or wait for some",
+        .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
+    {"xreadgroup", -7, COMMAND_WRITE | COMMAND_BLOCKS,
+        SPECS(KEY_OPTION("STREAMS", 4, READ_WRITE, .last = -1, .limit = 2)), run_xreadgroup,
+        "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key... id...", "stream",
+        "5.0.0", "O(log N) for each entry",
+        "Get new or pending entries of streams for a consumer of a group, or wait for some",
+        .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
+    {.name = NULL},
+};

@@ -1,0 +1,459 @@
+#include "commands/families.h"
+#include "commands/stream.h"
+
+/* Adding entries to a stream, and removing them. */
+
+/* ---- what removing an entry means to groups ---- */
+
+enum references {
+    REFERENCES_UNSAID,
+    REFERENCES_KEPT, /* it stays pending where it is */
+    REFERENCES_DELETED,
+    REFERENCES_NONE, /* it goes only if every group has read it, and has it pending no more */
+};
+
+/* False: it is no such option, or the second. */
+static bool references_option(struct bytes option, enum references *references)
+{
+    if (*references != REFERENCES_UNSAID) return false;
+    if (argument_is(option, "keepref")) *references = REFERENCES_KEPT;
+    if (argument_is(option, "delref")) *references = REFERENCES_DELETED;
+    if (argument_is(option, "acked")) *references = REFERENCES_NONE;
+    return *references != REFERENCES_UNSAID;
+}
+
+/* Does to groups what goes with removing the entry. False: it has to stay. */
+static bool release(struct collection *stream, struct stream_id id, enum references references)
+{
+    struct stream_group group = {0};
+    struct stream_pending pending;
+    while (references > REFERENCES_KEPT && stream_group_next(stream, &group)) {
+        if (references == REFERENCES_DELETED) {
+            (void)stream_pending_remove(stream, group.number, id);
+        } else if (stream_id_compare(group.last, id) < 0 ||
+            stream_pending_find(stream, group.number, id, &pending)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- trimming ---- */
+
+enum trim_by { TRIM_NOT, TRIM_BY_LENGTH, TRIM_BY_ID };
+
+struct trim {
+    enum trim_by by;
+    int64_t length_max;
+    struct stream_id id_min;
+    bool about, limited;
+    int64_t limit; /* of entries that go; 0: none */
+    enum references references;
+};
+
+/* MAXLEN or MINID at *index, which is moved to the last of its arguments. */
+static bool parse_threshold(struct call *call, uint32_t *index, struct trim *trim)
+{
+    if (trim->by != TRIM_NOT) {
+        return complain(
+            call, "syntax error, MAXLEN and MINID options at the same time are not compatible");
+    }
+    trim->by = argument_is(call->argv[*index], "maxlen") ? TRIM_BY_LENGTH : TRIM_BY_ID;
+    struct bytes next = call->argv[++*index];
+    if (*index + 1 < call->argc && (argument_is(next, "~") || argument_is(next, "="))) {
+        trim->about = next.at[0] == '~';
+        next = call->argv[++*index];
+    }
+    if (trim->by == TRIM_BY_ID) return id_argument(call, next, &trim->id_min);
+    return integer_argument(call, next, &trim->length_max) &&
+        (trim->length_max >= 0 || complain(call, "The MAXLEN argument must be >= 0."));
+}
+
+/* Takes options from argument 2 on; *index_out: the first that is none. `no_create_out` is NULL for XTRIM. */
+static bool parse_options(
+    struct call *call, struct trim *trim, bool *no_create_out, uint32_t *index_out)
+{
+    uint32_t i = 2;
+    for (; i < call->argc; i++) {
+        struct bytes option = call->argv[i];
+        bool more = i + 1 < call->argc;
+        if (more && (argument_is(option, "maxlen") || argument_is(option, "minid"))) {
+            if (!parse_threshold(call, &i, trim)) return false;
+        } else if (more && argument_is(option, "limit")) {
+            if (!integer_argument(call, call->argv[++i], &trim->limit)) return false;
+            if (trim->limit < 0) return complain(call, "The LIMIT argument must be >= 0.");
+            trim->limited = true;
+        } else if (no_create_out != NULL && argument_is(option, "nomkstream")) {
+            *no_create_out = true;
+        } else if (!references_option(option, &trim->references)) {
+            break;
+        }
+    }
+    *index_out = i;
+    return true;
+}
+
+static bool is_sound(struct call *call, const struct trim *trim, bool needed)
+{
+    if (trim->limit != 0 && trim->by == TRIM_NOT) {
+        return complain(
+            call, "syntax error, LIMIT cannot be used without specifying a trimming strategy");
+    }
+    if (needed && trim->by == TRIM_NOT)
+        return complain(call, "syntax error, XTRIM must be called with a trimming strategy");
+    if (trim->limited && !trim->about)
+        return complain(call, "syntax error, LIMIT cannot be used without the special ~ option");
+    return true;
+}
+
+/* How many entries are too many, or too old. */
+static uint64_t surplus(struct collection *stream, const struct trim *trim)
+{
+    if (trim->by == TRIM_BY_ID) return stream_rank(stream, trim->id_min);
+    uint64_t count = collection_count(stream);
+    return count > (uint64_t)trim->length_max ? count - (uint64_t)trim->length_max : 0;
+}
+
+/* Redis ends a node at stream-node-max-entries, or at 4 KiB. The newest entry stands for the size of all: XADD has
+ * its page in memory. */
+static uint64_t batch_size(const struct call *call, struct collection *stream)
+{
+    enum { BATCH_BYTES = 4096 };
+    uint64_t most = stream_batch(&call->host->encodings);
+    struct stream_span all = STREAM_ALL;
+    struct stream_entry newest;
+    if (!stream_take(stream, &all, WALK_BACK, &newest)) return most;
+    uint64_t fitting = newest.packed.size < BATCH_BYTES ? BATCH_BYTES / newest.packed.size : 1;
+    return fitting < most ? fitting : most;
+}
+
+/* With ~ entries go in batches, which are counted from the first entry ever, as Redis has them in nodes. So most
+ * commands leave the head of the stream alone. */
+static uint64_t whole_batches(
+    const struct call *call, struct collection *stream, const struct trim *trim, uint64_t count)
+{
+    enum { BATCHES_MAX = 100, LIMIT_MAX = 1000000 };
+    uint64_t most = stream_batch(&call->host->encodings), length = collection_count(stream);
+    uint64_t limit = most < LIMIT_MAX / BATCHES_MAX ? BATCHES_MAX * most : LIMIT_MAX;
+    if (trim->limited) limit = (uint64_t)trim->limit;
+    if (limit != 0 && count > limit) count = limit;
+    if (count == length || trim->references > REFERENCES_KEPT) return count;
+    uint64_t batch = batch_size(call, stream);
+    /* A limit below one batch would never trim, so the limit becomes the batch. A short stream is left alone, as in
+     * Redis. */
+    if (limit != 0 && limit < batch) return count == limit && length >= 2 * batch ? count : 0;
+    uint64_t begun = (stream_state(stream)->added - length + count) % batch;
+    return count > begun ? count - begun : 0;
+}
+
+/* Entries that have to stay are passed over, but not for ever: every XADD would pay for them. */
+static uint64_t trim_acknowledged(struct collection *stream, const struct trim *trim, uint64_t most)
+{
+    enum { PASSED_MAX = 10000 };
+    struct stream_span span = STREAM_ALL;
+    struct stream_group group = {0};
+    struct stream_entry entry;
+    uint64_t removed = 0, passed = 0;
+    if (trim->by == TRIM_BY_ID) {
+        span.last = trim->id_min;
+        (void)stream_id_decrement(&span.last); /* some entry is below it */
+    }
+    while (stream_group_next(stream, &group)) {
+        if (stream_id_compare(group.last, span.last) < 0) span.last = group.last;
+    }
+    while (removed < most && passed < PASSED_MAX &&
+        stream_take(stream, &span, WALK_NO_VALUES, &entry)) {
+        if (release(stream, entry.id, REFERENCES_NONE)) {
+            removed += stream_remove(stream, entry.id, false);
+        } else {
+            passed++;
+        }
+    }
+    return removed;
+}
+
+/* After trimming: removes the pending entries below the first entry that is left, also those of entries that were
+ * deleted earlier. Those below `old_first` can be any number, so one command removes only some of them. */
+static void delete_references(
+    struct collection *stream, const struct trim *trim, struct stream_id old_first)
+{
+    enum { OLDER_MAX = 10000 };
+    struct stream_id end = stream_state(stream)->first;
+    bool empty = collection_count(stream) == 0;
+    if (trim->by == TRIM_BY_ID && (empty || stream_id_compare(trim->id_min, end) < 0)) {
+        end = trim->id_min;
+        if (stream_id_is_zero(end)) return;
+    }
+    (void)stream_id_decrement(&end); /* of an empty stream: wraps around to the highest id */
+    struct stream_group group = {0};
+    struct stream_pending pending;
+    uint64_t older = 0;
+    while (stream_group_next(stream, &group)) {
+        struct stream_span span = {STREAM_ID_MIN, end};
+        while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending)) {
+            if (stream_id_compare(pending.id, old_first) < 0 && ++older > OLDER_MAX) {
+                span.first = old_first;
+            } else {
+                (void)stream_pending_remove(stream, group.number, pending.id);
+            }
+        }
+    }
+}
+
+/* Returns how many entries have gone. */
+static uint64_t trim_stream(struct call *call, struct collection *stream, const struct trim *trim)
+{
+    struct stream_id first =
+        collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
+    uint64_t count = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
+    if (count > 0 && trim->about) count = whole_batches(call, stream, trim, count);
+    if (count > 0 && trim->references == REFERENCES_NONE && stream_group_count(stream) > 0) {
+        count = trim_acknowledged(stream, trim, count);
+    } else {
+        stream_cut(stream, count);
+    }
+    if (trim->references == REFERENCES_DELETED && (count > 0 || trim->by == TRIM_BY_ID))
+        delete_references(stream, trim, first);
+    if (count > 0) call_notify(call, NOTIFY_STREAM, "xtrim", call->argv[1]);
+    return count;
+}
+
+static void run_xtrim(struct call *call)
+{
+    struct trim trim = {0};
+    uint32_t end;
+    if (!parse_options(call, &trim, NULL, &end)) return;
+    if (end < call->argc) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (!is_sound(call, &trim, true)) return;
+    struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
+    if (stream != NULL) answer_integer(&call->answer, (int64_t)trim_stream(call, stream, &trim));
+}
+
+/* ---- adding ---- */
+
+struct new_id {
+    enum { ID_ANY, ID_OF_MS, ID_GIVEN } kind;
+    struct stream_id id;
+};
+
+static bool new_id_argument(struct call *call, struct bytes argument, struct new_id *new_out)
+{
+    bool open = argument.size > 2 && memcmp(argument.at + argument.size - 2, "-*", 2) == 0;
+    *new_out = (struct new_id){.kind = argument_is(argument, "*") ? ID_ANY : ID_GIVEN};
+    if (open &&
+        bytes_decimal(bytes_of(argument.at, argument.size - 2), UINT64_MAX, &new_out->id.ms))
+        new_out->kind = ID_OF_MS;
+    return new_out->kind != ID_GIVEN || id_argument(call, argument, &new_out->id);
+}
+
+/* The last id is stored with the stream, so ids ascend whatever the clock of a new leader says. */
+static bool choose_id(struct call *call, struct stream_id last, struct new_id *new)
+{
+    struct stream_id next = last;
+    if (!stream_id_increment(&next)) {
+        return complain(
+            call, "The stream has exhausted the last possible ID, unable to add more items");
+    }
+    if (new->kind == ID_ANY) new->id.ms = (uint64_t)node_now_ms(call->node);
+    if (stream_id_compare(new->id, last) > 0) return true;
+    if (new->kind == ID_ANY ||
+        (new->kind == ID_OF_MS &&new->id.ms == last.ms &&next.ms == last.ms)) {
+        new->id = next;
+        return true;
+    }
+    return complain(
+        call, "The ID specified in XADD is equal or smaller than the target stream top item");
+}
+
+static void run_xadd(struct call *call)
+{
+    struct trim trim = {0};
+    struct new_id new = {0};
+    bool no_create = false;
+    uint32_t at;
+    if (!parse_options(call, &trim, &no_create, &at)) return;
+    if (at < call->argc && !new_id_argument(call, call->argv[at++], &new)) return;
+    if (!is_sound(call, &trim, false)) return;
+    uint32_t count = call->argc - at;
+    if (count == 0 || count % 2 != 0) {
+        reply_wrong_arity(call);
+        return;
+    }
+    if (new.kind == ID_GIVEN && stream_id_is_zero(new.id)) {
+        (void)complain(call, "The ID specified in XADD must be greater than 0-0");
+        return;
+    }
+    struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
+    if (stream == NULL) return;
+    if (no_create && !collection_exists(stream)) {
+        answer_null(&call->answer);
+    } else if (choose_id(call, stream_state(stream)->last, &new)) {
+        stream_append(stream, new.id, count, call->argv + at);
+        call_notify(call, NOTIFY_STREAM, "xadd", call->argv[1]);
+        (void)trim_stream(call, stream, &trim);
+        reply_id(call, new.id);
+    }
+}
+
+/* ---- XSETID ---- */
+
+#define SMALLER_THAN "The ID specified in XSETID is smaller than "
+
+/* *added_out is -1, and the id of the deleted zero, if they are not given. */
+static bool parse_setid(struct call *call, struct stream_state *wish, int64_t *added_out)
+{
+    *added_out = -1;
+    if (!id_argument(call, call->argv[2], &wish->last)) return false;
+    for (uint32_t i = 3; i < call->argc; i += 2) {
+        bool more = i + 1 < call->argc;
+        if (more && argument_is(call->argv[i], "entriesadded")) {
+            if (!integer_argument(call, call->argv[i + 1], added_out)) return false;
+            if (*added_out < 0) return complain(call, "entries_added must be positive");
+        } else if (more && argument_is(call->argv[i], "maxdeletedid")) {
+            if (!id_argument(call, call->argv[i + 1], &wish->deleted)) return false;
+            if (stream_id_compare(wish->last, wish->deleted) < 0)
+                return complain(call, SMALLER_THAN "the provided max_deleted_entry_id");
+        } else {
+            reply_syntax_error(call);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool may_set(
+    struct call *call, struct collection *stream, struct stream_id last, int64_t added)
+{
+    struct stream_span behind = stream_span_behind(last);
+    struct stream_entry entry;
+    if (stream_id_compare(last, stream_state(stream)->deleted) < 0)
+        return complain(call, SMALLER_THAN "current max_deleted_entry_id");
+    if (stream_take(stream, &behind, WALK_NO_VALUES, &entry))
+        return complain(call, SMALLER_THAN "the target stream top item");
+    if (added >= 0 && (uint64_t)added < collection_count(stream)) {
+        return complain(
+            call, "The entries_added specified in XSETID is smaller than the target stream length");
+    }
+    return true;
+}
+
+static void run_xsetid(struct call *call)
+{
+    struct stream_state state = {0};
+    int64_t added;
+    if (!parse_setid(call, &state, &added)) return;
+    struct collection *stream = open_stream(call, call->argv[1]);
+    if (stream == NULL || !may_set(call, stream, state.last, added)) return;
+    state.added = added >= 0 ? (uint64_t)added : stream_state(stream)->added;
+    if (stream_id_is_zero(state.deleted)) state.deleted = stream_state(stream)->deleted;
+    stream_set_state(stream, &state);
+    call_notify(call, NOTIFY_STREAM, "xsetid", call->argv[1]);
+    reply_ok(call);
+}
+
+/* ---- deleting by id ---- */
+
+static void run_xdel(struct call *call)
+{
+    struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
+    if (stream == NULL) return;
+    int64_t deleted = 0;
+    if (collection_exists(stream)) {
+        const struct stream_id *ids = id_arguments(call, 2, call->argc - 2);
+        if (ids == NULL) return;
+        for (uint32_t i = 0; i < call->argc - 2; i++)
+            deleted += stream_remove(stream, ids[i], true);
+    }
+    if (deleted > 0) call_notify(call, NOTIFY_STREAM, "xdel", call->argv[1]);
+    answer_integer(&call->answer, deleted);
+}
+
+struct deletion {
+    enum references references;
+    uint32_t first, count; /* the ids among the arguments */
+};
+
+static bool parse_deletion(struct call *call, uint32_t from, struct deletion *deletion)
+{
+    for (uint32_t i = from; i < call->argc; i++) {
+        int64_t count;
+        if (references_option(call->argv[i], &deletion->references)) continue;
+        if (!argument_is(call->argv[i], "ids") || i + 1 == call->argc) {
+            reply_syntax_error(call);
+            return false;
+        }
+        if (!bounded_argument(call, call->argv[++i], 1, INT64_MAX,
+                "Number of IDs must be a positive integer", &count))
+            return false;
+        if (count >= call->argc - i)
+            return complain(call, "The `numids` parameter must match the number of arguments");
+        deletion->first = i + 1;
+        deletion->count = (uint32_t)count;
+        i += deletion->count;
+    }
+    return deletion->count > 0 || complain(call, "IDS option is required");
+}
+
+/* XDELEX; with a `group_name` XACKDEL, to which only entries that are pending there count. */
+static void delete_entries(struct call *call, const struct bytes *group_name)
+{
+    enum { NOT_THERE = -1, DELETED = 1, REFERENCED = 2 };
+    struct deletion deletion = {0};
+    struct stream_group group = {0};
+    struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
+    if (stream == NULL || !parse_deletion(call, group_name == NULL ? 2 : 3, &deletion)) return;
+    bool there = group_name == NULL ? collection_exists(stream)
+                                    : stream_group_find(stream, *group_name, &group);
+    const struct stream_id *ids = there ? id_arguments(call, deletion.first, deletion.count) : NULL;
+    if (there && ids == NULL) return;
+    uint64_t before = collection_count(stream);
+    answer_array(&call->answer, deletion.count);
+    for (uint32_t i = 0; i < deletion.count; i++) {
+        int64_t outcome = NOT_THERE;
+        if (there && (group_name == NULL || stream_pending_remove(stream, group.number, ids[i]))) {
+            if (!release(stream, ids[i], deletion.references)) {
+                outcome = REFERENCED;
+            } else if (stream_remove(stream, ids[i], true) || group_name != NULL) {
+                outcome = DELETED;
+            }
+        }
+        answer_integer(&call->answer, outcome);
+    }
+    if (collection_count(stream) < before) call_notify(call, NOTIFY_STREAM, "xdel", call->argv[1]);
+}
+
+static void run_xdelex(struct call *call)
+{
+    delete_entries(call, NULL);
+}
+
+static void run_xackdel(struct call *call)
+{
+    delete_entries(call, &call->argv[2]);
+}
+
+const struct command commands_stream_write[] = {
+    {"xackdel", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xackdel, "key group [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
+        "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream"},
+    {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
+        "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field "
+        "value]...",
+        "stream", "5.0.0", "O(log N)", "Append an entry to a stream"},
+    {"xdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xdel, "key id...", "stream", "5.0.0", "O(log N) for each id",
+        "Delete entries from a stream"},
+    {"xdelex", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+        run_xdelex, "key [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
+        "O(log N) for each id", "Delete entries from a stream, with regard to its groups"},
+    {"xsetid", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xsetid,
+        "key id [ENTRIESADDED count] [MAXDELETEDID id]", "stream", "5.0.0", "O(log N)",
+        "Set the last id of a stream"},
+    {"xtrim", -4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_xtrim,
+        "key (MAXLEN|MINID) [=|~] bound [LIMIT count]", "stream", "5.0.0", "O(log N)",
+        "Remove the oldest entries of a stream"},
+    {.name = NULL},
+};

@@ -1,0 +1,398 @@
+#include "commands/expiry.h"
+#include "commands/families.h"
+#include "commands/increment.h"
+#include "modules/leaderless/commands.h"
+
+/* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
+ * value and stores that: what is logged is the result, never the operation. Values found by call_get()
+ * stay where they are until the turn ends, so an old value may be copied into a new one. */
+
+static void reply_value(struct call *call, enum err found, const struct value *value)
+{
+    if (found == OK) {
+        answer_bytes(&call->answer, value->bytes);
+    } else {
+        answer_null(&call->answer);
+    }
+}
+
+/* Stores the whole value of a key anew. `event`: what that is called. */
+static bool put(
+    struct call *call, const char *event, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    if (!call_put(call, key, value, expires_ms)) return false;
+    call_notify(call, NOTIFY_STRING, event, key);
+    return true;
+}
+
+static void run_get(struct call *call)
+{
+    struct value value;
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    reply_value(call, found, &value);
+}
+
+static void run_set(struct call *call)
+{
+    enum { ALLOWED = SET_NX | SET_XX | SET_GET | SET_KEEPTTL | SET_EXPIRES };
+    struct set_request request = {0};
+    struct value old;
+    int64_t expires_ms = 0;
+    enum err found = ERR_NOT_FOUND;
+    if (call->argc > 3 && !parse_set_options(call, 3, call->argc, ALLOWED, &request)) return;
+    if ((request.options & SET_EXPIRES) != 0 &&
+        !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
+        return;
+    }
+    if ((request.options & (SET_NX | SET_XX | SET_GET | SET_KEEPTTL)) != 0) {
+        found =
+            ((request.options & SET_GET) != 0 ? call_get : call_get_any)(call, call->argv[1], &old);
+        if (found == ERR_CORRUPT) return;
+    }
+    if ((request.options & SET_GET) != 0) count_lookup(call, call->argv[1], found);
+    bool refused = ((request.options & SET_NX) != 0 && found == OK) ||
+        ((request.options & SET_XX) != 0 && found != OK);
+    if (refused) {
+        if ((request.options & SET_GET) != 0) {
+            reply_value(call, found, &old);
+        } else {
+            answer_null(&call->answer);
+        }
+        return;
+    }
+    if ((request.options & SET_KEEPTTL) != 0 && found == OK) expires_ms = old.expires_ms;
+    if (!put(call, "set", call->argv[1], call->argv[2], expires_ms)) return;
+    if ((request.options & SET_EXPIRES) != 0)
+        call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
+    if ((request.options & SET_GET) != 0) {
+        reply_value(call, found, &old);
+    } else {
+        reply_ok(call);
+    }
+}
+
+static void run_setnx(struct call *call)
+{
+    struct value old;
+    enum err found = call_get_any(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND && !put(call, "set", call->argv[1], call->argv[2], 0)) return;
+    answer_integer(&call->answer, found == ERR_NOT_FOUND);
+}
+
+static void set_with_expiry(struct call *call, uint32_t unit)
+{
+    int64_t expires_ms;
+    if (!expiry_argument(call, call->argv[2], unit, &expires_ms)) return;
+    if (!put(call, "set", call->argv[1], call->argv[3], expires_ms)) return;
+    call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
+    reply_ok(call);
+}
+
+static void run_setex(struct call *call)
+{
+    set_with_expiry(call, EXPIRY_SECONDS);
+}
+
+static void run_psetex(struct call *call)
+{
+    set_with_expiry(call, 0);
+}
+
+static void run_getset(struct call *call)
+{
+    struct value old;
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    count_lookup(call, call->argv[1], found);
+    if (!put(call, "set", call->argv[1], call->argv[2], 0)) return;
+    reply_value(call, found, &old);
+}
+
+static void run_getdel(struct call *call)
+{
+    struct value old;
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    count_lookup(call, call->argv[1], found);
+    if (found == OK && !call_delete(call, call->argv[1])) return;
+    if (found == OK) call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+    reply_value(call, found, &old);
+}
+
+static void run_getex(struct call *call)
+{
+    struct set_request request = {0};
+    struct value value;
+    int64_t expires_ms = 0;
+    if (!parse_set_options(call, 2, call->argc, SET_PERSIST | SET_EXPIRES, &request)) return;
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    count_lookup(call, call->argv[1], found);
+    if (found == ERR_NOT_FOUND) {
+        answer_null(&call->answer);
+        return;
+    }
+    bool expires = (request.options & SET_EXPIRES) != 0;
+    if (expires &&
+        !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
+        return;
+    }
+    if (expires && expires_ms <= node_now_ms(call->node)) {
+        if (!call_delete(call, call->argv[1])) return;
+        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+    } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
+        if (!call_put(call, call->argv[1], value.bytes, expires_ms)) return;
+        call_notify(call, NOTIFY_GENERIC, expires ? "expire" : "persist", call->argv[1]);
+    }
+    reply_value(call, OK, &value);
+}
+
+static void run_mget(struct call *call)
+{
+    size_t mark = answer_size(&call->answer);
+    answer_array(&call->answer, call->argc - 1);
+    for (uint32_t i = 1; i < call->argc; i++) {
+        struct value value;
+        enum err found = call_get_any(call, call->argv[i], &value);
+        if (found == ERR_CORRUPT) {
+            /* an error amid an array is no reply: it becomes the whole one */
+            answer_back(&call->answer, mark);
+            answer_error(
+                &call->answer, ANSWER_DAMAGED, "a stored value is damaged: it fails its checksum");
+            return;
+        }
+        reply_value(
+            call, found == OK && value.flags != TYPE_STRING ? ERR_NOT_FOUND : found, &value);
+        if (call_too_long(call, mark)) return; /* the dispatcher says so */
+    }
+}
+
+static bool put_pairs(struct call *call)
+{
+    for (uint32_t i = 1; i < call->argc; i += 2) {
+        if (!put(call, "set", call->argv[i], call->argv[i + 1], 0)) return false;
+    }
+    return true;
+}
+
+static void run_mset(struct call *call)
+{
+    if (call->argc % 2 == 0) {
+        reply_wrong_arity(call);
+        return;
+    }
+    if (put_pairs(call)) reply_ok(call);
+}
+
+static void run_msetnx(struct call *call)
+{
+    if (call->argc % 2 == 0) {
+        reply_wrong_arity(call);
+        return;
+    }
+    for (uint32_t i = 1; i < call->argc; i += 2) {
+        struct value value;
+        enum err found = call_get_any(call, call->argv[i], &value);
+        if (found == ERR_CORRUPT) return;
+        if (found == OK) {
+            answer_integer(&call->answer, 0);
+            return;
+        }
+    }
+    if (put_pairs(call)) answer_integer(&call->answer, 1);
+}
+
+static void run_append(struct call *call)
+{
+    struct value old;
+    struct bytes more = call->argv[2];
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    uint64_t size = (uint64_t)old.bytes.size + more.size;
+    if (!value_fits(call, size)) return;
+    uint8_t *at = call_put_begin(call, call->argv[1], size, old.expires_ms);
+    if (at == NULL) return;
+    if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
+    if (more.size > 0) memcpy(at + old.bytes.size, more.at, more.size);
+    call_notify(call, NOTIFY_STRING, "append", call->argv[1]);
+    answer_integer(&call->answer, (int64_t)size);
+}
+
+static void run_strlen(struct call *call)
+{
+    struct value value;
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    answer_integer(&call->answer, found == OK ? (int64_t)value.bytes.size : 0);
+}
+
+static void run_getrange(struct call *call)
+{
+    struct value value;
+    int64_t start, end;
+    if (!integer_argument(call, call->argv[2], &start)) return;
+    if (!integer_argument(call, call->argv[3], &end)) return;
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_CORRUPT) return;
+    int64_t size = found == OK ? (int64_t)value.bytes.size : 0;
+    bool none = start < 0 && end < 0 && start > end;
+    if (start < 0) start = start < -size ? 0 : start + size;
+    if (end < 0) end = end < -size ? 0 : end + size;
+    if (end >= size) end = size - 1;
+    if (none || size == 0 || start > end) {
+        answer_bytes(&call->answer, bytes_of("", 0));
+    } else {
+        answer_bytes(&call->answer, bytes_of(value.bytes.at + start, (size_t)(end - start + 1)));
+    }
+}
+
+static void run_setrange(struct call *call)
+{
+    struct value old;
+    struct bytes patch = call->argv[3];
+    int64_t offset;
+    if (!integer_argument(call, call->argv[2], &offset)) return;
+    if (offset < 0) {
+        answer_error(&call->answer, ANSWER_WRONG, "offset is out of range");
+        return;
+    }
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    if (patch.size == 0) {
+        answer_integer(&call->answer, (int64_t)old.bytes.size);
+        return;
+    }
+    uint64_t end = (uint64_t)offset + patch.size;
+    if (!value_fits(call, end)) return;
+    uint64_t size = end > old.bytes.size ? end : old.bytes.size;
+    uint8_t *at = call_put_begin(call, call->argv[1], size, old.expires_ms);
+    if (at == NULL) return;
+    if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
+    if (size > old.bytes.size) memset(at + old.bytes.size, 0, size - old.bytes.size);
+    memcpy(at + offset, patch.at, patch.size);
+    call_notify(call, NOTIFY_STRING, "setrange", call->argv[1]);
+    answer_integer(&call->answer, (int64_t)size);
+}
+
+static void add_integer(struct call *call, int64_t amount)
+{
+    struct value old;
+    char text[INTEGER_TEXT_MAX];
+    int64_t number = 0;
+    if (gossip_adds(call, call->argv[1], amount)) return;
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    if (found == OK && !integer_argument(call, old.bytes, &number)) return;
+    struct bytes sum = increment_integer(call, &number, amount, text);
+    if (sum.size == 0 || !put(call, "incrby", call->argv[1], sum, old.expires_ms)) return;
+    answer_integer(&call->answer, number);
+}
+
+static void run_incr(struct call *call)
+{
+    add_integer(call, 1);
+}
+
+static void run_decr(struct call *call)
+{
+    add_integer(call, -1);
+}
+
+static void run_incrby(struct call *call)
+{
+    int64_t amount;
+    if (!integer_argument(call, call->argv[2], &amount)) return;
+    add_integer(call, amount);
+}
+
+static void run_decrby(struct call *call)
+{
+    int64_t amount;
+    if (!integer_argument(call, call->argv[2], &amount)) return;
+    if (amount == INT64_MIN) {
+        answer_error(&call->answer, ANSWER_WRONG, "decrement would overflow");
+        return;
+    }
+    add_integer(call, -amount);
+}
+
+static void run_incrbyfloat(struct call *call)
+{
+    struct value old;
+    char text[FLOAT_TEXT_MAX];
+    long double number = 0, amount;
+    enum err found = call_get(call, call->argv[1], &old);
+    if (found == ERR_CORRUPT) return;
+    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    if (found == OK && !float_argument(call, old.bytes, &number)) return;
+    if (!float_argument(call, call->argv[2], &amount)) return;
+    struct bytes sum = increment_float(call, number, amount, text);
+    if (sum.size == 0 || !put(call, "incrbyfloat", call->argv[1], sum, old.expires_ms)) return;
+    answer_bytes(&call->answer, sum);
+}
+
+/* SET returns the old value only with the option GET. */
+static bool find_set_key(const struct command *command, struct key_list *keys)
+{
+    (void)command;
+    if (!arguments_have(keys->argc, keys->argv, 3, "get")) keys->runs[0].access = ACCESS_OVERWRITE;
+    return true;
+}
+
+const struct command commands_string[] = {
+    {"append", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_append, "key value", "string",
+        "2.0.0", "O(size of the new value)", "Append a value to a key"},
+    {"decr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_decr, "key", "string",
+        "1.0.0", "O(1)", "Decrement the integer value of a key by one"},
+    {"decrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_decrby, "key amount",
+        "string", "1.0.0", "O(1)", "Decrement the integer value of a key by the given number"},
+    {"get", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_get, "key", "string", "1.0.0",
+        "O(1)", "Get the value of a key"},
+    {"getdel", 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_getdel,
+        "key", "string", "6.2.0", "O(1)", "Get the value of a key and delete the key"},
+    {"getex", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_getex,
+        "key [EX seconds|PX ms|EXAT time|PXAT time-ms|PERSIST]", "string", "6.2.0",
+        "O(size of the value)", "Get the value of a key and optionally set its expiration"},
+    {"getrange", 4, COMMAND_READ, ONE_KEY(READ), run_getrange, "key first last", "string", "2.4.0",
+        "O(size of the part)", "Get a substring of the string stored at a key"},
+    {"getset", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_getset, "key value",
+        "string", "1.0.0", "O(1)", "Set the string value of a key and return its old value"},
+    {"incr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key", "string",
+        "1.0.0", "O(1)", "Increment the integer value of a key by one"},
+    {"incrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incrby, "key amount",
+        "string", "1.0.0", "O(1)", "Increment the integer value of a key by the given amount"},
+    {"incrbyfloat", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incrbyfloat,
+        "key amount", "string", "2.6.0", "O(1)",
+        "Increment the float value of a key by the given amount"},
+    {"mget", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, READ)),
+        run_mget, "key...", "string", "1.0.0", "O(N) where N is the number of keys",
+        "Get the values of all the given keys"},
+    {"mset", -3, COMMAND_WRITE | COMMAND_SPREADS, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
+        "key value [key value]...", "string", "1.0.1", "O(N) where N is the number of keys",
+        "Set multiple keys to multiple values"},
+    {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, OVERWRITE)), run_msetnx,
+        "key value [key value]...", "string", "1.0.1", "O(N) where N is the number of keys",
+        "Set multiple keys to multiple values, only if none of the keys exist"},
+    {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_psetex, "key ms value", "string", "2.6.0",
+        "O(1)", "Set the value and expiration in milliseconds of a key"},
+    {"set", -3, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_set,
+        "key value [NX|XX] [GET] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]", "string",
+        "1.0.0", "O(1)", "Set the string value of a key", .find_keys = find_set_key},
+    {"setex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key seconds value", "string",
+        "2.0.0", "O(1)", "Set the value and expiration of a key"},
+    {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(OVERWRITE), run_setnx, "key value", "string",
+        "1.0.0", "O(1)", "Set the value of a key, only if the key does not exist"},
+    {"setrange", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_setrange, "key offset value", "string",
+        "2.2.0", "O(size of the new value)",
+        "Overwrite part of a string at key starting at the specified offset"},
+    {"strlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_strlen, "key", "string",
+        "2.2.0", "O(1)", "Get the length of the value stored in a key"},
+    {"substr", 4, COMMAND_READ, ONE_KEY(READ), run_getrange, "key first last", "string", "1.0.0",
+        "O(size of the part)", "Get a substring of the string stored at a key"},
+    {.name = NULL},
+};

@@ -1,0 +1,49 @@
+#ifndef COMMANDS_ZSET_H
+#define COMMANDS_ZSET_H
+
+#include "commands/elements.h"
+#include "exec/call/score.h"
+
+/* What the commands of sorted sets share with each other, and with those of places and SORT. */
+
+enum { SHOW_SCORED = SHOW_MEMBER | SHOW_SCORE | SHOW_PAIR };
+
+/* ---- adding ---- */
+
+enum zadd_options {
+    ZADD_NX = 1,
+    ZADD_XX = 2,
+    ZADD_GT = 4,
+    ZADD_LT = 8,
+    ZADD_CH = 16,
+    ZADD_INCR = 32,
+};
+
+/* Returns which of the `allowed` options the arguments from *next on are, and moves *next behind them. */
+uint32_t zadd_options(const struct call *call, uint32_t allowed, uint32_t *next);
+
+struct scored {
+    struct bytes member;
+    double score;
+};
+
+/* Adds to the sorted set that argument 1 names, and answers as ZADD. */
+void zadd(struct call *call, uint32_t options, const struct scored *members, size_t count);
+/* Opens an empty sorted set in the place of whatever `key` has, into which the caller puts `count` members, and answers
+ * that number. NULL: as of call_create(). */
+struct collection *zset_create(struct call *call, struct bytes key, uint64_t count);
+/* Adds or replaces. True: the member is new. */
+bool zset_put(struct collection *zset, struct bytes member, double score);
+
+/* ---- sorting ---- */
+
+/* qsort(), paid for in steps. `bytes`: of all the strings that `compare` may look at. False: the work has ended. */
+bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
+    int (*compare)(const void *, const void *));
+/* Brings them into the order of a sorted set. */
+bool sort_scored(struct work *work, struct scored *members, size_t count);
+
+/* The find_keys() of SORT and GEORADIUS: their second key follows the last STORE or STOREDIST. */
+bool find_store_key(const struct command *command, struct key_list *keys);
+
+#endif

@@ -1,0 +1,229 @@
+#include "exec/call/call.h"
+
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/mode.h"
+#include "exec/call/part_store.h"
+#include "exec/call/watch.h"
+
+/* The keys of a call, in the range that they hash to, or where the mode of their bucket has them. */
+
+/* Routing has hashed the keys already; on a node alone the first one is
+ * hashed here, once. */
+uint16_t call_range_of(struct call *call, struct bytes key)
+{
+    ASSERT_IF(call->place != 0 && call->range != 0, call->place == call->range);
+    if (call->place != 0) return call->place;
+    if (call->range != 0) return call->range;
+    bool first = call->argc > 1 && key.at == call->argv[1].at && key.size == call->argv[1].size;
+    if (!first) return node_range_of(call->node, call->bucket, key);
+    if (call->first_range == 0) call->first_range = node_range_of(call->node, call->bucket, key);
+    return call->first_range;
+}
+
+bool call_spans_ranges(const struct call *call)
+{
+    return call->range == 0 && node_alone(call->node);
+}
+
+bool call_reaches(struct call *call, struct bytes key)
+{
+    if (!call_has(call, MODE_UNNAMED_KEYS)) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a command can read keys that it does not name only in a bucket of mode leader");
+        return false;
+    }
+    if (node_bucket_range(call->node, call->bucket) != 0 || call_spans_ranges(call)) return true;
+    /* inside EXEC the call's range is not looked up */
+    if (node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]))
+        return true;
+    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return false;
+}
+
+bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
+{
+    struct node *node = call->node;
+    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN) {
+        answer_error(&call->answer, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+        return false;
+    }
+    if (node_alone(node) ||
+        node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key))
+        return true;
+    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return false;
+}
+
+void count_lookup(struct call *call, struct bytes key, enum err found)
+{
+    if (found == OK) {
+        call->host->keys_found++;
+    } else {
+        call->host->keys_missed++;
+        call_notify(call, NOTIFY_MISS, "keymiss", key);
+    }
+}
+
+enum err call_look(struct call *call, struct bytes key, struct value *value_out)
+{
+    ASSERT(key.size <= KEY_SIZE_MAX);
+    if (call_mode(call)->get != NULL) return call_mode(call)->get(call, key, value_out);
+    return node_get_in(
+        call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
+}
+
+enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call_look(call, key, value_out);
+    if (command_has(call->command, COMMAND_READ)) count_lookup(call, key, err);
+    if (err == OK || err == ERR_NOT_FOUND) return err;
+    reply_unreadable(call, err);
+    return ERR_CORRUPT;
+}
+
+enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call_get_stored(call, key, value_out);
+    if (err != OK || value_type(value_out->flags) != TYPE_HASH) return err;
+    struct part_store parts =
+        part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key);
+    return hash_has_expired(&parts, value_out) ? ERR_NOT_FOUND : OK;
+}
+
+enum err call_get(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err err = call_get_any(call, key, value_out);
+    if (err != OK || value_out->flags == TYPE_STRING) return err;
+    reply_wrong_type(call);
+    return ERR_CORRUPT;
+}
+
+void call_refuse_no_room(struct call *call, enum err err)
+{
+    call->abort = true;
+    call->retry = err == ERR_AGAIN;
+    if (err == ERR_AGAIN) {
+        answer_error(&call->answer, ANSWER_AGAIN,
+            "the store is catching up with writes; nothing was changed");
+    } else if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_NO_ROOM,
+            "disk full: writes are refused until there is space again");
+    } else {
+        answer_error(&call->answer, ANSWER_NO_ROOM,
+            "no room for this write: it is larger than one log record may be, or memory is "
+            "used up; nothing was changed");
+    }
+}
+
+void call_notify_now(struct call *call, uint32_t class, const char *event, struct bytes key)
+{
+    if (call_has(call, MODE_LEADERS) && !command_has(call->command, COMMAND_NAMES))
+        exec_hooks.notify(call->host, class, event, call->bucket, key);
+}
+
+uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value)
+{
+    ASSERT(call->view == NODE_PENDING);
+    if (call->host->notifies != 0) exec_hooks.notify_put(call, key, value->flags);
+    watch_touch(call->host, call->bucket, key);
+    uint8_t *at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
+    if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
+    return at;
+}
+
+/* As node_put_as(). */
+static uint8_t *put_begin(struct call *call, struct bytes key, const struct value *value)
+{
+    size_t size = value->bytes.size;
+    /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
+     * EXPIRE of a big one): it is asked for here. */
+    enum { ASKED_FOR = 4096 };
+    enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
+    if (err != OK) {
+        call_refuse_no_room(call, err);
+        return NULL;
+    }
+    const struct mode *mode = call_mode(call);
+    return mode->put != NULL ? mode->put(call, key, value) : call_put_in_range(call, key, value);
+}
+
+uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
+{
+    return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
+}
+
+bool call_allows_collections(struct call *call)
+{
+    if (!call_has(call, MODE_COLLECTIONS)) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a set in a bucket of mode gossip cannot be copied, renamed or given an expiry");
+    } else if (!node_knows_level(call->node)) {
+        call->abort = call->retry = true;
+        answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
+    } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "hashes, lists, sets and sorted sets cannot be used until all members run %s or newer",
+            release_with(LEVEL_COLLECTIONS));
+    } else {
+        return true;
+    }
+    return false;
+}
+
+bool call_put_value(struct call *call, struct bytes key, const struct value *value)
+{
+    if (value->flags != TYPE_STRING && !call_allows_collections(call)) return false;
+    const struct mode *mode = call_mode(call);
+    if (mode->put_borrowed != NULL && mode->put_borrowed(call, key, value)) return true;
+    uint8_t *at = put_begin(call, key, value);
+    if (at == NULL) return false;
+    if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
+    return true;
+}
+
+bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    return call_put_value(call, key, &(struct value){.bytes = value, .expires_ms = expires_ms});
+}
+
+bool call_delete_in_range(struct call *call, struct bytes key)
+{
+    if (call->host->notifies != 0) exec_hooks.notify_delete(call, key);
+    if (node_delete_in(call->node, call_range_of(call, key), call->bucket, key)) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+bool call_delete(struct call *call, struct bytes key)
+{
+    const struct mode *mode = call_mode(call);
+    ASSERT(command_has(call->command, COMMAND_WRITE));
+    return mode->remove != NULL ? mode->remove(call, key) : call_delete_in_range(call, key);
+}
+
+bool call_put_hidden(
+    struct call *call, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call_has(call, MODE_LEADERS));
+    uint8_t *at = node_put(call->node, bucket, key, value.size, expires_ms);
+    if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
+    if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
+    return at != NULL;
+}
+
+bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
+{
+    ASSERT(bucket >= NODE_BUCKETS_MAX && call_has(call, MODE_LEADERS));
+    if (node_delete(call->node, bucket, key)) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+bool value_fits(struct call *call, uint64_t size)
+{
+    if (size <= VALUE_SIZE_MAX) return true;
+    answer_error(&call->answer, ANSWER_TOO_LARGE, "string exceeds maximum allowed size (%d bytes)",
+        (int)VALUE_SIZE_MAX);
+    return false;
+}

@@ -1,0 +1,159 @@
+#ifndef EXEC_CALL_CLIENT_H
+#define EXEC_CALL_CLIENT_H
+
+#include "base/list.h"
+#include "exec/call/command.h"
+#include "resp/resp_answer.h"
+
+/* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
+
+struct client_epoch; /* modules/directory/own.c */
+struct op_host;
+struct op_client;
+struct user; /* modules/acl/users.h */
+
+/* A command queued after MULTI: one allocation, arguments behind it. */
+struct queued_command {
+    struct queued_command *next;
+    const struct command *command;
+    uint16_t bucket; /* that it will run in; valid once the EXEC is dispatched */
+    uint32_t argc;
+    struct bytes argv[];
+};
+
+#define QUEUE_EACH(client, queued)                                                                 \
+    for (struct queued_command *queued = (client)->queue; queued != NULL; queued = queued->next)
+
+struct watched_key {
+    uint16_t bucket;
+    uint64_t version; /* at WATCH; 0: absent */
+    uint64_t token; /* of the node that watches an absent key for us; 0: this one does */
+    struct buffer key;
+    struct watched_key *next;
+};
+
+enum { CLIENT_PLACE_MAX = 128 };
+
+/* What operations ask of a client's door. */
+struct op_door {
+    /* The answer that begins at `before` in client->out is complete. It may be told when `ticket` is done (0: it waits
+     * for nothing of its own) and everything before it was told. Once for each command. */
+    void (*answered)(struct op_client *client, size_t before, ticket_t ticket);
+    /* The client is not `blocked` any more: its next command may come. */
+    void (*resume)(struct op_client *client);
+    /* There is no memory to go on with, and the client is `closing`: nothing more is sent or answered for it. The door
+     * ends it, but not within this call: op_client_close(). */
+    void (*give_up)(struct op_client *client);
+    /* These three may be NULL: what a client keeps is of no concern, or it takes its answers.
+     *
+     * It keeps so many bytes more, modulo 2^64: may be less. */
+    void (*keeps)(struct op_client *client, uint64_t bytes);
+    /* It may not keep more than `held` bytes now. */
+    bool (*greedy)(const struct op_client *client, uint64_t held);
+    /* It does not take its answers, so nothing more is asked of others for it; the door calls op_client_flush() when it
+     * has taken them. */
+    bool (*crowded)(struct op_client *client);
+    /* Its command has begun to wait for keys, which may take days (exec/dispatch/block.h). NULL: commands do not. */
+    void (*waits)(struct op_client *client);
+    /* Only for those that may be `direct`: writes where the client finds the leader of a key, by its number. False: not
+     * through this kind of door. */
+    bool (*place)(const struct op_client *client, uint16_t leader, struct bytes key,
+        char text_out[CLIENT_PLACE_MAX]);
+    /* NULL: nothing can be said to its clients unasked. As client_push(). */
+    void (*push)(struct op_client *client, struct bytes message);
+    /* The command whose answer comes next has read these keys without naming them: texts as in exec/wire/wire.h.
+     * Empty: too many to list. Only for a client with an `author`; may be NULL. */
+    void (*derived)(struct op_client *client, struct bytes keys);
+};
+
+struct op_client {
+    struct op_host *host;
+    const struct op_door *door; /* NULL: of another node's client */
+    struct buffer *out; /* answers, in the form of: */
+    int dialect;
+    uint64_t id;
+    const char *address, *name; /* for people */
+    uint16_t bucket;
+    uint32_t generation; /* there was when it was selected: node_bucket_state() */
+    bool select_refused; /* commands with keys are refused until a SELECT succeeds */
+    struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */
+    bool known; /* it has said who it is; before, it may run few commands */
+    bool closing; /* nobody waits for answers any more */
+    bool blocked; /* its next command has to wait for client_unblock() */
+    bool in_flight; /* other nodes evaluate commands for it (exec/dispatch/pipeline.h) */
+    bool comes_again; /* op_submit() has not taken its last command */
+    bool bucket_checked; /* for that command: together_check() */
+    bool takes_stale; /* it reads what this node happens to have */
+    bool reads_all; /* in a bucket of mode gossip it reads what all members have */
+    uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
+    bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
+    bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
+    bool awaits_own; /* what it has written is not all committed, or what it has read */
+    bool withheld; /* nothing leaves for it yet; who ends that gives client_push() no bytes */
+    bool
+        read_nothing; /* it has an `author`, and the answer at hand is of a script that has read no key */
+    bool
+        script_error; /* an answer has had answer.script_error; a door that cares clears it first */
+    bool in_multi; /* between MULTI and EXEC */
+    bool spoiled; /* a queued command was refused: EXEC does not run them */
+    struct queued_command *queue, *queue_last;
+    const struct queued_command *queued_select; /* the last SELECT among them; NULL: none */
+    uint32_t queue_count;
+    uint64_t queue_bytes; /* of the arguments */
+    uint64_t queue_memory; /* and what is around them */
+    struct watched_key *watched;
+    uint64_t watched_bytes; /* memory of these */
+    uint64_t last_watch; /* hash of the arguments of the latest WATCH */
+    uint64_t refused_watch; /* the same of a refused WATCH, which makes EXEC fail; 0: none */
+    uint32_t listens; /* to so many sources of pushes: it is not idle */
+    uint32_t subscriptions; /* to channels and patterns: in RESP 2 it may give few commands then */
+    uint64_t last_parcel; /* of what it has published: modules/pubsub/outbox.c */
+    uint64_t
+        author; /* what it writes is signed with this, to be known again among changes; 0: not */
+    struct buffer *derived; /* call_note_derived()'s, while a command with an `author` runs */
+    uint64_t commands; /* run for it */
+    uint64_t ran_ns; /* spent in them since it was last given the loop */
+    const struct command *last_command; /* NULL: none yet */
+    struct list waiters; /* what it waits for: exec/call/waiter.h */
+    struct client_epoch *epochs; /* of the rights that it has */
+    uint16_t key_pattern; /* of its user's, the one to try first: modules/acl/rights.c */
+};
+
+/* It gives the versioned commands, one at a time, and no others. */
+static inline bool client_is_versioned(const struct op_client *client)
+{
+    return client->dialect == RESP_VERSIONED;
+}
+
+static inline bool client_is_in_subscribed_mode(const struct op_client *client)
+{
+    return client->subscriptions > 0 && client->dialect == 2;
+}
+
+static inline bool client_takes_pushes(const struct op_client *client)
+{
+    return client->door != NULL && client->door->push != NULL;
+}
+
+/* Gives a client that takes pushes a whole message in its dialect, at any time, also while a command of its own runs.
+ * It is told behind all answers so far and that of such a command, and before the answer to the next command that is
+ * taken from it. One who is too far behind is `closing` afterwards, and ended later, not within this call. */
+static inline void client_push(struct op_client *client, struct bytes message)
+{
+    if (!client->closing) client->door->push(client, message);
+}
+
+static inline bool client_is_greedy(const struct op_client *client, uint64_t held)
+{
+    const struct op_door *door = client->door;
+    return door != NULL && door->greedy != NULL && door->greedy(client, held);
+}
+
+static inline bool client_is_crowded(struct op_client *client)
+{
+    return client->door->crowded != NULL && client->door->crowded(client);
+}
+
+#define OVER_BUDGET "command refused: connections use all the memory they may"
+
+#endif

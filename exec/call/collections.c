@@ -1,0 +1,321 @@
+#include "exec/call/collections.h"
+
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/large_copy.h"
+#include "exec/call/mode.h"
+#include "exec/call/part_store.h"
+#include "types/collection/stream.h"
+
+/* What a call has opened lives in the memory of its work, and ends with it. */
+
+struct opened {
+    struct part_store parts;
+    struct collection *collection;
+    int64_t expires_ms; /* of the key */
+    bool replaces; /* the key loses what it has, even if nothing takes its place */
+    bool had_expiries; /* of fields, when a write opened it */
+    bool moved; /* its value is stored already, under a new name */
+    struct opened *next;
+};
+
+struct call_collections {
+    struct work *work;
+    struct opened *first, **end;
+};
+
+struct work *call_work(struct call *call)
+{
+    if (call->collections != NULL) return call->collections->work;
+    struct work *work = work_begin(node_now_ms(call->node), &call->host->spare_work);
+    if (work == NULL) {
+        reply_no_memory(call);
+        return NULL;
+    }
+    struct call_collections *all = work_take(work, sizeof *all);
+    ASSERT(all != NULL); /* it is the first */
+    *all = (struct call_collections){.work = work, .end = &all->first};
+    call->collections = all;
+    return work;
+}
+
+/* ---- opening ---- */
+
+static bool has_collections(struct call *call)
+{
+    if (call_has(call, MODE_COLLECTIONS)) return true;
+    answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+        "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; so do "
+        "sets, except that mode gossip has SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
+    return false;
+}
+
+bool call_allows_expiring_fields(struct call *call)
+{
+    if (!has_collections(call)) return false;
+    if (call_has(call, MODE_PAGES)) return true;
+    answer_error(&call->answer, ANSWER_NOT_IN_MODE, "fields expire only in buckets of mode leader");
+    return false;
+}
+
+static struct opened *open_value(struct call *call, struct bytes key, const struct value *value)
+{
+    struct work *work = has_collections(call) ? call_work(call) : NULL;
+    struct opened *opened = work == NULL ? NULL : work_take(work, sizeof *opened);
+    if (opened == NULL) return NULL;
+    *opened = (struct opened){
+        .parts = part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key),
+        .expires_ms = value->expires_ms,
+    };
+    /* parts would not travel with the right to the key */
+    if (!call_has(call, MODE_PAGES)) opened->parts.store.new_id = NULL;
+    opened->collection = collection_open(work, &opened->parts.store, value);
+    if (opened->collection == NULL) return NULL;
+    *call->collections->end = opened;
+    call->collections->end = &opened->next;
+    return opened;
+}
+
+struct collection *call_open_value(struct call *call, struct bytes key, const struct value *value)
+{
+    struct opened *opened = open_value(call, key, value);
+    if (opened == NULL) return NULL;
+    /* a hash whose last field has expired is gone, and so is the expiry of its key */
+    if (opened->expires_ms != 0 && !collection_exists(opened->collection)) opened->expires_ms = 0;
+    opened->had_expiries = command_has(call->command, COMMAND_WRITE) &&
+        collection_next_expiry(opened->collection) != 0;
+    return opened->collection;
+}
+
+struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types)
+{
+    struct value value;
+    if (!has_collections(call)) return NULL;
+    enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
+    if (found == ERR_CORRUPT) return NULL;
+    if (found == ERR_NOT_FOUND)
+        value = (struct value){.flags = (uint8_t)(31 - __builtin_clz(types))};
+    if ((types >> value_type(value.flags) & 1) != 0) return call_open_value(call, key, &value);
+    reply_wrong_type(call);
+    return NULL;
+}
+
+struct collection *call_open(struct call *call, struct bytes key, uint8_t type)
+{
+    return call_open_among(call, key, 1u << type);
+}
+
+struct collection *call_create(
+    struct call *call, struct bytes key, uint8_t type, int64_t expires_ms)
+{
+    struct opened *opened =
+        open_value(call, key, &(struct value){.flags = type, .expires_ms = expires_ms});
+    if (opened == NULL) return NULL;
+    opened->replaces = true;
+    return opened->collection;
+}
+
+static struct opened **link_to(struct call *call, const struct collection *collection)
+{
+    struct opened **link = &call->collections->first;
+    while ((*link)->collection != collection)
+        link = &(*link)->next;
+    return link;
+}
+
+void call_discard(struct call *call, const struct collection *collection)
+{
+    struct opened **link = link_to(call, collection);
+    if (work_saw_expired(call->collections->work))
+        node_note_expired(call->node, (*link)->parts.range, node_now_ms(call->node));
+    *link = (*link)->next;
+    if (*link == NULL) call->collections->end = link;
+}
+
+void call_expire(struct call *call, const struct collection *collection, int64_t expires_ms)
+{
+    struct opened *opened = *link_to(call, collection);
+    opened->expires_ms = expires_ms;
+    opened->replaces = true;
+}
+
+void call_notify_changed(
+    struct call *call, const struct collection *collection, uint32_t class, const char *event)
+{
+    if ((call->host->notifies & class) != 0 && collection_is_changed(collection))
+        call_notify(call, class, event, (*link_to(call, collection))->parts.key);
+}
+
+/* ---- whole keys ---- */
+
+/* Stores a value that another key had, or whose parts are written already. */
+static bool put_whole(struct call *call, struct bytes key, const struct value *value)
+{
+    if (value_type(value->flags) == TYPE_HASH) {
+        struct opened *opened = open_value(call, key, value); /* for fields that expire */
+        if (opened == NULL) return false;
+        opened->moved = true;
+        if (call->host->notifies != 0) (void)exec_hooks.notify_hash(call, key);
+    }
+    return call_put_value(call, key, value);
+}
+
+bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
+    const struct value *value, struct bytes to)
+{
+    uint8_t type = value_type(value->flags);
+    if (!call_has(call, MODE_COLLECTIONS) || type == TYPE_STRING)
+        return call_put_value(call, to, value);
+    struct value copy;
+    enum large_copy_state state = large_copy_take(call, from_bucket, from, value, to, &copy);
+    if (state != LARGE_COPY_NONE) return state == LARGE_COPY_TAKEN && put_whole(call, to, &copy);
+    uint16_t to_bucket = call->bucket;
+    call->bucket = from_bucket;
+    struct collection *source = call_open_value(call, from, value);
+    call->bucket = to_bucket;
+    struct collection *target =
+        source == NULL ? NULL : call_create(call, to, type, value->expires_ms);
+    if (target != NULL) collection_copy(source, target);
+    return target != NULL && work_error(call->collections->work) == OK;
+}
+
+bool call_move(struct call *call, struct bytes from, const struct value *value, struct bytes to)
+{
+    bool large = (value->flags & VALUE_LARGE) != 0;
+    if (large &&
+        node_slot_of(call->node, call->bucket, from) != node_slot_of(call->node, call->bucket, to))
+        return call_copy(call, call->bucket, from, value, to) && call_delete(call, from);
+    if (!put_whole(call, to, value)) return false;
+    if (!large) return call_delete(call, from);
+    if (node_forget_in(call->node, call_range_of(call, from), call->bucket, from)) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+/* ---- closing ---- */
+
+static void refuse(struct call *call, enum err err)
+{
+    if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "the command is over the limit of %d steps of work: give it fewer elements at a time; "
+            "nothing was changed",
+            (int)WORK_STEPS_MAX);
+    } else if (err == ERR_TOO_LARGE) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "a member, field or element exceeds maximum allowed size (%d bytes), or an entry of a "
+            "stream (%d bytes)",
+            (int)COLLECTION_STRING_MAX, (int)STREAM_ENTRY_MAX);
+    } else if (err == ERR_UNSUPPORTED) {
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
+            "a collection in a directory bucket can have up to %d elements and %d bytes",
+            (int)COLLECTION_PLAIN_COUNT, (int)COLLECTION_PLAIN_BYTES);
+    } else if (err == ERR_AGAIN) {
+        call_refuse_no_room(call, ERR_TOO_LARGE);
+    } else if (err == ERR_NOMEM) {
+        reply_no_memory(call);
+    } else {
+        reply_unreadable(call, err);
+    }
+}
+
+/* The dispatcher has asked for room for the arguments; pages may be much more. */
+static bool has_room(struct call *call, size_t written)
+{
+    enum { ASKED_FOR = 16 << 10 };
+    enum err err = written <= ASKED_FOR ? OK : command_admit(call->node, call->command, written);
+    if (err != OK) call_refuse_no_room(call, err);
+    return err == OK;
+}
+
+static bool remove_key(struct call *call, struct bytes key)
+{
+    struct value value;
+    if (call_look(call, key, &value) == ERR_NOT_FOUND) return true;
+    if (call->host->notifies != 0) exec_hooks.notify_emptied(call, key);
+    return call_delete(call, key);
+}
+
+/* A write may replace expired fields before their chore runs. The others go now too, or the chore would report them
+ * a second time. */
+static void report_expired_fields(struct call *call, struct opened *opened)
+{
+    enum { REMOVED_MAX = 128 };
+    struct collection *hash = opened->collection;
+    if (collection_type(hash) == TYPE_HASH && collection_exists(hash) &&
+        exec_hooks.notify_hash(call, opened->parts.key))
+        collection_expire(hash, REMOVED_MAX);
+}
+
+/* False: the work has ended, or an error is answered. */
+static bool store(struct call *call, struct opened *opened)
+{
+    struct part_store *parts = &opened->parts;
+    struct value value = {.expires_ms = opened->expires_ms};
+    if (call->host->notifies != 0 && !opened->moved) report_expired_fields(call, opened);
+    int64_t due_ms = collection_next_expiry(opened->collection);
+    if (due_ms != 0 && !call_allows_expiring_fields(call)) return false;
+    if (!opened->moved) {
+        if (!collection_save(opened->collection, &value))
+            return work_error(call->collections->work) == OK && remove_key(call, parts->key);
+        if (!has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
+            return false;
+    }
+    bool may_have_chore = collection_type(opened->collection) == TYPE_HASH &&
+        call_has(call, MODE_PAGES) && (opened->had_expiries || opened->replaces || opened->moved);
+    if ((due_ms == 0 && !may_have_chore) || chore_expire_fields(parts, due_ms)) return true;
+    call_refuse_no_room(call, ERR_TOO_LARGE);
+    return false;
+}
+
+/* The command has answered already. Errors are written aside, and then in the place of that. */
+static void store_all(struct call *call, size_t before)
+{
+    struct answer answer = call->answer;
+    struct buffer error = {0};
+    uint16_t bucket = call->bucket;
+    bool stored = true;
+    call->answer.out = &error;
+    for (struct opened *opened = call->collections->first; opened != NULL && stored;
+         opened = opened->next) {
+        if (!opened->replaces && !opened->moved && !collection_is_changed(opened->collection))
+            continue;
+        ASSERT(command_has(call->command, COMMAND_WRITE));
+        call->bucket = opened->parts.bucket;
+        stored = store(call, opened);
+    }
+    call->bucket = bucket;
+    enum answer_error failure = call->answer.error;
+    call->answer = answer;
+    if (failure != ANSWER_SOUND) {
+        answer_back(&call->answer, before);
+        answer_again(&call->answer, buffer_view(&error));
+        call->answer.error = failure;
+        answer.out->failed = answer.out->failed || error.failed;
+    }
+    buffer_deinit(&error);
+}
+
+void call_close_collections(struct call *call, size_t before)
+{
+    struct call_collections *all = call->collections;
+    if (all == NULL) return;
+    /* an answer that is too long becomes an error */
+    if (work_error(all->work) == OK && call->answer.error == ANSWER_SOUND &&
+        command_has(call->command, COMMAND_WRITE) && !call_too_long(call, before))
+        store_all(call, before);
+    if (work_error(all->work) != OK) {
+        answer_back(&call->answer, before);
+        refuse(call, work_error(all->work));
+    }
+    /* half a command must not stay in a transaction that goes on */
+    if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&
+        node_txn_effects(call->node) != call->effects_before)
+        call->abort = true;
+    for (const struct opened *opened = all->first; opened != NULL && work_saw_expired(all->work);
+         opened = opened->next)
+        node_note_expired(call->node, opened->parts.range, node_now_ms(call->node));
+    call->steps += work_steps(all->work);
+    call->collections = NULL;
+    work_end(all->work, &call->host->spare_work);
+}

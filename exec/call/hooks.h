@@ -1,0 +1,94 @@
+#ifndef EXEC_CALL_HOOKS_H
+#define EXEC_CALL_HOOKS_H
+
+#include "exec/call/key_sight.h"
+#include "exec/call/plan.h"
+#include "exec/wire/wire.h"
+
+/* Hooks: how the path of a command calls the modules above it without knowing them. */
+
+/* For the commands of one module; their rows point to this. Every function is optional. */
+struct command_hooks {
+    /* Called at the client's node before the command is queued or routed, also if another command wraps it. */
+    struct plan (*receive)(struct call *call);
+    /* Called there before the usual routing, which PLAN_PASS leaves in force. */
+    struct plan (*route)(struct call *call);
+    /* The command of a READONLY client is better run on the local replica than at the leader. NULL: always. */
+    bool (*prefers_replica)(const struct call *call);
+    /* Called on the node that is about to run the command. `call` is the command, its wrapper or its EXEC. */
+    struct plan (*prepare)(
+        struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv);
+    /* For an EXEC that names no keys: runs the command without effect, and returns the range of the first key that it
+     * touches, or 0. */
+    uint16_t (*probe)(struct call *call);
+    /* Runs a transaction that consists of such commands, as plan.start. They cannot be mixed with others. */
+    bool (*exec)(struct call *call);
+};
+
+enum { SCOPED_ID_SIZE = 32 };
+
+/* For all commands. Every function is set. */
+struct exec_hooks {
+    /* Permissions. check_permission() is for a client with a user; `report` puts a refusal into the ACL log. */
+    struct plan (*check_permission)(const struct call *call, bool report);
+    /* Write and read the FORWARD_AS_USER in front of an RPC whose command needs its user at the leader. */
+    bool (*needs_user)(const struct command *command);
+    void (*put_user)(struct buffer *body, const struct op_client *client);
+    enum err (*get_user)(
+        struct codec_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX]);
+    void (*release_user)(struct user *user);
+    /* Which keys a client may list: sight_has_all_keys(), sight_has_key() and sight_resumes(). */
+    bool (*sees_all_keys)(const struct sight *sight);
+    bool (*sees_key)(const struct sight *sight, struct bytes key);
+    bool (*sees_keys_after)(const struct sight *sight, struct bytes key, struct bytes *start_out);
+    /* These two are for a client with a user. Checks the command of a blocked client again, and logs a refusal.
+     * A NULL command could not be read: only a user without restrictions keeps waiting. */
+    bool (*may_keep_waiting)(const struct call *call, struct answer_failure *failure_out);
+    /* Hashes an id that the client has chosen together with its user. False: the user is `default`. */
+    bool (*scope_id)(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
+
+    /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */
+    void (*run_within_quota)(struct call *call, void (*run)(struct call *call));
+    void (*quota_tend)(struct op_host *host); /* a transaction has ended */
+    /* The queued command need not wait for its bucket's quota. */
+    bool (*quota_is_open)(struct op_host *host, const struct queued_command *queued);
+    bool (*quota_is_awaited)(const struct node_execution *execution); /* by a command of this RPC */
+    const char *(*quota_refusal)(const struct op_host *host); /* the text of the last one */
+    /* The open transaction has written this chore, which removes parts that still count as used. */
+    void (*quota_note_garbage)(
+        struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
+    /* For any host: so many more bytes fit into the bucket without evictions. */
+    bool (*quota_has_room)(struct op_host *host, uint16_t bucket, size_t bytes);
+
+    /* Pub/sub. */
+    bool (*may_publish)(struct op_host *host);
+    /* The call has added to op_host.outbox; its reply begins at `before`. */
+    void (*published)(struct call *call, size_t before);
+    /* Publishes the messages that a leader has put in front of a reply, and returns the reply. */
+    struct bytes (*take_messages)(struct op_client *client, struct bytes written);
+
+    /* Keyspace events, for a host whose `notifies` is not 0. Each adds to the open transaction's outbox. */
+    void (*notify)(
+        struct op_host *host, uint32_t class, const char *event, uint16_t bucket, struct bytes key);
+    /* The call is about to write or delete a key, or has emptied a collection: the events that no command reports. */
+    void (*notify_put)(struct call *call, struct bytes key, uint8_t flags);
+    void (*notify_delete)(struct call *call, struct bytes key);
+    void (*notify_emptied)(struct call *call, struct bytes key);
+    /* The call is about to write the parts of a hash. True: "hexpired" was reported for the old value. */
+    bool (*notify_hash)(struct call *call, struct bytes key);
+
+    /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
+     * put into one range. */
+    bool (*confirm_spread)(struct call *call);
+};
+
+/* Filled by modules_register(), before any other thread looks at it. */
+extern struct exec_hooks exec_hooks;
+
+/* Called when a transaction of commands has been committed or aborted. */
+static inline void host_end_transaction(struct op_host *host)
+{
+    if (host->quotas != NULL) exec_hooks.quota_tend(host);
+}
+
+#endif

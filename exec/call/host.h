@@ -1,0 +1,149 @@
+#ifndef EXEC_CALL_HOST_H
+#define EXEC_CALL_HOST_H
+
+#include "base/prng.h"
+#include "base/table.h"
+#include "exec/call/client.h"
+#include "exec/call/encoding.h"
+
+/* What operations ask of the process they run in, and what they keep between calls. One for each node, in its
+ * thread. */
+
+struct acl_user;
+struct call;
+struct module; /* exec/call/module.h */
+struct refusal; /* modules/acl/rights.h */
+
+/* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
+#define REDIS_COMPATIBLE_VERSION "7.0.15"
+
+/* The most that script_timeout_ms may be, and that all scripts of one EXEC may take. */
+enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
+#define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
+
+enum { MODULES_MAX = 32, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
+
+/* The waiters that sleep: exec/call/waiter.c. */
+struct timers {
+    uint64_t due_ns; /* no deadline is earlier */
+    uint64_t table_seen; /* node_table_version() at the last pass */
+    uint64_t slot; /* of the last pass, not yet modulo TIMER_SLOTS */
+    struct list wheel[TIMER_SLOTS];
+};
+
+struct op_host {
+    struct node *node;
+    uint64_t seed;
+    void *ctx;
+    const struct clock *clock;
+    uint64_t (*turn_ns)(void *ctx); /* its monotonic time when this turn began */
+    uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
+    int64_t script_timeout_ms; /* limits of one script */
+    size_t script_memory;
+    uint64_t deadline_ns; /* of what other nodes are asked for */
+    uint64_t level_due_ns; /* until when long keys wait for node_knows_level(); 0: none has yet */
+    void (*wake)(void *ctx); /* there is to be another turn soon */
+    /* The longest answer to one command or transaction now. What is longer becomes an error in its place, before
+     * anything is changed. */
+    uint64_t (*answer_max)(void *ctx);
+    /* The three are for statistics; an answer begins at `before`. A command has run: */
+    void (*ran)(void *ctx, const struct call *call, size_t before, uint64_t spent_ns);
+    /* The answer is an error that no command gave; `command` (NULL: unknown, or it has run) was not run. */
+    void (*refused)(void *ctx, const struct op_client *client, const struct command *command,
+        const struct buffer *out, size_t before);
+    /* A client, maybe of another node, is refused for lack of a right. NULL: nobody wants to know. */
+    void (*forbidden)(void *ctx, const struct op_client *client, const struct refusal *refusal);
+    /* A reply from another node carries that node's `denials` for this client. May be NULL. */
+    void (*denied)(void *ctx, const struct op_client *client, struct bytes denials);
+    /* The answer came from another node. */
+    void (*relayed)(
+        void *ctx, const struct op_client *client, const struct buffer *out, size_t before);
+    /* A client gives a command, which is not looked up yet; told once, however often it has to come again. NULL:
+     * nobody wants to know. */
+    void (*given)(void *ctx, const struct call *call);
+    /* A client may give this command, and the next answer that it gets is to that; told each time that it comes. NULL:
+     * likewise. */
+    void (*admitted)(void *ctx, const struct call *call);
+    /* Set together with `admitted`: the command must be reported there, so it is not sent behind others in flight. */
+    bool (*needs_admission)(const struct call *call);
+    /* The form that the answers to clients of this dialect have, here and on their way from other nodes. */
+    const struct answer_format *(*format)(int dialect);
+    /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
+     * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
+    bool (*run_executable)(void *ctx, struct call *call);
+    /* The rules of a user that somebody holds have changed from `before`, or it is deleted. May be NULL. */
+    void (*user_changed)(void *ctx, struct user *user, const struct acl_user *before);
+    struct users *users; /* modules/acl/users.h; NULL: no client logs in here */
+    bool users_unsure; /* nobody is served: users_state() */
+    bool has_password; /* the node has one of its own, for `default` */
+    char plan_text[320]; /* of the last plan_refusef() */
+    uint32_t turn; /* counts the turns of the node's thread */
+    uint32_t walk_turn; /* the one that `walk_until_ns` is about */
+    uint64_t walk_until_ns;
+    uint64_t keys_found, keys_missed;
+    uint64_t throttled; /* times that a command had to wait for room */
+    struct list waiters; /* exec/call/waiter.h */
+    uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
+    struct prng random; /* op_random()'s */
+    struct table cursors; /* of SCAN, by their ids, */
+    struct list cursors_by_use; /* and the one that was used longest ago first */
+    struct encoding_limits encodings; /* for OBJECT ENCODING */
+    void *spare_work; /* memory for the next work on collections */
+    struct blocks *blocks; /* exec/dispatch/block.c's; NULL: no command has waited for keys yet */
+    struct watches *watches; /* exec/call/watch.c's; NULL: none yet, or the host is closed */
+    uint32_t *once_tags; /* by range: the hash tag of its hidden keys; exec/dispatch/once.c's */
+    struct buffer outbox; /* what the commands that run now will publish: modules/pubsub/outbox.c */
+    /* ACL LOG entries of the running command, if its client is on another node. They travel with the reply. */
+    struct buffer denials;
+    uint32_t notifies; /* enum notify_class: the events that are published */
+    uint32_t depth; /* so many calls run, each within the other */
+    struct quotas *quotas; /* modules/quota/quota.h's; NULL: no bucket has one */
+    uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
+    struct list large_copies; /* exec/call/large_copy.c's */
+    struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
+    /* exec/call/module.h */
+    _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
+    struct timers timers;
+};
+
+static inline uint64_t op_clock_ns(const struct op_host *host)
+{
+    return host->clock->monotonic_ns(host->clock->ctx);
+}
+/* A write of the client's was taken by other nodes, now. */
+static inline void op_client_writes(struct op_client *client)
+{
+    client->wrote_ns = client->host->turn_ns(client->host->ctx);
+}
+/* Other nodes have taken a write for the client so lately that this one's copies may lack it. */
+static inline bool op_client_wrote(const struct op_client *client)
+{
+    const struct op_host *host = client->host;
+    return client->wrote_ns != 0 && host->turn_ns(host->ctx) - client->wrote_ns < host->deadline_ns;
+}
+static inline struct bytes client_address(const struct op_client *client)
+{
+    return bytes_of_text(client->address != NULL ? client->address : "-");
+}
+/* Logs a flush of a bucket, or of all if that is NODE_BUCKETS_MAX or more. */
+void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bool complete);
+/* Walks over many keys, of all clients together, get 0.5 ms of a turn: whether some of it is left. If not, the host is
+ * woken for another turn. */
+bool op_in_time(struct op_host *host);
+/* A number below `most`, or 0. */
+uint64_t op_random(struct op_host *host, uint64_t most);
+/* Returns the seed of hash tables whose keys clients choose. */
+uint64_t op_hash_seed(struct op_host *host);
+/* A bucket with leaders has keys in the pending view, or parts without keys; only_range as in node_count(). */
+bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
+
+/* ---- cursors of SCAN (exec/call/cursor.c) ---- */
+
+/* Remembers the place and returns its cursor, never 0; 0: no memory. */
+uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_position *position);
+/* False: no such cursor (any more), or of another bucket. */
+bool cursor_find(
+    struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out);
+extern struct module cursor_module;
+
+#endif

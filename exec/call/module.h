@@ -1,0 +1,73 @@
+#ifndef EXEC_CALL_MODULE_H
+#define EXEC_CALL_MODULE_H
+
+#include "base/check.h"
+#include "exec/call/host.h"
+#include "exec/wire/wire.h"
+
+/* Modules: how a feature receives the node's events without shared code knowing the feature.
+ *
+ * A feature defines one `struct module`, and commands/modules.c lists it. The table is filled once at the start
+ * of the program, like the command table, and serves all hosts of the process. Every callback is optional. */
+
+/* Evaluates an RPC at the leader of its range; `reader` is behind the request's kind. False: the node calls again
+ * later. */
+typedef bool module_request(
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
+
+enum { ALL_BUCKETS = 0xffff };
+
+struct module {
+    void (*turn)(struct op_host *host); /* in every turn of the event loop, after node_poll() */
+    void (*tickets)(struct op_host *host); /* some proposal or read has completed or failed */
+    void (*ending)(struct op_host *host); /* before the turn's writes go to the WAL */
+    void (*close)(struct op_host *host); /* after all waiters have ended */
+
+    module_request *requests[FORWARD_KIND_LAST + 1]; /* by kind */
+
+    /* Receives the messages of node_tell() whose first byte is from `message_first` to `message_last`. */
+    void (*message)(struct op_host *host, uint16_t from, struct bytes message);
+    uint8_t message_first, message_last;
+
+    /* Receives the due records of the hidden buckets from `due_first` to `due_last`; see node_config.due. */
+    void (*due)(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key);
+    uint16_t due_first, due_last;
+
+    /* The open transaction removes a client's key that has expired. */
+    void (*expired)(struct op_host *host, uint16_t bucket, struct bytes key);
+
+    /* The leader of a range runs its part of a FLUSHDB, or with ALL_BUCKETS of a FLUSHALL. flushing() is called in the
+     * open transaction before the keys are removed; false: no room. flushed() is called after the commit. */
+    bool (*flushing)(struct op_host *host, uint16_t range, uint16_t bucket);
+    void (*flushed)(struct op_host *host);
+
+    /* For a module that keeps data outside the Raft log. False delays a shutdown, a change of a range's voters, or a
+     * backup: see op_has_spread(), node_config.settled and node_config.gathered. */
+    bool (*has_spread)(const struct op_host *host);
+    bool (*settled)(struct op_host *host, uint16_t range);
+    bool (*gathered)(struct op_host *host, uint16_t range, uint64_t backup);
+
+    uint8_t slot; /* in op_host.module_states; set by module_register() */
+};
+
+/* Adds a module to the table; a second call does nothing. Modules get their events in the order of registration, and
+ * are closed in ascending `close_rank`. No two modules may claim the same request kind, first byte or bucket. */
+void module_register(struct module *module, uint8_t close_rank);
+/* Returns the function for a kind of request; NULL: no module has that kind. */
+module_request *module_find_request(enum forward_kind kind);
+/* Call flushing() and flushed() of all modules. False: no room. */
+bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket);
+void modules_flushed(struct op_host *host);
+
+/* The module's state in one host: an lvalue of `type`, which is a pointer or a small struct. The state is zero when the
+ * host is made, and the module frees what it points to in close(). */
+#define MODULE_STATE(host, module, type) (*(type *)module_state(host, &(module), sizeof(type)))
+
+static inline void *module_state(
+    const struct op_host *host, const struct module *module, size_t size)
+{
+    ASSERT(size <= MODULE_STATE_SIZE);
+    return (void *)(uintptr_t)host->module_states[module->slot];
+}
+
+#endif

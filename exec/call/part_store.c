@@ -1,0 +1,191 @@
+#include "exec/call/part_store.h"
+
+#include "cluster/node/chore.h"
+#include "exec/call/collections.h"
+#include "exec/call/hooks.h"
+#include "exec/call/module.h"
+
+/* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
+ * transaction of its own. So every replica loses the same parts at the same place of the log.
+ *
+ *   sweeping          key as a part's              value: what collection_sweep() takes
+ *   expiring fields   slot | hash of the user's key    value: that key
+ *
+ * The chore of a hash goes with its key, or with its last expiry. One that 0.7.0 has left removes itself when it is
+ * due, or goes when its bucket is counted for a quota. */
+
+enum {
+    /* Parts, or fields, for each time a chore is due; fewer when the turn has no time left. */
+    SLICE = 128,
+    SLICE_LATE = 2,
+    SLICE_BYTES = 256 << 10,
+};
+_Static_assert(
+    (int)FIELD_EXPIRY_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
+
+static uint16_t part_bucket(const struct part_store *parts)
+{
+    return (uint16_t)(NODE_PART_BUCKETS + parts->bucket);
+}
+
+static uint16_t chore_bucket(const struct part_store *parts)
+{
+    return (uint16_t)(NODE_CHORE_BUCKETS + parts->bucket);
+}
+
+static bool put_chore(
+    const struct part_store *parts, struct bytes key, struct bytes chore, int64_t due_ms)
+{
+    struct value value = {.bytes = chore, .expires_ms = due_ms};
+    return node_put_value(parts->host->node, parts->range, chore_bucket(parts), key, &value);
+}
+
+/* ---- the store ---- */
+
+static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+{
+    const struct part_store *parts = (struct part_store *)store;
+    struct value value;
+    TRY(node_get_in(parts->host->node, parts->view, parts->range, part_bucket(parts), key, &value));
+    *bytes_out = value.bytes;
+    return OK;
+}
+
+static uint8_t *put(struct collection_store *store, struct bytes key, size_t size)
+{
+    struct part_store *parts = (struct part_store *)store;
+    parts->written += effect_size(key.size, size);
+    return node_put_in(parts->host->node, parts->range, part_bucket(parts), key, size, 0);
+}
+
+static bool remove_part(struct collection_store *store, struct bytes key)
+{
+    const struct part_store *parts = (struct part_store *)store;
+    return node_delete_in(parts->host->node, parts->range, part_bucket(parts), key);
+}
+
+static bool sweep_later(struct collection_store *store, struct bytes key, struct bytes chore)
+{
+    const struct part_store *parts = (struct part_store *)store;
+    if (parts->host->quotas != NULL)
+        exec_hooks.quota_note_garbage(parts->host, parts->bucket, parts->range, key);
+    return put_chore(parts, key, chore, node_now_ms(parts->host->node));
+}
+
+static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE])
+{
+    const struct part_store *parts = (struct part_store *)store;
+    struct node *node = parts->host->node;
+    node_new_id(node, parts->range, node_slot_of(node, parts->bucket, parts->key), id_out);
+}
+
+static uint64_t random_below(struct collection_store *store, uint64_t most)
+{
+    return op_random(((struct part_store *)store)->host, most);
+}
+
+struct part_store part_store_of(
+    struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    return (struct part_store){
+        .store = {get, put, remove_part, sweep_later, new_id, random_below},
+        .host = host,
+        .view = view,
+        .range = range,
+        .bucket = bucket,
+        .key = key,
+    };
+}
+
+bool hash_has_expired(struct part_store *parts, const struct value *value)
+{
+    struct op_host *host = parts->host;
+    struct work *work = work_begin(node_now_ms(host->node), &host->spare_work);
+    if (work == NULL) return false;
+    struct collection *hash = collection_open(work, &parts->store, value);
+    bool gone = hash != NULL && collection_count(hash) == 0 && work_error(work) == OK;
+    work_end(work, &host->spare_work);
+    if (gone) node_note_expired(host->node, parts->range, node_now_ms(host->node));
+    return gone;
+}
+
+/* ---- chores ---- */
+
+bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
+{
+    struct node *node = parts->host->node;
+    uint8_t at[FIELD_EXPIRY_KEY_SIZE];
+    struct bytes key = chore_field_expiry_key(node, parts->bucket, parts->key, at);
+    struct value chore;
+    enum err err = node_get_in(node, NODE_PENDING, parts->range, chore_bucket(parts), key, &chore);
+    if (due_ms == 0)
+        return err == ERR_NOT_FOUND || node_delete_in(node, parts->range, chore_bucket(parts), key);
+    return (err == OK && chore.expires_ms <= due_ms) || put_chore(parts, key, parts->key, due_ms);
+}
+
+/* These two return when the chore is due again: 0 never, -1 it has failed. */
+
+static int64_t sweep(struct part_store *parts, struct work *work, struct bytes key,
+    struct value *chore, uint32_t most)
+{
+    chore->bytes = collection_sweep(work, &parts->store, key, chore, most);
+    if (work_error(work) != OK) return -1;
+    return chore->bytes.size > 0 ? node_now_ms(parts->host->node) + 1 : 0;
+}
+
+static int64_t expire_fields(struct part_store *parts, struct work *work, uint32_t most)
+{
+    struct node *node = parts->host->node;
+    struct value value;
+    if (parts->key.size > KEY_SIZE_MAX) return 0;
+    enum err err = node_get_in(node, NODE_PENDING, parts->range, parts->bucket, parts->key, &value);
+    if (err != OK) return err == ERR_NOT_FOUND ? 0 : -1;
+    if (value_type(value.flags) != TYPE_HASH) return 0;
+    struct collection *hash = collection_open(work, &parts->store, &value);
+    if (hash == NULL) return -1;
+    collection_expire(hash, most);
+    int64_t due_ms = collection_next_expiry(hash);
+    bool room = true, notifies = parts->host->notifies != 0;
+    if (notifies && collection_is_changed(hash))
+        exec_hooks.notify(parts->host, NOTIFY_HASH, "hexpired", parts->bucket, parts->key);
+    if (collection_is_changed(hash) && collection_save(hash, &value)) {
+        room = node_put_value(node, parts->range, parts->bucket, parts->key, &value);
+    } else if (collection_is_changed(hash) && work_error(work) == OK) {
+        room = node_delete_in(node, parts->range, parts->bucket, parts->key);
+        if (notifies)
+            exec_hooks.notify(parts->host, NOTIFY_GENERIC, "del", parts->bucket, parts->key);
+        due_ms = 0;
+    }
+    if (!room || work_error(work) != OK) return -1;
+    return due_ms != 0 && due_ms <= node_now_ms(node) ? node_now_ms(node) + 1 : due_ms;
+}
+
+/* What is not done now is due again in some seconds. */
+void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct node *node = host->node;
+    struct value chore;
+    if (node_admit_removal(node, SLICE_BYTES) != OK ||
+        node_get_in(node, NODE_PENDING, range, bucket, key, &chore) != OK)
+        return;
+    struct work *work = work_begin(node_now_ms(node), &host->spare_work);
+    if (work == NULL) return;
+    struct part_store parts = part_store_of(
+        host, NODE_PENDING, range, (uint16_t)(bucket - NODE_CHORE_BUCKETS), chore.bytes);
+    uint32_t most = op_in_time(host) ? SLICE : SLICE_LATE;
+    node_txn_begin(node);
+    int64_t due_ms = key.size == FIELD_EXPIRY_KEY_SIZE ? expire_fields(&parts, work, most)
+                                                       : sweep(&parts, work, key, &chore, most);
+    bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms)
+                           : due_ms == 0 && node_delete_in(node, range, bucket, key);
+    if (done) {
+        (void)node_txn_commit(node);
+    } else {
+        node_txn_abort(node);
+    }
+    work_end(work, &host->spare_work);
+}
+
+struct module chore_module = {.due = chore_due,
+    .due_first = NODE_CHORE_BUCKETS,
+    .due_last = NODE_CHORE_BUCKETS + NODE_BUCKETS_MAX - 1};

@@ -1,0 +1,28 @@
+#ifndef EXEC_CALL_PART_STORE_H
+#define EXEC_CALL_PART_STORE_H
+
+#include "exec/call/host.h"
+#include "types/collection/collection.h"
+
+/* A node as the store of collections: their parts and chores in one range and bucket. Writes go to the node's open
+ * transaction. */
+
+struct part_store {
+    struct collection_store store; /* first */
+    struct op_host *host;
+    enum node_view view;
+    uint16_t range, bucket;
+    struct bytes key; /* of the collection; its slot is that of new ids */
+    size_t written; /* bytes */
+};
+
+struct part_store part_store_of(
+    struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key);
+/* All fields of the hash have expired, so its key counts as absent. False also if they cannot be read. */
+bool hash_has_expired(struct part_store *parts, const struct value *value);
+/* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. False: no room. */
+bool chore_expire_fields(const struct part_store *parts, int64_t due_ms);
+
+extern struct module chore_module;
+
+#endif

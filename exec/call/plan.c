@@ -1,0 +1,30 @@
+#include "exec/call/plan.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+struct plan plan_refusef(const struct call *call, enum answer_error error, const char *format, ...)
+{
+    char text[sizeof call->host->plan_text];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    return plan_refuse(error, memcpy(call->host->plan_text, text, sizeof text));
+}
+
+struct plan plan_abort_exec(const struct call *call, struct plan refusal)
+{
+    if (call->command == NULL || !command_has(call->command, COMMAND_EXEC)) return refusal;
+    return plan_refusef(call, ANSWER_DISCARDED, DISCARDED_BECAUSE "%s %s",
+        answer_word(refusal.error), refusal.text);
+}
+
+struct plan plan_await_level(const struct call *call)
+{
+    struct op_host *host = call->host;
+    uint64_t now_ns = host->turn_ns(host->ctx);
+    if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
+    if (now_ns < host->level_due_ns) return plan_of(PLAN_WAIT);
+    return plan_refuse(ANSWER_AGAIN, JUST_STARTED_TEXT);
+}

@@ -1,0 +1,153 @@
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "exec/call/call.h"
+
+/* The arguments and replies that families of commands share. */
+
+bool integer_argument(struct call *call, struct bytes argument, int64_t *value_out)
+{
+    if (bytes_integer(argument, value_out)) return true;
+    reply_not_integer(call);
+    return false;
+}
+
+bool bounded_argument(struct call *call, struct bytes argument, int64_t min, int64_t max,
+    const char *complaint, int64_t *value_out)
+{
+    bool integer = bytes_integer(argument, value_out);
+    if (integer && *value_out >= min && *value_out <= max) return true;
+    if (complaint != NULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "%s", complaint);
+    } else if (integer) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "value is out of range, value must between %lld and %lld", (long long)min,
+            (long long)max);
+    } else {
+        reply_not_integer(call);
+    }
+    return false;
+}
+
+bool count_argument(struct call *call, struct bytes argument, int64_t *count_out)
+{
+    return bounded_argument(
+        call, argument, 0, INT64_MAX, "value is out of range, must be positive", count_out);
+}
+
+bool expiry_argument(struct call *call, struct bytes amount, uint32_t unit, int64_t *expires_ms_out)
+{
+    int64_t when;
+    if (!integer_argument(call, amount, &when)) return false;
+    bool fits = when > 0 && !((unit & EXPIRY_SECONDS) != 0 && when > INT64_MAX / 1000);
+    if (fits && (unit & EXPIRY_SECONDS) != 0) when *= 1000;
+    if (fits && (unit & EXPIRY_ABSOLUTE) == 0) {
+        fits = !__builtin_add_overflow(when, node_now_ms(call->node), &when);
+    }
+    if (!fits) {
+        answer_error(&call->answer, ANSWER_WRONG, "invalid expire time in '%s' command",
+            call->command->name);
+        return false;
+    }
+    *expires_ms_out = when;
+    return true;
+}
+
+void reply_ok(struct call *call)
+{
+    answer_status(&call->answer, "OK");
+}
+
+void reply_syntax_error(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG, "syntax error");
+}
+
+void reply_not_integer(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG, "value is not an integer or out of range");
+}
+
+void reply_wrong_arity(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG, "wrong number of arguments for '%s' command",
+        call->command->name);
+}
+
+void reply_wrong_type(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG_TYPE, "%s", WRONG_TYPE_TEXT);
+}
+
+void reply_no_memory(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+}
+
+void reply_unreadable(struct call *call, enum err err)
+{
+    if (err == ERR_CORRUPT) {
+        answer_error(
+            &call->answer, ANSWER_DAMAGED, "the stored value is damaged: it fails its checksum");
+    } else {
+        answer_error(&call->answer, ANSWER_DAMAGED, "the value cannot be read: %s", err_text(err));
+    }
+}
+
+void reply_no_room(struct call *call)
+{
+    call->abort = true;
+    answer_error(&call->answer, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+}
+
+void reply_help(struct call *call, const char *const *lines)
+{
+    uint64_t count = 0;
+    char name[COMMAND_NAME_MAX + 1] = {0};
+    char first[96];
+    while (lines[count] != NULL)
+        count++;
+    for (size_t i = 0; call->command->name[i] != 0 && call->command->name[i] != '|'; i++)
+        name[i] = (char)toupper((unsigned char)call->command->name[i]);
+    snprintf(
+        first, sizeof first, "%s <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", name);
+    answer_array(&call->answer, count + 3);
+    answer_status(&call->answer, first);
+    for (uint64_t i = 0; i < count; i++)
+        answer_status(&call->answer, lines[i]);
+    answer_status(&call->answer, "HELP");
+    answer_status(&call->answer, "    Prints this help.");
+}
+
+bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)
+{
+    if (number < INT32_MIN || number > INT32_MAX) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "value is out of range, value must between -2147483648 and 2147483647");
+        return false;
+    }
+    if (number < 0 || number >= NODE_BUCKETS_NUMBERED) {
+        answer_error(&call->answer, ANSWER_WRONG, "DB index is out of range");
+        return false;
+    }
+    *bucket_out = (uint16_t)number;
+    return true;
+}
+
+bool call_too_long(const struct call *call, size_t mark)
+{
+    /* a versioned answer has one value, and its door looks for room */
+    if (client_is_versioned(call->client)) return false;
+    return answer_size(&call->answer) - mark > call->host->answer_max(call->host->ctx);
+}
+
+void call_refuse_long(struct call *call, size_t mark)
+{
+    ASSERT(!client_is_versioned(call->client));
+    answer_back(&call->answer, mark);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "the reply is longer than the limit of %llu bytes (see output-limit, client-memory): "
+        "ask for less at a time; nothing was changed",
+        (unsigned long long)call->host->answer_max(call->host->ctx));
+}

@@ -1,0 +1,279 @@
+#include "base/check.h"
+#include "cluster/node/past.h"
+#include "exec/call/collections.h"
+#include "exec/call/hooks.h"
+#include "exec/call/wait.h"
+#include "exec/wire/wire.h"
+
+/* From a command to its answer and what that waits for.
+ *
+ * A write is evaluated at once over the pending view and proposed as one entry; its answer leaves when that entry is
+ * committed. A read sees committed state and waits until a majority has confirmed that this node still leads; on a
+ * single node, for nothing. Who may have written what it now reads takes the pending view, and its answer waits for the
+ * newest entry that is pending: what it has shown must not be lost again. The same goes for a write that came to no
+ * effect (SET NX of a key that is there).
+ *
+ * An error means that nothing was changed: the transaction is dropped. */
+
+struct exec_hooks exec_hooks;
+
+struct answer client_answer(const struct op_client *client)
+{
+    return (struct answer){.format = client->host->format(client->dialect), .out = client->out};
+}
+
+struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,
+    const struct bytes *argv)
+{
+    struct op_host *host = client->host;
+    return (struct call){
+        .host = host,
+        .client = client,
+        .node = host->node,
+        .command = command,
+        .argc = argc,
+        .argv = argv,
+        .answer = client_answer(client),
+        .bucket = client->bucket,
+    };
+}
+
+const struct command *call_fenced(const struct call *call)
+{
+    uint32_t skipped;
+    if (call->command->kind != KIND_FENCE) return call->command;
+    const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
+    return inner != NULL ? inner : call->command;
+}
+
+enum { DERIVED_BYTES_MAX = 1 << 20 };
+
+static void put_note(struct call *call, size_t before, struct bytes note)
+{
+    if (!answer_insert(&call->answer, before, note)) call->answer.out->failed = true;
+}
+
+static void put_text_note(struct call *call, size_t before, uint8_t note, struct bytes text)
+{
+    uint8_t head[1 + sizeof(uint32_t)] = {note};
+    store_u32(head + 1, (uint32_t)text.size);
+    put_note(call, before, text);
+    put_note(call, before, bytes_of(head, sizeof head));
+}
+
+static struct bytes take_text(struct bytes *written)
+{
+    struct codec_reader reader = {.rest = *written};
+    struct bytes text = codec_get_text(&reader);
+    *written = reader.rest;
+    return text;
+}
+
+static bool take_note(struct bytes *written, uint8_t note)
+{
+    if (written->size == 0 || written->at[0] != note) return false;
+    *written = bytes_skip(*written, 1);
+    return true;
+}
+
+/* A client with an author is tracked: it wants to know which changes are its own, and what its commands have read. */
+static void sign(struct call *call, struct buffer *derived)
+{
+    struct op_client *client = call->client;
+    node_txn_sign(call->node, client->author);
+    if (call->host->depth == 0) {
+        client->read_nothing = command_has(call->command, COMMAND_SCRIPT);
+        *derived = (struct buffer){0};
+        client->derived = derived;
+    }
+    if (call->in_script && command_has(call->command, COMMAND_READ)) client->read_nothing = false;
+}
+
+void call_note_derived(const struct call *call, struct bytes key)
+{
+    struct buffer *derived = call->client->derived;
+    if (derived == NULL || derived->failed) return;
+    codec_put_text(derived, key);
+    if (derived->size > DERIVED_BYTES_MAX) derived->failed = true;
+}
+
+static void give_derived(struct op_client *client, struct bytes keys)
+{
+    if (client->door->derived != NULL) client->door->derived(client, keys);
+}
+
+static void tell_derived(struct call *call, size_t before)
+{
+    const struct buffer *derived = call->client->derived;
+    struct bytes keys = derived->failed ? bytes_of("", 0) : buffer_view(derived);
+    if (keys.size == 0 && !derived->failed) return;
+    if (call->client->door != NULL) {
+        give_derived(call->client, keys);
+    } else if (node_level(call->node) >= LEVEL_REPLY_NOTES) {
+        put_text_note(call, before, NOTE_DERIVED, keys);
+    }
+}
+
+/* Ends what sign() has begun for the outermost call. `answered`: the call does not run again. */
+static void tell_reads(struct call *call, size_t before, bool answered)
+{
+    struct op_client *client = call->client;
+    if (answered) tell_derived(call, before);
+    if (answered && client->read_nothing && client->door == NULL &&
+        call->answer.error == ANSWER_SOUND)
+        put_note(call, before, bytes_of(&(uint8_t){NOTE_READ_NOTHING}, 1));
+    buffer_deinit(client->derived);
+    client->derived = NULL;
+}
+
+static void tell_script_error(struct call *call, size_t before)
+{
+    if (call->client->door != NULL) {
+        call->client->script_error = true;
+    } else if (node_level(call->node) >= LEVEL_REPLY_NOTES) {
+        put_note(call, before, bytes_of(&(uint8_t){NOTE_SCRIPT_ERROR}, 1));
+    }
+}
+
+static void send_denials(struct call *call, size_t before, bool answered)
+{
+    struct buffer *denials = &call->host->denials;
+    if (answered) put_text_note(call, before, NOTE_DENIALS, buffer_view(denials));
+    buffer_deinit(denials);
+}
+
+struct bytes client_unwrap(struct op_client *client, struct bytes written)
+{
+    client->script_error = take_note(&written, NOTE_SCRIPT_ERROR);
+    client->read_nothing = take_note(&written, NOTE_READ_NOTHING);
+    if (take_note(&written, NOTE_DERIVED)) give_derived(client, take_text(&written));
+    if (take_note(&written, NOTE_DENIALS)) {
+        const struct op_host *host = client->host;
+        struct bytes denials = take_text(&written);
+        if (host->denied != NULL) host->denied(host->ctx, client, denials);
+    }
+    return exec_hooks.take_messages(client, written);
+}
+
+/* Raises op_host.depth; call_run() lowers it again. */
+static inline void run_body(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    call->host->depth++;
+    if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
+        answer_null_array(&call->answer);
+    } else {
+        call->command->run(call);
+    }
+    if (call->collections != NULL) call_close_collections(call, before);
+}
+
+void call_run(struct call *call)
+{
+    struct op_host *host = call->host;
+    ASSERT(call->command->run != NULL && !call->abort);
+    size_t before = answer_size(&call->answer);
+    uint64_t start_ns = op_clock_ns(host);
+    call->answer.error = ANSWER_SOUND;
+    call->effects_before = node_txn_effects(call->node);
+    call->outbox_before = host->outbox.size;
+    bool signs = call->client->author != 0;
+    struct buffer derived;
+    if (signs) sign(call, &derived);
+    if (host->quotas != NULL) {
+        exec_hooks.run_within_quota(call, run_body);
+    } else {
+        run_body(call);
+    }
+    host->depth--;
+    if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
+    uint64_t spent_ns = op_clock_ns(host) - start_ns;
+    bool answered = !call->retry && !call_waits(call);
+    if (answered) {
+        call->client->commands++;
+        call->client->ran_ns += spent_ns;
+        host->ran(host->ctx, call, before, spent_ns);
+    }
+    if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);
+    if (signs && host->depth == 0) tell_reads(call, before, answered);
+    if (call->answer.script_error && answered && host->depth == 0) tell_script_error(call, before);
+}
+
+void call_run_limited(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    call_run(call);
+    if (!call_too_long(call, before)) return;
+    call_refuse_long(call, before);
+    call->host->refused(call->host->ctx, call->client, NULL, call->answer.out, before);
+}
+
+void call_run_inner(struct call *call, const struct command *inner)
+{
+    uint32_t skipped = call->command->inner_at;
+    ASSERT(command_has(call->command, COMMAND_WRAPS) && skipped < call->argc);
+    struct call one = *call;
+    one.command = inner;
+    one.argc -= skipped;
+    one.argv += skipped;
+    one.first_range = 0;
+    call_run(&one);
+    call->abort = one.abort;
+    call->retry = one.retry;
+    call->steps = one.steps;
+    call->answer.script_error = one.answer.script_error;
+    /* the transaction is dropped, as of any command that failed */
+    call->answer.error = one.answer.error;
+}
+
+struct call_savepoint call_savepoint(const struct call *call)
+{
+    return (struct call_savepoint){
+        .node = node_txn_savepoint(call->node), .outbox = call->host->outbox.size};
+}
+
+void call_rollback(const struct call *call, const struct call_savepoint *savepoint)
+{
+    node_txn_rollback(call->node, &savepoint->node);
+    call->host->outbox.size = savepoint->outbox;
+}
+
+ticket_t call_read_ticket(const struct call *call, enum node_view view)
+{
+    struct node *node = call->node;
+    return call->range != 0 ? node_read_ticket(node, call->range, view)
+                            : node_read_ticket(node, NODE_ALL_RANGES, view);
+}
+
+bool call_transact(struct call *call, ticket_t *ticket_out)
+{
+    struct node *node = call->node;
+    ASSERT(command_has(call->command, COMMAND_WRITE) && call->staged == NULL);
+    size_t before = answer_size(&call->answer);
+    call->view = NODE_PENDING;
+    node_txn_begin(node);
+    call_run_limited(call);
+    ASSERT_IF(call->retry, call->abort);
+    if (call->retry) {
+        /* what it stores is larger than its arguments, and there is no room for that right now; or a script is to
+         * begin anew */
+        node_txn_abort(node);
+        answer_back(&call->answer, before);
+        call->host->throttled += !command_has(call->command, COMMAND_SCRIPT);
+        host_end_transaction(call->host);
+        return false;
+    }
+    ticket_t ticket = 0;
+    bool waits = call_waits(call);
+    if (call->abort || call->answer.out->failed || call->answer.error != ANSWER_SOUND ||
+        (waits && call->wait->has_waited)) {
+        node_txn_abort(node);
+    } else {
+        if (call->execution != NULL && !waits) node_remember(node, call->execution);
+        ticket = node_txn_commit(node);
+    }
+    *ticket_out = ticket;
+    if (ticket == 0) *ticket_out = call_read_ticket(call, NODE_PENDING);
+    host_end_transaction(call->host);
+    return true;
+}

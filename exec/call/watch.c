@@ -1,0 +1,310 @@
+#include "exec/call/watch.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "exec/call/module.h"
+#include "exec/call/slices.h"
+
+/* WATCH remembers the version of each key (the index of the entry that wrote it). EXEC compares with what it would
+ * read itself, the pending view. Nothing else runs in between, so equal versions mean that nobody wrote the key
+ * since WATCH. An absent key has no version, and to be absent again is not to be unchanged: the client may have read
+ * it in between. So absent keys (and those that had expired) are entered in a table, and every put marks those of
+ * its key.
+ *
+ * A long list of keys that a client lets go of is freed a slice in each turn. Until then its entries stay in the
+ * tables, where they match nothing, for the client's next list has another number. Each new watch frees one of them
+ * too, so they never take more memory than clients were allowed before. */
+
+enum { REMOTE_WATCHES = 4096 };
+
+struct watch {
+    struct watched_key base; /* the client links these */
+    struct table_link absent; /* in watches.absent, if `entered` */
+    struct table_link known; /* in watches.known, unless it is for another node */
+    uint64_t list; /* the number of its client's list */
+    struct watch *next_abandoned; /* at the front of an abandoned list: that of the next */
+    uint64_t term; /* of an absent key's range */
+    bool entered;
+    bool touched;
+};
+
+struct watches {
+    struct table absent; /* keys that had no version, by bucket and key */
+    struct table known; /* all that clients watch, by list, bucket and key */
+    uint64_t lists; /* so many were begun */
+    struct watch *abandoned;
+    /* For clients of other nodes, by token. The oldest make room for new ones, and a client whose watch is gone has
+     * lost its transaction, as after any change. */
+    struct watch *remote;
+    uint64_t remote_next;
+};
+
+static struct watches *watches_of(struct op_host *host)
+{
+    if (host->watches == NULL) host->watches = calloc(1, sizeof *host->watches);
+    return host->watches;
+}
+
+static void free_abandoned(struct watches *watches, uint32_t most);
+
+static void watches_close(struct op_host *host)
+{
+    struct watches *watches = host->watches;
+    if (watches == NULL) return;
+    free_abandoned(watches, UINT32_MAX);
+    for (uint32_t i = 0; watches->remote != NULL && i < REMOTE_WATCHES; i++) {
+        buffer_deinit(&watches->remote[i].base.key);
+    }
+    free(watches->remote);
+    table_deinit(&watches->absent);
+    table_deinit(&watches->known);
+    free(watches);
+    host->watches = NULL;
+}
+
+static uint64_t watch_hash(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    return hash64(op_hash_seed(host) + bucket, key);
+}
+
+static bool watch_is(const struct watch *watch, uint16_t bucket, struct bytes key)
+{
+    return watch->base.bucket == bucket && bytes_equal(buffer_view(&watch->base.key), key);
+}
+
+uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
+{
+    struct value value;
+    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN) return UINT64_MAX;
+    enum err err = node_get(node, NODE_PENDING, bucket, key, &value);
+    ASSERT_IF(err == OK, value.version != 0);
+    if (err == OK) return value.version;
+    return err == ERR_NOT_FOUND ? 0 : UINT64_MAX;
+}
+
+/* ---- absent keys ---- */
+
+/* Returns the key's range with the term in which this node leads it: in another one the key may have been written
+ * elsewhere. */
+static uint64_t term_of(struct node *node, uint16_t bucket, struct bytes key)
+{
+    uint16_t range = node_range_of(node, bucket, key);
+    return node_term(node, range) << 16 | range;
+}
+
+static bool watch_enter(struct op_host *host, struct watch *watch)
+{
+    struct bytes key = buffer_view(&watch->base.key);
+    ASSERT(!watch->entered && !watch->touched && watch->base.version == 0);
+    watch->term = term_of(host->node, watch->base.bucket, key);
+    watch->entered = table_insert(
+        &host->watches->absent, &watch->absent, watch_hash(host, watch->base.bucket, key));
+    return watch->entered;
+}
+
+static void watch_leave(struct watches *watches, struct watch *watch)
+{
+    if (watch->entered) table_remove(&watches->absent, &watch->absent);
+    watch->entered = false;
+}
+
+void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    if (host->watches == NULL || host->watches->absent.count == 0) return;
+    struct table_link *link = table_find(&host->watches->absent, watch_hash(host, bucket, key));
+    for (; link != NULL; link = table_next(link)) {
+        struct watch *watch = CONTAINER_OF(link, struct watch, absent);
+        ASSERT(watch->entered);
+        if (watch_is(watch, bucket, key)) watch->touched = true;
+    }
+}
+
+/* ---- for this node's clients ---- */
+
+static struct watch *watch_of(struct watched_key *key)
+{
+    return CONTAINER_OR_NULL(key, struct watch, base);
+}
+
+/* `watches` NULL: the host is closed. */
+static void watch_free(struct watches *watches, struct watch *watch)
+{
+    if (watches != NULL) {
+        watch_leave(watches, watch);
+        table_remove(&watches->known, &watch->known);
+    }
+    buffer_deinit(&watch->base.key);
+    free(watch);
+}
+
+static void free_abandoned(struct watches *watches, uint32_t most)
+{
+    for (; most > 0 && watches->abandoned != NULL; most--) {
+        struct watch *watch = watches->abandoned, *next = watch_of(watch->base.next);
+        if (next != NULL) next->next_abandoned = watch->next_abandoned;
+        watches->abandoned = next != NULL ? next : watch->next_abandoned;
+        watch_free(watches, watch);
+    }
+}
+
+static void watches_turn(struct op_host *host)
+{
+    if (host->watches == NULL) return;
+    free_abandoned(host->watches, SLICE_ARGUMENTS);
+    if (host->watches->abandoned != NULL) host->wake(host->ctx);
+}
+
+/* Counts at once, not at the end of the command: a single one may bring a million keys. */
+static void count_watch(struct op_client *client, const struct watch *watch, bool more)
+{
+    uint64_t bytes = sizeof *watch + watch->base.key.capacity;
+    if (!more) bytes = 0 - bytes;
+    client->watched_bytes += bytes;
+    if (client->door != NULL && client->door->keeps != NULL) client->door->keeps(client, bytes);
+}
+
+/* NULL: no memory, or (*known_out) the client watches the key already. */
+static struct watch *watch_new(struct op_client *client, struct bytes key, bool *known_out)
+{
+    struct watches *watches = watches_of(client->host);
+    *known_out = false;
+    if (watches == NULL || client_is_greedy(client, client->watched_bytes)) return NULL;
+    free_abandoned(watches, 1);
+    uint64_t list = client->watched == NULL ? ++watches->lists : watch_of(client->watched)->list;
+    /* without the client's share all who watch one key would be in one chain */
+    uint64_t hash =
+        watch_hash(client->host, client->bucket, key) + list * UINT64_C(0x9e3779b97f4a7c15);
+    struct table_link *link = table_find(&watches->known, hash);
+    for (; link != NULL && !*known_out; link = table_next(link)) {
+        const struct watch *watch = CONTAINER_OF(link, struct watch, known);
+        *known_out = watch->list == list && watch_is(watch, client->bucket, key);
+    }
+    struct watch *watch = *known_out ? NULL : calloc(1, sizeof *watch);
+    if (watch == NULL) return NULL;
+    if (buffer_append(&watch->base.key, key.at, key.size) != OK ||
+        !table_insert(&watches->known, &watch->known, hash)) {
+        buffer_deinit(&watch->base.key);
+        free(watch);
+        return NULL;
+    }
+    watch->list = list;
+    watch->base.bucket = client->bucket;
+    watch->base.next = client->watched;
+    client->watched = &watch->base;
+    count_watch(client, watch, true);
+    return watch;
+}
+
+static bool watch_key(struct op_client *client, struct bytes key)
+{
+    bool known;
+    struct watch *watch = watch_new(client, key, &known);
+    if (watch == NULL) return known;
+    watch->base.version = watch_version(client->host->node, client->bucket, key);
+    return watch->base.version != 0 || watch_enter(client->host, watch);
+}
+
+bool watch_keys(
+    struct op_client *client, uint32_t count, const struct bytes *keys, uint32_t *watched)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct watched_key *newest = client->watched;
+        bool done = watch_key(client, keys[i]);
+        *watched += client->watched != newest;
+        if (!done) return false;
+    }
+    return true;
+}
+
+struct watched_key *watch_remote(struct op_client *client, struct bytes key, bool *failed_out)
+{
+    bool known;
+    struct watch *watch = watch_new(client, key, &known);
+    *failed_out = watch == NULL && !known;
+    return watch == NULL ? NULL : &watch->base;
+}
+
+void watch_forget(struct op_client *client, uint32_t newest)
+{
+    for (; newest > 0 && client->watched != NULL; newest--) {
+        struct watch *watch = watch_of(client->watched);
+        client->watched = watch->base.next;
+        count_watch(client, watch, false);
+        watch_free(client->host->watches, watch);
+    }
+}
+
+void watch_forget_all(struct op_client *client)
+{
+    struct op_host *host = client->host;
+    client->refused_watch = 0;
+    if (client->watched == NULL) return;
+    watch_forget(client, host->watches != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
+    struct watch *rest = watch_of(client->watched);
+    if (rest == NULL) return;
+    rest->next_abandoned = host->watches->abandoned;
+    host->watches->abandoned = rest;
+    client->watched = NULL;
+    if (client->door != NULL && client->door->keeps != NULL)
+        client->door->keeps(client, 0 - client->watched_bytes);
+    client->watched_bytes = 0;
+    host->wake(host->ctx);
+}
+
+void watch_spoil(struct op_client *client)
+{
+    ASSERT(client->watched != NULL);
+    client->watched->version = UINT64_MAX - 1; /* no entry has it, and no damaged value */
+}
+
+bool watched_changed(const struct op_client *client)
+{
+    struct node *node = client->host->node;
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        const struct watch *watch = CONTAINER_OF(key, struct watch, base);
+        struct bytes name = buffer_view(&key->key);
+        uint64_t version = watch_version(node, key->bucket, name);
+        if (version != key->version || watch->touched) return true;
+        /* absent then and now, but watched elsewhere, or in another term */
+        if (version == 0 && (!watch->entered || watch->term != term_of(node, key->bucket, name)))
+            return true;
+    }
+    return false;
+}
+
+/* ---- for clients of other nodes ---- */
+
+uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    struct watches *watches = watches_of(host);
+    if (watches == NULL) return 0;
+    if (watches->remote == NULL) {
+        watches->remote = calloc(REMOTE_WATCHES, sizeof *watches->remote);
+        if (watches->remote == NULL) return 0;
+        /* tokens are of this life of the process only */
+        watches->remote_next = op_random(host, UINT64_MAX >> 1);
+    }
+    uint64_t token = ++watches->remote_next;
+    struct watch *watch = &watches->remote[token % REMOTE_WATCHES];
+    watch_leave(watches, watch);
+    buffer_deinit(&watch->base.key);
+    *watch = (struct watch){.base.bucket = bucket};
+    if (buffer_append(&watch->base.key, key.at, key.size) != OK || !watch_enter(host, watch)) {
+        return 0;
+    }
+    watch->base.token = token;
+    return token;
+}
+
+bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, struct bytes key)
+{
+    if (token == 0 || host->watches == NULL || host->watches->remote == NULL) return false;
+    const struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
+    ASSERT_IF(watch->base.token == token, watch->entered);
+    return watch->base.token == token && !watch->touched && watch_is(watch, bucket, key) &&
+        watch->term == term_of(host->node, bucket, key);
+}
+
+struct module watch_module = {.turn = watches_turn, .close = watches_close};

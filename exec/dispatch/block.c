@@ -1,0 +1,329 @@
+#include "exec/dispatch/block.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/module.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/forward.h"
+
+/* A command that may wait is a request also where this node leads its keys. So those of all nodes are in one queue,
+ * each pop has a receipt, and a change of leaders is the same for all. Only a node alone first runs the command as any
+ * other.
+ *
+ * When the time is over, the leader is asked to end the wait, and its reply is the answer: the element if it was
+ * faster, else that there is nothing. A time-out never races with a pop. */
+
+enum { KEY_BYTES = 200 }; /* that a key's place and queue take at the leader */
+
+/* Longer ones last for ever. */
+#define TIMEOUT_MAX_MS (UINT64_MAX / 4 / 1000000)
+
+struct blocks {
+    uint64_t count;
+    uint64_t arrival; /* the last that was given out */
+};
+
+struct block {
+    struct waiter waiter;
+    struct rpc rpc;
+    uint64_t began_ns;
+    uint32_t argc;
+    bool waits; /* it has stayed, and was not ended */
+    bool ended;
+    enum block_end how;
+    struct answer_failure refusal; /* BLOCK_FORBIDDEN */
+};
+
+/* NULL: no memory. */
+static struct blocks *blocks_of(struct op_host *host)
+{
+    if (host->blocks == NULL) host->blocks = calloc(1, sizeof *host->blocks);
+    return host->blocks;
+}
+
+/* ---- the request's body ---- */
+
+/* Takes a FORWARD_AS_USER off the front of a body, and returns it; nothing, if there is none. */
+static struct bytes skip_user(struct bytes *body)
+{
+    enum { TEXTS = 3 };
+    struct codec_reader reader = {.rest = *body};
+    if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
+    for (int i = 0; i < TEXTS; i++)
+        (void)codec_get_text(&reader);
+    struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
+    *body = reader.rest;
+    return user;
+}
+
+struct block_head block_get_head(struct codec_reader *reader)
+{
+    struct block_head head = {.dialect = codec_get_u8(reader)};
+    head.bucket = codec_get_u16(reader);
+    head.arrival = codec_get_u64(reader);
+    head.timeout_ms = codec_get_u64(reader);
+    head.author = codec_get_u64(reader);
+    return head;
+}
+
+/* With the arguments that are pinned in the place of the others. */
+static void put_body(struct buffer *body, const struct block_head *head, uint32_t argc,
+    const struct bytes *argv, struct bytes pins)
+{
+    struct codec_reader reader = {.rest = pins};
+    uint32_t pinned = codec_get_u32(&reader);
+    forward_put_head(body, FORWARD_WAIT);
+    codec_put_u8(body, (uint8_t)head->dialect);
+    codec_put_u16(body, head->bucket);
+    codec_put_u64(body, head->arrival);
+    codec_put_u64(body, head->timeout_ms);
+    codec_put_u64(body, head->author);
+    codec_put_u32(body, argc);
+    for (uint32_t i = 0; i < argc; i++) {
+        bool is_pinned = !reader.failed && i == pinned;
+        codec_put_text(body, is_pinned ? codec_get_text(&reader) : argv[i]);
+        if (is_pinned) pinned = codec_get_u32(&reader);
+    }
+}
+
+/* The command has begun to wait. Its arrival goes by the clock of the cluster, so it holds under the next leader. */
+static void note_arrival(
+    struct op_host *host, const struct call_wait *wait, struct block_head *head)
+{
+    uint64_t now = (uint64_t)node_now_ms(host->node) << 16;
+    host->blocks->arrival = now > host->blocks->arrival ? now : host->blocks->arrival + 1;
+    head->arrival = host->blocks->arrival;
+    head->timeout_ms = (uint64_t)wait->terms.timeout_ms;
+}
+
+void block_stay(struct op_host *host, struct node_execution *execution, struct block_head head,
+    uint32_t argc, const struct call_wait *wait)
+{
+    struct buffer *reply = execution->reply;
+    bool sound = blocks_of(host) != NULL;
+    if (sound && head.arrival == 0) note_arrival(host, wait, &head);
+    if (execution->stay == NULL) {
+        struct bytes body = execution->body, user = skip_user(&body);
+        (void)!buffer_append(reply, user.at, user.size); /* reply->failed */
+        put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
+    }
+    struct node_stay_terms terms = {.bucket = head.bucket,
+        .keys = wait->argv + wait->terms.first,
+        .key_count = wait->terms.count,
+        .type = wait->terms.type,
+        .notices_loss = wait->terms.notices_loss,
+        .group = wait->terms.group,
+        .arrival = head.arrival,
+        .reply_key = bytes_of(wait->reply_key, wait->reply_key_size)};
+    if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
+    buffer_deinit(reply);
+    struct answer answer = {.format = host->format(head.dialect), .out = reply};
+    answer_error(&answer, ANSWER_FAILED, "out of memory");
+}
+
+/* ---- where the client is ---- */
+
+bool block_concerns(const struct call *call)
+{
+    return call->client->door->waits != NULL &&
+        command_may_block(call->command, call->argc, call->argv);
+}
+
+static void stop_waiting(struct block *block)
+{
+    if (block->waits) block->waiter.host->blocks->count--;
+    block->waits = false;
+}
+
+static void on_end(struct waiter *waiter)
+{
+    stop_waiting((struct block *)waiter);
+}
+
+static size_t on_bytes(const struct waiter *waiter)
+{
+    const struct block *block = (const struct block *)waiter;
+    /* the leader has the body twice, and the keys once more */
+    return sizeof *block + 4 * block->rpc.request.body.capacity + (size_t)block->argc * KEY_BYTES;
+}
+
+/* Returns the head of its request, and *reader_out at the arguments. */
+static struct block_head head_of(const struct block *block, struct codec_reader *reader_out)
+{
+    *reader_out = (struct codec_reader){.rest = buffer_view(&block->rpc.request.body)};
+    (void)skip_user(&reader_out->rest);
+    (void)forward_get_head(reader_out);
+    return block_get_head(reader_out);
+}
+
+static void on_review(struct waiter *waiter, const struct acl_user *before)
+{
+    (void)before;
+    struct block *block = (struct block *)waiter;
+    struct forward_arguments arguments = {0};
+    struct codec_reader reader;
+    if (!block->waits || waiter->client->user == NULL) return;
+    struct call call = client_call(waiter->client, NULL, 0, NULL);
+    call.bucket = head_of(block, &reader).bucket;
+    if (forward_get_arguments(&reader, &arguments)) {
+        call.argc = arguments.argc;
+        call.argv = arguments.argv;
+        call.command = command_resolve(call.argc, call.argv, NULL);
+    }
+    block->refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
+    if (!exec_hooks.may_keep_waiting(&call, &block->refusal))
+        (void)block_end(waiter->client, BLOCK_FORBIDDEN);
+    forward_arguments_deinit(&arguments);
+}
+
+static void on_timeout(struct waiter *waiter)
+{
+    (void)block_end(waiter->client, BLOCK_TIMES_OUT);
+}
+
+static const struct waiter_kind waits = {
+    .end = on_end, .wake = on_timeout, .review = on_review, .bytes = on_bytes};
+
+static void on_stays(struct node_request *request)
+{
+    struct block *block = request->ctx;
+    struct op_client *client = block->waiter.client;
+    struct codec_reader reader;
+    uint64_t timeout_ms = head_of(block, &reader).timeout_ms;
+    block->waits = true;
+    client->host->blocks->count++;
+    if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS)
+        waiter_sleep(&block->waiter, block->began_ns + timeout_ms * 1000000, AWAITS_NOTHING);
+    on_review(&block->waiter, NULL); /* rights may have changed on its way */
+    client->door->waits(client);
+}
+
+static bool is_null(const struct op_client *client, struct bytes reply)
+{
+    struct buffer null = {0};
+    struct answer answer = {.format = client->host->format(client->dialect), .out = &null};
+    answer_null_array(&answer);
+    bool is = bytes_equal(reply, buffer_view(&null));
+    buffer_deinit(&null);
+    return is;
+}
+
+static void on_done(void *ctx, struct rpc_reply *result)
+{
+    struct block *block = ctx;
+    struct op_client *client = block->waiter.client;
+    const struct node_request *request = &block->rpc.request;
+    enum node_outcome outcome = result->outcome;
+    struct bytes reply = result->reader.rest;
+    bool nothing = block->ended &&
+        (outcome == NODE_REPLIED ? is_null(client, reply) : outcome == NODE_UNAVAILABLE);
+    if (nothing && block->how == BLOCK_ABANDONED) {
+        waiter_end(&block->waiter);
+        client_unblock(client);
+        return;
+    }
+    struct answer answer = waiter_call(&block->waiter).answer;
+    if (nothing && block->how == BLOCK_FAILS) {
+        answer_error(&answer, ANSWER_UNBLOCKED, "client unblocked via CLIENT UNBLOCK");
+    } else if (nothing && block->how == BLOCK_FORBIDDEN) {
+        answer_error(&answer, block->refusal.error, "%s", block->refusal.text);
+    } else if (nothing) {
+        answer_null_array(&answer);
+    } else if (outcome == NODE_REPLIED) {
+        forward_take_answer(&answer, reply);
+    } else {
+        const struct answer_failure *failure = rpc_failure(result);
+        answer_error(&answer, failure->error, "%s", failure->text);
+    }
+    if (!nothing && !request->read_only) op_client_writes(client);
+    if (nothing || outcome != NODE_REPLIED || request->sent_to != 0) {
+        waiter_finish(&block->waiter);
+        return;
+    }
+    /* it has run here, and was counted then */
+    size_t before = block->waiter.answer_at;
+    waiter_end(&block->waiter);
+    client->door->answered(client, before, 0);
+    client_unblock(client);
+}
+
+static enum err send(const struct call *call, struct block *block)
+{
+    struct block_head head = {
+        .dialect = call->client->dialect, .bucket = call->bucket, .author = call->client->author};
+    struct bytes pins = {0};
+    struct buffer body = {0};
+    uint16_t range = call->range;
+    if (call->wait != NULL) {
+        note_arrival(call->host, call->wait, &head);
+        pins = buffer_view(&call->wait->pins);
+        range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
+    }
+    if (exec_hooks.needs_user(call->command)) exec_hooks.put_user(&body, call->client);
+    put_body(&body, &head, call->argc, call->argv, pins);
+    bool writes = command_has(call_fenced(call), COMMAND_WRITE);
+    struct rpc_options options = {.range = range,
+        .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+        .done = on_done,
+        .stays = on_stays};
+    block->began_ns = call->host->turn_ns(call->host->ctx);
+    block->argc = call->argc;
+    return waiter_rpc(&block->waiter, &block->rpc, options, &body);
+}
+
+void block_start(struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT(!client->in_flight && !client->in_multi);
+    ASSERT(call->wait != NULL ? call_waits(call) : call->range != 0);
+    enum answer_error error = ANSWER_NO_ROOM;
+    const char *text = OVER_BUDGET;
+    if (!client_is_greedy(client, 4 * call->size + (size_t)call->argc * KEY_BYTES)) {
+        struct block *block = waiter_new(&waits, sizeof *block, call->host, client);
+        enum err err =
+            block == NULL || blocks_of(call->host) == NULL ? ERR_NOMEM : send(call, block);
+        if (err == OK) {
+            client->blocked = true;
+            return;
+        }
+        if (block != NULL) waiter_end(&block->waiter);
+        text = "too many clients of this node wait for the keys of this range";
+        if (err != ERR_FULL) error = rpc_start_error(err, &text);
+    }
+    size_t before = answer_size(&call->answer);
+    answer_error(&call->answer, error, "%s", text);
+    client_relay(client, before);
+}
+
+bool block_waits(const struct op_client *client)
+{
+    const struct block *block = waiter_find(client, &waits);
+    return block != NULL && block->waits;
+}
+
+bool block_end(struct op_client *client, enum block_end how)
+{
+    if (!block_waits(client)) return false;
+    struct block *block = waiter_find(client, &waits);
+    stop_waiting(block);
+    block->ended = true;
+    block->how = how;
+    node_request_end(client->host->node, &block->rpc.request);
+    return true;
+}
+
+uint64_t block_count(const struct op_host *host)
+{
+    return host->blocks == NULL ? 0 : host->blocks->count;
+}
+
+static void blocks_close(struct op_host *host)
+{
+    ASSERT(block_count(host) == 0);
+    free(host->blocks);
+    host->blocks = NULL;
+}
+
+struct module block_module = {.close = blocks_close};

@@ -1,0 +1,496 @@
+#include "exec/dispatch/execute.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/module.h"
+#include "exec/call/watch.h"
+#include "exec/dispatch/block.h"
+#include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/forward.h"
+#include "exec/dispatch/transaction.h"
+#include "exec/wire/versioned_v1.h"
+
+/* The leader's side of forwarded commands. They are dispatched and run by the same code as those of this node's own
+ * clients, for a stand-in client. A function that returns false has not replied, and the node evaluates the RPC again
+ * later. */
+
+struct context {
+    struct op_host *host;
+    struct node_execution *execution;
+    struct codec_reader reader;
+    struct op_client client; /* the stand-in */
+    struct origin origin;
+    struct forward_arguments arguments; /* of the command at hand */
+    struct call_wait *wait; /* NULL: the command cannot block */
+};
+
+/* Who asks runs a newer version, and has not waited for the cluster's level. */
+static void refuse_kind(struct context *context)
+{
+    struct bytes body = context->execution->body;
+    char text[160];
+    snprintf(text, sizeof text,
+        "not supported: the range's leader runs version %s, which does not know this request",
+        release_own.version);
+    node_unknown(context->host->node, context->execution, body.size < 2 ? 0 : body.at[1]);
+    (void)execution_fail(context->execution, ANSWER_WRONG, text);
+}
+
+/* Returns a call with context->arguments. */
+static struct call call_of(struct context *context, uint16_t bucket)
+{
+    context->client.out = context->execution->reply;
+    struct call call =
+        client_call(&context->client, NULL, context->arguments.argc, context->arguments.argv);
+    call.execution = context->execution;
+    call.bucket = bucket;
+    call.range = context->execution->range;
+    call.wait = context->wait;
+    call.view = context->wait != NULL ? NODE_PENDING : NODE_COMMITTED;
+    return call;
+}
+
+/* Resolves and dispatches the call's command. With PLAN_REFUSE the error is written as the call's reply. */
+static enum plan_action decide(struct context *context, struct call *call)
+{
+    call->command = command_resolve(call->argc, call->argv, &call->answer);
+    if (call->command == NULL) return PLAN_REFUSE;
+    struct plan plan = dispatch(call, &context->origin);
+    if (plan.action == PLAN_REFUSE) answer_error(&call->answer, plan.error, "%s", plan.text);
+    return plan.action;
+}
+
+static void release_lease(const struct context *context)
+{
+    const struct origin *origin = &context->origin;
+    if (origin->leased != NULL)
+        origin->leased->leases->release(context->host, &origin->lease, context->execution->range);
+}
+
+/* ---- a single command ---- */
+
+/* Runs the command in context->arguments. */
+static bool run_command(struct context *context, uint16_t bucket)
+{
+    struct node_execution *execution = context->execution;
+    struct call call = call_of(context, bucket);
+    if (context->reader.failed) {
+        answer_error(&call.answer, ANSWER_WRONG, MALFORMED_TEXT);
+        return true;
+    }
+    enum plan_action action = decide(context, &call);
+    /* an empty reply makes the client's node send the command to the range that has the key's lease */
+    if (action == PLAN_FORWARD) execution->ticket = call_read_ticket(&call, NODE_PENDING);
+    if (action != PLAN_RUN) return action != PLAN_WAIT;
+    if (command_has(call.command, COMMAND_WRITE)) {
+        if (!call_transact(&call, &execution->ticket)) return false;
+    } else {
+        call_run_limited(&call);
+        if (call.retry) return false;
+        execution->ticket = call_read_ticket(&call, call.view);
+    }
+    release_lease(context);
+    return true;
+}
+
+static bool execute_command(struct context *context)
+{
+    context->client.dialect = codec_get_u8(&context->reader);
+    uint16_t bucket = codec_get_u16(&context->reader);
+    (void)forward_get_arguments(&context->reader, &context->arguments);
+    return run_command(context, bucket);
+}
+
+/* A command such as BLPOP. If it finds nothing, the RPC is parked, and is evaluated again when a key is written. */
+static bool execute_wait(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    struct block_head head = block_get_head(&context->reader);
+    if (!forward_get_arguments(&context->reader, &context->arguments) || !execution->may_stay)
+        context->reader.failed = true;
+    struct call_wait wait = {.argv = context->arguments.argv,
+        .has_waited = head.arrival != 0,
+        .is_over = execution->over};
+    context->wait = &wait;
+    context->client.author = head.author;
+    context->client.dialect = head.dialect;
+    bool done = run_command(context, head.bucket);
+    if (done && wait.waits && buffer_view(execution->reply).size == 0)
+        block_stay(context->host, execution, head, context->arguments.argc, &wait);
+    context->wait = NULL;
+    buffer_deinit(&wait.pins);
+    return done;
+}
+
+/* Runs a versioned command that has come in its first form, and answers in that. */
+static bool execute_v1(struct context *context)
+{
+    struct buffer *reply = context->execution->reply, written = {0};
+    struct versioned_request request;
+    struct versioned_arguments arguments;
+    uint16_t bucket = versioned_v1_get_request(&context->reader, &request);
+    versioned_put_request(&request, &arguments);
+    ASSERT(context->arguments.argv == NULL);
+    context->arguments = (struct forward_arguments){.argv = arguments.argv, .argc = arguments.argc};
+    context->execution->reply = &written;
+    context->client.dialect = RESP_VERSIONED;
+    bool done = run_command(context, bucket);
+    context->execution->reply = reply;
+    context->arguments.argv = NULL;
+    struct versioned_answer answer = versioned_get_answer(buffer_view(&written));
+    if (node_level(context->host->node) < LEVEL_GROWTH) answer.size = 0;
+    if (answer.type != 0) /* this form has only strings */
+        answer = (struct versioned_answer){
+            .error = ANSWER_WRONG_TYPE, .text = bytes_of_text(WRONG_TYPE_TEXT)};
+    if (done) versioned_v1_put_answer(reply, &answer);
+    reply->failed = reply->failed || written.failed;
+    buffer_deinit(&written);
+    return done;
+}
+
+/* ---- a transaction ---- */
+
+static struct plan check_bucket(const struct context *context, uint16_t bucket)
+{
+    return dispatch_check_bucket(context->host->node, context->execution, bucket, false);
+}
+
+static bool execute_watch(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    struct op_host *host = context->host;
+    const struct forward_arguments *arguments = &context->arguments;
+    uint16_t bucket = codec_get_u16(&context->reader);
+    if (!forward_get_arguments(&context->reader, &context->arguments))
+        return execution_malformed(execution);
+    struct plan plan = check_bucket(context, bucket);
+    if (plan.action == PLAN_WAIT) return false;
+    if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    for (uint32_t i = 0; i < arguments->argc; i++) {
+        struct bytes key = arguments->argv[i];
+        uint64_t version = 0, token = 0;
+        if (key.size <= KEY_SIZE_MAX) {
+            version = watch_version(host->node, bucket, key);
+            if (version == 0) token = watch_absent(host, bucket, key);
+        }
+        codec_put_u64(execution->reply, version);
+        codec_put_u64(execution->reply, token);
+    }
+    execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
+    return true;
+}
+
+enum watched { WATCHED_SAME, WATCHED_CHANGED, WATCHED_UNKNOWN_YET };
+
+static enum watched check_watched(struct context *context)
+{
+    struct codec_reader *reader = &context->reader;
+    bool same = true;
+    uint32_t count = codec_get_u32(reader);
+    for (uint32_t i = 0; i < count; i++) {
+        uint16_t bucket = codec_get_u16(reader);
+        uint64_t version = codec_get_u64(reader);
+        uint64_t token = codec_get_u64(reader);
+        struct bytes key = codec_get_text(reader);
+        if (key.size > KEY_SIZE_MAX) reader->failed = true;
+        if (reader->failed) break;
+        enum plan_action action = check_bucket(context, bucket).action;
+        if (action == PLAN_WAIT) return WATCHED_UNKNOWN_YET;
+        if (action == PLAN_REFUSE || watch_version(context->host->node, bucket, key) != version ||
+            (version == 0 && !watch_untouched(context->host, token, bucket, key)))
+            same = false;
+    }
+    return same || reader->failed ? WATCHED_SAME : WATCHED_CHANGED;
+}
+
+/* Reads the commands into the stand-in's MULTI queue. A refused command gets its error as its reply, unless the client
+ * is to try the whole transaction again. */
+static struct plan queue_commands(struct context *context)
+{
+    struct buffer *reply = context->execution->reply;
+    context->client.in_multi = true;
+    for (uint32_t left = codec_get_u32(&context->reader); left > 0; left--) {
+        uint16_t bucket = codec_get_u16(&context->reader);
+        if (!forward_get_arguments(&context->reader, &context->arguments)) break;
+        struct call call = call_of(context, bucket);
+        call.in_exec = true;
+        enum plan_action action = decide(context, &call);
+        if (action == PLAN_WAIT) return plan_of(PLAN_WAIT);
+        if (call.answer.error == ANSWER_AGAIN) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+        bool queued = action == PLAN_QUEUE
+            ? transaction_queue(&call)
+            : transaction_queue_refusal(&context->client, buffer_view(reply));
+        if (!queued || reply->failed) return plan_refuse(ANSWER_FAILED, "out of memory");
+        answer_back(&call.answer, 0);
+    }
+    return context->reader.failed ? plan_refuse(ANSWER_WRONG, MALFORMED_TEXT) : plan_of(PLAN_PASS);
+}
+
+static struct plan run_transaction(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    PLAN_TRY(queue_commands(context));
+    struct call exec = call_of(context, 0);
+    exec.command = command_find(bytes_of_text("exec"));
+    struct plan plan = dispatch(&exec, &context->origin);
+    if (plan.action != PLAN_RUN) return plan;
+    bool writes = transaction_has(&context->client, COMMAND_WRITE);
+    struct queued_command *queue = transaction_take_queue(&context->client);
+    node_txn_begin(exec.node);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    plan = transaction_run(&exec, queue, 0);
+    transaction_free_queue(queue);
+    if (plan.action == PLAN_RUN && writes) {
+        node_remember(exec.node, execution);
+        execution->ticket = node_txn_commit(exec.node);
+    } else {
+        node_txn_abort(exec.node);
+    }
+    if (plan.action != PLAN_RUN && exec_hooks.quota_is_awaited(execution))
+        return plan_of(PLAN_WAIT);
+    if (execution->ticket == 0) execution->ticket = call_read_ticket(&exec, NODE_PENDING);
+    release_lease(context);
+    return plan;
+}
+
+static bool execute_exec(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    context->client.dialect = codec_get_u8(&context->reader);
+    enum watched watched = check_watched(context);
+    if (watched == WATCHED_UNKNOWN_YET) return false;
+    if (watched == WATCHED_CHANGED) {
+        codec_put_u8(execution->reply, FORWARD_CHANGED);
+        execution->ticket = node_read_ticket(context->host->node, execution->range, NODE_PENDING);
+        return true;
+    }
+    struct plan plan = run_transaction(context);
+    transaction_discard(&context->client);
+    if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
+    return plan.action == PLAN_RUN;
+}
+
+/* ---- a batch of one client's pipelined commands ---- */
+
+/* A batch may keep the loop for so long: what comes behind is not run. */
+#define BATCH_NS UINT64_C(2000000)
+
+struct batch {
+    bool writes;
+    bool disk_full; /* only commands that remove may write */
+    enum node_view view;
+    uint32_t most; /* bytes of replies */
+    uint32_t count; /* of commands */
+    uint32_t answered; /* in transactions that are committed */
+    bool wakes; /* the last command has written a key that a blocked client waits for */
+};
+
+/* What became of a command of a batch. */
+enum batched {
+    BATCHED_DONE,
+    BATCHED_LEFT, /* not run, or it has only read: its reply is taken back */
+    BATCHED_SPOILS, /* what it wrote must go, and the transaction with it */
+};
+
+/* Checks for room for the batch's transaction or, on a full disk, for one that only removes. */
+static enum err admit(struct context *context, struct batch *batch)
+{
+    struct node *node = context->host->node;
+    size_t size = context->execution->body.size;
+    enum err err = node_admit(node, size);
+    batch->disk_full = err == ERR_FULL;
+    return batch->disk_full ? node_admit_removal(node, size) : err;
+}
+
+static enum batched run_batched(struct context *context, struct batch *batch)
+{
+    struct buffer *reply = context->execution->reply;
+    uint16_t bucket = codec_get_u16(&context->reader);
+    if (!forward_get_arguments(&context->reader, &context->arguments)) return BATCHED_LEFT;
+    size_t before = buffer_view(reply).size, frame = forward_begin_frame(reply);
+    struct call call = call_of(context, bucket);
+    call.view = batch->view;
+    call.in_exec = true;
+    enum plan_action action = decide(context, &call);
+    bool writes = action == PLAN_RUN && command_has(call.command, COMMAND_WRITE);
+    bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
+    if (writes && !batch->writes) context->reader.failed = true; /* no transaction is open */
+    bool runs = action == PLAN_RUN && !context->reader.failed && !(stores && batch->disk_full);
+    if (runs && writes) call_run(&call);
+    if (runs && !writes) call_run_limited(&call);
+    batch->wakes = runs && writes && node_txn_wakes(call.node, call.effects_before);
+    bool fits = buffer_view(reply).size <= batch->most && !call_too_long(&call, frame);
+    if (action == PLAN_REFUSE || (runs && !call.abort && fits)) {
+        forward_end_frame(reply, frame);
+        return BATCHED_DONE;
+    }
+    reply->size = reply->head + before;
+    return runs && writes ? BATCHED_SPOILS : BATCHED_LEFT;
+}
+
+/* Runs the next commands until one is not done or wakes a blocked client, or the time is over. Returns how many
+ * commands of the batch then have a reply. */
+static uint32_t run_some(struct context *context, struct batch *batch, enum batched *last_out)
+{
+    uint32_t answered = batch->answered;
+    *last_out = BATCHED_DONE;
+    batch->wakes = false;
+    while (answered < batch->count && *last_out == BATCHED_DONE && !batch->wakes &&
+        context->client.ran_ns <= BATCH_NS)
+        answered += (*last_out = run_batched(context, batch)) == BATCHED_DONE;
+    return answered;
+}
+
+static void set_answered(struct buffer *reply, struct batch *batch, uint32_t answered)
+{
+    batch->answered = answered;
+    if (!reply->failed) store_u32(reply->at + reply->head + 1, answered);
+}
+
+/* Runs the next commands in one transaction. If one of them spoils it, those before it run again without it. */
+static void write_batch(struct context *context, struct batch *batch)
+{
+    struct node_execution *execution = context->execution;
+    struct node *node = context->host->node;
+    const struct codec_reader start = context->reader;
+    const size_t reply_size = buffer_view(execution->reply).size;
+    const uint64_t ran_ns = context->client.ran_ns;
+    ASSERT(batch->view == NODE_PENDING);
+    while (batch->answered < batch->count) {
+        enum batched last;
+        node_txn_begin(node);
+        uint32_t answered = run_some(context, batch, &last);
+        /* without a reply the sender cannot see what was run, and would send it again */
+        if (execution->reply->failed || context->reader.failed) answered = batch->answered;
+        if (last != BATCHED_SPOILS && answered > batch->answered) {
+            set_answered(execution->reply, batch, answered);
+            node_remember(node, execution);
+            execution->ticket = node_txn_commit(node);
+            return;
+        }
+        node_txn_abort(node);
+        batch->count = answered;
+        if (context->reader.failed) return;
+        context->reader = start;
+        context->client.ran_ns = ran_ns;
+        execution->reply->size = execution->reply->head + reply_size;
+    }
+}
+
+/* Blocked clients are served right behind the command that writes their key, as on a single node, so a transaction
+ * ends there. Each has a receipt with the replies so far: if the leader is lost, the rest is sent again. */
+static void write_batches(struct context *context, struct batch *batch)
+{
+    enum { RECEIPT_BYTES_MAX = 256 << 10 };
+    size_t receipt_bytes = 0;
+    do {
+        write_batch(context, batch);
+        receipt_bytes += buffer_view(context->execution->reply).size;
+    } while (batch->wakes && batch->answered < batch->count && receipt_bytes < RECEIPT_BYTES_MAX &&
+        node_serve_stays_within(context->host->node, context->execution) &&
+        admit(context, batch) == OK);
+}
+
+static bool execute_batch(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    struct node *node = context->host->node;
+    struct buffer *reply = execution->reply;
+    context->client.dialect = codec_get_u8(&context->reader);
+    uint8_t flags = codec_get_u8(&context->reader);
+    struct batch batch = {.writes = (flags & FORWARD_BATCH_WRITES) != 0};
+    batch.view = flags == 0 ? NODE_COMMITTED : NODE_PENDING;
+    batch.most = codec_get_u32(&context->reader);
+    batch.count = codec_get_u32(&context->reader);
+    if (batch.writes) {
+        enum err err = admit(context, &batch);
+        if (err == ERR_AGAIN) return false;
+        if (err != OK) batch.count = 0; /* by itself each finds out what is wrong */
+    }
+    enum { USUAL_REPLY = 32, USUAL_COUNT = 64 };
+    (void)buffer_reserve(
+        reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u32(reply, 0);
+    if (batch.writes) {
+        write_batches(context, &batch);
+    } else {
+        enum batched last;
+        set_answered(reply, &batch, run_some(context, &batch, &last));
+    }
+    ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
+    if (context->reader.failed) {
+        (void)execution_malformed(context->execution);
+        return true;
+    }
+    if (batch.answered == 0 && exec_hooks.quota_is_awaited(execution)) return false;
+    if (execution->ticket == 0)
+        execution->ticket = node_read_ticket(node, execution->range, batch.view);
+    return true;
+}
+
+bool op_execute(struct op_host *host, struct node_execution *execution)
+{
+    struct context context = {.host = host,
+        .execution = execution,
+        .reader = {.rest = execution->body},
+        .client = {.host = host, .address = "another node", .name = ""},
+        .origin = {.kind = FROM_PEER, .bytes = execution->body.size}};
+    execution->ticket = 0;
+    enum forward_kind kind = forward_get_head(&context.reader);
+    char address[CLIENT_PLACE_MAX];
+    if (kind == FORWARD_AS_USER) {
+        enum err err = exec_hooks.get_user(&context.reader, &context.client, address);
+        if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
+        kind = forward_get_head(&context.reader);
+    }
+    if (kind == FORWARD_SIGNED) {
+        context.client.author = codec_get_u64(&context.reader);
+        kind = forward_get_head(&context.reader);
+    }
+    bool done = true;
+    switch (kind) {
+    case FORWARD_COMMAND:
+    case FORWARD_NEW_KEY:
+        context.origin.only_new = kind == FORWARD_NEW_KEY;
+        done = execute_command(&context);
+        break;
+    case FORWARD_WAIT:
+        done = execute_wait(&context);
+        break;
+    case FORWARD_EXEC:
+        done = execute_exec(&context);
+        break;
+    case FORWARD_WATCH:
+        done = execute_watch(&context);
+        break;
+    case FORWARD_BATCH:
+        done = execute_batch(&context);
+        break;
+    case FORWARD_KEY:
+        done = execute_v1(&context);
+        break;
+    case FORWARD_COUNT:
+    case FORWARD_KEYS:
+    case FORWARD_RANDOM:
+    case FORWARD_CLEAR:
+    case FORWARD_PAGE:
+    case FORWARD_BUCKET:
+        done = op_execute_range(host, kind, &context.reader, execution);
+        break;
+    default:
+        if (module_find_request(kind) != NULL) {
+            done = module_find_request(kind)(host, &context.reader, execution);
+        } else {
+            refuse_kind(&context);
+        }
+    }
+    forward_arguments_deinit(&context.arguments);
+    if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
+    host_end_transaction(host);
+    if (!done) execution->reply->size = execution->reply->head;
+    return done;
+}

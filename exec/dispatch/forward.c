@@ -1,0 +1,438 @@
+#include "exec/dispatch/forward.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/mode.h"
+#include "exec/call/slices.h"
+#include "exec/call/watch.h"
+#include "exec/dispatch/transaction.h"
+#include "exec/wire/versioned_v1.h"
+
+/* A command or transaction that another node runs for a blocked client. */
+struct forwarded {
+    struct waiter waiter;
+    struct rpc rpc;
+    enum forward_kind kind;
+    size_t kind_at; /* in the body: a signature may be before it */
+    bool writes;
+    uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
+    uint32_t generation; /* of the numbers of buckets in the body */
+    uint64_t epoch; /* that was given for the client */
+    uint32_t
+        watched; /* WATCH: so many at the front of the client's list wait for their versions, */
+    uint32_t watched_before; /* and so many behind them have theirs, from earlier slices of: */
+    struct slices keys;
+    uint16_t range;
+    struct buffer body;
+};
+
+void forward_take_answer(struct answer *answer, struct bytes written)
+{
+    if (answer->format->begins(written)) {
+        answer_again(answer, written);
+    } else {
+        answer_error(answer, ANSWER_WRONG,
+            "the node that leads this key gave no answer that can be understood");
+    }
+}
+
+size_t forward_begin_frame(struct buffer *reply)
+{
+    codec_put_u32(reply, 0);
+    return buffer_view(reply).size;
+}
+
+void forward_end_frame(struct buffer *reply, size_t frame)
+{
+    uint32_t size = (uint32_t)(buffer_view(reply).size - frame);
+    if (!reply->failed) store_u32(reply->at + reply->head + frame - sizeof size, size);
+}
+
+static void answer_failure(struct answer *answer, struct codec_reader *reader)
+{
+    struct answer_failure failure;
+    (void)forward_get_failure(reader, &failure);
+    answer_error(answer, failure.error, "%s", failure.text);
+}
+
+/* The command has failed with this error. */
+static void forget(struct forwarded *forwarded, enum answer_error error)
+{
+    struct op_client *client = forwarded->waiter.client;
+    transaction_note_refusal(client, client->last_command, error);
+    if (forwarded->kind == FORWARD_WATCH)
+        watch_forget(client, forwarded->watched_before + forwarded->watched);
+}
+
+static bool has_keys(const struct queued_command *queued)
+{
+    return command_has(
+        queued->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE | COMMAND_CATALOG);
+}
+
+/* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
+static void merge_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
+{
+    ASSERT(client->in_multi && !client->spoiled);
+    answer_array(answer, client->queue_count);
+    struct queued_command *queue = transaction_take_queue(client);
+    for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
+        if (has_keys(queued)) {
+            forward_take_answer(answer, client_unwrap(client, codec_get_text(reader)));
+        } else {
+            struct call call = client_call(client, queued->command, queued->argc, queued->argv);
+            call.in_exec = true;
+            call_run(&call);
+        }
+    }
+    transaction_free_queue(queue);
+    client->read_nothing = false; /* that is not said of a transaction */
+}
+
+static void take_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
+{
+    uint8_t result = codec_get_u8(reader);
+    if (result == FORWARD_DONE) {
+        merge_exec(client, answer, reader);
+        return;
+    }
+    transaction_discard(client);
+    if (result == FORWARD_CHANGED) {
+        answer_null_array(answer);
+    } else {
+        answer_failure(answer, reader);
+    }
+}
+
+static void take_versions(struct forwarded *forwarded, struct codec_reader *reader)
+{
+    struct watched_key *key = forwarded->waiter.client->watched;
+    for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next) {
+        ASSERT(key != NULL);
+        key->version = codec_get_u64(reader);
+        key->token = codec_get_u64(reader);
+    }
+}
+
+static void take_watch(
+    struct forwarded *forwarded, struct answer *answer, struct codec_reader *reader)
+{
+    if (codec_get_u8(reader) != FORWARD_DONE) {
+        answer_failure(answer, reader);
+        forget(forwarded, answer->error);
+        return;
+    }
+    take_versions(forwarded, reader);
+    answer_status(answer, "OK");
+}
+
+static void on_reply(struct forwarded *forwarded, struct answer *answer, struct bytes reply)
+{
+    struct codec_reader reader = {.rest = reply};
+    struct bytes text;
+    switch (forwarded->kind) {
+    case FORWARD_COMMAND:
+    case FORWARD_NEW_KEY:
+        if (forwarded->epoch != 0 && answer_error_in(answer->format, reply, &text) == ANSWER_FENCED)
+            modes_note_fenced(forwarded->waiter.client, forwarded->epoch);
+        forward_take_answer(answer, client_unwrap(forwarded->waiter.client, reply));
+        break;
+    case FORWARD_KEY: {
+        struct versioned_answer value = versioned_v1_get_answer(reply);
+        versioned_put_answer(answer, &value);
+        break;
+    }
+    case FORWARD_EXEC:
+        take_exec(forwarded->waiter.client, answer, &reader);
+        break;
+    case FORWARD_WATCH:
+        take_watch(forwarded, answer, &reader);
+        break;
+    default:
+        UNREACHABLE();
+    }
+}
+
+static void on_done(void *ctx, struct rpc_reply *result);
+
+/* Sends the body to the leader of a range. */
+static enum err send(struct forwarded *forwarded, uint16_t range)
+{
+    struct buffer *body = &forwarded->body, copy = {0};
+    const struct node *node = forwarded->waiter.host->node;
+    struct rpc_options options = {.range = range,
+        .retry = forwarded->kind == FORWARD_KEY ? RPC_NO_RETRY : RPC_DEDUPLICATED,
+        .done = on_done,
+        .generations_old = node_bucket_generation(node) - forwarded->generation};
+    ASSERT(range != 0);
+    if (!forwarded->writes) options.retry = RPC_IDEMPOTENT;
+    /* the body of a new key may have to be sent again */
+    if (forwarded->kind == FORWARD_NEW_KEY && !body->failed) {
+        (void)!buffer_append(&copy, body->at, body->size); /* copy.failed */
+        body = &copy;
+    }
+    return waiter_rpc(&forwarded->waiter, &forwarded->rpc, options, body);
+}
+
+/* The key is not new: the command goes to this node's own vertex. False: no memory. */
+static bool send_to_vertex(struct forwarded *forwarded)
+{
+    struct buffer *body = &forwarded->body;
+    ASSERT(body->at[forwarded->kind_at] == FORWARD_NEW_KEY);
+    body->at[forwarded->kind_at] = FORWARD_COMMAND;
+    forwarded->kind = FORWARD_COMMAND;
+    return send(forwarded, forwarded->vertex) == OK;
+}
+
+/* Enters keys in the client's list, and asks for those that were not there. */
+static void put_watched(struct forwarded *forwarded, uint32_t count, const struct bytes *keys)
+{
+    struct op_client *client = forwarded->waiter.client;
+    struct buffer *body = &forwarded->body;
+    bool failed = body->failed;
+    for (uint32_t i = 0; i < count && !failed; i++) {
+        if (watch_remote(client, keys[i], &failed) != NULL) forwarded->watched++;
+    }
+    codec_put_u16(body, client->bucket);
+    if (forwarded->watched == 0) {
+        /* a request names a key, and that of a slice lets others go first; its answer is not used */
+        forward_put_arguments(body, 1, keys);
+    } else {
+        codec_put_u32(body, forwarded->watched);
+    }
+    /* newest first, as in the client's list */
+    const struct watched_key *key = client->watched;
+    for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next)
+        codec_put_text(body, buffer_view(&key->key));
+    if (failed) body->failed = true;
+}
+
+static void put_next_watched(struct forwarded *forwarded)
+{
+    const struct bytes *keys;
+    uint32_t count = slices_next(&forwarded->keys, &keys);
+    put_watched(forwarded, count, keys);
+}
+
+/* A WATCH of many keys is a request for each slice, one after the other. False: this reply is its last. */
+static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
+{
+    struct codec_reader reader = {.rest = reply};
+    if (slices_done(&forwarded->keys) || codec_get_u8(&reader) != FORWARD_DONE) return false;
+    take_versions(forwarded, &reader);
+    forwarded->watched_before += forwarded->watched;
+    forwarded->watched = 0;
+    forward_put_signed(&forwarded->body, forwarded->waiter.client->author, FORWARD_WATCH);
+    put_next_watched(forwarded);
+    enum err err = send(forwarded, forwarded->range);
+    if (err == OK) return true;
+    const char *text;
+    enum answer_error error = rpc_start_error(err, &text);
+    struct answer_failure failure = answer_failure_of(error, text);
+    forget(forwarded, error);
+    waiter_fail(&forwarded->waiter, &failure);
+    return true;
+}
+
+static void on_done(void *ctx, struct rpc_reply *result)
+{
+    struct forwarded *forwarded = ctx;
+    bool replied = result->outcome == NODE_REPLIED;
+    struct bytes reply = result->reader.rest;
+    ASSERT(forwarded->waiter.client->blocked);
+    if (forwarded->writes) op_client_writes(forwarded->waiter.client);
+    bool known = forwarded->kind == FORWARD_NEW_KEY && replied && reply.size == 0;
+    if (known && send_to_vertex(forwarded)) return;
+    if (forwarded->kind == FORWARD_WATCH && replied && watch_goes_on(forwarded, reply)) return;
+    struct answer answer = waiter_call(&forwarded->waiter).answer;
+    if (replied) {
+        on_reply(forwarded, &answer, reply);
+    } else {
+        const struct answer_failure *failure = rpc_failure(result);
+        forget(forwarded, failure->error);
+        answer_error(&answer, failure->error, "%s", failure->text);
+    }
+    waiter_finish(&forwarded->waiter);
+}
+
+static void forwarded_end(struct waiter *waiter)
+{
+    struct forwarded *forwarded = (struct forwarded *)waiter;
+    buffer_deinit(&forwarded->body);
+    slices_deinit(&forwarded->keys);
+}
+
+static size_t forwarded_bytes(const struct waiter *waiter)
+{
+    const struct forwarded *forwarded = (const struct forwarded *)waiter;
+    return sizeof *forwarded + forwarded->body.capacity + forwarded->rpc.request.body.capacity +
+        forwarded->keys.bytes;
+}
+
+/* Answers a command that is not sent after all: with an error, or (ANSWER_SOUND) a status. */
+static void answer_here(struct call *call, enum answer_error error, const char *text)
+{
+    size_t before = answer_size(&call->answer);
+    if (error == ANSWER_SOUND) {
+        answer_status(&call->answer, text);
+    } else {
+        answer_error(&call->answer, error, "%s", text);
+    }
+    call->client->door->answered(call->client, before, 0);
+}
+
+/* It matters where it runs whose the command is, or one of the transaction that it runs. */
+static bool needs_user(const struct call *call)
+{
+    QUEUE_EACH (call->client, queued) {
+        if (exec_hooks.needs_user(queued->command)) return true;
+    }
+    return exec_hooks.needs_user(call->command);
+}
+
+/* Returns the client's request, with the head in its body. NULL: no memory, the error is answered. */
+static struct forwarded *begin(struct call *call, enum forward_kind kind)
+{
+    static const struct waiter_kind waits = {.end = forwarded_end, .bytes = forwarded_bytes};
+    ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
+    struct forwarded *forwarded = waiter_new(&waits, sizeof *forwarded, call->host, call->client);
+    if (forwarded == NULL) {
+        transaction_note_refusal(call->client, call->command, ANSWER_FAILED);
+        answer_here(call, ANSWER_FAILED, "out of memory");
+        return NULL;
+    }
+    forwarded->kind = kind;
+    forwarded->epoch = call->epoch;
+    forwarded->generation = node_bucket_generation(call->node);
+    if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
+    forward_put_signed(&forwarded->body, call->client->author, kind);
+    forwarded->kind_at = forwarded->body.size - 1;
+    return forwarded;
+}
+
+static void start(struct call *call, struct forwarded *forwarded)
+{
+    enum err err = send(forwarded, call->range);
+    call->client->blocked = err == OK;
+    if (err == OK) return;
+    const char *text;
+    enum answer_error error = rpc_start_error(err, &text);
+    forget(forwarded, error);
+    waiter_end(&forwarded->waiter);
+    answer_here(call, error, text);
+}
+
+static void forward_watch(struct call *call)
+{
+    ASSERT(!call->client->in_multi && call->epoch == 0);
+    struct forwarded *forwarded = begin(call, FORWARD_WATCH);
+    if (forwarded == NULL) return;
+    forwarded->range = call->range;
+    if (!slices_wanted(call)) {
+        put_watched(forwarded, call->argc - 1, call->argv + 1);
+    } else if (slices_init(&forwarded->keys, call)) {
+        put_next_watched(forwarded);
+    } else {
+        forwarded->body.failed = true;
+    }
+    /* all were watched before */
+    if (forwarded->watched == 0 && slices_done(&forwarded->keys) && !forwarded->body.failed) {
+        waiter_end(&forwarded->waiter);
+        answer_here(call, ANSWER_SOUND, "OK");
+        return;
+    }
+    start(call, forwarded);
+}
+
+/* With the epoch that the client has, unless it says one itself. */
+static void put_command(struct buffer *body, uint64_t epoch, const struct command *command,
+    uint32_t argc, const struct bytes *argv)
+{
+    if (epoch == 0 || command_has(command, COMMAND_WRAPS)) {
+        forward_put_arguments(body, argc, argv);
+        return;
+    }
+    char text[24];
+    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)epoch);
+    codec_put_u32(body, argc + 2);
+    codec_put_text(body, bytes_of_text("FENCE"));
+    codec_put_text(body, bytes_of(text, (size_t)size));
+    for (uint32_t i = 0; i < argc; i++)
+        codec_put_text(body, argv[i]);
+}
+
+/* Sends a versioned command in the form that nodes of before its row know. */
+static void forward_v1(struct call *call)
+{
+    struct versioned_request request;
+    bool sound = versioned_get_request(call->argc, call->argv, &request);
+    ASSERT(sound && request.new_bucket.size == 0);
+    struct forwarded *forwarded = begin(call, FORWARD_KEY);
+    if (forwarded == NULL) return;
+    forwarded->writes = request.method != VERSIONED_GET;
+    versioned_v1_put_request(&forwarded->body, call->bucket, &request);
+    start(call, forwarded);
+}
+
+static void forward_command(struct call *call, uint16_t home)
+{
+    ASSERT(!call->client->in_multi && command_is_of_keys(call->command));
+    if (client_is_versioned(call->client) && node_level(call->node) < LEVEL_VERSIONED) {
+        forward_v1(call);
+        return;
+    }
+    uint16_t vertex = call->range;
+    if (home != 0) call->range = home;
+    struct forwarded *forwarded = begin(call, home != 0 ? FORWARD_NEW_KEY : FORWARD_COMMAND);
+    if (forwarded == NULL) return;
+    forwarded->vertex = vertex;
+    forwarded->writes = command_has(call_fenced(call), COMMAND_WRITE);
+    codec_put_u8(&forwarded->body, (uint8_t)call->client->dialect);
+    codec_put_u16(&forwarded->body, call->bucket);
+    put_command(&forwarded->body, call->epoch, call->command, call->argc, call->argv);
+    start(call, forwarded);
+}
+
+static void forward_exec(struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT(client->in_multi && !client->spoiled);
+    struct forwarded *forwarded = begin(call, FORWARD_EXEC);
+    if (forwarded == NULL) return;
+    struct buffer *body = &forwarded->body;
+    forwarded->writes = transaction_has(client, COMMAND_WRITE);
+    codec_put_u8(body, (uint8_t)client->dialect);
+    uint32_t count = 0;
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next)
+        count++;
+    codec_put_u32(body, count);
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        codec_put_u16(body, key->bucket);
+        codec_put_u64(body, key->version);
+        codec_put_u64(body, key->token);
+        codec_put_text(body, buffer_view(&key->key));
+    }
+    count = 0;
+    QUEUE_EACH (client, queued)
+        count += has_keys(queued);
+    codec_put_u32(body, count);
+    QUEUE_EACH (client, queued) {
+        if (!has_keys(queued)) continue;
+        codec_put_u16(body, queued->bucket);
+        put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
+    }
+    start(call, forwarded);
+}
+
+void forward_start(struct call *call, uint16_t home)
+{
+    if (command_has(call->command, COMMAND_EXEC)) {
+        forward_exec(call);
+    } else if (command_is_watch(call->command)) {
+        forward_watch(call);
+    } else {
+        forward_command(call, home);
+    }
+}

@@ -1,0 +1,24 @@
+#ifndef EXEC_DISPATCH_FORWARD_H
+#define EXEC_DISPATCH_FORWARD_H
+
+#include "exec/call/call.h"
+#include "exec/call/rpc.h"
+#include "exec/wire/wire.h"
+
+/* Transactions whose range another node leads, and what answers from other nodes have in common.
+ *
+ * Asking: the client is blocked, the request goes to whoever leads the range (node_request_start()), and its answer is
+ * given when it comes. The node sends it again if need be; who asks is told if the outcome is not known even so. */
+
+/* Carries out PLAN_FORWARD for EXEC, WATCH or a single command: blocks the client, sends the RPC to the leader of
+ * call->range, and replies later. `home` is plan.home. */
+void forward_start(struct call *call, uint16_t home);
+
+/* In the reply to an EXEC or a batch, each command's reply follows its size. Begins one, and returns its offset. */
+size_t forward_begin_frame(struct buffer *reply);
+void forward_end_frame(struct buffer *reply, size_t frame);
+
+/* Gives an answer as another node has written it, or an error if it cannot be one. */
+void forward_take_answer(struct answer *answer, struct bytes written);
+
+#endif

@@ -1,0 +1,312 @@
+#include "exec/dispatch/key_counts.h"
+
+#include <stdlib.h>
+
+#include "base/units.h"
+#include "exec/call/module.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/scatter.h"
+
+/* The store counts the keys of each bucket, but not those that expire: that would add to each write. They are found by
+ * a scan of the range, when INFO asks and the range has changed since the last scan. Scans have a budget of keys per
+ * second. Within it the number is exact; beyond it, the share of expiring keys in the last scan gives an estimate. */
+
+enum {
+    KEYS_PER_SECOND = 1 << 17, /* of all ranges together: about 1 % of a CPU */
+    BURST_SECONDS = 4,
+    BYTES_PER_KEY = 1024, /* of values, which cost as much of the budget as a key */
+    SLICE_KEYS = 256,
+    HURRIED_NS = 2000000,
+};
+#define ASK_FOR_NS (SECOND / 4)
+
+struct scan {
+    uint64_t state; /* state_of() the range when the scan began */
+    struct {
+        uint64_t seen, persistent;
+    } of[NODE_BUCKETS_NUMBERED];
+};
+
+struct range_counts {
+    struct scan last, running;
+    bool scanning;
+    uint16_t bucket; /* of the running scan */
+    bool resumes; /* behind `after` */
+    struct buffer after;
+    uint64_t spent_until_ns; /* the budget is used up to this time */
+    struct key_counts remote; /* as the range's leader last replied */
+    uint64_t remote_ns;
+};
+
+/* NULL: no memory. */
+static struct range_counts *range_of(struct op_host *host, uint16_t range)
+{
+    if (host->key_counts == NULL)
+        host->key_counts = calloc(node_ranges(host->node) + 1, sizeof *host->key_counts);
+    return host->key_counts == NULL ? NULL : &host->key_counts[range];
+}
+
+static void key_counts_close(struct op_host *host)
+{
+    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node); range++)
+        buffer_deinit(&host->key_counts[range].after);
+    free(host->key_counts);
+    host->key_counts = NULL;
+}
+
+/* ---- this node's replicas ---- */
+
+struct slice {
+    struct range_counts *counts;
+    uint64_t cost; /* in keys */
+};
+
+static bool visit(void *ctx, struct bytes key, const struct value *value)
+{
+    struct slice *slice = ctx;
+    struct range_counts *counts = slice->counts;
+    (void)key;
+    counts->running.of[counts->bucket].seen++;
+    counts->running.of[counts->bucket].persistent += value->expires_ms == 0;
+    slice->cost += 1 + value->bytes.size / BYTES_PER_KEY;
+    return slice->cost < SLICE_KEYS;
+}
+
+/* Returns the cost. What cannot be read is left out. */
+static uint64_t scan_slice(struct node *node, uint16_t range, struct range_counts *counts)
+{
+    struct slice slice = {.counts = counts};
+    struct node_position position = node_position_behind(range, buffer_view(&counts->after));
+    bool done = node_count(node, NODE_COMMITTED, range, counts->bucket) == 0;
+    if (!counts->resumes) position.range = 0;
+    if (!done) {
+        enum err err = node_walk(
+            node, NODE_COMMITTED, counts->bucket, &position, SLICE_KEYS, &done, visit, &slice);
+        done = done || (err != OK && err != ERR_CORRUPT);
+    }
+    buffer_reset(&counts->after, 0);
+    counts->resumes = !done && buffer_append(&counts->after, position.key, position.key_size) == OK;
+    if (counts->resumes) return slice.cost > SLICE_KEYS ? slice.cost : SLICE_KEYS;
+    if (++counts->bucket == NODE_BUCKETS_NUMBERED) {
+        counts->last = counts->running;
+        counts->scanning = false;
+    }
+    return slice.cost;
+}
+
+/* Changes with the range's data; never 0. */
+static uint64_t state_of(const struct node *node, uint16_t range)
+{
+    struct node_range status;
+    node_range_status(node, range, &status);
+    return status.applied + 1;
+}
+
+/* Scans until the counts are exact or the budget is used up. False: the time is over, which is `until_ns` or, if that
+ * is 0, this turn's share. */
+static bool scan(struct op_host *host, uint16_t range, struct range_counts *counts,
+    uint64_t asked_ns, uint64_t until_ns)
+{
+    uint64_t state = state_of(host->node, range);
+    uint64_t ns_per_key = (uint64_t)SECOND * node_ranges(host->node) / KEYS_PER_SECOND;
+    if (counts->spent_until_ns < asked_ns) counts->spent_until_ns = asked_ns;
+    while (
+        counts->last.state != state && counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND) {
+        if (until_ns != 0 ? op_clock_ns(host) >= until_ns : !op_in_time(host)) return false;
+        if (!counts->scanning) {
+            counts->running = (struct scan){.state = state};
+            counts->bucket = 0;
+            counts->scanning = true;
+        }
+        counts->spent_until_ns += ns_per_key * scan_slice(host->node, range, counts);
+    }
+    return true;
+}
+
+static void add_local(
+    struct node *node, uint16_t range, const struct range_counts *counts, struct key_counts *sum)
+{
+    bool exact = counts->last.state == state_of(node, range);
+    for (uint16_t bucket = 0; bucket < (uint16_t)NODE_BUCKETS_NUMBERED; bucket++) {
+        const struct scan *known =
+            counts->last.of[bucket].seen > 0 || exact ? &counts->last : &counts->running;
+        uint64_t keys = node_count(node, NODE_COMMITTED, range, bucket);
+        uint64_t seen = known->of[bucket].seen, persistent = known->of[bucket].persistent;
+        if (!exact && seen == 0) persistent = keys;
+        if (!exact && seen > 0)
+            persistent = (uint64_t)((double)keys * (double)persistent / (double)seen + 0.5);
+        sum->of[bucket].keys += keys;
+        sum->of[bucket].expiring += keys > persistent ? keys - persistent : 0;
+    }
+}
+
+bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply)
+{
+    struct range_counts *counts = range_of(host, range);
+    struct key_counts sum = {0};
+    if (counts == NULL) return false;
+    bool scanned = scan(host, range, counts, host->turn_ns(host->ctx), 0);
+    add_local(host->node, range, counts, &sum);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, scanned);
+    for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
+        codec_put_u64(reply, sum.of[i].keys);
+        codec_put_u64(reply, sum.of[i].expiring);
+    }
+    return true;
+}
+
+/* ---- one INFO ---- */
+
+/* Stays with its client while the command is run again. */
+struct inquiry {
+    struct waiter waiter;
+    struct scatter scatter;
+    bool of_leaders;
+    uint64_t began_ns;
+    uint32_t scanned; /* the ranges up to this one need no more scanning */
+};
+
+static struct inquiry *inquiry_of(const struct scatter *scatter)
+{
+    return CONTAINER_OF(scatter, struct inquiry, scatter);
+}
+
+static bool is_asked(const struct scatter *scatter, uint16_t range)
+{
+    struct node *node = scatter->host->node;
+    return node_leader_elsewhere(node, range) != 0 &&
+        (inquiry_of(scatter)->of_leaders || !node_has(node, range));
+}
+
+static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+{
+    (void)scatter, (void)slot;
+    forward_put_head(body, FORWARD_COUNT);
+    codec_put_u16(body, ALL_BUCKETS);
+}
+
+static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+{
+    struct range_counts *counts = &scatter->host->key_counts[slot->range];
+    struct key_counts replied;
+    bool scanned = codec_get_u8(reader) != 0;
+    for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
+        replied.of[i].keys = codec_get_u64(reader);
+        replied.of[i].expiring = codec_get_u64(reader);
+    }
+    if (reader->failed) return true;
+    counts->remote = replied;
+    counts->remote_ns = scatter->host->turn_ns(scatter->host->ctx);
+    return scanned;
+}
+
+static void on_end(struct waiter *waiter)
+{
+    scatter_cancel(&((struct inquiry *)waiter)->scatter);
+}
+
+static void on_wake(struct waiter *waiter)
+{
+    on_end(waiter);
+    client_unblock(waiter->client);
+}
+
+static void on_done(struct scatter *scatter, const struct answer_failure *failure)
+{
+    (void)failure;
+    waiter_sleep(&inquiry_of(scatter)->waiter, 0, AWAITS_NOTHING);
+    scatter->host->wake(scatter->host->ctx);
+}
+
+static const struct waiter_kind inquires = {.end = on_end, .wake = on_wake};
+
+/* Returns the inquiry of the call, which blocks the client if it is new and some range is asked. NULL: no memory. */
+static struct inquiry *inquiry_for(struct call *call, bool of_leaders)
+{
+    struct op_host *host = call->host;
+    struct inquiry *inquiry = waiter_find(call->client, &inquires);
+    if (inquiry != NULL && call->client->comes_again) return inquiry;
+    if (inquiry != NULL) waiter_end(&inquiry->waiter); /* its INFO was refused in the end */
+    inquiry = waiter_new(&inquires, sizeof *inquiry, host, call->client);
+    if (inquiry == NULL) return NULL;
+    inquiry->of_leaders = of_leaders;
+    inquiry->began_ns = host->turn_ns(host->ctx);
+    inquiry->scatter = (struct scatter){.host = host,
+        .first = 1,
+        .last = (uint16_t)node_ranges(host->node),
+        .wanted = is_asked,
+        .ask = ask,
+        .take = take,
+        .done = on_done};
+    if (!call->client->adds_up && node_level(host->node) >= LEVEL_ANY_NODE &&
+        scatter_start(&inquiry->scatter) == OK) {
+        call->client->blocked = true;
+        waiter_sleep(&inquiry->waiter, inquiry->began_ns + ASK_FOR_NS, AWAITS_NOTHING);
+    }
+    return inquiry;
+}
+
+enum source { SOURCE_NONE, SOURCE_LOCAL, SOURCE_REMOTE };
+
+static enum source source_of(const struct call *call, uint64_t began_ns, uint16_t range)
+{
+    /* as with DBSIZE, such a client adds up the replies of all nodes */
+    if (call->client->adds_up && node_leader_elsewhere(call->node, range) != 0) return SOURCE_NONE;
+    bool replied = call->host->key_counts[range].remote_ns > began_ns;
+    return replied || !node_has(call->node, range) ? SOURCE_REMOTE : SOURCE_LOCAL;
+}
+
+/* Scans the local ranges behind *scanned. False: this turn's share is used up, which never stops a call in a hurry. */
+static bool scan_local(const struct call *call, uint64_t began_ns, bool hurries, uint32_t *scanned)
+{
+    struct op_host *host = call->host;
+    uint64_t until_ns = hurries ? op_clock_ns(host) + HURRIED_NS : 0;
+    for (; *scanned < node_ranges(host->node); ++*scanned) {
+        uint16_t range = (uint16_t)(*scanned + 1);
+        if (source_of(call, began_ns, range) == SOURCE_LOCAL &&
+            !scan(host, range, &host->key_counts[range], began_ns, until_ns) && !hurries)
+            return false;
+    }
+    return true;
+}
+
+static void add_all(const struct call *call, uint64_t began_ns, struct key_counts *sum)
+{
+    for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
+        const struct range_counts *counts = &call->host->key_counts[range];
+        enum source source = source_of(call, began_ns, (uint16_t)range);
+        if (source == SOURCE_LOCAL) add_local(call->node, (uint16_t)range, counts, sum);
+        for (size_t i = 0; source == SOURCE_REMOTE && i < NODE_BUCKETS_NUMBERED; i++) {
+            sum->of[i].keys += counts->remote.of[i].keys;
+            sum->of[i].expiring += counts->remote.of[i].expiring;
+        }
+    }
+}
+
+bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out)
+{
+    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    bool has_memory = range_of(call->host, 0) != NULL;
+    *counts_out = (struct key_counts){0};
+    /* A transaction or script cannot wait. Its client may be blocked already, or belong to another node. */
+    if (has_memory && call->in_exec) {
+        (void)scan_local(call, now_ns, true, &(uint32_t){0});
+        add_all(call, now_ns, counts_out);
+        return true;
+    }
+    struct inquiry *inquiry = has_memory ? inquiry_for(call, of_leaders) : NULL;
+    if (inquiry == NULL) {
+        call->answer.out->failed = true;
+        return true;
+    }
+    /* other scans may use up the share of every turn */
+    bool hurries = now_ns > inquiry->began_ns + 2 * ASK_FOR_NS;
+    if (call->client->blocked || !scan_local(call, inquiry->began_ns, hurries, &inquiry->scanned))
+        return false;
+    add_all(call, inquiry->began_ns, counts_out);
+    waiter_end(&inquiry->waiter);
+    return true;
+}
+
+struct module key_counts_module = {.close = key_counts_close};

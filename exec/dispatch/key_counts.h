@@ -1,0 +1,22 @@
+#ifndef EXEC_DISPATCH_KEY_COUNTS_H
+#define EXEC_DISPATCH_KEY_COUNTS_H
+
+#include "exec/call/call.h"
+
+/* How many keys each numbered bucket has in the whole cluster, and how many of them expire: for INFO keyspace. */
+
+struct key_counts {
+    struct {
+        uint64_t keys, expiring;
+    } of[NODE_BUCKETS_NUMBERED];
+};
+
+/* Asks the leaders of the ranges that this node has no replica of, or with `of_leaders` those of all ranges. A range
+ * that does not answer soon is counted from this node's replica, or as it last answered. Inside a transaction or script
+ * no range is asked. False: the call is to be run again, and its client may be blocked until then. */
+bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out);
+/* Appends the reply to FORWARD_COUNT of all buckets. False: no memory. */
+bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply);
+extern struct module key_counts_module;
+
+#endif

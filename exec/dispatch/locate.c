@@ -1,0 +1,281 @@
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/dispatch/block.h"
+#include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/redirect.h"
+#include "exec/dispatch/transaction.h"
+
+/* Where a command runs.
+ *
+ * Each key has a range, and each range a leader. A command whose keys are in one range runs at that leader. A few
+ * commands, such as MGET, may have keys in several ranges and are split; the others get CROSSSLOT. A command about all
+ * keys asks all ranges. A node that is alone leads all ranges and has one WAL, so it runs any command as a whole.
+ *
+ * Only a client's command can be sent elsewhere. For a forwarded command and for one of a script the range is given,
+ * and this file only checks that the keys are there. */
+
+static struct plan refuse_spread(void)
+{
+    return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+}
+
+static bool find_range(const struct call *call, uint16_t *range_out)
+{
+    return command_range(
+        call->node, call->bucket, call->command, call->argc, call->argv, range_out);
+}
+
+uint16_t locate_range(const struct call *call)
+{
+    uint16_t range;
+    bool found = command_has(call->command, COMMAND_EXEC)
+        ? transaction_range(call->client, &range).action == PLAN_PASS
+        : find_range(call, &range);
+    return found ? range : 0;
+}
+
+/* ---- a client's command ---- */
+
+/* This node may not have heard yet that the bucket's keys are together in one range. */
+static struct plan confirm_spread(struct call *call, struct plan refusal)
+{
+    return exec_hooks.confirm_spread(call) ? refusal : plan_of(PLAN_WAIT);
+}
+
+static struct plan run_or_forward(const struct call *call)
+{
+    bool here = call->range == 0 || node_serves(call->node, call->range);
+    return plan_of(here ? PLAN_RUN : PLAN_FORWARD);
+}
+
+static bool stale_wanted(const struct call *call)
+{
+    const struct op_client *client = call->client;
+    const struct command_hooks *hooks = call->command->hooks;
+    if (!command_has(call->command, COMMAND_READ | COMMAND_SCRIPT)) return false;
+    if (!client->takes_stale) return false;
+    /* the client sees its own recent writes, unless no leader is left to show them */
+    if (client->awaits_own || !node_has_bucket(call->node, call->range, call->bucket)) return false;
+    if (op_client_wrote(client) && node_leader_elsewhere(call->node, call->range) != 0)
+        return false;
+    return hooks == NULL || hooks->prefers_replica == NULL || hooks->prefers_replica(call);
+}
+
+struct plan locate_in_range(struct call *call, bool allows_stale)
+{
+    const struct op_client *client = call->client;
+    bool watch = command_is_watch(call->command);
+    ASSERT(call->range != 0);
+    if (allows_stale && stale_wanted(call)) return plan_of(PLAN_RUN_STALE);
+    /* WATCH inside MULTI only replies with an error */
+    if ((watch && client->in_multi) || node_serves(call->node, call->range))
+        return plan_of(PLAN_RUN);
+    /* a transaction that has begun through this node goes on through it */
+    if (!watch || client->watched == NULL) PLAN_TRY(redirect_command(call));
+    return plan_of(watch || client_is_versioned(client) ? PLAN_FORWARD : PLAN_PIPELINE);
+}
+
+/* Every key has the arguments that belong to it, as the value in MSET. */
+static bool is_complete(const struct call *call)
+{
+    struct key_list keys;
+    return !command_keys(call->command, call->argc, call->argv, &keys) ||
+        (call->argc - keys.runs[0].first) % keys.runs[0].step == 0;
+}
+
+static struct plan locate_keys(struct call *call, bool pipelined)
+{
+    if (!find_range(call, &call->range)) {
+        call->range = 0;
+        if (command_has(call->command, COMMAND_SPREADS))
+            return plan_of(is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
+        return pipelined ? refuse_spread() : confirm_spread(call, refuse_spread());
+    }
+    if (call->range == 0) return plan_of(PLAN_RUN);
+    if (!pipelined) return locate_in_range(call, true);
+    /* also if this node is the leader: the pipeline keeps the client's commands in order */
+    PLAN_TRY(redirect_command(call));
+    return plan_of(PLAN_PIPELINE);
+}
+
+static struct plan locate_exec(struct call *call)
+{
+    struct op_client *client = call->client;
+    if (!client->in_multi || client->spoiled) return plan_of(PLAN_RUN);
+    struct plan spread = transaction_range(client, &call->range);
+    if (spread.action != PLAN_PASS) return confirm_spread(call, spread);
+    if (call->range == 0 && transaction_has(client, COMMAND_SCRIPT)) {
+        PLAN_TRY(dispatch_prepare(call));
+        call->range = transaction_probe(client);
+    }
+    return run_or_forward(call);
+}
+
+/* In a cluster, a command such as BLPOP is an RPC even if this node is the leader: exec/dispatch/block.c says why. */
+static struct plan locate_blocking(struct call *call, bool alone)
+{
+    if (!node_knows_level(call->node)) return plan_await_level(call);
+    if (node_level(call->node) < LEVEL_PROGRAMS) {
+        return plan_refusef(call, ANSWER_WRONG,
+            "blocking commands cannot be used until all members run %s or newer",
+            release_with(LEVEL_PROGRAMS));
+    }
+    if (alone) return plan_of(PLAN_RUN_OR_BLOCK);
+    if (!find_range(call, &call->range)) return confirm_spread(call, refuse_spread());
+    if (call->range == 0)
+        return plan_of(PLAN_RUN); /* the command says what is wrong with its keys */
+    PLAN_TRY(redirect_command(call));
+    return plan_of(PLAN_BLOCK);
+}
+
+/* Other ranges show only committed state, so the client's writes have to be committed first. */
+static struct plan locate_everywhere(const struct call *call)
+{
+    return plan_of(call->client->awaits_own ? PLAN_WAIT : PLAN_SCATTER);
+}
+
+static struct plan locate_leased(struct call *call, const struct mode_leases *leases)
+{
+    const char *text;
+    uint16_t home;
+    enum answer_error error = leases->route(call, &home, &text);
+    if (error != ANSWER_SOUND) return plan_refuse(error, text);
+    return call->place != 0 ? plan_of(PLAN_RUN) : (struct plan){PLAN_FORWARD, .home = home};
+}
+
+static struct plan locate_leaderless(
+    const struct call *call, const struct mode_coordinator *coordinator, bool pipelined)
+{
+    if (command_has(call->command, COMMAND_EXEC)) {
+        return plan_refuse(ANSWER_DISCARDED,
+            DISCARDED_BECAUSE
+            "NOTINMODE transactions need a leader: use a bucket of mode leader or directory");
+    }
+    if (command_has(call->command, COMMAND_KEYSPACE)) return locate_everywhere(call);
+    return plan_of(pipelined && !coordinator->may_join(call) ? PLAN_WAIT : PLAN_COORDINATE);
+}
+
+static struct plan locate_for_client(
+    struct call *call, const struct mode *mode, bool pipelined, bool alone)
+{
+    const struct command *command = call->command;
+    bool blocks = command_has(command, COMMAND_BLOCKS | COMMAND_WRAPS) && block_concerns(call);
+    if (command->hooks != NULL && command->hooks->route != NULL)
+        PLAN_TRY(command->hooks->route(call));
+    if (command_miscounts_keys(command, call->argc, call->argv)) return plan_of(PLAN_RUN);
+    if (pipelined && (blocks || mode->leases != NULL)) return plan_of(PLAN_WAIT);
+    if (mode->leases != NULL) return locate_leased(call, mode->leases);
+    if (mode->coordinator != NULL) return locate_leaderless(call, mode->coordinator, pipelined);
+    if (blocks) return locate_blocking(call, alone);
+    if (alone && !pipelined) return plan_of(PLAN_RUN);
+    if (command_has(command, COMMAND_EXEC)) return locate_exec(call);
+    if (command_has(command, COMMAND_KEYSPACE)) return locate_everywhere(call);
+    if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) return locate_keys(call, pipelined);
+    /* never pipelined: the client's next command may need the result, in any range */
+    if (command_has(command, COMMAND_CATALOG)) (void)find_range(call, &call->range);
+    return run_or_forward(call);
+}
+
+/* ---- a forwarded command ---- */
+
+/* A single command, or all commands of a transaction, use one lease. A batch has none. */
+static bool joins_lease(const struct call *call, struct origin *origin, const struct mode *mode)
+{
+    struct key_lease lease;
+    const char *text;
+    if (call->in_exec && !call->client->in_multi) return false;
+    if (mode->leases->find(call, &lease, &text) != ANSWER_SOUND) return false;
+    if (call->client->queue == NULL) {
+        origin->leased = mode;
+        origin->lease = lease;
+    }
+    if (lease.epoch != 0) origin->lease.epoch = lease.epoch;
+    return origin->leased != NULL && lease.bucket == origin->lease.bucket &&
+        bytes_equal(lease.tag, origin->lease.tag);
+}
+
+static struct plan locate_for_peer(
+    struct call *call, struct origin *origin, const struct mode *mode, bool alone)
+{
+    uint16_t range;
+    if (command_has(call->command, COMMAND_EXEC)) return plan_of(PLAN_RUN);
+    if (mode->leases != NULL) {
+        if (!joins_lease(call, origin, mode)) return refuse_spread();
+        if (origin->only_new && !call->execution->again &&
+            mode->leases->exists(call->host, &origin->lease))
+            return plan_of(PLAN_FORWARD);
+    } else if (alone && call->wait != NULL) {
+        call->range = 0; /* a blocked client of this node, whose keys may be in any ranges */
+    } else if (origin->leased != NULL || !find_range(call, &range) ||
+        (range != 0 && range != call->range)) {
+        return refuse_spread();
+    }
+    return plan_of(call->client->in_multi ? PLAN_QUEUE : PLAN_RUN);
+}
+
+/* ---- a command of a script ---- */
+
+static struct plan check_script_lease(const struct call *call, const struct call *script)
+{
+    struct key_lease held, wanted;
+    const char *text;
+    if (script->place == 0 || call->bucket != script->bucket) {
+        return plan_refuse(ANSWER_NOT_IN_MODE,
+            "a script can use keys of a directory bucket only if it was given one of them");
+    }
+    const struct mode_leases *leases = call_mode(script)->leases;
+    enum answer_error error = leases->find(script, &held, &text);
+    if (error == ANSWER_SOUND) error = leases->find(call, &wanted, &text);
+    if (error != ANSWER_SOUND) return plan_refuse(error, text);
+    if (bytes_equal(wanted.tag, held.tag)) return plan_of(PLAN_RUN);
+    return plan_refuse(ANSWER_SEVERAL_RANGES,
+        "keys that are used together in a directory bucket must share a hash tag");
+}
+
+static struct plan locate_for_script(
+    struct call *call, const struct origin *origin, const struct mode *mode, bool alone)
+{
+    struct call *script = origin->script;
+    uint16_t range;
+    if (!command_has(call->command, COMMAND_KEYS | COMMAND_KEYSPACE)) return plan_of(PLAN_RUN);
+    if (mode->coordinator != NULL) return plan_refuse(ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
+    if (script->place != 0 || mode->leases != NULL) return check_script_lease(call, script);
+    if (script->range == 0 && alone) return plan_of(PLAN_RUN);
+    if (command_has(call->command, COMMAND_KEYSPACE)) {
+        range = transaction_keyspace_range(call->node, call->bucket, call->command);
+        if (range == 0) {
+            return plan_refuse(ANSWER_SEVERAL_RANGES,
+                "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
+                "nodes, and a script runs in one range");
+        }
+    } else if (!find_range(call, &range)) {
+        return refuse_spread();
+    }
+    if (range == 0) return plan_of(PLAN_RUN); /* the command says what is wrong with its keys */
+    /* the first key decides the range of a script that names none, unless its transaction has begun */
+    if (script->range == 0 && (!script->in_exec || origin->probes)) {
+        script->range = range;
+        PLAN_TRY(plan_wait_if(origin->probes || !node_serves(call->node, range)));
+    }
+    if (range != script->range) return refuse_spread();
+    call->range = range;
+    if (call->bucket == script->bucket || node_has_bucket(call->node, range, call->bucket))
+        return plan_of(PLAN_RUN);
+    return plan_refuse(
+        ANSWER_AGAIN, "this node has yet to hear of the bucket; nothing was changed");
+}
+
+struct plan locate(struct call *call, struct origin *origin, const struct mode *mode)
+{
+    bool alone = node_alone(call->node);
+    switch (origin->kind) {
+    case FROM_CLIENT:
+    case FROM_PIPELINE:
+        return locate_for_client(call, mode, origin->kind == FROM_PIPELINE, alone);
+    case FROM_PEER:
+        return locate_for_peer(call, origin, mode, alone);
+    case FROM_SCRIPT:
+        return locate_for_script(call, origin, mode, alone);
+    }
+    UNREACHABLE();
+}

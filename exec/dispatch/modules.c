@@ -1,0 +1,193 @@
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "exec/call/module.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/op.h"
+
+/* The table of modules (exec/call/module.h), and the functions that pass the node's events to them. */
+
+typedef void module_event(struct op_host *host);
+
+static struct {
+    uint8_t count;
+    const struct module *all[MODULES_MAX];
+    uint8_t close_ranks[MODULES_MAX]; /* of `all` */
+    /* The events of every turn have NULL-terminated lists of their own, so that a module without them costs nothing. */
+    module_event *turn[MODULES_MAX], *tickets[MODULES_MAX], *ending[MODULES_MAX];
+    module_request *by_request[FORWARD_KIND_LAST + 1];
+    const struct module *by_message[UINT8_MAX + 1];
+} table;
+
+static void add_event(module_event **callbacks, module_event *callback)
+{
+    while (*callbacks != NULL) {
+        callbacks++;
+    }
+    *callbacks = callback;
+}
+
+static void claim_numbers(const struct module *module)
+{
+    for (int kind = 0; kind <= FORWARD_KIND_LAST; kind++) {
+        if (module->requests[kind] == NULL) continue;
+        ASSERT(table.by_request[kind] == NULL);
+        table.by_request[kind] = module->requests[kind];
+    }
+    for (int i = module->message_first; module->message != NULL && i <= module->message_last; i++) {
+        ASSERT(table.by_message[i] == NULL);
+        table.by_message[i] = module;
+    }
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *other = table.all[i];
+        ASSERT_IF(module->due != NULL && other->due != NULL,
+            module->due_last < other->due_first || other->due_last < module->due_first);
+    }
+}
+
+void module_register(struct module *module, uint8_t close_rank)
+{
+    if (module->slot != 0) return;
+    ASSERT(table.count + 1 < MODULES_MAX && close_rank < MODULES_MAX);
+    claim_numbers(module);
+    add_event(table.turn, module->turn);
+    add_event(table.tickets, module->tickets);
+    add_event(table.ending, module->ending);
+    table.all[table.count] = module;
+    table.close_ranks[table.count] = close_rank;
+    module->slot = ++table.count;
+}
+
+module_request *module_find_request(enum forward_kind kind)
+{
+    return (unsigned)kind <= FORWARD_KIND_LAST ? table.by_request[kind] : NULL;
+}
+
+/* ---- events ---- */
+
+static void call_all(module_event *const *callbacks, struct op_host *host)
+{
+    for (; *callbacks != NULL; callbacks++) {
+        (*callbacks)(host);
+    }
+}
+
+void op_turn(struct op_host *host)
+{
+    call_all(table.turn, host);
+}
+
+void op_tickets(struct op_host *host)
+{
+    call_all(table.tickets, host);
+}
+
+static void on_ending(void *ctx)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
+    call_all(table.ending, host);
+}
+
+static void on_due(void *ctx, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->due != NULL && bucket >= module->due_first && bucket <= module->due_last)
+            module->due(host, range, bucket, key);
+    }
+}
+
+static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->expired != NULL) module->expired(host, bucket, key);
+    }
+}
+
+static void on_told(void *ctx, uint16_t from, struct bytes message)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return;
+    const struct module *module = message.size == 0 ? NULL : table.by_message[message.at[0]];
+    if (module != NULL) module->message(host, from, message);
+}
+
+bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->flushing != NULL && !module->flushing(host, range, bucket)) return false;
+    }
+    return true;
+}
+
+void modules_flushed(struct op_host *host)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        if (table.all[i]->flushed != NULL) table.all[i]->flushed(host);
+    }
+}
+
+bool op_has_spread(const struct op_host *host)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->has_spread != NULL && !module->has_spread(host)) return false;
+    }
+    return true;
+}
+
+static bool on_settled(void *ctx, uint16_t range)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return false;
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->settled != NULL && !module->settled(host, range)) return false;
+    }
+    return true;
+}
+
+static bool on_gathered(void *ctx, uint16_t range, uint64_t backup)
+{
+    struct op_host *host = ctx;
+    if (host->node == NULL) return false;
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->gathered != NULL && !module->gathered(host, range, backup)) return false;
+    }
+    return true;
+}
+
+void op_configure_node(struct op_host *host, struct node_config *config)
+{
+    config->ctx = host;
+    config->due = on_due;
+    config->expired = on_expired;
+    config->told = on_told;
+    config->ending = on_ending;
+    config->settled = on_settled;
+    config->gathered = on_gathered;
+}
+
+void op_close(struct op_host *host)
+{
+    waiters_close(host);
+    for (int rank = 0; rank < MODULES_MAX; rank++) {
+        for (uint8_t i = 0; i < table.count; i++) {
+            if (table.close_ranks[i] == rank && table.all[i]->close != NULL)
+                table.all[i]->close(host);
+        }
+    }
+    ASSERT(host->waiters.count == 0);
+    free(host->spare_work);
+    host->spare_work = NULL;
+    free(host->once_tags);
+    host->once_tags = NULL;
+}

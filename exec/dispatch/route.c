@@ -1,0 +1,276 @@
+#include "base/check.h"
+#include "exec/call/hooks.h"
+#include "exec/call/waiter.h"
+#include "exec/dispatch/block.h"
+#include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/forward.h"
+#include "exec/dispatch/op.h"
+#include "exec/dispatch/pipeline.h"
+#include "exec/dispatch/transaction.h"
+
+/* From a client's command to its reply: op_submit() resolves the command, gets a plan from dispatch(), and carries the
+ * plan out. A function here that returns false has not taken the command, and the client's door submits it again.
+ *
+ * exec/call/run.c says what a reply waits for. A read takes the pending view if earlier replies of its client still
+ * wait. */
+
+/* The error that begins at `before` answers a command that is not run. */
+static void refused(struct call *call, size_t before)
+{
+    struct op_client *client = call->client;
+    ASSERT(answer_size(&call->answer) > before || call->answer.out->failed);
+    call->host->refused(call->host->ctx, client, call->command, call->answer.out, before);
+    transaction_note_refusal(client, call->command, call->answer.error);
+    client->door->answered(client, before, 0);
+}
+
+/* Replies with the error, behind the commands that are in flight. */
+static void refuse(struct call *call, struct plan refusal)
+{
+    size_t before = answer_size(&call->answer);
+    if (call->client->in_flight) {
+        transaction_note_refusal(call->client, call->command, refusal.error);
+        pipeline_add_error(call->client, refusal.error, refusal.text);
+        return;
+    }
+    answer_error(&call->answer, refusal.error, "%s", refusal.text);
+    refused(call, before);
+}
+
+static void queue(struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    if (!transaction_queue(call)) {
+        refuse(call, plan_refuse(ANSWER_FAILED, "out of memory"));
+        return;
+    }
+    answer_status(&call->answer, "QUEUED");
+    call->client->door->answered(call->client, before, 0);
+}
+
+static inline bool run_write(struct call *call)
+{
+    struct op_client *client = call->client;
+    size_t before = answer_size(&call->answer);
+    ticket_t ticket;
+    ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
+    if (!call_transact(call, &ticket)) return false;
+    ASSERT(!client->blocked);
+    if (!call_waits(call)) client->door->answered(client, before, ticket);
+    return true;
+}
+
+/* Runs a command without a transaction. The reply to a `stale` read waits for nothing. */
+static bool run_other(struct call *call, bool stale)
+{
+    struct op_client *client = call->client;
+    size_t before = answer_size(&call->answer);
+    bool own = client->awaits_own;
+    bool reads = command_has(call->command, COMMAND_READ);
+    call->view = own ? NODE_PENDING : NODE_COMMITTED;
+    call->read_pending = own && reads;
+    call_run_limited(call);
+    if (call->retry) answer_back(&call->answer, before);
+    if (call->retry) return false;
+    /* a command such as SELECT may wait for other nodes, and replies when it unblocks the client */
+    if (client->blocked) return true;
+    if (call_waits(call)) return true;
+    ticket_t ticket = 0;
+    if (!stale && (call->read_pending || reads))
+        ticket = call_read_ticket(call, call->read_pending ? NODE_PENDING : NODE_COMMITTED);
+    client->door->answered(client, before, ticket);
+    return true;
+}
+
+static inline bool run_here(struct call *call)
+{
+    return command_has(call->command, COMMAND_WRITE) ? run_write(call) : run_other(call, false);
+}
+
+static bool run_or_block(struct call *call)
+{
+    struct call_wait wait = {.argv = call->argv};
+    call->wait = &wait;
+    bool taken = run_here(call);
+    if (taken && call_waits(call)) block_start(call);
+    call->wait = NULL;
+    buffer_deinit(&wait.pins);
+    return taken;
+}
+
+static void scatter(struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT(!client->in_multi && !client->in_flight);
+    size_t before = answer_size(&call->answer);
+    call->scatters = true;
+    call->command->run(call);
+    if (client->blocked) return;
+    if (call->answer.error != ANSWER_SOUND)
+        call->host->refused(call->host->ctx, client, NULL, call->answer.out, before);
+    client->door->answered(client, before, 0);
+}
+
+static void coordinate(struct call *call)
+{
+    const char *text;
+    enum answer_error error = mode_of(call->node, call->bucket)->coordinator->start(call, &text);
+    if (error != ANSWER_SOUND) refuse(call, plan_refuse(error, text));
+}
+
+static inline __attribute__((always_inline)) bool carry_out(struct call *call, struct plan plan)
+{
+    size_t before = answer_size(&call->answer);
+    switch (plan.action) {
+    case PLAN_RUN:
+        return run_here(call);
+    case PLAN_RUN_STALE:
+        return run_other(call, true);
+    case PLAN_RUN_OR_BLOCK:
+        return run_or_block(call);
+    case PLAN_QUEUE:
+        queue(call);
+        return true;
+    case PLAN_SCATTER:
+        scatter(call);
+        return true;
+    case PLAN_PIPELINE:
+        return pipeline_add(call);
+    case PLAN_FORWARD:
+        forward_start(call, plan.home);
+        return true;
+    case PLAN_BLOCK:
+        block_start(call);
+        return true;
+    case PLAN_COORDINATE:
+        coordinate(call);
+        return true;
+    case PLAN_DELEGATE:
+        if (!plan.start(call)) refused(call, before);
+        return true;
+    case PLAN_REFUSE:
+        refuse(call, plan);
+        return true;
+    case PLAN_WAIT:
+        return false;
+    case PLAN_PASS:
+        break;
+    }
+    UNREACHABLE();
+}
+
+/* The command is, or wraps, one that the client does not have. */
+static bool is_hidden(const struct call *call)
+{
+    uint32_t skipped;
+    const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
+    return inner != NULL && command_has(inner, COMMAND_VERSIONED) &&
+        !client_is_versioned(call->client);
+}
+
+/* Sets call->command. If there is none, returns false and writes the error to `answer`, which may be NULL. */
+static inline bool resolve(struct call *call, struct answer *answer)
+{
+    call->command = command_resolve(call->argc, call->argv, answer);
+    if (call->command != NULL && command_has(call->command, COMMAND_WRAPS | COMMAND_VERSIONED) &&
+        is_hidden(call))
+        call->command = command_refuse_unknown(call->argc, call->argv, answer);
+    if (call->command != NULL && command_has(call->command, COMMAND_NAMES)) call->bucket = 0;
+    return call->command != NULL;
+}
+
+static bool submit(struct call *call)
+{
+    struct op_client *client = call->client;
+    size_t before = answer_size(&call->answer);
+    if (!resolve(call, &call->answer)) {
+        /* EXEC ends its transaction even if it cannot be understood */
+        const struct command *named = command_find(call->argv[0]);
+        if (named != NULL && command_has(named, COMMAND_EXEC)) transaction_discard(client);
+        refused(call, before);
+        return true;
+    }
+    if (command_is_watch(call->command) && client->known)
+        transaction_note_watch(client, call->argc, call->argv);
+    struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
+    for (;;) {
+        bool stale = plan.action == PLAN_RUN_STALE, may_move = stale || call->range == 0;
+        if (carry_out(call, plan)) return true;
+        if (!call->retry || !may_move || call->range == 0 || client->blocked) return false;
+        /* a script has found its range, or has tried to write on a replica: it starts again at once */
+        call->retry = call->abort = false;
+        call->steps = 0;
+        plan = dispatch_restart(call, !stale);
+    }
+}
+
+/* A command that cannot join those in flight waits for their replies, and so does its refusal. */
+static bool join_flight(struct call *call)
+{
+    struct plan plan = plan_of(PLAN_WAIT);
+    if (resolve(call, NULL)) plan = dispatch(call, &(struct origin){.kind = FROM_PIPELINE});
+    if (plan.action != PLAN_REFUSE && carry_out(call, plan)) return true;
+    if (!call->client->blocked) pipeline_await(call->client);
+    return false;
+}
+
+bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size)
+{
+    struct call call = client_call(client, NULL, argc, argv);
+    call.size = size;
+    if (client->blocked) return false; /* not every door waits to be told */
+    if (call.host->blocks != NULL) node_serve_stays(call.node);
+    if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
+    bool done = client->in_flight ? join_flight(&call) : submit(&call);
+    client->comes_again = !done;
+    if (done) client->bucket_checked = false;
+    if (done) client_end_command(client);
+    return done;
+}
+
+void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error)
+{
+    struct bytes text;
+    enum answer_error code = answer_error_of(bytes_of_text(error), &text);
+    const struct command *command = argc == 0 ? NULL : command_resolve(argc, argv, NULL);
+    struct call call = client_call(client, command, argc, argv);
+    struct plan refusal = plan_refuse(code, (const char *)text.at);
+    if (command != NULL && command_is_watch(command)) transaction_note_watch(client, argc, argv);
+    client_end_command(client);
+    client->comes_again = false;
+    refuse(&call, client->in_flight ? refusal : plan_abort_exec(&call, refusal));
+}
+
+bool op_sets_state(const struct op_client *client, uint32_t argc, const struct bytes *argv)
+{
+    const struct command *command = command_resolve(argc, argv, NULL);
+    int64_t number;
+    if (command == NULL || !command_has(command, COMMAND_SETS_STATE)) return false;
+    if (client->in_multi) return command_has(command, COMMAND_IN_MULTI);
+    return !command_has(command, COMMAND_SELECTS) || bytes_integer(argv[1], &number);
+}
+
+void op_client_flush(struct op_client *client)
+{
+    if (client->in_flight) pipeline_flush(client);
+}
+
+size_t op_client_bytes(const struct op_client *client)
+{
+    return client->queue_memory + client->watched_bytes + client_waiter_bytes(client);
+}
+
+void op_client_trim(struct op_client *client)
+{
+    if (!client->in_flight) pipeline_trim(client);
+}
+
+void op_client_close(struct op_client *client)
+{
+    client_end_waiters(client);
+    transaction_discard(client);
+    modes_close_client(client);
+    if (client->user != NULL) exec_hooks.release_user(client->user);
+    client->user = NULL;
+    ASSERT(op_client_bytes(client) == 0);
+}

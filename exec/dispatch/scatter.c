@@ -1,0 +1,146 @@
+#include "exec/dispatch/scatter.h"
+
+#include "base/check.h"
+
+static void on_reply(void *ctx, struct rpc_reply *reply);
+
+/* `text` NULL: nobody has said why. */
+static void note_failure(
+    struct scatter *scatter, enum node_outcome outcome, enum answer_error error, const char *text)
+{
+    ASSERT(outcome != NODE_REPLIED);
+    /* what is worst is told: that something may have happened */
+    if (!scatter->failed || outcome == NODE_UNKNOWN) scatter->outcome = outcome;
+    if (!scatter->failed && text != NULL) scatter->failure = answer_failure_of(error, text);
+    scatter->failed = true;
+}
+
+static bool reads_own_copy(const struct scatter *scatter, uint16_t range)
+{
+    const struct mode *mode = scatter->mode;
+    return mode != NULL && mode_has(mode, MODE_MERGES) && !scatter->writes &&
+        mode->coordinator->has_caught_up(scatter->host, range);
+}
+
+static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
+{
+    struct op_host *host = scatter->host;
+    struct buffer body = {0};
+    ASSERT(slot->range >= scatter->first && slot->range <= scatter->last);
+    scatter->ask(scatter, slot, &body);
+    struct rpc_options options = {.range = slot->range,
+        .retry = scatter->writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+        .done = on_reply,
+        .ctx = slot,
+        .copy = reads_own_copy(scatter, slot->range),
+        .generations_old = node_bucket_generation(host->node) - scatter->generation};
+    TRY(rpc_start(&slot->rpc, host, options, &body));
+    scatter->running++;
+    return OK;
+}
+
+/* The slot's next range; false: there is none, or it could not be asked. */
+static bool ask_next(struct scatter *scatter, struct scatter_slot *slot)
+{
+    while (scatter->wanted != NULL && scatter->next <= scatter->last &&
+        !scatter->wanted(scatter, (uint16_t)scatter->next))
+        scatter->next++;
+    if (scatter->next > scatter->last) return false;
+    if (scatter->failed && !scatter->writes) return false;
+    slot->range = (uint16_t)scatter->next++;
+    buffer_reset(&slot->place, 0);
+    enum err err = ask(scatter, slot);
+    if (err != OK) note_failure(scatter, NODE_UNAVAILABLE, ANSWER_FAILED, "out of memory");
+    return err == OK;
+}
+
+static void free_slots(struct scatter *scatter)
+{
+    for (uint32_t i = 0; i < SCATTER_SLOTS; i++)
+        buffer_deinit(&scatter->slots[i].place);
+}
+
+/* NULL: nothing has failed. */
+static const struct answer_failure *verdict(struct scatter *scatter)
+{
+    ASSERT_IF(!scatter->failed, scatter->next > scatter->last);
+    if (!scatter->failed) return NULL;
+    bool partly = scatter->outcome == NODE_UNKNOWN || scatter->replied || scatter->begins;
+    if (scatter->writes && partly) {
+        scatter->failure = answer_failure_of(ANSWER_UNKNOWN,
+            "some of the ranges have answered and some have not: it may have been applied in part");
+    } else if (scatter->failure.text[0] == '\0') {
+        scatter->failure = answer_failure_of(
+            ANSWER_UNAVAILABLE, "not every range can be reached; nothing was changed");
+    }
+    return &scatter->failure;
+}
+
+static const char nonsense[] = "a range's answer is malformed";
+
+static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struct bytes reply)
+{
+    struct codec_reader reader = {.rest = reply};
+    if (codec_get_u8(&reader) != FORWARD_DONE) {
+        struct answer_failure failure;
+        bool said = forward_get_failure(&reader, &failure);
+        note_failure(scatter, NODE_UNAVAILABLE, failure.error, said ? failure.text : nonsense);
+        return;
+    }
+    scatter->replied = true;
+    bool range_done = scatter->take(scatter, slot, &reader);
+    if (reader.failed) {
+        note_failure(scatter, NODE_UNAVAILABLE, ANSWER_WRONG, nonsense);
+    } else if (!range_done && ask(scatter, slot) != OK) {
+        note_failure(scatter, NODE_UNAVAILABLE, ANSWER_FAILED, "out of memory");
+    }
+}
+
+static void on_reply(void *ctx, struct rpc_reply *reply)
+{
+    struct scatter_slot *slot = ctx;
+    struct scatter *scatter = slot->scatter;
+    ASSERT(scatter->running > 0);
+    scatter->running--;
+    if (reply->outcome != NODE_REPLIED) {
+        note_failure(scatter, reply->outcome, ANSWER_SOUND, NULL);
+    } else if (!scatter->failed || scatter->writes) {
+        take_reply(scatter, slot, reply->reader.rest);
+    }
+    if (!slot->rpc.active) (void)ask_next(scatter, slot);
+    if (scatter->running > 0) return;
+    free_slots(scatter);
+    scatter->done(scatter, verdict(scatter));
+}
+
+struct range_run scatter_ranges(const struct node *node, uint16_t bucket)
+{
+    uint16_t only = node_bucket_range(node, bucket);
+    return only != 0 ? (struct range_run){only, only}
+                     : (struct range_run){1, (uint16_t)node_ranges(node)};
+}
+
+enum err scatter_start(struct scatter *scatter)
+{
+    ASSERT(scatter->running == 0 && !scatter->failed);
+    ASSERT(scatter->first <= scatter->last);
+    scatter->next = scatter->first;
+    scatter->generation = node_bucket_generation(scatter->host->node);
+    for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
+        scatter->slots[i].scatter = scatter;
+        if (!ask_next(scatter, &scatter->slots[i])) break;
+        if ((i + 2) * scatter->repeated > SCATTER_REPEATED_MAX) break;
+    }
+    if (scatter->running > 0) return OK;
+    free_slots(scatter);
+    return ERR_NOMEM;
+}
+
+void scatter_cancel(struct scatter *scatter)
+{
+    for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
+        rpc_cancel(&scatter->slots[i].rpc);
+    }
+    scatter->running = 0;
+    free_slots(scatter);
+}

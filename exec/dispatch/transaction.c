@@ -1,0 +1,430 @@
+#include "exec/dispatch/transaction.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "exec/call/hooks.h"
+#include "exec/call/large_copy.h"
+#include "exec/call/mode.h"
+#include "exec/call/slices.h"
+#include "exec/call/watch.h"
+#include "exec/dispatch/forward.h"
+#include "exec/dispatch/redirect.h"
+#include "exec/dispatch/watch_slices.h"
+
+/* MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+ *
+ * Between MULTI and EXEC a client queues copies of its commands. transaction_run() runs them one after the other in one
+ * node transaction, so they become one WAL record: all or nothing, also over a power cut. If another node leads the
+ * keys, that node queues the commands again for a stand-in client, and calls the same function. */
+
+enum {
+    QUEUE_BYTES_MAX = 64 << 20,
+    QUEUE_COUNT_MAX = 1 << 20,
+};
+
+/* Stands for a command that the leader has refused; its one argument is the error reply. */
+static const struct command refused_command = {.name = ""};
+
+static bool has_own_exec(const struct command *command)
+{
+    return command->hooks != NULL && command->hooks->exec != NULL;
+}
+
+static struct plan plan_queue(struct call *call)
+{
+    const struct op_client *client = call->client;
+    bool own_exec = has_own_exec(call->command);
+    if (command_has(call->command, COMMAND_NO_MULTI))
+        return plan_refuse(ANSWER_WRONG, "Command not allowed inside a transaction");
+    /* users are in a range of their own, so a transaction that changes them can have nothing else */
+    if (client->queue == NULL ? own_exec && client->watched != NULL
+                              : own_exec != has_own_exec(client->queue->command)) {
+        return plan_refuse(ANSWER_WRONG,
+            "a transaction with ACL SETUSER or ACL DELUSER can have no other commands, and no "
+            "WATCH");
+    }
+    PLAN_TRY(redirect_transaction(call));
+    if (client->queue_count >= QUEUE_COUNT_MAX ||
+        client->queue_bytes + call->size > QUEUE_BYTES_MAX) {
+        return plan_refuse(ANSWER_WRONG,
+            "the transaction is larger than the limit of 67108864 bytes or 1048576 commands");
+    }
+    if (client_is_greedy(client, client->queue_memory))
+        return plan_refuse(ANSWER_NO_ROOM, OVER_BUDGET);
+    return plan_of(PLAN_QUEUE);
+}
+
+struct plan transaction_plan(struct call *call)
+{
+    const struct op_client *client = call->client;
+    ASSERT(client->in_multi && !client->in_flight);
+    if (!command_has(call->command, COMMAND_IN_MULTI)) return plan_queue(call);
+    if (client->refused_watch != 0) return plan_of(PLAN_RUN); /* EXEC will run nothing */
+    if (command_has(call->command, COMMAND_EXEC) && !client->spoiled && client->queue != NULL &&
+        has_own_exec(client->queue->command))
+        return (struct plan){PLAN_DELEGATE, .start = client->queue->command->hooks->exec};
+    return plan_of(PLAN_PASS);
+}
+
+bool transaction_queue(const struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT((client->queue == NULL) == (client->queue_count == 0));
+    size_t size = arguments_size(call->argc, call->argv);
+    size_t memory = sizeof(struct queued_command) + call->argc * sizeof(struct bytes) + size;
+    struct queued_command *queued = malloc(memory);
+    if (queued == NULL) return false;
+    *queued = (struct queued_command){
+        .command = call->command, .bucket = call->bucket, .argc = call->argc};
+    arguments_copy(queued->argv, call->argc, call->argv);
+    if (client->queue_last != NULL) {
+        client->queue_last->next = queued;
+    } else {
+        client->queue = queued;
+    }
+    client->queue_last = queued;
+    if (command_has(call->command, COMMAND_SELECTS)) client->queued_select = queued;
+    client->queue_count++;
+    client->queue_bytes += size;
+    client->queue_memory += memory;
+    return true;
+}
+
+bool transaction_queue_refusal(struct op_client *client, struct bytes reply)
+{
+    struct call call = client_call(client, &refused_command, 1, &reply);
+    return transaction_queue(&call);
+}
+
+void transaction_free_queue(struct queued_command *queued)
+{
+    while (queued != NULL) {
+        struct queued_command *next = queued->next;
+        free(queued);
+        queued = next;
+    }
+}
+
+void transaction_discard(struct op_client *client)
+{
+    transaction_free_queue(client->queue);
+    client->queue = client->queue_last = NULL;
+    client->queued_select = NULL;
+    client->queue_count = 0;
+    client->queue_bytes = client->queue_memory = 0;
+    client->in_multi = client->spoiled = false;
+    watch_forget_all(client);
+    ASSERT(client->watched_bytes == 0);
+}
+
+struct queued_command *transaction_take_queue(struct op_client *client)
+{
+    struct queued_command *queue = client->queue;
+    client->queue = NULL;
+    transaction_discard(client);
+    return queue;
+}
+
+void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv)
+{
+    uint64_t hash = client->bucket;
+    for (uint32_t i = 1; i < argc; i++)
+        hash = hash64(hash, argv[i]);
+    client->last_watch = hash | 1;
+    if (client->refused_watch == client->last_watch && !client->in_multi) client->refused_watch = 0;
+}
+
+static bool is_temporary(enum answer_error error)
+{
+    return error == ANSWER_AGAIN || error == ANSWER_UNAVAILABLE || error == ANSWER_UNKNOWN ||
+        error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE;
+}
+
+void transaction_note_refusal(
+    struct op_client *client, const struct command *command, enum answer_error error)
+{
+    enum { SEVERAL = 2 }; /* even, so no repeated WATCH matches it */
+    if (command != NULL && command_has(command, COMMAND_EXEC)) {
+        transaction_discard(client);
+    } else if (client->in_multi) {
+        client->spoiled = true;
+    } else if (command != NULL && is_temporary(error)) {
+        if (command_has(command, COMMAND_SELECTS)) client->select_refused = true;
+        /* a WATCH with too many keys for the client's memory would be refused again */
+        if (command_is_watch(command) && error != ANSWER_NO_ROOM)
+            client->refused_watch = client->refused_watch == 0 ? client->last_watch : SEVERAL;
+    }
+}
+
+static void run_multi(struct call *call)
+{
+    if (call->client->in_multi) {
+        answer_error(&call->answer, ANSWER_WRONG, "MULTI calls can not be nested");
+        return;
+    }
+    ASSERT(call->client->queue == NULL && !call->client->spoiled);
+    call->client->in_multi = true;
+    reply_ok(call);
+}
+
+static void run_discard(struct call *call)
+{
+    if (!call->client->in_multi) {
+        answer_error(&call->answer, ANSWER_WRONG, "DISCARD without MULTI");
+        return;
+    }
+    transaction_discard(call->client);
+    reply_ok(call);
+}
+
+static void run_watch(struct call *call)
+{
+    if (call->client->in_multi) {
+        answer_error(&call->answer, ANSWER_WRONG, "WATCH inside MULTI is not allowed");
+        return;
+    }
+    if (slices_wanted(call)) {
+        watch_in_slices(call);
+        return;
+    }
+    uint32_t watched = 0;
+    if (!watch_keys(call->client, call->argc - 1, call->argv + 1, &watched)) {
+        watch_forget(call->client, watched);
+        answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        return;
+    }
+    /* A version that is only proposed may be lost, and its number used for another value. And the client shall not
+     * read what was there before that version. */
+    call->read_pending = true;
+    reply_ok(call);
+}
+
+static void run_unwatch(struct call *call)
+{
+    watch_forget_all(call->client);
+    reply_ok(call);
+}
+
+bool transaction_has(const struct op_client *client, uint32_t flags)
+{
+    for (const struct queued_command *queued = client->queue; queued != NULL;
+         queued = queued->next) {
+        if ((queued->command->flags & flags) != 0) return true;
+    }
+    return false;
+}
+
+uint16_t transaction_bucket_behind(
+    struct node *node, const struct queued_command *queued, uint16_t bucket)
+{
+    int64_t number;
+    uint16_t found;
+    if (!command_has(queued->command, COMMAND_SELECTS)) return bucket;
+    if (bytes_integer(queued->argv[1], &number))
+        return number >= 0 && number < NODE_BUCKETS_NUMBERED ? (uint16_t)number : bucket;
+    return node_bucket_find(node, queued->argv[1], &found) == OK ? found : bucket;
+}
+
+void transaction_resolve_buckets(struct op_client *client)
+{
+    uint16_t bucket = client->bucket;
+    QUEUE_EACH (client, queued) {
+        queued->bucket = bucket;
+        bucket = transaction_bucket_behind(client->host->node, queued, bucket);
+    }
+}
+
+bool transaction_prepare(struct op_client *client)
+{
+    struct op_host *host = client->host;
+    uint32_t copies = client->spoiled ? 0 : LARGE_COPIES_MAX;
+    QUEUE_EACH (client, queued) {
+        if (host->quotas != NULL && !exec_hooks.quota_is_open(host, queued)) return false;
+        enum command_kind kind = queued->command->kind;
+        if (copies > 0 && (kind == KIND_COPY || kind == KIND_RENAME))
+            copies -= large_copy_prepare(client, queued->bucket, queued);
+    }
+    return true;
+}
+
+uint16_t transaction_keyspace_range(
+    const struct node *node, uint16_t bucket, const struct command *command)
+{
+    return command_has(command, COMMAND_ALL_BUCKETS) ? 0 : node_bucket_range(node, bucket);
+}
+
+struct plan transaction_range(const struct op_client *client, uint16_t *range_out)
+{
+    struct node *node = client->host->node;
+    struct plan spread = plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    uint16_t all = 0, range;
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        range = node_range_of(node, key->bucket, buffer_view(&key->key));
+        if (all != 0 && range != all) return spread;
+        all = range;
+    }
+    QUEUE_EACH (client, queued) {
+        if (command_has(queued->command, COMMAND_KEYSPACE)) {
+            range = transaction_keyspace_range(node, queued->bucket, queued->command);
+            if (range == 0) {
+                return plan_refuse(ANSWER_DISCARDED,
+                    DISCARDED_BECAUSE "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern "
+                                      "the ranges of several nodes");
+            }
+        } else if (!command_range(
+                       node, queued->bucket, queued->command, queued->argc, queued->argv, &range)) {
+            return spread;
+        }
+        if (range != 0 && all != 0 && range != all) return spread;
+        if (range != 0) all = range;
+    }
+    *range_out = all;
+    return plan_of(PLAN_PASS);
+}
+
+/* Returns the call of a queued command; its bucket and dialect are the client's at this moment. */
+static struct call queued_call(
+    struct op_client *client, const struct queued_command *queued, uint64_t *scripts_ns)
+{
+    struct call call = client_call(client, queued->command, queued->argc, queued->argv);
+    call.view = NODE_PENDING;
+    call.in_exec = true;
+    call.scripts_ns = scripts_ns;
+    return call;
+}
+
+uint16_t transaction_probe(struct op_client *client)
+{
+    struct buffer dropped = {0};
+    uint16_t range = 0;
+    uint64_t scripts_ns = 0;
+    node_txn_begin(client->host->node);
+    QUEUE_EACH (client, queued) {
+        if (range != 0 || !command_has(queued->command, COMMAND_SCRIPT)) continue;
+        struct call call = queued_call(client, queued, &scripts_ns);
+        call.answer.out = &dropped;
+        call.bucket = queued->bucket;
+        range = queued->command->hooks->probe(&call);
+        buffer_reset(&dropped, 0);
+    }
+    node_txn_abort(client->host->node);
+    return range;
+}
+
+/* Checks whether the transaction can go on after a command. Its replies begin at `mark`. */
+static struct plan check_goes_on(const struct call *call, size_t mark)
+{
+    const char *text = NULL;
+    if (call->abort && call->retry) {
+        return plan_refuse(
+            ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
+    }
+    if (call->answer.error == ANSWER_OVER_QUOTA && call->host->quotas != NULL)
+        return plan_refuse(ANSWER_OVER_QUOTA, exec_hooks.quota_refusal(call->host));
+    if (call->abort && call->answer.error == ANSWER_FENCED)
+        return plan_refuse(ANSWER_FENCED, FENCED_TEXT);
+    if (call->abort) {
+        text = "Transaction discarded: there is no room for it, or it is larger than one log "
+               "record may be.";
+    } else if (call->steps > TRANSACTION_STEPS_MAX) {
+        text = "Transaction discarded: its commands are over the limit of steps of work; give it "
+               "fewer at a time.";
+    } else if (*call->scripts_ns >= SCRIPTS_NS_MAX) {
+        text = "Transaction discarded: its scripts are over the limit of time; give it fewer at a "
+               "time.";
+    } else if (call_too_long(call, mark)) {
+        text = "Transaction discarded: its replies are longer than output-limit allows.";
+    }
+    return text == NULL ? plan_of(PLAN_PASS) : plan_refuse(ANSWER_DISCARDED, text);
+}
+
+struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark)
+{
+    bool forwarded = exec->execution != NULL;
+    uint64_t steps = 0, scripts_ns = 0;
+    for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
+        /* SELECT and HELLO may be among the commands, but they are not forwarded */
+        struct call one = queued_call(exec->client, queued, &scripts_ns);
+        if (forwarded) one.bucket = queued->bucket;
+        /* a script's keys need not be among its arguments */
+        if (forwarded || command_has(one.command, COMMAND_SCRIPT)) one.range = exec->range;
+        one.execution = exec->execution;
+        one.mode = exec->mode;
+        one.place = exec->place;
+        one.steps = steps;
+        size_t frame = forwarded ? forward_begin_frame(one.answer.out) : 0;
+        if (one.command == &refused_command) {
+            answer_again(&one.answer, one.argv[0]);
+        } else {
+            call_run(&one);
+        }
+        if (forwarded) forward_end_frame(one.answer.out, frame);
+        ASSERT(!exec->client->blocked);
+        steps = one.steps;
+        if (one.read_pending) exec->read_pending = true;
+        PLAN_TRY(check_goes_on(&one, mark));
+    }
+    return plan_of(PLAN_RUN);
+}
+
+static void run_exec(struct call *call)
+{
+    struct op_client *client = call->client;
+    ASSERT(call->view == NODE_PENDING && !call->in_exec);
+    if (!client->in_multi) {
+        answer_error(&call->answer, ANSWER_WRONG, "EXEC without MULTI");
+        return;
+    }
+    /* A client that watches nothing does not expect null: it may have got this connection from a pool. */
+    if (client->spoiled || (client->refused_watch != 0 && client->watched == NULL)) {
+        transaction_discard(client);
+        answer_error(
+            &call->answer, ANSWER_DISCARDED, "Transaction discarded because of previous errors.");
+        return;
+    }
+    if (client->watched != NULL) {
+        call->read_pending = true;
+        if (client->refused_watch != 0 || watched_changed(client)) {
+            transaction_discard(client);
+            answer_null_array(&call->answer);
+            return;
+        }
+    }
+    size_t mark = answer_size(&call->answer);
+    uint16_t bucket = client->bucket;
+    uint32_t generation = client->generation;
+    answer_array(&call->answer, client->queue_count);
+    struct queued_command *queue = transaction_take_queue(client);
+    struct plan result = transaction_run(call, queue, mark);
+    transaction_free_queue(queue);
+    if (result.action == PLAN_RUN) return;
+    /* half a transaction is none: what the others did is dropped */
+    call->abort = true;
+    client->bucket = bucket; /* a bucket made by SELECT goes with the rest */
+    client->generation = generation;
+    answer_back(&call->answer, mark);
+    answer_error(&call->answer, result.error, "%s", result.text);
+}
+
+const struct command commands_transaction[] = {
+    {"discard", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE, NO_KEYS,
+        run_discard, "", "transactions", "2.0.0", "O(N), when N is the number of queued commands",
+        "Discard all commands issued after MULTI", .categories = "@fast @transaction"},
+    {"exec", 1, COMMAND_WRITE | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_EXEC, NO_KEYS,
+        run_exec, "", "transactions", "1.2.0", "Depends on commands in the transaction",
+        "Execute all commands issued after MULTI", .categories = "@slow @transaction"},
+    {"multi", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE, NO_KEYS,
+        run_multi, "", "transactions", "1.2.0", "O(1)", "Mark the start of a transaction block",
+        .categories = "@fast @transaction"},
+    {"unwatch", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_unwatch, "",
+        "transactions", "2.2.0", "O(1)", "Forget about all watched keys",
+        .categories = "@fast @transaction"},
+    {"watch", -2, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
+        SPECS(KEY_RANGE(1, -1, METADATA)), run_watch, "key...", "transactions", "2.2.0",
+        "O(N) where N is the number of keys to watch",
+        "Watch the given keys to determine execution of the MULTI/EXEC block",
+        .categories = "@fast @transaction"},
+    {.name = NULL},
+};

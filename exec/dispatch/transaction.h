@@ -1,0 +1,59 @@
+#ifndef EXEC_DISPATCH_TRANSACTION_H
+#define EXEC_DISPATCH_TRANSACTION_H
+
+#include "exec/call/plan.h"
+#include "types/collection/collection.h"
+
+/* Of work on collections, in one EXEC or script. Nothing else runs meanwhile, not even heartbeats. */
+enum { TRANSACTION_STEPS_MAX = 4 * WORK_STEPS_MAX };
+
+/* MULTI, EXEC and WATCH. */
+
+extern const struct command commands_transaction[];
+
+/* For dispatch(), while the client is in MULTI. PLAN_PASS: the command is not queued, and is routed as usual. */
+struct plan transaction_plan(struct call *call);
+/* Appends a copy of the call's command to its client's queue; false: no memory. */
+bool transaction_queue(const struct call *call);
+/* At the leader: appends the error reply of a refused command in that command's place; false: no memory. */
+bool transaction_queue_refusal(struct op_client *client, struct bytes reply);
+/* Leaves MULTI, and returns the queue for transaction_free_queue(). A queued command may reset or close its client, so
+ * the queue is taken before it runs. */
+struct queued_command *transaction_take_queue(struct op_client *client);
+void transaction_free_queue(struct queued_command *queued);
+/* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
+void transaction_discard(struct op_client *client);
+/* Called for each WATCH before it runs or is refused. Repeating a refused WATCH makes up for the refusal. */
+void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv);
+/* Keeps the commands behind a refused one from running with another meaning. A refused EXEC ends its transaction, and
+ * any other command inside MULTI spoils it. After a temporary error, which a client cannot foresee when it pipelines,
+ * a WATCH makes the next EXEC fail, and a SELECT leaves the client without a bucket. `command` may be NULL. */
+void transaction_note_refusal(
+    struct op_client *client, const struct command *command, enum answer_error error);
+/* One of the queued commands has one of the flags. */
+bool transaction_has(const struct op_client *client, uint32_t flags);
+/* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */
+uint16_t transaction_bucket_behind(
+    struct node *node, const struct queued_command *queued, uint16_t bucket);
+/* Sets queued_command.bucket, which the functions below use. */
+void transaction_resolve_buckets(struct op_client *client);
+/* A transaction cannot begin again, so its large copies are begun before it runs. False: it must wait for the quota of
+ * one of its buckets. */
+bool transaction_prepare(struct op_client *client);
+/* Finds the one range of all queued commands and watched keys, 0 if there are no keys; or returns a refusal. */
+struct plan transaction_range(const struct op_client *client, uint16_t *range_out);
+/* Returns the range of the first key that a queued script touches; 0: none does. Changes nothing. */
+uint16_t transaction_probe(struct op_client *client);
+/* Runs the commands in the open node transaction; their replies count from `mark`. Returns PLAN_RUN, or a refusal if
+ * the transaction has to be aborted: no room, too many steps, replies that are too long. */
+struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark);
+/* The one range in which a COMMAND_KEYSPACE finds all that it is about; 0: there is none. */
+uint16_t transaction_keyspace_range(
+    const struct node *node, uint16_t bucket, const struct command *command);
+
+static inline bool command_is_watch(const struct command *command)
+{
+    return command_has(command, COMMAND_IN_MULTI) && command_has(command, COMMAND_KEYS);
+}
+
+#endif

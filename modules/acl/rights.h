@@ -1,0 +1,108 @@
+#ifndef MODULES_ACL_RIGHTS_H
+#define MODULES_ACL_RIGHTS_H
+
+#include "exec/call/hooks.h"
+#include "exec/wire/wire.h"
+#include "modules/acl/sight.h"
+
+/* The one place where it is decided whether a user may do something, and the one where that is refused.
+ *
+ * A command is judged by its row of the table, its arguments and the name of its bucket, never by what is stored: a
+ * refusal says nothing of a key. That is done by its client's node, before anything else is. What a script does is
+ * known only where it runs, so its user travels with it. What nobody has named is modules/acl/sight.h's. */
+
+/* If several selectors refuse, the one that got furthest in this order is told. */
+enum lack {
+    LACKS_NOTHING,
+    LACKS_COMMAND,
+    LACKS_BUCKET,
+    LACKS_KEY,
+    LACKS_ALL_KEYS,
+    LACKS_KEYS_OF_PATTERN, /* SORT with BY or GET, which is the object */
+    LACKS_CHANNEL,
+};
+
+struct refusal {
+    enum lack lack;
+    const struct command *command;
+    struct bytes object; /* borrowed: the name of what is lacking; "*" for all keys or buckets */
+    uint32_t position; /* of the argument, if it is one */
+    enum refusal_context { REFUSED_ALONE, REFUSED_IN_MULTI, REFUSED_IN_SCRIPT } context;
+};
+
+/* A command, with as many arguments as its row wants, in a bucket. */
+struct attempt {
+    const struct command *command;
+    uint32_t argc;
+    const struct bytes *argv;
+    struct bytes bucket; /* as sight_bucket() has it */
+    bool everywhere; /* its keys stand for all keys of all buckets */
+};
+
+/* Changes nothing, and tells nobody. False: *refusal_out says why. */
+bool rights_judge(struct node *node, const struct acl_user *user, const struct attempt *attempt,
+    struct refusal *refusal_out);
+/* The sentence of ACL DRYRUN, which names the object. */
+void rights_explain(const struct refusal *refusal, struct buffer *out);
+/* A client is refused: tells op_host.forbidden(), and returns the error for it. */
+struct answer_failure rights_refuse(const struct op_client *client, const struct refusal *refusal);
+
+/* ---- for the check_permissions() of a row; false: *check->refusal says what is missing ---- */
+
+/* A command that is being checked against one selector of its user. */
+struct permission_check {
+    struct node *node;
+    const struct acl_selector *selector;
+    struct attempt attempt;
+    struct refusal *refusal;
+};
+
+/* Checks the bucket, keys and channels that the specs of the row select. */
+bool rights_check_specs(const struct permission_check *check);
+/* Checks the bucket that the argument at `position` names. */
+bool rights_check_bucket(const struct permission_check *check, uint32_t position);
+/* Checks for an option that may read any key of the bucket. */
+bool rights_check_any_key(
+    const struct permission_check *check, const char *option, uint32_t position);
+
+/* ---- on the ways of a command; all take a client of any user, or of none ---- */
+
+bool rights_judge_call(const struct call *call, struct refusal *refusal_out);
+/* Judges the call in the bucket that it will run in; an EXEC, with all that it runs and watches. */
+static inline bool rights_allow(const struct call *call, struct refusal *refusal_out)
+{
+    return client_may_all(call->client) || rights_judge_call(call, refusal_out);
+}
+/* The same for the dispatcher: exec_hooks.check_permission(). */
+struct plan rights_check(const struct call *call, bool report);
+/* For what is not submitted as the command that it stands for. False: it is refused, with *failure_out. */
+bool rights_demand(const struct op_client *client, const struct attempt *attempt,
+    struct answer_failure *failure_out);
+/* The user's rules have changed from `before`. Checks again everything that its clients wait for or listen to, and ends
+ * what they may no longer do. Whatever outlasts its command is a waiter of its client, and so is covered here. */
+void rights_review(struct op_host *host, const struct user *user, const struct acl_user *before);
+/* Logs the client in as `user`, and checks its waiters in the same way. */
+void rights_switch_user(struct op_client *client, struct user *user);
+
+/* The name under which a client's things are kept apart from those of others; empty for `default`, and for none. */
+struct bytes rights_owner(const struct op_client *client);
+/* As may_keep_waiting() and scope_id() of struct exec_hooks. */
+bool rights_recheck(const struct call *call, struct answer_failure *failure_out);
+bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
+
+/* ---- to other nodes (modules/acl/rights_wire.c) ---- */
+
+/* Where the command runs, it matters whose it is. */
+static inline bool rights_travel_with(const struct command *command)
+{
+    return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
+        command->specs[0].target == SPEC_VISIBLE_KEYS;
+}
+/* Begins the body of a request with FORWARD_AS_USER, unless the client is `default` and may do everything. */
+void rights_put_user(struct buffer *body, const struct op_client *client);
+/* Reads what follows that head, and makes the client that user, with the rules that it had there: this node's table may
+ * be older or newer. The caller releases client->user. ERR_INVALID, ERR_NOMEM. */
+enum err rights_get_user(struct codec_reader *reader, struct op_client *client,
+    char address_out[CLIENT_PLACE_MAX]) MUST_CHECK;
+
+#endif

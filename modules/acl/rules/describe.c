@@ -1,0 +1,96 @@
+#include "modules/acl/rules/acl_internal.h"
+
+/* A user as text. It is stored, so every later version has to read what this one writes. */
+
+static void put(struct buffer *out, struct bytes text)
+{
+    if (buffer_append(out, text.at, text.size) != OK) out->failed = true;
+}
+
+static void put_text(struct buffer *out, const char *text)
+{
+    put(out, bytes_of_text(text));
+}
+
+static void put_patterns(struct buffer *out, const struct acl_patterns *patterns, const char *mark)
+{
+    for (size_t i = 0; i < patterns->list.count; i++) {
+        const struct acl_pattern *pattern = &patterns->list.at[i];
+        if (i > 0) put_text(out, " ");
+        if (pattern->access == ACL_READ) put_text(out, "%R");
+        if (pattern->access == ACL_WRITE) put_text(out, "%W");
+        put_text(out, mark);
+        put(out, pattern->text);
+    }
+}
+
+static void put_commands(struct buffer *out, const struct acl_selector *selector)
+{
+    put_text(out, selector->from_all ? "+@all" : "-@all");
+    for (size_t i = 0; i < selector->rules.count; i++) {
+        struct bytes rule = selector->rules.at[i];
+        put_text(out, " ");
+        for (size_t k = 0; k < rule.size; k++) {
+            uint8_t byte = rule.at[k] >= 'A' && rule.at[k] <= 'Z' ? rule.at[k] | 0x20 : rule.at[k];
+            put(out, bytes_of(&byte, 1));
+        }
+    }
+}
+
+void acl_describe_part(const struct acl_selector *selector, enum acl_part part, struct buffer *out)
+{
+    switch (part) {
+    case ACL_PART_KEYS:
+        put_patterns(out, &selector->keys, "~");
+        break;
+    case ACL_PART_CHANNELS:
+        put_patterns(out, &selector->channels, "&");
+        break;
+    case ACL_PART_BUCKETS:
+        if (selector->buckets_named && selector->buckets.list.count == 0)
+            put_text(out, "resetbuckets");
+        put_patterns(out, &selector->buckets, "bucket:");
+        break;
+    case ACL_PART_COMMANDS:
+        put_commands(out, selector);
+        break;
+    }
+}
+
+static void put_selector(struct buffer *out, const struct acl_selector *selector)
+{
+    for (enum acl_part part = ACL_PART_KEYS; part < ACL_PART_COMMANDS; part++) {
+        if (part == ACL_PART_CHANNELS && !acl_has_all_channels(selector))
+            put_text(out, "resetchannels ");
+        size_t before = buffer_view(out).size;
+        acl_describe_part(selector, part, out);
+        if (buffer_view(out).size > before) put_text(out, " ");
+    }
+    put_commands(out, selector);
+}
+
+static void put_limit(struct buffer *out, const char *name, uint32_t value)
+{
+    if (value != 0 && buffer_printf(out, "%s:%u ", name, value) != OK) out->failed = true;
+}
+
+void acl_describe(const struct acl_user *user, struct buffer *out)
+{
+    put_text(out, user->enabled ? "on " : "off ");
+    if (user->nopass) put_text(out, "nopass ");
+    if (user->sanitize == ACL_SANITIZE) put_text(out, "sanitize-payload ");
+    if (user->sanitize == ACL_SANITIZE_SKIP) put_text(out, "skip-sanitize-payload ");
+    for (size_t i = 0; i < user->passwords.count; i++) {
+        char digits[2 * ACL_DIGEST_SIZE + 1];
+        bytes_hex(bytes_of(user->passwords.at[i].at, ACL_DIGEST_SIZE), digits);
+        if (buffer_printf(out, "#%s ", digits) != OK) out->failed = true;
+    }
+    put_limit(out, "maxrate", user->rate_max);
+    put_limit(out, "maxconnections", user->connections_max);
+    put_selector(out, &user->selectors.at[0]);
+    for (size_t i = 1; i < user->selectors.count; i++) {
+        put_text(out, " (");
+        put_selector(out, &user->selectors.at[i]);
+        put_text(out, ")");
+    }
+}

@@ -1,0 +1,91 @@
+#ifndef MODULES_ACL_USERS_H
+#define MODULES_ACL_USERS_H
+
+#include "exec/call/host.h"
+#include "modules/acl/rules/acl.h"
+
+/* This node's table of users, made from the records of range 0 (cluster/node/users.h). It changes between turns of the
+ * node only, never while a command runs. modules/acl/users_requests.h has the way to change a user. */
+
+enum { USER_OWNER_SIZE = ACL_NAME_MAX + 18 };
+
+/* A user for as long as it exists: it stays at its address while its rules change, and after it was deleted for as long
+ * as somebody holds it. One that is made anew under the same name is another. */
+struct user {
+    /* Never NULL. Replaced by a change: who keeps it beyond the turn holds it. Of a deleted user, and of one whose
+     * record cannot be read, it is off and allows nothing. */
+    struct acl_user *acl;
+    uint32_t holders; /* clients, others who keep it, and the table */
+    bool deleted;
+    bool unreadable;
+    bool
+        takes_node_password; /* only `default`: the node's own password, if it has one, is one of its passwords */
+    /* Marks the user's jobs and stored replies: the name and, if the user has an id, a space and that in hex. */
+    char owner[USER_OWNER_SIZE];
+    /* server/observe/quotas.c's */
+    uint32_t connections;
+    uint64_t requests_paid_ns, refusals_paid_ns, rests_until_ns;
+    uint64_t requests_refused, connections_refused;
+    /* the table's */
+    struct table_link by_name;
+    struct list_link link;
+    struct buffer record; /* that it was made from; empty: `default` without one */
+    uint64_t seen; /* in this reading of all records */
+    char name[];
+};
+
+struct users {
+    struct list all; /* of struct user, by `link`, in no order; `default` is always there */
+    struct table by_name;
+    struct user *standard; /* `default` */
+    struct acl_user *nobody;
+    uint64_t
+        version; /* of the records that it has: the same number on every node; 0: there never were any */
+    uint64_t readings;
+    bool whole; /* it has all records as of `version` */
+    bool all_channels; /* users that are made through this node begin with them */
+    bool heedless; /* the operator wants clients served even while this node is unsure */
+    uint64_t patience_ns; /* until then clients wait while op_host.users_unsure */
+    struct users_news *news; /* modules/acl/users_news.c's */
+};
+
+/* Adds the rows that are new in the command table to users_acl_table(). Call it after command_table_add(). */
+void users_index_commands(void);
+/* The command table as ACL rules see it. A command has the same command_place() in both. */
+const struct acl_table *users_acl_table(void);
+
+/* Makes host->users, with `default` alone. ERR_NOMEM. */
+enum err users_open(struct op_host *host) MUST_CHECK;
+void users_close(struct op_host *host);
+/* Takes in what has changed in the records, and tells host->user_changed(). */
+void users_refresh(struct op_host *host);
+
+/* Whether this node may go by its table: modules/acl/users_news.h says when it may not. */
+enum users_state { USERS_KNOWN, USERS_AWAITED, USERS_UNKNOWN };
+enum users_state users_state(const struct op_host *host);
+#define USERS_UNKNOWN_TEXT                                                                         \
+    "this node does not know the users yet, and serves nobody until it has heard from the others"
+
+/* NULL: there is none. Borrowed for the turn. */
+struct user *users_find(struct op_host *host, struct bytes name);
+static inline struct user *users_default(const struct op_host *host)
+{
+    return host->users->standard;
+}
+/* A record can have it. */
+bool user_name_is_legal(struct bytes name);
+/* Some record is there: somebody has made a user, or changed `default`. */
+bool users_are_used(const struct op_host *host);
+/* Any password will do for it, or none. That is what `nopass` says, unless the node's own password stands in. */
+bool user_needs_no_password(const struct op_host *host, const struct user *user);
+
+/* One that is not in the table, and may do everything; the caller holds it. NULL: no memory. */
+struct user *user_new_almighty(struct bytes name);
+/* Both take NULL. */
+struct user *user_hold(struct user *user);
+void user_release(struct user *user);
+
+/* The client is this user from its next command on; NULL: a stranger. Sets `known`. */
+void client_set_user(struct op_client *client, struct user *user);
+
+#endif

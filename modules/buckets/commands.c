@@ -1,0 +1,481 @@
+#include <string.h>
+
+#include "base/check.h"
+#include "exec/call/mode.h"
+#include "exec/dispatch/transaction.h"
+#include "modules/acl/sight.h"
+#include "modules/buckets/bucket.h"
+#include "modules/buckets/quota_requests.h"
+#include "modules/buckets/together.h"
+#include "modules/directory/own_view.h"
+#include "modules/quota/quota.h"
+
+/* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
+
+struct bucket_command {
+    struct waiter waiter;
+    struct bucket_request select;
+    struct bucket_change *change;
+    bool tells; /* what kind it is, when it is found */
+    bool lists; /* all there are: once this node knows what range 0 says of any, it knows them */
+    char name[NODE_BUCKET_NAME_MAX + 1];
+    uint16_t bucket; /* whose keys are being counted, in all ranges: */
+    uint64_t keys;
+    bool limited; /* and so are its bytes: */
+    int64_t bytes;
+    struct scatter scatter;
+};
+
+static void command_end(struct waiter *waiter)
+{
+    struct bucket_command *command = (struct bucket_command *)waiter;
+    scatter_cancel(&command->scatter);
+    bucket_request_cancel(&command->select);
+    bucket_change_free(command->change);
+}
+
+/* NULL: no memory, the error is answered. */
+static struct bucket_command *command_new(struct call *call, struct bytes name)
+{
+    static const struct waiter_kind waits = {.end = command_end};
+    struct bucket_command *command = waiter_new(&waits, sizeof *command, call->host, call->client);
+    ASSERT(name.size <= NODE_BUCKET_NAME_MAX);
+    if (command == NULL) reply_no_memory(call);
+    if (command != NULL) memcpy(command->name, name.at, name.size);
+    return command;
+}
+
+static void answer_number(struct answer *answer, const char *name, uint64_t number)
+{
+    answer_text(answer, name);
+    answer_integer(answer, (int64_t)number);
+}
+
+enum { FIGURES = 5, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
+
+/* How it is used. */
+static void answer_figures(
+    struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys)
+{
+    struct node_busy busy = node_busy(host->node, bucket);
+    answer_number(answer, "keys", keys);
+    answer_number(answer, "replicas", node_copies(host->node));
+    answer_number(answer, "reads_per_second", busy.reads);
+    answer_number(answer, "writes_per_second", busy.writes);
+    answer_number(answer, "errors_per_second", busy.errors);
+    if (!bucket_has(host->node, bucket, MODE_MERGES)) return;
+    uint64_t hints = node_hints(host->node);
+    answer_number(answer, "hints", hints);
+    answer_number(answer, "replicas_differ", hints > 0);
+}
+
+static void answer_together(const struct node *node, struct answer *answer, uint16_t bucket)
+{
+    uint16_t range = node_bucket_range(node, bucket);
+    const char *leader = node_member_name(node, node_range_leader(node, range));
+    answer_number(answer, "together", 1);
+    answer_number(answer, "range", range);
+    answer_text(answer, "leader");
+    answer_text(answer, leader != NULL ? leader : "");
+    answer_text(answer, "cost");
+    answer_text(answer, TOGETHER_COST);
+}
+
+static void answer_quota(struct answer *answer, const struct bucket_quota *quota)
+{
+    answer_number(answer, "max_keys", (uint64_t)quota->most.of[QUOTA_KEYS]);
+    answer_number(answer, "max_bytes", (uint64_t)quota->most.of[QUOTA_BYTES]);
+    answer_text(answer, "eviction");
+    answer_text(answer, quota_policy_name(quota->policy));
+}
+
+/* `more` pairs follow. */
+static void answer_bucket(
+    const struct node *node, struct answer *answer, uint16_t bucket, uint64_t more)
+{
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    bool directory = bucket_has(node, bucket, MODE_LEASES);
+    if (quota_is_set(&settings->quota)) more += QUOTA_PARTS;
+    answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
+    answer_text(answer, "name");
+    answer_text(answer, node_bucket_name(node, bucket));
+    answer_text(answer, "mode");
+    answer_text(answer, bucket_mode_name(settings->mode));
+    if (settings->together) answer_together(node, answer, bucket);
+    if (quota_is_set(&settings->quota)) answer_quota(answer, &settings->quota);
+    if (!directory) return;
+    answer_text(answer, "protocol");
+    answer_text(answer, bucket_protocol_name(settings->policy));
+    answer_text(answer, "policy");
+    answer_text(answer, directory_policy_name(settings->policy));
+    answer_text(answer, "tree");
+    answer_text(answer, own_tree_name(settings->tree));
+}
+
+/* `bytes` NULL: as this node has heard. */
+static void answer_info(struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys,
+    const int64_t *bytes)
+{
+    struct quota_figures figures = quota_figures(host, bucket);
+    bool limited = quota_limits(&figures.quota);
+    bool gossip = bucket_has(host->node, bucket, MODE_MERGES);
+    answer_bucket(host->node, answer, bucket,
+        FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
+    answer_figures(host, answer, bucket, keys);
+    if (!limited) return;
+    answer_number(
+        answer, "bytes", (uint64_t)(bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]));
+    answer_number(answer, "quota_refusals", figures.refusals);
+    answer_number(answer, "evicted_keys", figures.evictions);
+}
+
+static void answer_all(const struct op_client *client, struct answer *answer)
+{
+    const struct node *node = client->host->node;
+    uint64_t count = 0;
+    size_t place = answer_array_begin(answer);
+    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
+        if (!bucket_is_listed(node, (uint16_t)id) ||
+            !client_may_know_bucket(client, sight_bucket(node, (uint16_t)id)))
+            continue;
+        answer_bucket(node, answer, (uint16_t)id, 0);
+        count++;
+    }
+    answer_array_end(answer, place, count);
+}
+
+/* ---- its keys, of which this node's own copies may not have the newest ---- */
+
+static struct bucket_command *command_of(struct scatter *scatter)
+{
+    return CONTAINER_OF(scatter, struct bucket_command, scatter);
+}
+
+static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+{
+    (void)slot;
+    if (command_of(scatter)->limited) {
+        quota_put_look(body, command_of(scatter)->bucket, 0);
+        return;
+    }
+    forward_put_head(body, FORWARD_COUNT);
+    codec_put_u16(body, command_of(scatter)->bucket);
+}
+
+static bool take_count(
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+{
+    (void)slot;
+    struct bucket_command *command = command_of(scatter);
+    struct quota_amount use = {0};
+    if (command->limited) use = quota_get_use(reader);
+    command->keys += command->limited ? (uint64_t)use.of[QUOTA_KEYS] : codec_get_u64(reader);
+    command->bytes += use.of[QUOTA_BYTES];
+    return true;
+}
+
+static void on_counted(struct scatter *scatter, const struct answer_failure *failure)
+{
+    struct bucket_command *command = command_of(scatter);
+    struct op_client *client = command->waiter.client;
+    struct answer answer = waiter_call(&command->waiter).answer;
+    /* as many as this node has are better than none */
+    if (failure != NULL) command->keys = mode_count_keys(client->host, 0, command->bucket);
+    if (node_bucket_name(client->host->node, command->bucket) != NULL)
+        answer_info(client->host, &answer, command->bucket, command->keys,
+            failure == NULL ? &command->bytes : NULL);
+    else
+        answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
+    waiter_finish(&command->waiter);
+}
+
+static bool count_keys(struct bucket_command *command)
+{
+    struct op_host *host = command->waiter.host;
+    struct range_run ranges = scatter_ranges(host->node, command->bucket);
+    command->limited = quota_limits(&node_bucket_settings(host->node, command->bucket)->quota);
+    command->scatter = (struct scatter){.host = host,
+        .first = ranges.first,
+        .last = ranges.last,
+        .mode = mode_of(host->node, command->bucket),
+        .ask = ask_count,
+        .take = take_count,
+        .done = on_counted};
+    return scatter_start(&command->scatter) == OK;
+}
+
+/* ---- */
+
+static void on_done(void *ctx, const struct answer_failure *failure)
+{
+    struct bucket_command *command = ctx;
+    struct node *node = command->waiter.host->node;
+    bool there = failure == NULL && command->tells &&
+        node_bucket_find(node, bytes_of_text(command->name), &command->bucket) == OK;
+    if (there && count_keys(command)) return;
+    struct answer answer = waiter_call(&command->waiter).answer;
+    if (command->lists)
+        answer_all(command->waiter.client, &answer);
+    else if (failure != NULL)
+        answer_error(&answer, failure->error, "%s", failure->text);
+    else if (!command->tells)
+        answer_status(&answer, "OK");
+    else if (there)
+        answer_error(&answer, ANSWER_FAILED, "out of memory");
+    else
+        answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
+    waiter_finish(&command->waiter);
+}
+
+/* For the bucket that the third argument names; NULL: an error is answered. */
+static struct bucket_command *command_of_named(struct call *call)
+{
+    uint16_t bucket;
+    if (node_bucket_find(call->node, call->argv[2], &bucket) != ERR_INVALID)
+        return command_new(call, call->argv[2]);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
+    return NULL;
+}
+
+/* `settings` NULL: it is dropped, or told about. */
+static void start(struct call *call, const struct bucket_settings *settings, bool drops)
+{
+    struct bytes name = call->argv[2];
+    struct bucket_command *command = command_of_named(call);
+    if (command == NULL) return;
+    command->tells = settings == NULL && !drops;
+    command->change = settings != NULL
+        ? bucket_create(call->host, name, settings, on_done, command)
+        : (drops ? bucket_drop : bucket_find)(call->host, name, on_done, command);
+    waiter_block(call, command, command->change != NULL);
+}
+
+static void run_create(struct call *call)
+{
+    struct bucket_wish wish = {0};
+    char text[160];
+    bool fits = true;
+    for (uint32_t i = 3; fits && i < call->argc; i++) {
+        if (argument_is(call->argv[i], "together")) {
+            wish.settings.together = true;
+        } else if (++i < call->argc) {
+            fits = bucket_wish_take(&wish, call->argv[i - 1], call->argv[i], text);
+        } else {
+            reply_syntax_error(call);
+            return;
+        }
+    }
+    if (fits && bucket_wish_end(&wish, call->node, text))
+        start(call, &wish.settings, false);
+    else
+        answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+}
+
+static void set_quota(struct call *call)
+{
+    struct quota_wish wish = {0};
+    const char *refusal = NULL;
+    for (uint32_t i = 3; i < call->argc && refusal == NULL; i += 2) {
+        refusal = quota_is_property(call->argv[i]) && i + 1 < call->argc
+            ? quota_wish_take(&wish, call->argv[i], call->argv[i + 1])
+            : "BUCKET SET takes either TOGETHER, or any of MAXKEYS n, MAXBYTES n and EVICTION "
+              "policy";
+    }
+    if (refusal == NULL)
+        quota_change_for(call, call->argv[2], &wish);
+    else
+        answer_error(&call->answer, ANSWER_WRONG, "%s", refusal);
+}
+
+static void run_set(struct call *call)
+{
+    if (call->argc != 4 || !argument_is(call->argv[3], "together")) {
+        set_quota(call);
+        return;
+    }
+    struct bucket_command *command = command_of_named(call);
+    if (command == NULL) return;
+    command->change = bucket_put_together(call->host, call->argv[2], on_done, command);
+    waiter_block(call, command, command->change != NULL);
+}
+
+static void run_drop(struct call *call)
+{
+    start(call, NULL, true);
+}
+
+static void run_info(struct call *call)
+{
+    uint16_t bucket;
+    if (!call->in_exec) {
+        start(call, NULL, false);
+    } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
+        /* a transaction cannot wait for other nodes: it is told what this one has */
+        answer_info(
+            call->host, &call->answer, bucket, mode_count_keys(call->host, 0, bucket), NULL);
+    } else {
+        answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
+    }
+}
+
+static void run_list(struct call *call)
+{
+    if (call->in_exec) {
+        answer_all(call->client, &call->answer);
+        return;
+    }
+    struct bucket_command *command = command_new(call, bytes_of_text(""));
+    if (command == NULL) return;
+    command->lists = true;
+    command->change = bucket_find_all(call->host, on_done, command);
+    waiter_block(call, command, command->change != NULL);
+}
+
+static void run_help(struct call *call)
+{
+    static const char *const lines[] = {
+        "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
+        "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
+        "    Create a bucket with the given mode.", "DROP <name>",
+        "    Drop a bucket and all its keys.", "INFO <name>",
+        "    What kind of bucket it is, and how it is used.", "LIST",
+        "    All named buckets, and numbered ones that are together or have a quota.",
+        "SET <name>|<number> TOGETHER",
+        "    Keep all keys of a bucket, which is empty now, in one range.",
+        "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
+        "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
+    reply_help(call, lines);
+}
+
+/* ---- SELECT ---- */
+
+static void enter(struct call *call, uint16_t bucket)
+{
+    call->client->bucket = bucket;
+    if (!call->in_script) call->client->select_refused = false;
+    call->client->generation = node_bucket_generation(call->node);
+    reply_ok(call);
+}
+
+static void on_selected(
+    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
+{
+    struct waiter *waiter = &CONTAINER_OF(select, struct bucket_command, select)->waiter;
+    if (failure == NULL && id == BUCKET_ABSENT) {
+        select->what = BUCKET_MAKE; /* it was dropped, and is made anew */
+        if (bucket_request_start(select) != OK) waiter_fail(waiter, NULL);
+        return;
+    }
+    /* without range 0 nobody knows better than this node */
+    bool lost = failure != NULL && failure->error == ANSWER_UNAVAILABLE && select->version == 0;
+    if (lost && node_bucket_find(waiter->host->node, bytes_of_text(select->name), &id) == OK)
+        failure = NULL;
+    if (failure != NULL) {
+        transaction_note_refusal(waiter->client, waiter->client->last_command, failure->error);
+        waiter_fail(waiter, failure);
+        return;
+    }
+    struct call call = waiter_call(waiter);
+    enter(&call, id);
+    waiter_finish(waiter);
+}
+
+/* Selects a name as range 0 knows it now, and makes the bucket if there is none. */
+static void select_in_cluster(struct call *call, struct bytes name, bool known)
+{
+    struct bucket_command *command = command_new(call, name);
+    if (command == NULL) return;
+    command->select = (struct bucket_request){
+        .host = call->host, .what = known ? BUCKET_FIND : BUCKET_MAKE, .done = on_selected};
+    memcpy(command->select.name, name.at, name.size);
+    waiter_block(call, command, bucket_request_start(&command->select) == OK);
+}
+
+/* Makes a bucket for SELECT, in a transaction of its own unless EXEC's is open. */
+static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_out)
+{
+    enum { RECORD_SIZE = 512 };
+    enum err err = node_admit(call->node, RECORD_SIZE);
+    bool begun = err == OK && !call->in_exec;
+    if (err != OK && !call->in_exec)
+        transaction_note_refusal(call->client, call->command, ANSWER_NO_ROOM);
+    if (begun) node_txn_begin(call->node);
+    if (err == OK) err = node_bucket_make(call->node, name, bucket_out);
+    if (begun && err == OK) {
+        (void)node_txn_commit(call->node); /* read_pending below makes the reply wait for it */
+        call->read_pending = true;
+    } else if (begun) {
+        node_txn_abort(call->node);
+    }
+    if (err == OK) return true;
+    if (err == ERR_FULL) {
+        answer_error(&call->answer, ANSWER_WRONG, "no room for another bucket: %d at most",
+            NODE_BUCKETS_MAX);
+    } else if (err == ERR_AGAIN) {
+        call->retry = !call->in_exec;
+        answer_error(
+            &call->answer, ANSWER_AGAIN, "the store is catching up with writes; select again");
+    } else if (err == ERR_INVALID) {
+        reply_not_integer(call);
+    } else {
+        answer_error(&call->answer, ANSWER_WRONG, "the bucket cannot be made: %s", err_text(err));
+    }
+    return false;
+}
+
+static void run_select(struct call *call)
+{
+    int64_t number;
+    uint16_t bucket;
+    struct bytes name = call->argv[1];
+    if (bytes_integer(name, &number)) {
+        if (!database_number(call, number, &bucket)) return;
+    } else {
+        enum err err = node_bucket_find(call->node, name, &bucket);
+        if (err == ERR_INVALID) {
+            reply_not_integer(call);
+            return;
+        }
+        bool has_peers = !node_alone(call->node);
+        if (has_peers && !call->in_exec) {
+            select_in_cluster(call, name, err == OK);
+            return;
+        }
+        if (has_peers && err != OK) {
+            answer_error(&call->answer, ANSWER_WRONG,
+                "a bucket cannot be created inside a transaction: SELECT it before MULTI");
+            return;
+        }
+        if (err != OK && !make_bucket(call, name, &bucket)) return;
+    }
+    enter(call, bucket);
+}
+
+const struct command commands_bucket[] = {
+    {"bucket", -2, 0, NO_KEYS, NULL, "", "server", "1.0.0", "Depends on subcommand",
+        "A container for commands about buckets"},
+    {"bucket|create", -5, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2)), run_create,
+        "bucket MODE (leader|directory|quorum|gossip) [TOGETHER] [REPLICAS count] [PROTOCOL "
+        "(arrow|ivy|arvy)] [POLICY policy] [TREE tree] [MAXKEYS count] [MAXBYTES size] [EVICTION "
+        "policy]",
+        "server", "1.0.0", "O(1)", "Create a bucket with the given mode",
+        .categories = "@admin @slow @dangerous"},
+    {"bucket|drop", 3, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_drop, "bucket",
+        "server", "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
+        .categories = "@keyspace @write @admin @slow @dangerous"},
+    {"bucket|help", 2, 0, NO_KEYS, run_help, "", "server", "1.0.0", "O(1)",
+        "Return helpful text about the different subcommands"},
+    {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
+        "server", "1.0.0", "O(1)", "What kind of bucket it is"},
+    {"bucket|list", 2, 0, NO_KEYS, run_list, "", "server", "1.0.0", "O(N) with the buckets",
+        "All named buckets"},
+    {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
+        "bucket (TOGETHER|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "server", "1.0.0",
+        "O(N) with the ranges", "Set the quota of a bucket, or keep its keys in one range",
+        .categories = "@admin @slow @dangerous"},
+    {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
+        SPECS(BUCKET_AT(1)), run_select, "bucket", "connection", "1.0.0", "O(1)",
+        "Change the selected database or bucket for the current connection"},
+    {.name = NULL},
+};

@@ -1,0 +1,117 @@
+#ifndef MODULES_CHANGEFEED_CHANGE_H
+#define MODULES_CHANGEFEED_CHANGE_H
+
+#include "exec/wire/wire.h"
+
+/* Changes of keys as nodes tell them to each other, and the position by which a client says how far it has got. Pure.
+ *
+ *   CHANGES  place, u64 last index, u16 bucket, u8 flags, prefix
+ *                 -> u8 result, u8 enum changes_found, u64 version of the table, place, place, u64 time, changes
+ *   place    u64 index, u32 effect
+ *   change   place, u8 kind, u8 type, u8 ends its entry, u16 bucket, u64 author, key, value */
+
+/* In a range's log: before this effect, from 0, of this entry. */
+struct place {
+    uint64_t index;
+    uint32_t effect;
+};
+
+static inline bool place_is_before(struct place a, struct place b)
+{
+    return a.index < b.index || (a.index == b.index && a.effect < b.effect);
+}
+
+enum change_kind { CHANGE_PUT = 1, CHANGE_DELETE, CHANGE_CLEAR };
+enum { CHANGE_ALL_BUCKETS = 0xffff };
+
+/* An effect on the keys of clients. The index of its place is the key's version. */
+struct change {
+    struct place place;
+    uint8_t kind;
+    uint8_t type; /* of what is put: storage/effect.h */
+    bool ends_entry;
+    uint16_t bucket; /* of a clear also CHANGE_ALL_BUCKETS */
+    uint64_t author; /* of the client that has made it; 0: not known */
+    struct bytes key;
+    struct bytes value; /* of a string, if values were asked for */
+};
+
+static inline struct place change_behind(const struct change *change)
+{
+    return change->ends_entry ? (struct place){change->place.index + 1, 0}
+                              : (struct place){change->place.index, change->place.effect + 1};
+}
+
+static inline bool change_concerns(
+    const struct change *change, uint16_t bucket, struct bytes prefix)
+{
+    if (change->kind == CHANGE_CLEAR)
+        return change->bucket == bucket || change->bucket == CHANGE_ALL_BUCKETS;
+    return change->bucket == bucket && bytes_have_prefix(change->key, prefix);
+}
+
+void change_put(struct buffer *out, const struct change *change);
+/* Takes the next one off; false: there is none. It borrows. */
+bool change_next(struct bytes *rest, struct change *change_out);
+
+/* What a range is asked. */
+struct changes_request {
+    struct place from; /* index 0: from now on, so the reply only says where that is */
+    uint64_t last; /* no entry behind this one */
+    uint16_t bucket; /* or CHANGE_ALL_BUCKETS, whatever the prefix is */
+    bool values;
+    bool waits; /* for an entry, if there is none yet */
+    struct bytes prefix;
+};
+void changes_put_request(struct buffer *out, const struct changes_request *request);
+/* Behind the head of the body. */
+void changes_get_request(struct codec_reader *reader, struct changes_request *request_out);
+
+enum changes_found {
+    CHANGES_ALL, /* that are committed, or were asked for */
+    CHANGES_SOME, /* perhaps none: ask again */
+    CHANGES_GONE, /* this replica does not have the entries */
+};
+
+/* All changes that were asked for between two places. */
+struct changes_reply {
+    uint8_t found;
+    uint64_t table; /* node_table_version() of who replies */
+    struct place from, to;
+    int64_t time_ms; /* of the last entry that was looked at; 0: none */
+    struct bytes changes;
+};
+enum { CHANGES_REPLY_HEAD = 41 };
+/* Writes what is between the result and the changes. */
+void changes_put_reply(uint8_t at[CHANGES_REPLY_HEAD], const struct changes_reply *reply);
+/* Of what is behind FORWARD_DONE. False: it is malformed. The changes of one that is not can all be read. */
+bool changes_get_reply(struct bytes bytes, struct changes_reply *reply_out);
+
+/* The same of a whole reply, which may be an error. */
+static inline bool changes_get_done(struct bytes bytes, struct changes_reply *reply_out)
+{
+    return bytes.size > 0 && bytes.at[0] == FORWARD_DONE &&
+        changes_get_reply(bytes_skip(bytes, 1), reply_out);
+}
+
+/* ---- positions ---- */
+
+/* Of a bucket, a place in each range that may have its keys. */
+struct position {
+    uint32_t cluster; /* a checksum of its id */
+    uint16_t bucket;
+    uint32_t generation; /* as of which that is its number */
+    uint16_t first, count; /* of the ranges */
+    struct place *places; /* borrowed */
+};
+
+enum { POSITION_RANGES_MAX = 16384 }; /* as many as a cluster may have */
+
+/* Of the text of one with so many places. */
+size_t position_size_max(uint32_t count);
+/* Appends its text: letters, digits, '-' and '_'. */
+void position_write(struct buffer *out, const struct position *position);
+/* position_out->places has room for `most`; if there are more, it is left as it is. False: it is no position. */
+bool position_read(struct bytes text, uint32_t most, struct position *position_out);
+
+#endif

@@ -1,0 +1,127 @@
+#include "modules/changefeed/changes.h"
+
+#include "base/check.h"
+#include "cluster/node/past.h"
+#include "exec/call/mode.h"
+#include "exec/call/module.h"
+#include "exec/dispatch/execute.h"
+
+enum { LOOKED_AT_MAX = 1 << 16 }; /* entries and effects for one reply */
+
+struct collecting {
+    const struct changes_request *request;
+    struct changes_reply reply;
+    struct buffer *out;
+    size_t full_at; /* out->size */
+    uint32_t looked_at;
+};
+
+bool changes_note_flush(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    struct node *node = host->node;
+    /* the removal of a bucket's keys is its own record */
+    if (node_level(node) < LEVEL_PROGRAMS || !bucket_has(node, bucket, MODE_LEADERS) ||
+        (bucket != ALL_BUCKETS && op_has_data(node, range, bucket)))
+        return true;
+    return node_clear(node, bucket == ALL_BUCKETS ? FLUSH_ALL_BUCKET : bucket, range);
+}
+
+/* False: it is none, or not one that is asked for. */
+static bool change_of(
+    const struct changes_request *request, const struct effect *effect, struct change *change)
+{
+    bool all = effect->bucket == FLUSH_ALL_BUCKET;
+    if (effect->bucket >= NODE_BUCKETS_MAX && !all) return false;
+    change->kind = effect->kind == EFFECT_PUT ? CHANGE_PUT
+        : effect->kind == EFFECT_DELETE       ? CHANGE_DELETE
+                                              : CHANGE_CLEAR;
+    change->type = effect->kind == EFFECT_PUT ? value_type(effect->flags) : 0;
+    change->bucket = all ? CHANGE_ALL_BUCKETS : effect->bucket;
+    change->key = effect->key;
+    change->value = bytes_of(
+        effect->value.at, request->values && effect->flags == TYPE_STRING ? effect->value.size : 0);
+    return request->bucket == CHANGE_ALL_BUCKETS ||
+        change_concerns(change, request->bucket, request->prefix);
+}
+
+/* A change is written when it is known whether it is the entry's last. */
+static bool take_entry(void *ctx, const struct past_entry *entry)
+{
+    struct collecting *collecting = ctx;
+    struct place *to = &collecting->reply.to;
+    struct change change = {.place.index = entry->index, .author = entry->author}, before = {0};
+    struct bytes rest = entry->effects;
+    struct effect effect;
+    bool flushes_all = false;
+    ASSERT(entry->index == to->index);
+    if (entry->time_ms != 0) collecting->reply.time_ms = entry->time_ms;
+    /* what was applied can be read */
+    for (; !flushes_all && effect_next(&rest, &effect) == OK; change.place.effect++) {
+        flushes_all = effect.bucket == FLUSH_ALL_BUCKET; /* the rest is how that is done */
+        if (change.place.effect < to->effect || !change_of(collecting->request, &effect, &change))
+            continue;
+        if (before.kind != 0) change_put(collecting->out, &before);
+        *to = change.place;
+        if (collecting->out->size >= collecting->full_at) return false;
+        before = change;
+    }
+    before.ends_entry = true;
+    if (before.kind != 0) change_put(collecting->out, &before);
+    *to = (struct place){.index = entry->index + 1};
+    collecting->looked_at += change.place.effect + 1;
+    return entry->index < collecting->request->last &&
+        collecting->out->size < collecting->full_at && collecting->looked_at < LOOKED_AT_MAX;
+}
+
+struct changes_reply changes_collect(
+    struct op_host *host, uint16_t range, const struct changes_request *request, struct buffer *out)
+{
+    struct node *node = host->node;
+    uint64_t applied = node_applied(node, range);
+    uint64_t last = request->last < applied ? request->last : applied;
+    struct place from = request->from.index != 0 ? request->from : (struct place){applied + 1, 0};
+    struct collecting collecting = {.request = request,
+        .reply = {.table = node_table_version(node), .from = from, .to = from},
+        .out = out,
+        .full_at = CHANGES_REPLY_BYTES};
+    static const uint8_t head[1 + CHANGES_REPLY_HEAD] = {FORWARD_DONE};
+    ASSERT(out->size == 0);
+    enum err err = buffer_append(out, head, sizeof head);
+    if (err == OK && from.index <= last)
+        err = node_past(node, range, from.index, false, take_entry, &collecting);
+    if (err == ERR_AGAIN && op_in_time(host))
+        err = node_past(node, range, from.index, true, take_entry, &collecting);
+    if (err == ERR_NOMEM) out->failed = true;
+    struct changes_reply *reply = &collecting.reply;
+    reply->found = err == ERR_GAP ? CHANGES_GONE
+        : reply->to.index > last  ? CHANGES_ALL
+                                  : CHANGES_SOME;
+    if (out->failed) return *reply;
+    changes_put_reply(out->at + 1, reply);
+    reply->changes = bytes_skip(buffer_view(out), sizeof head);
+    return *reply;
+}
+
+bool changes_execute(
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
+{
+    struct changes_request request;
+    uint16_t range = execution->range;
+    changes_get_request(reader, &request);
+    if (reader->failed || range == 0 || range > node_ranges(host->node))
+        return execution_malformed(execution);
+    bool nothing = request.from.index > node_applied(host->node, range);
+    if (nothing && request.waits && !execution->late) {
+        execution->awaits = node_await_entry(host->node, range);
+        return false;
+    }
+    (void)changes_collect(host, range, &request, execution->reply);
+    if (execution->reply->failed) {
+        buffer_deinit(execution->reply);
+        return execution_fail(execution, ANSWER_FAILED, "out of memory");
+    }
+    /* What is committed is true, whoever says it. That there is no more, only a leader knows. */
+    if ((nothing || request.from.index == 0) && !execution->copy)
+        execution->ticket = node_read_ticket(host->node, range, NODE_COMMITTED);
+    return true;
+}

@@ -1,0 +1,323 @@
+#include "base/check.h"
+#include "exec/call/waiter.h"
+#include "modules/directory/own.h"
+#include "modules/directory/own_view.h"
+
+/* OWN and its kin, and FENCE. All but the latter ask other ranges, and block the client until they answer. */
+
+struct own_command {
+    struct waiter waiter;
+    enum own_ask what;
+    struct own_object object;
+    uint8_t tag[KEY_SIZE_SHORT];
+    struct own_request *request;
+    struct own_view_request *view;
+    uint64_t epoch; /* that the others are about */
+    uint32_t ttl_ms, wait_ms; /* of OWN */
+    bool renews; /* OWN by who has the right already */
+};
+
+static void command_end(struct waiter *waiter)
+{
+    struct own_command *own = (struct own_command *)waiter;
+    own_request_free(own->request);
+    own_view_free(own->view);
+}
+
+/* NULL: no memory, the error is answered. */
+static struct own_command *command_new(
+    struct call *call, enum own_ask what, const struct own_object *object)
+{
+    /* a client that has ended its side of the connection is not to get the right */
+    static const struct waiter_kind acquires = {.end = command_end, .is_long = true};
+    static const struct waiter_kind asks = {.end = command_end};
+    struct own_command *own =
+        waiter_new(what == OWN_ACQUIRE ? &acquires : &asks, sizeof *own, call->host, call->client);
+    if (own == NULL) {
+        reply_no_memory(call);
+        return NULL;
+    }
+    ASSERT(object->tag.size <= KEY_SIZE_SHORT);
+    if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
+    own->object = (struct own_object){call->bucket, bytes_of(own->tag, object->tag.size)};
+    own->what = what;
+    return own;
+}
+
+/* ---- the right ---- */
+
+static void finish(struct own_command *own, uint64_t epoch)
+{
+    struct call call = waiter_call(&own->waiter);
+    bool acquire = own->what == OWN_ACQUIRE;
+    const char *text;
+    if (acquire || (epoch != 0 && own->what == OWN_RENEW))
+        own_remember(call.client, &own->object, epoch);
+    else if (own->what == OWN_RELEASE)
+        own_forget(call.client, own->epoch); /* it may have a newer one */
+    if (own->what == OWN_CHECK) {
+        answer_integer(&call.answer, epoch != 0);
+    } else if (epoch == 0 && acquire) {
+        answer_null(&call.answer);
+    } else if (epoch == 0) {
+        enum answer_error error = own_state_error(OWN_FENCED, &text);
+        answer_error(&call.answer, error, "%s", text);
+    } else if (acquire) {
+        answer_integer(&call.answer, (int64_t)epoch);
+    } else {
+        reply_ok(&call);
+    }
+    waiter_finish(&own->waiter);
+}
+
+static void on_done(
+    void *ctx, const struct answer_failure *failure, uint64_t epoch, uint64_t left_ms)
+{
+    struct own_command *own = ctx;
+    (void)left_ms;
+    if (own->renews && failure == NULL && epoch == 0) {
+        /* it had the right and has lost it: it waits as anybody */
+        own->renews = false;
+        if (own_acquire(own->request, own->ttl_ms, own->wait_ms)) return;
+    }
+    if (failure != NULL)
+        waiter_fail(&own->waiter, failure);
+    else
+        finish(own, epoch);
+}
+
+/* The object of the first argument; false: an error is answered. */
+static bool object_argument(struct call *call, struct own_object *object_out)
+{
+    if (!bucket_has(call->node, call->bucket, MODE_LEASES)) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "keys can be owned only in a bucket that was made with MODE directory");
+    } else if (call->argv[1].size > KEY_SIZE_SHORT) {
+        answer_error(&call->answer, ANSWER_WRONG, KEY_NOT_OWNED_TEXT);
+    } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "in a directory bucket a hash tag must be at the beginning of the key");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+/* TTL ms and WAIT ms behind the other arguments; false: an error is answered. */
+static bool times(struct call *call, uint32_t from, uint32_t *ttl_ms, uint32_t *wait_ms)
+{
+    int64_t ms;
+    for (uint32_t i = from; i < call->argc; i += 2) {
+        bool ttl = argument_is(call->argv[i], "ttl");
+        bool wait = argument_is(call->argv[i], "wait") && wait_ms != NULL;
+        if (i + 1 == call->argc || (!ttl && !wait)) {
+            reply_syntax_error(call);
+            return false;
+        }
+        if (!bytes_integer(call->argv[i + 1], &ms) || ms < ttl || ms > OWN_TTL_MAX_MS) {
+            answer_error(&call->answer, ANSWER_WRONG,
+                ttl ? "TTL is a number of milliseconds, from 1 to one day"
+                    : "WAIT is a number of milliseconds, from 0 to one day");
+            return false;
+        }
+        *(ttl ? ttl_ms : wait_ms) = (uint32_t)ms;
+    }
+    return true;
+}
+
+/* An epoch as an argument; none: the one that the client was given. 0: an error is answered. */
+static uint64_t epoch_argument(
+    struct call *call, const struct own_object *object, const struct bytes *argument)
+{
+    int64_t epoch = 0;
+    if (argument == NULL) {
+        epoch = (int64_t)own_epoch_of(call->client, object);
+        if (epoch == 0)
+            answer_error(&call->answer, ANSWER_FENCED,
+                "this connection does not have the right to the key; nothing was changed");
+    } else if (!bytes_integer(*argument, &epoch) || epoch < 1) {
+        epoch = 0;
+        answer_error(
+            &call->answer, ANSWER_WRONG, "the epoch must be the positive number that OWN returned");
+    }
+    return (uint64_t)epoch;
+}
+
+static void run_own(struct call *call)
+{
+    struct own_object object;
+    uint32_t ttl_ms = OWN_TTL_MS, wait_ms = OWN_WAIT_MS;
+    if (!object_argument(call, &object) || !times(call, 2, &ttl_ms, &wait_ms)) return;
+    struct own_command *own = command_new(call, OWN_ACQUIRE, &object);
+    if (own == NULL) return;
+    own->ttl_ms = ttl_ms;
+    own->wait_ms = wait_ms;
+    own->request = own_request_new(call->host, &own->object, on_done, own);
+    uint64_t epoch = own_epoch_of(call->client, &object);
+    own->renews = epoch != 0;
+    waiter_block(call, own,
+        own->request != NULL &&
+            (own->renews ? own_renew(own->request, epoch, ttl_ms)
+                         : own_acquire(own->request, ttl_ms, wait_ms)));
+}
+
+/* Those that are about an epoch. */
+static void run_epoch(struct call *call, enum own_ask what)
+{
+    struct own_object object;
+    uint32_t ttl_ms = OWN_TTL_MS;
+    bool renew = what == OWN_RENEW, check = what == OWN_CHECK;
+    if (!object_argument(call, &object)) return;
+    if (!renew && call->argc > 3) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (renew && !times(call, 3, &ttl_ms, NULL)) return;
+    uint64_t epoch = epoch_argument(call, &object, call->argc > 2 ? &call->argv[2] : NULL);
+    struct own_command *own = epoch == 0 ? NULL : command_new(call, what, &object);
+    if (own == NULL) return;
+    own->epoch = epoch;
+    own->request = own_request_new(call->host, &own->object, on_done, own);
+    waiter_block(call, own,
+        own->request != NULL &&
+            (renew          ? own_renew(own->request, epoch, ttl_ms)
+                    : check ? own_verify(own->request, epoch)
+                            : own_release(own->request, epoch)));
+}
+
+static void run_check(struct call *call)
+{
+    run_epoch(call, OWN_CHECK);
+}
+
+static void run_release(struct call *call)
+{
+    run_epoch(call, OWN_RELEASE);
+}
+
+static void run_renew(struct call *call)
+{
+    run_epoch(call, OWN_RENEW);
+}
+
+/* ---- OWN.INFO ---- */
+
+/* The ranges without which it cannot be said where the right is. */
+static void answer_missing_ranges(struct answer *answer, const struct own_view *view)
+{
+    size_t place = answer_array_begin(answer);
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < view->count && view->owner == NULL; i++) {
+        if (view->vertices[i].answered) continue;
+        answer_integer(answer, view->vertices[i].range);
+        count++;
+    }
+    answer_array_end(answer, place, count);
+}
+
+static void answer_missing_nodes(
+    struct answer *answer, const struct node *node, const struct own_view *view)
+{
+    uint16_t missing[16];
+    uint32_t count = own_view_missing(view, node, missing, 16);
+    size_t place = answer_array_begin(answer);
+    for (uint32_t i = 0; i < count; i++) {
+        const char *name = node_member_name(node, missing[i]);
+        answer_text(answer, name == NULL ? "" : name);
+    }
+    answer_array_end(answer, place, count);
+}
+
+static void on_viewed(void *ctx, const struct answer_failure *failure, const struct own_view *view)
+{
+    struct own_command *own = ctx;
+    struct node *node = own->waiter.host->node;
+    if (failure != NULL) {
+        waiter_fail(&own->waiter, failure);
+        return;
+    }
+    struct answer answer = waiter_call(&own->waiter).answer;
+    const struct bucket_settings *settings = node_bucket_settings(node, own->object.bucket);
+    uint16_t owner = view->owner == NULL ? 0 : view->owner->range;
+    const char *machine = owner == 0 ? NULL : own_view_machine(node, owner);
+    answer_map(&answer, 9);
+    answer_text(&answer, "state");
+    answer_text(&answer, own_view_state(view));
+    answer_text(&answer, "epoch");
+    answer_integer(&answer, (int64_t)view->epoch);
+    answer_text(&answer, "ttl_ms");
+    answer_integer(&answer, view->epoch == 0 ? 0 : view->owner->left_ms);
+    answer_text(&answer, "owner");
+    answer_text(&answer, machine == NULL ? "" : machine);
+    answer_text(&answer, "range");
+    answer_integer(&answer, owner);
+    answer_text(&answer, "waiting");
+    answer_integer(&answer, (int64_t)view->queue.count);
+    answer_text(&answer, "protocol");
+    answer_text(&answer, directory_policy_name(settings->policy));
+    answer_text(&answer, "missing_ranges");
+    answer_missing_ranges(&answer, view);
+    answer_text(&answer, "missing_nodes");
+    answer_missing_nodes(&answer, node, view);
+    waiter_finish(&own->waiter);
+}
+
+static void run_info(struct call *call)
+{
+    struct own_object object;
+    if (!object_argument(call, &object)) return;
+    struct own_command *own = command_new(call, OWN_SHOW, &object);
+    if (own == NULL) return;
+    own->view = own_view_start(call->host, &own->object, on_viewed, own);
+    waiter_block(call, own, own->view != NULL);
+}
+
+/* ---- FENCE ---- */
+
+enum { FENCE_WRAPPED = 2 }; /* where the command begins */
+
+/* The dispatcher has looked already; but a transaction may have more than one. */
+static void run_fence(struct call *call)
+{
+    const char *text;
+    if (!call_has(call, MODE_LEASES)) {
+        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+            "a fence is only for keys in a bucket of MODE directory");
+        return;
+    }
+    enum answer_error error = own_check_fence(call, &text);
+    if (error != ANSWER_SOUND) {
+        call->abort = true;
+        answer_error(&call->answer, error, "%s", text);
+        return;
+    }
+    const struct command *inner =
+        command_resolve(call->argc - FENCE_WRAPPED, call->argv + FENCE_WRAPPED, &call->answer);
+    if (inner != NULL) call_run_inner(call, inner);
+}
+
+const struct command commands_own[] = {
+    {"own", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_own, "key [TTL ms] [WAIT ms]", "generic",
+        "1.0.0", "O(1)", "Wait for the exclusive right to a key of a directory bucket",
+        .categories = "@keyspace @write @fast @blocking"},
+    {"own.check", 3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_check, "key epoch", "generic", "1.0.0",
+        "O(1)", "Whether an epoch has the right to a key now",
+        .categories = "@keyspace @read @fast"},
+    {"own.info", 2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_info, "key", "generic", "1.0.0",
+        "O(N) with the nodes that use it", "Get the owner and the state of the right to a key",
+        .categories = "@keyspace @read @slow"},
+    {"own.release", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_release, "key [epoch]", "generic", "1.0.0",
+        "O(1)", "Release the right to a key", .categories = "@keyspace @write @fast"},
+    {"own.renew", -3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_renew, "key epoch [TTL ms]", "generic",
+        "1.0.0", "O(1)", "Renew the right to a key", .categories = "@keyspace @write @fast"},
+    {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS, NO_KEYS, run_fence, "epoch command [argument]...",
+        "generic", "1.0.0", "That of the command",
+        "Run a command only if the epoch has the right to its keys", .kind = KIND_FENCE,
+        .inner_at = FENCE_WRAPPED, .categories = "@keyspace @write @fast"},
+    {.name = NULL},
+};

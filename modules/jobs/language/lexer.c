@@ -1,0 +1,120 @@
+#include "modules/jobs/language/lexer.h"
+
+#include "base/text.h"
+
+static bool is_letter(uint8_t byte)
+{
+    return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') || byte == '_';
+}
+
+static bool is_digit(uint8_t byte)
+{
+    return byte >= '0' && byte <= '9';
+}
+
+static struct bytes take(struct lexer *lexer, size_t size)
+{
+    struct bytes taken = bytes_of(lexer->rest.at, size);
+    lexer->rest = bytes_of(lexer->rest.at + size, lexer->rest.size - size);
+    return taken;
+}
+
+static void skip_blanks(struct lexer *lexer)
+{
+    bool comment = false;
+    while (lexer->rest.size > 0) {
+        uint8_t byte = lexer->rest.at[0];
+        if (byte == '\n') {
+            lexer->line++;
+            comment = false;
+        } else if (byte == '#') {
+            comment = true;
+        } else if (!comment && byte != ' ' && byte != '\t' && byte != '\r') {
+            return;
+        }
+        take(lexer, 1);
+    }
+}
+
+static int hex_digit(uint8_t byte)
+{
+    if (is_digit(byte)) return byte - '0';
+    byte |= 0x20;
+    return byte >= 'a' && byte <= 'f' ? byte - 'a' + 10 : -1;
+}
+
+/* What follows a backslash; false: nothing that means something. */
+static bool take_escape(struct lexer *lexer, uint8_t *byte_out)
+{
+    static const char names[] = "nrt\\\"'", meanings[] = "\n\r\t\\\"'";
+    if (lexer->rest.size == 0) return false;
+    uint8_t name = take(lexer, 1).at[0];
+    if (name == 'x') {
+        if (lexer->rest.size < 2) return false;
+        struct bytes digits = take(lexer, 2);
+        int high = hex_digit(digits.at[0]), low = hex_digit(digits.at[1]);
+        *byte_out = (uint8_t)(high * 16 + low);
+        return high >= 0 && low >= 0;
+    }
+    const char *found = name == '\0' ? NULL : strchr(names, name);
+    if (found == NULL) return false;
+    *byte_out = (uint8_t)meanings[found - names];
+    return true;
+}
+
+static const char *take_text(struct lexer *lexer, struct token *token)
+{
+    uint8_t quote = take(lexer, 1).at[0], *at = lexer->texts;
+    token->kind = TOKEN_TEXT;
+    while (lexer->rest.size > 0) {
+        uint8_t byte = take(lexer, 1).at[0];
+        if (byte == quote) {
+            token->bytes = bytes_of(lexer->texts, (size_t)(at - lexer->texts));
+            lexer->texts = at;
+            return NULL;
+        }
+        if (byte == '\n') lexer->line++;
+        if (byte == '\\' && !take_escape(lexer, &byte)) {
+            return "a backslash in a text is followed by n, r, t, x and two digits, a quote or a "
+                   "backslash";
+        }
+        *at++ = byte;
+    }
+    return "a text has no closing quote";
+}
+
+static const char *take_sign(struct lexer *lexer, struct token *token)
+{
+    static const char *const pairs[] = {"==", "!=", "<=", ">=", ".."};
+    token->kind = TOKEN_SIGN;
+    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++) {
+        if (!bytes_have_prefix(lexer->rest, bytes_of_text(pairs[i]))) continue;
+        token->bytes = take(lexer, 2);
+        return NULL;
+    }
+    size_t size = text_character(lexer->rest);
+    token->bytes = take(lexer, size > 0 ? size : 1);
+    if (memchr("{}()[],;=<>+-*/%", token->bytes.at[0], 16) != NULL) return NULL;
+    return "this character means nothing outside of texts (and, or, not are words)";
+}
+
+const char *lexer_next(struct lexer *lexer, struct token *token_out)
+{
+    uint32_t line = lexer->line;
+    skip_blanks(lexer);
+    *token_out = (struct token){
+        .line = lexer->line, .first = lexer->line != line, .bytes = bytes_of(lexer->rest.at, 0)};
+    if (lexer->rest.size == 0) return NULL;
+    uint8_t byte = lexer->rest.at[0];
+    if (byte == '"' || byte == '\'') return take_text(lexer, token_out);
+    if (!is_letter(byte) && !is_digit(byte)) return take_sign(lexer, token_out);
+    size_t size = 1;
+    while (size < lexer->rest.size &&
+        (is_letter(lexer->rest.at[size]) || is_digit(lexer->rest.at[size])))
+        size++;
+    token_out->bytes = take(lexer, size);
+    token_out->kind = is_digit(byte) ? TOKEN_INTEGER : TOKEN_NAME;
+    if (token_out->kind == TOKEN_INTEGER && !bytes_integer(token_out->bytes, &token_out->integer))
+        return "this is neither a number of at most 64 bits nor a name";
+    return NULL;
+}

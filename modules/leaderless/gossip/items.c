@@ -1,0 +1,118 @@
+#include "modules/leaderless/gossip/items_internal.h"
+
+/* ---- rows ---- */
+
+enum { COUNT_SIZE = 2 };
+
+bool rows_next(struct bytes *rest, size_t size, struct rows *rows_out)
+{
+    if (rest->size < COUNT_SIZE) return false;
+    *rows_out = (struct rows){.at = rest->at + COUNT_SIZE, .count = load_u16(rest->at)};
+    size_t whole = COUNT_SIZE + rows_out->count * size;
+    if (whole > rest->size) return false;
+    *rest = bytes_of(rest->at + whole, rest->size - whole);
+    return true;
+}
+
+const uint8_t *rows_find(struct rows rows, size_t size, uint16_t node)
+{
+    for (size_t i = 0; i < rows.count; i++) {
+        const uint8_t *row = rows.at + i * size;
+        if (row_node(row) == node) return row;
+    }
+    return NULL;
+}
+
+bool rows_sound(struct rows rows, size_t size)
+{
+    uint16_t last = 0;
+    for (size_t i = 0; i < rows.count; i++) {
+        const uint8_t *row = rows.at + i * size;
+        if (row_node(row) <= last || row_time(row) == 0) return false;
+        last = row_node(row);
+    }
+    return true;
+}
+
+uint8_t *rows_put(uint8_t *to, struct rows rows, size_t size)
+{
+    store_u16(to, (uint16_t)rows.count);
+    return put_bytes(to + COUNT_SIZE, bytes_of(rows.at, rows.count * size));
+}
+
+uint8_t *rows_merge(
+    uint8_t *to, struct rows a, struct rows b, size_t size, rows_merge_fn merge, const void *ctx)
+{
+    uint8_t *end = to + COUNT_SIZE;
+    const uint8_t *row_a = a.at, *row_b = b.at;
+    while (a.count + b.count > 0) {
+        bool from_a = b.count == 0 || (a.count > 0 && row_node(row_a) <= row_node(row_b));
+        bool from_b = a.count == 0 || (b.count > 0 && row_node(row_b) <= row_node(row_a));
+        end = merge(ctx, end, from_a ? row_a : NULL, from_b ? row_b : NULL);
+        if (from_a) {
+            row_a += size;
+            a.count--;
+        }
+        if (from_b) {
+            row_b += size;
+            b.count--;
+        }
+    }
+    store_u16(to, (uint16_t)((size_t)(end - to - COUNT_SIZE) / size));
+    return end;
+}
+
+/* ---- all of them ---- */
+
+bool items_open(struct bytes stored, struct items *items_out)
+{
+    *items_out = (struct items){0};
+    if (stored.size == 0) return true;
+    if (!rows_next(&stored, CELL_SIZE, &items_out->cells)) return false;
+    if (!rows_next(&stored, STAMP_SIZE, &items_out->heard)) return false;
+    items_out->members = stored;
+    return true;
+}
+
+static bool is_nothing(const struct items *items)
+{
+    return items->cells.count + items->heard.count == 0;
+}
+
+bool items_sound(const struct items *items)
+{
+    return !is_nothing(items) && cells_sound(items->cells) && members_sound(items);
+}
+
+uint8_t *items_merge(uint8_t *to, const struct items *a, const struct items *b)
+{
+    if (is_nothing(a) && is_nothing(b)) return to;
+    to = cells_merge(to, a->cells, b->cells);
+    to = heard_merge(to, a->heard, b->heard);
+    return members_merge(to, a, b);
+}
+
+uint8_t *items_clear(uint8_t *to, const struct items *items)
+{
+    if (is_nothing(items)) return to;
+    to = cells_clear(to, items->cells);
+    /* what was heard of and is no member has been removed */
+    return rows_put(to, items->heard, STAMP_SIZE);
+}
+
+static struct stamp newest_row(struct rows rows, size_t size)
+{
+    struct stamp newest = {0};
+    for (size_t i = 0; i < rows.count; i++) {
+        struct stamp stamp = load_stamp(rows.at + i * size);
+        if (stamp_compare(&stamp, &newest) > 0) newest = stamp;
+    }
+    return newest;
+}
+
+struct stamp items_newest(const struct items *items)
+{
+    struct stamp cell = newest_row(items->cells, CELL_SIZE);
+    struct stamp heard = newest_row(items->heard, STAMP_SIZE);
+    return stamp_compare(&cell, &heard) > 0 ? cell : heard;
+}

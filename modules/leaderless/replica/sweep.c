@@ -1,0 +1,219 @@
+#include <stdlib.h>
+
+#include "modules/leaderless/replica/internal.h"
+
+/* While the voters of a range change, old and new ones decide together, and the range's leader sees to it that a
+ * majority of the new ones gets all that a majority of the old ones knew when the change began. Only then the old ones
+ * may go: what was written before is with a majority of them, and perhaps with nobody else (Lynch and Shvartsman 2002).
+ *
+ * First this node exchanges its records with a majority of the old voters, then it has them all; and then with a
+ * majority of the new ones. Each must have applied the change: from then on it answers nobody who goes by the old
+ * voters alone. */
+
+struct sweep {
+    struct list_link link;
+    struct leaderless *leaderless;
+    uint16_t range;
+    bool fetches; /* only what the voters have, */
+    uint64_t awaits; /* for whoever awaits this, or for the backup with this id */
+    bool backup;
+    bool any; /* it takes what it gets, if there is no majority */
+    struct quorum_config voters;
+    bool gives; /* it has all, and brings it to the new voters */
+    bool done;
+    uint64_t began_ns;
+    uint64_t wanted_ns; /* when the range's leader last asked */
+    struct quorum quorum; /* of this step; a member is heard when its exchange is complete */
+    struct exchange *exchanges[2 * QUORUM_VOTERS_MAX]; /* by member; NULL: none is under way */
+};
+
+enum { FORGOTTEN_MS = 3000, PATIENCE_MS = 3000, SOON_MS = 250 };
+
+/* NULL: no memory. */
+static struct sweep *sweep_new(struct leaderless *leaderless, uint16_t range)
+{
+    struct sweep *sweep = calloc(1, sizeof *sweep);
+    if (sweep == NULL) return NULL;
+    sweep->leaderless = leaderless;
+    sweep->range = range;
+    sweep->began_ns = sweep->wanted_ns = leaderless->now_ns;
+    list_prepend(&leaderless->sweeps, &sweep->link);
+    return sweep;
+}
+
+static void stop(struct sweep *sweep)
+{
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        if (sweep->exchanges[i] != NULL) exchange_cancel(sweep->exchanges[i]);
+        sweep->exchanges[i] = NULL;
+    }
+}
+
+static void sweep_free(struct sweep *sweep)
+{
+    stop(sweep);
+    list_remove(&sweep->link);
+    free(sweep);
+}
+
+/* Begins a step. What was written before voters began to change may be with a majority of the old ones alone: so a
+ * sweep that fetches needs both majorities, and another one first that of the old voters, then that of the new. */
+static void begin_step(struct sweep *sweep)
+{
+    ASSERT(!sweep->done && !(sweep->fetches && sweep->gives));
+    struct quorum_config config = sweep->voters;
+    if (!sweep->fetches && !sweep->gives) {
+        memcpy(config.voters, config.before, sizeof config.voters);
+        config.count = config.before_count;
+    }
+    if (!sweep->fetches) config.before_count = 0;
+    stop(sweep);
+    quorum_begin(&sweep->quorum, &config, false);
+    quorum_set_heard(&sweep->quorum, node_number(sweep->leaderless->node), true);
+}
+
+static void begin(struct sweep *sweep, const struct quorum_config *voters)
+{
+    ASSERT(sweep->fetches || voters->before_count > 0);
+    sweep->voters = *voters;
+    sweep->gives = sweep->done = false;
+    begin_step(sweep);
+}
+
+/* A backup has what a single replica knows of buckets of mode gossip, too, unless that one does not answer. */
+static bool has_enough(struct sweep *sweep)
+{
+    uint32_t lacks = 0;
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        const struct quorum_member *at = &sweep->quorum.members[i];
+        lacks += !at->heard && node_reaches(sweep->leaderless->node, at->node);
+    }
+    uint64_t passed_ms = (sweep->leaderless->now_ns - sweep->began_ns) / 1000000;
+    if (sweep->any) return lacks == 0 || passed_ms > SOON_MS;
+    return quorum_has_majority(&sweep->quorum) &&
+        (!sweep->backup || lacks == 0 || passed_ms > PATIENCE_MS);
+}
+
+static void look_at(struct sweep *sweep)
+{
+    if (sweep->done || !has_enough(sweep)) return;
+    if (sweep->gives || sweep->fetches) {
+        stop(sweep);
+        sweep->done = true;
+        if (sweep->fetches) node_wake(sweep->leaderless->node, sweep->awaits);
+        return;
+    }
+    sweep->gives = true;
+    begin_step(sweep);
+}
+
+static void on_exchanged(void *ctx, uint16_t member, bool complete)
+{
+    struct sweep *sweep = ctx;
+    ASSERT(!sweep->done && quorum_awaits(&sweep->quorum, member));
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        /* if it failed, the next turn begins another */
+        if (sweep->quorum.members[i].node == member) sweep->exchanges[i] = NULL;
+    }
+    quorum_set_heard(&sweep->quorum, member, complete);
+    look_at(sweep);
+}
+
+/* Returns the range's sweep for this backup or, with NULL, for its change of voters; NULL: there is none. */
+static struct sweep *find(
+    const struct leaderless *leaderless, uint16_t range, const uint64_t *backup)
+{
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        bool serves = backup == NULL ? !sweep->fetches : sweep->backup && sweep->awaits == *backup;
+        if (serves && sweep->range == range) return sweep;
+    }
+    return NULL;
+}
+
+bool leaderless_settled(struct leaderless *leaderless, uint16_t range)
+{
+    struct quorum_config voters;
+    if (range == 0) return true; /* the system's range has no such keys */
+    /* this node leads by a configuration that it has not applied yet */
+    if (!applied_config(leaderless, range, &voters) || voters.before_count == 0) return false;
+    struct sweep *sweep = find(leaderless, range, NULL);
+    if (sweep == NULL) sweep = sweep_new(leaderless, range);
+    if (sweep == NULL) return false;
+    sweep->wanted_ns = leaderless->now_ns;
+    if (sweep->voters.index != voters.index) begin(sweep, &voters);
+    return sweep->done;
+}
+
+uint64_t leaderless_gather(struct leaderless *leaderless, uint16_t range, bool majority)
+{
+    struct quorum_config voters;
+    struct sweep *sweep = sweep_new(leaderless, range);
+    if (sweep == NULL) return 0;
+    sweep->fetches = true;
+    sweep->any = !majority;
+    sweep->awaits = ++leaderless->next_id;
+    /* without a vote it knows nobody: who awaits this is told that it is late */
+    if (applied_config(leaderless, range, &voters)) begin(sweep, &voters);
+    return sweep->awaits;
+}
+
+bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
+{
+    struct quorum_config voters;
+    if (!leaderless_is_used(leaderless->node)) return true;
+    struct sweep *sweep = find(leaderless, range, &backup);
+    if (sweep == NULL) {
+        if (leaderless_gather(leaderless, range, true) == 0) return false;
+        sweep = LIST_HEAD_OF(&leaderless->sweeps, struct sweep, link);
+        sweep->awaits = backup;
+        sweep->backup = true;
+    }
+    if (!sweep->done && applied_config(leaderless, range, &voters) &&
+        voters.index != sweep->voters.index)
+        begin(sweep, &voters);
+    sweep->wanted_ns = leaderless->now_ns;
+    /* a majority with this replica may lack what it has lost itself */
+    return sweep->done && !doubt_is(leaderless, range) && generation_is_present(leaderless);
+}
+
+void sweeps_turn(struct leaderless *leaderless)
+{
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        bool over = sweep->done && sweep->fetches && !sweep->backup;
+        if (over || leaderless->now_ns - sweep->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
+            sweep_free(sweep);
+            continue;
+        }
+        look_at(sweep);
+        for (uint32_t i = 0; i < sweep->quorum.count && !sweep->done; i++) {
+            const struct quorum_member *member = &sweep->quorum.members[i];
+            if (!member->heard && sweep->exchanges[i] == NULL)
+                sweep->exchanges[i] = exchange_start(leaderless, sweep->range, member->node,
+                    EXCHANGE_BOTH, 0, sweep->voters.index, on_exchanged, sweep);
+        }
+    }
+}
+
+void sweeps_free(struct leaderless *leaderless)
+{
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep)
+        sweep_free(sweep);
+}
+
+size_t sweeps_check(const struct leaderless *leaderless)
+{
+    size_t exchanges = 0;
+    LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
+        const struct quorum *quorum = &sweep->quorum;
+        ASSERT(quorum->config.index == sweep->voters.index);
+        ASSERT_IF(sweep->done && !sweep->any, quorum_has_majority(quorum));
+        /* the old voters may go only when the new ones have what they had */
+        for (uint8_t i = 0; sweep->done && i < sweep->voters.count; i++)
+            ASSERT(quorum_votes(&quorum->config, sweep->voters.voters[i]));
+        for (uint32_t i = 0; i < quorum->count; i++) {
+            ASSERT_IF(sweep->exchanges[i] != NULL, !sweep->done && !quorum->members[i].heard);
+            exchanges += sweep->exchanges[i] != NULL;
+        }
+    }
+    return exchanges;
+}

@@ -1,0 +1,392 @@
+#include "exec/call/slices.h"
+#include "modules/acl/sight.h"
+#include "modules/pubsub/messages.h"
+#include "resp/glob.h"
+
+/* Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB. Shard channels are a second space of names, and like the first
+ * belong to no range: any node takes any of them. */
+
+/* ---- subscribing ---- */
+
+/* What is said of each name is a push, which CLIENT REPLY does not hide; in a transaction it is the answer. */
+struct confirmations {
+    struct call *call;
+    enum topic_kind kind;
+    const char *word;
+    struct buffer push;
+};
+
+static struct answer begin_confirmation(struct confirmations *all, const struct bytes *name)
+{
+    struct answer answer = all->call->answer;
+    if (!all->call->in_exec) answer.out = &all->push;
+    answer_push(&answer, 3);
+    answer_text(&answer, all->word);
+    if (name != NULL) {
+        answer_bytes(&answer, *name);
+    } else {
+        answer_null(&answer);
+    }
+    return answer;
+}
+
+static void end_confirmation(struct confirmations *all, struct answer *answer)
+{
+    struct op_client *client = all->call->client;
+    size_t shards = client_subscriptions(client, TOPIC_SHARD);
+    answer_integer(
+        answer, (int64_t)(all->kind == TOPIC_SHARD ? shards : client->subscriptions - shards));
+    if (all->push.failed) client->out->failed = true;
+    if (all->push.size > 0 && !all->push.failed) client_push(client, buffer_view(&all->push));
+    buffer_reset(&all->push, SIZE_MAX);
+}
+
+/* False: an error is answered, or the command comes again. */
+static bool may_subscribe(struct call *call)
+{
+    if (!client_takes_pushes(call->client)) {
+        answer_error(&call->answer, ANSWER_WRONG, "'%s' needs a connection that takes messages",
+            call->command->name);
+        return false;
+    }
+    call->retry = !call->in_exec && client_awaits_confirmation(call->client);
+    return !call->retry && call_messages(call) != NULL;
+}
+
+/* False: there is no room for the rest, which is said. */
+static bool subscribe_each(struct confirmations *all, uint32_t count, const struct bytes *names)
+{
+    struct call *call = all->call;
+    for (uint32_t i = 0; i < count && !call->client->closing; i++) {
+        if (!client_subscribe(call->client, all->kind, names[i])) {
+            struct answer refusal = call->answer;
+            if (!call->in_exec) refusal.out = &all->push; /* behind the names before it */
+            answer_error(&refusal, ANSWER_NO_ROOM, OVER_BUDGET);
+            if (all->push.size > 0) client_push(call->client, buffer_view(&all->push));
+            return false;
+        }
+        struct answer answer = begin_confirmation(all, &names[i]);
+        end_confirmation(all, &answer);
+    }
+    return true;
+}
+
+static void unsubscribe_one(struct confirmations *all, const struct bytes *name)
+{
+    struct answer answer = begin_confirmation(all, name);
+    if (name != NULL) client_unsubscribe(all->call->client, all->kind, *name);
+    end_confirmation(all, &answer);
+}
+
+static void unsubscribe_oldest(struct confirmations *all, size_t most)
+{
+    for (struct bytes name;
+         most > 0 && client_oldest_subscription(all->call->client, all->kind, &name); most--)
+        unsubscribe_one(all, &name);
+}
+
+/* One of these commands, for very many names. */
+struct sliced {
+    struct waiter waiter;
+    struct slices names; /* none: all that the client has of the kind */
+    const struct command *command;
+    enum topic_kind kind;
+    bool subscribes;
+};
+
+static void take_slice(struct waiter *waiter)
+{
+    struct sliced *sliced = (struct sliced *)waiter;
+    struct op_client *client = waiter->client;
+    if (client->closing) return;
+    struct call call = client_call(client, sliced->command, 0, NULL);
+    struct confirmations all = {.call = &call, .kind = sliced->kind, .word = sliced->command->name};
+    const struct bytes *names;
+    uint32_t count = slices_next(&sliced->names, &names);
+    bool done = slices_done(&sliced->names);
+    if (sliced->subscribes) {
+        done |= !subscribe_each(&all, count, names);
+    } else if (count == 0) {
+        unsubscribe_oldest(&all, SLICE_ARGUMENTS);
+        done = client_subscriptions(client, sliced->kind) == 0;
+    } else {
+        for (uint32_t i = 0; i < count; i++)
+            unsubscribe_one(&all, &names[i]);
+    }
+    buffer_deinit(&all.push);
+    if (!done) {
+        slices_go_on(waiter);
+        return;
+    }
+    (void)waiter_call(waiter); /* the pushes were its answer */
+    waiter_finish(waiter);
+}
+
+static void sliced_end(struct waiter *waiter)
+{
+    slices_deinit(&((struct sliced *)waiter)->names);
+}
+
+/* As for those that it has already, there is no other way to say so. */
+static void sliced_review(struct waiter *waiter, const struct acl_user *before)
+{
+    (void)before;
+    const struct sliced *sliced = (const struct sliced *)waiter;
+    struct op_client *client = waiter->client;
+    for (uint32_t i = sliced->names.taken; sliced->subscribes && i < sliced->names.count; i++) {
+        if (client->closing || client_may_subscribe(client, sliced->kind, sliced->names.argv[i]))
+            continue;
+        client->closing = true;
+        client->door->give_up(client);
+    }
+}
+
+static size_t sliced_bytes(const struct waiter *waiter)
+{
+    return sizeof(struct sliced) + ((const struct sliced *)waiter)->names.bytes;
+}
+
+/* False: there is no memory for that, so it is done at once, or refused name by name. */
+static bool begin_slices(struct call *call, enum topic_kind kind, bool subscribes)
+{
+    static const struct waiter_kind waits = {
+        .end = sliced_end, .wake = take_slice, .review = sliced_review, .bytes = sliced_bytes};
+    struct sliced *sliced = waiter_new(&waits, sizeof *sliced, call->host, call->client);
+    if (sliced == NULL) return false;
+    if (!slices_init(&sliced->names, call)) {
+        waiter_end(&sliced->waiter);
+        return false;
+    }
+    sliced->command = call->command;
+    sliced->kind = kind;
+    sliced->subscribes = subscribes;
+    waiter_block(call, sliced, true);
+    slices_go_on(&sliced->waiter);
+    return true;
+}
+
+static void subscribe(struct call *call, enum topic_kind kind)
+{
+    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    if (!may_subscribe(call) || (slices_wanted(call) && begin_slices(call, kind, true))) return;
+    (void)subscribe_each(&all, call->argc - 1, call->argv + 1);
+    buffer_deinit(&all.push);
+}
+
+static void unsubscribe(struct call *call, enum topic_kind kind)
+{
+    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    if (!may_subscribe(call)) return;
+    size_t count = call->argc > 1 ? call->argc - 1 : client_subscriptions(call->client, kind);
+    if (count > SLICE_ARGUMENTS && slices_possible(call) && begin_slices(call, kind, false)) return;
+    for (uint32_t i = 1; i < call->argc; i++)
+        unsubscribe_one(&all, &call->argv[i]);
+    if (count == 0) unsubscribe_one(&all, NULL);
+    if (call->argc == 1) unsubscribe_oldest(&all, SIZE_MAX);
+    buffer_deinit(&all.push);
+}
+
+static void run_subscribe(struct call *call)
+{
+    subscribe(call, TOPIC_CHANNEL);
+}
+
+static void run_psubscribe(struct call *call)
+{
+    subscribe(call, TOPIC_PATTERN);
+}
+
+static void run_ssubscribe(struct call *call)
+{
+    if (call->in_exec) {
+        answer_error(
+            &call->answer, ANSWER_WRONG, "SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+        return;
+    }
+    subscribe(call, TOPIC_SHARD);
+}
+
+static void run_unsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_CHANNEL);
+}
+
+static void run_punsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_PATTERN);
+}
+
+static void run_sunsubscribe(struct call *call)
+{
+    unsubscribe(call, TOPIC_SHARD);
+}
+
+/* ---- publishing ---- */
+
+static void run_publish(struct call *call)
+{
+    call_publish(call, TOPIC_CHANNEL, call->argv[1], call->argv[2]);
+}
+
+static void run_spublish(struct call *call)
+{
+    call_publish(call, TOPIC_SHARD, call->argv[1], call->argv[2]);
+}
+
+/* ---- PUBSUB ---- */
+
+struct listing {
+    struct call *call; /* NULL: they are only counted */
+    const struct bytes *pattern; /* NULL: all */
+    size_t mark;
+    uint64_t count, work;
+};
+
+static bool list_topic(void *ctx, struct bytes name)
+{
+    enum { WORK_MAX = 16 * GLOB_WORK_MAX };
+    struct listing *listing = ctx;
+    if (listing->call != NULL && !client_may_know_channel(listing->call->client, name)) return true;
+    if (listing->pattern == NULL || glob_match(*listing->pattern, name, false, &listing->work)) {
+        listing->count++;
+        if (listing->call == NULL) return true;
+        answer_bytes(&listing->call->answer, name);
+    }
+    if (listing->work <= WORK_MAX) return !call_too_long(listing->call, listing->mark);
+    answer_back(&listing->call->answer, listing->mark);
+    answer_error(&listing->call->answer, ANSWER_WRONG, "the pattern takes too long to match");
+    return false;
+}
+
+static void list_channels(struct call *call, enum topic_kind kind)
+{
+    struct listing listing = {.call = call, .mark = answer_size(&call->answer)};
+    if (call->argc > 3) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
+            (int)call->argv[1].size, (const char *)call->argv[1].at);
+        return;
+    }
+    const struct messages *messages = call_messages(call);
+    if (messages == NULL) return;
+    if (call->argc == 3) listing.pattern = &call->argv[2];
+    size_t place = answer_array_begin(&call->answer);
+    pubsub_each(messages->pubsub, kind, call->client->adds_up, list_topic, &listing);
+    if (call->answer.error == ANSWER_SOUND) answer_array_end(&call->answer, place, listing.count);
+}
+
+static void count_subscribers(struct call *call, enum topic_kind kind)
+{
+    const struct messages *messages = call_messages(call);
+    if (messages == NULL) return;
+    answer_array(&call->answer, 2 * (uint64_t)(call->argc - 2));
+    for (uint32_t i = 2; i < call->argc; i++) {
+        uint64_t count = pubsub_count(messages->pubsub, kind, call->argv[i], call->client->adds_up);
+        answer_bytes(&call->answer, call->argv[i]);
+        answer_integer(&call->answer, (int64_t)count);
+    }
+}
+
+static void run_channels(struct call *call)
+{
+    list_channels(call, TOPIC_CHANNEL);
+}
+
+static void run_shardchannels(struct call *call)
+{
+    list_channels(call, TOPIC_SHARD);
+}
+
+static void run_numsub(struct call *call)
+{
+    count_subscribers(call, TOPIC_CHANNEL);
+}
+
+static void run_shardnumsub(struct call *call)
+{
+    count_subscribers(call, TOPIC_SHARD);
+}
+
+static void run_numpat(struct call *call)
+{
+    const struct messages *messages = call_messages(call);
+    struct listing listing = {0};
+    if (messages == NULL) return;
+    pubsub_each(messages->pubsub, TOPIC_PATTERN, call->client->adds_up, list_topic, &listing);
+    answer_integer(&call->answer, (int64_t)listing.count);
+}
+
+static void run_help(struct call *call)
+{
+    static const char *const lines[] = {
+        "CHANNELS [<pattern>]",
+        "    Return the currently active channels matching a <pattern> (default: '*').",
+        "NUMPAT",
+        "    Return number of subscriptions to patterns.",
+        "NUMSUB [<channel> ...]",
+        "    Return the number of subscribers for the specified channels, excluding",
+        "    pattern subscriptions(default: no channels).",
+        "SHARDCHANNELS [<pattern>]",
+        "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+        "SHARDNUMSUB [<shardchannel> ...]",
+        "    Return the number of subscribers for the specified shard level channel(s)",
+        NULL,
+    };
+    reply_help(call, lines);
+}
+
+#define EACH_NAME "O(N) where N is the number of names"
+#define EACH_TOPIC "O(N) where N is the number of active channels or patterns"
+
+const struct command commands_pubsub[] = {
+    {"psubscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        SPECS(ARGUMENTS(CHANNEL_PATTERN, 1, -1, READ)), run_psubscribe, "pattern...", "pubsub",
+        "2.0.0", EACH_NAME,
+        "Listen for messages published to channels matching the given patterns"},
+    {"publish", 3,
+        COMMAND_FAST | COMMAND_LOADING | COMMAND_FOLLOWS | COMMAND_PUBSUB | COMMAND_PUBLISHES,
+        SPECS(ARGUMENTS(CHANNEL, 1, 1, WRITE)), run_publish, "channel message", "pubsub", "2.0.0",
+        "O(N+M) where N is the number of subscribers and M the number of patterns",
+        "Post a message to a channel"},
+    {"pubsub", -2, 0, NO_KEYS, NULL, "", "pubsub", "2.8.0", "Depends on subcommand.",
+        "A container for Pub/Sub commands"},
+    {"pubsub|channels", -2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS,
+        run_channels, "[pattern]", "pubsub", "2.8.0", EACH_TOPIC, "List active channels"},
+    {"pubsub|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "pubsub", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", .categories = "@slow"},
+    {"pubsub|numpat", 2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS, run_numpat,
+        "", "pubsub", "2.8.0", EACH_TOPIC,
+        "Get the count of unique patterns that are subscribed to"},
+    {"pubsub|numsub", -2, COMMAND_LOADING | COMMAND_MANY | COMMAND_IN_SCRIPT | COMMAND_PUBSUB,
+        NO_KEYS, run_numsub, "[channel]...", "pubsub", "2.8.0", EACH_NAME,
+        "Get the count of subscribers for channels"},
+    {"pubsub|shardchannels", -2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS,
+        run_shardchannels, "[pattern]", "pubsub", "7.0.0", EACH_TOPIC,
+        "List active shard channels"},
+    {"pubsub|shardnumsub", -2, COMMAND_LOADING | COMMAND_MANY | COMMAND_IN_SCRIPT | COMMAND_PUBSUB,
+        NO_KEYS, run_shardnumsub, "[channel]...", "pubsub", "7.0.0", EACH_NAME,
+        "Get the count of subscribers for shard channels"},
+    {"punsubscribe", -1,
+        COMMAND_LOADING | COMMAND_MANY | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        NO_KEYS, run_punsubscribe, "[pattern]...", "pubsub", "2.0.0", EACH_NAME,
+        "Stop listening for messages posted to channels matching the given patterns"},
+    {"spublish", 3,
+        COMMAND_FAST | COMMAND_LOADING | COMMAND_FOLLOWS | COMMAND_PUBSUB | COMMAND_PUBLISHES,
+        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, 1, WRITE)), run_spublish, "channel message", "pubsub",
+        "7.0.0", "O(N) where N is the number of subscribers", "Post a message to a shard channel"},
+    {"ssubscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, -1, READ)), run_ssubscribe, "channel...", "pubsub",
+        "7.0.0", EACH_NAME, "Listen for messages published to the given shard channels"},
+    {"subscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        SPECS(ARGUMENTS(CHANNEL, 1, -1, READ)), run_subscribe, "channel...", "pubsub", "2.0.0",
+        EACH_NAME, "Listen for messages published to the given channels"},
+    {"sunsubscribe", -1, COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, -1, METADATA)), run_sunsubscribe, "[channel]...",
+        "pubsub", "7.0.0", EACH_NAME,
+        "Stop listening for messages posted to the given shard channels"},
+    {"unsubscribe", -1,
+        COMMAND_LOADING | COMMAND_MANY | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
+        NO_KEYS, run_unsubscribe, "[channel]...", "pubsub", "2.0.0", EACH_NAME,
+        "Stop listening for messages posted to the given channels"},
+    {.name = NULL},
+};

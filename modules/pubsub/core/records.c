@@ -1,0 +1,99 @@
+#include "modules/pubsub/core/internal.h"
+
+/* What the stream from one node to another carries. Each record is a u32 size and one of:
+ *
+ *   MESSAGE   u8 1 | u8 kind | text channel | payload
+ *   INTEREST  u8 2 | u8 kind | text name | u32 subscribers      in the place of what was said of that topic before
+ *   SETTING   u8 3 | u64 version | u32 setting
+ *   MARK      u8 4 | u64 changes                                all of them are before it in the stream */
+
+enum record_type { RECORD_MESSAGE = 1, RECORD_INTEREST, RECORD_SETTING, RECORD_MARK };
+
+static void put_head(struct link *link, enum record_type type, size_t size)
+{
+    codec_put_u32(&link->out, (uint32_t)(1 + size));
+    codec_put_u8(&link->out, (uint8_t)type);
+}
+
+void record_put_message(
+    struct link *link, enum topic_kind kind, struct bytes channel, struct bytes payload)
+{
+    put_head(link, RECORD_MESSAGE, 1 + 4 + channel.size + payload.size);
+    codec_put_u8(&link->out, (uint8_t)kind);
+    codec_put_text(&link->out, channel);
+    (void)!buffer_append(&link->out, payload.at, payload.size); /* out.failed */
+}
+
+void record_put_interest(struct link *link, const struct topic *topic, size_t count)
+{
+    put_head(link, RECORD_INTEREST, 1 + 4 + topic->size + 4);
+    codec_put_u8(&link->out, (uint8_t)topic->kind);
+    codec_put_text(&link->out, topic_name(topic));
+    codec_put_u32(&link->out, (uint32_t)count);
+}
+
+void record_put_setting(struct link *link, const struct pubsub *pubsub)
+{
+    put_head(link, RECORD_SETTING, 8 + 4);
+    codec_put_u64(&link->out, pubsub->setting_version);
+    codec_put_u32(&link->out, pubsub->setting);
+}
+
+void record_put_mark(struct link *link, uint64_t changes)
+{
+    put_head(link, RECORD_MARK, 8);
+    codec_put_u64(&link->out, changes);
+    link->marked = changes;
+}
+
+static bool take_message(struct pubsub *pubsub, struct codec_reader *reader)
+{
+    uint8_t kind = codec_get_u8(reader);
+    struct pubsub_message message = {.channel = codec_get_text(reader)};
+    if (reader->failed || kind == TOPIC_PATTERN || kind >= TOPIC_KINDS) return false;
+    message.payload = reader->rest;
+    topics_match(pubsub, (enum topic_kind)kind, message.channel, topic_deliver, &message);
+    return true;
+}
+
+static bool take_interest(struct pubsub *pubsub, struct link *link, struct codec_reader *reader)
+{
+    uint8_t kind = codec_get_u8(reader);
+    struct bytes name = codec_get_text(reader);
+    uint32_t count = codec_get_u32(reader);
+    return !reader->failed && kind < TOPIC_KINDS &&
+        topics_set_interest(pubsub, link, (enum topic_kind)kind, name, count);
+}
+
+static bool take_setting(struct pubsub *pubsub, struct codec_reader *reader)
+{
+    uint64_t version = codec_get_u64(reader);
+    uint32_t setting = codec_get_u32(reader);
+    if (reader->failed || version <= pubsub->setting_version) return !reader->failed;
+    pubsub->setting_version = version;
+    pubsub->setting = setting;
+    /* the node that has set it may have died before all had heard of it */
+    for (size_t i = 0; i < pubsub->links.count; i++) {
+        if (pubsub->links.at[i]->open) record_put_setting(pubsub->links.at[i], pubsub);
+    }
+    pubsub->config.on_setting(pubsub->config.ctx, setting);
+    return true;
+}
+
+bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record)
+{
+    struct codec_reader reader = {.rest = record};
+    switch (codec_get_u8(&reader)) {
+    case RECORD_MESSAGE:
+        return take_message(pubsub, &reader);
+    case RECORD_INTEREST:
+        return take_interest(pubsub, link, &reader);
+    case RECORD_SETTING:
+        return take_setting(pubsub, &reader);
+    case RECORD_MARK:
+        link->peer_mark = codec_get_u64(&reader);
+        return !reader.failed;
+    default:
+        return !reader.failed; /* of a newer program */
+    }
+}

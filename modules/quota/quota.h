@@ -1,0 +1,77 @@
+#ifndef MODULES_QUOTA_QUOTA_H
+#define MODULES_QUOTA_QUOTA_H
+
+#include "exec/call/call.h"
+#include "exec/call/module.h"
+#include "modules/quota/ledger/heat.h"
+
+/* Holds commands to the quotas of buckets (docs/QUOTAS.md).
+ *
+ * A command is judged when it has run, by what it has added: it stays, is taken back and refused, or is taken back and
+ * runs again when other leaders have heard of this one's growth. Evictions follow its transaction.
+ *
+ * Functions that are not marked are for hosts whose `quotas` is not NULL. */
+
+/* What the module keeps in any host, beside op_host.quotas. */
+struct quota_host {
+    uint64_t table_seen; /* node_table_version() when the buckets' quotas were last read */
+    uint64_t tidy_ns; /* when node_use_tidy() is due */
+    uint64_t keys_evicted;
+};
+extern struct module quota_module;
+static inline struct quota_host *quota_host(const struct op_host *host)
+{
+    return &MODULE_STATE(host, quota_module, struct quota_host);
+}
+
+struct quota_mark {
+    struct node_savepoint node;
+    size_t outbox, answer;
+    uint64_t keys_found;
+    bool judged;
+    bool frees; /* it wraps a command that is never refused */
+};
+
+/* Around a command's run and the closing of its collections. */
+void quota_before(struct call *call, struct quota_mark *mark_out);
+void quota_after(struct call *call, const struct quota_mark *mark);
+/* Calls run() between these two. */
+void quota_run(struct call *call, void (*run)(struct call *call));
+/* The sentence of the last refusal. */
+const char *quota_refusal(const struct op_host *host);
+/* For a transaction, which cannot begin again: it need not wait for this command. If it has to, the host is woken. */
+bool quota_is_open(struct op_host *host, const struct queued_command *queued);
+/* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
+bool quota_is_awaited(const struct node_execution *execution);
+/* Any host: finds the buckets that are to be tended although no command has written there: keys have expired, or were
+ * cleared; rounds are due, or under way. */
+void quota_sweep(struct op_host *host);
+void quota_tend_due(struct op_host *host);
+/* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
+static inline void quota_tend(struct op_host *host)
+{
+    if (host->quotas != NULL) quota_tend_due(host);
+}
+
+/* As struct exec_hooks describes them. */
+void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
+bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
+
+/* Any host: for quota_module. */
+void quota_turn(struct op_host *host);
+void quota_close(struct op_host *host);
+
+/* For tests; any host, between transactions. Returns how the bucket's ledger is wrong; NULL: it is not. */
+const char *quota_check(struct op_host *host, uint16_t bucket);
+
+struct quota_figures {
+    struct bucket_quota quota;
+    struct quota_amount use; /* in the cluster, a moment ago; 0 if the quota does not limit */
+    uint64_t refusals, evictions; /* by this node */
+};
+/* Any host, any bucket. */
+struct quota_figures quota_figures(struct op_host *host, uint16_t bucket);
+/* Any host: how a key of the call was used, which this is no use of. False: its bucket does not evict. */
+bool quota_key_use(struct call *call, struct bytes key, struct heat_use *use_out);
+
+#endif

@@ -1,0 +1,94 @@
+#ifndef MODULES_RESTORE_FILL_H
+#define MODULES_RESTORE_FILL_H
+
+#include "exec/dispatch/once.h"
+#include "exec/dispatch/scatter.h"
+#include "modules/jobs/job.h"
+#include "modules/lua/catalog.h"
+
+/* Filling an empty cluster with the keys of a backup, through any node, whatever ranges there are.
+ *
+ * Each range remembers which filling it takes part in, and how far that is known to have come: beside its keys, so that
+ * the record is replicated and moved with them. A range that has keys joins no other filling, and takes entries only
+ * from its own one until that is over. The entries are absolute puts, so whatever was not acknowledged is sent again:
+ * after the end of a client, or of any node, the same filling goes on. */
+
+enum fill_step {
+    FILL_LOOK = 1, /* is there anything? The filling's own */
+    FILL_BEGIN, /* all ranges join */
+    FILL_PUT, /* entries */
+    FILL_END, /* all is there: what is still under way from earlier tries is refused from now on */
+    FILL_CHECK, /* entries again: whether they are here as they were put */
+};
+
+enum { FILL_ID_MAX = 64 };
+
+/* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what
+ * became of others; libraries of functions, but not scripts, which programs load again when they are told to; and
+ * what is remembered of numbered writes. */
+static inline bool fill_takes(uint16_t bucket)
+{
+    return bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET || bucket == JOB_TEXT_BUCKET ||
+        bucket == LIBRARY_BUCKET || bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET ||
+        node_is_of_collections(bucket);
+}
+
+/* The entry is a collection, or belongs to one. */
+static inline bool fill_is_of_collections(uint16_t bucket, uint8_t flags)
+{
+    return node_is_of_collections(bucket) || type_is_collection(value_type(flags));
+}
+
+/* Why none begins. */
+#define FILL_HOLDS_KEYS                                                                            \
+    "the cluster holds keys, and nothing is restored over data; take an empty one, or clear it: "  \
+    "FLUSHALL, and BUCKET DROP for buckets of mode directory"
+
+struct fill;
+
+struct fill_answer {
+    uint64_t done; /* of FILL_BEGIN: where to go on; 0: from the beginning */
+    uint64_t keys; /* of FILL_CHECK: clients' keys that are here, as they were put */
+};
+
+struct fill_request {
+    struct op_host *host;
+    struct bytes id; /* which filling: 1 to FILL_ID_MAX bytes; copied */
+    uint64_t
+        done; /* how far it is known to have come: a number of the client's, which only grows */
+    uint32_t ranges; /* of the cluster that the entries come from; 0: as many as here */
+    /* Of FILL_BEGIN, each may be 0: time and highest epoch of that cluster, which this one goes on from. */
+    int64_t time_ms;
+    uint64_t epoch;
+    bool collections; /* what is to come needs LEVEL_COLLECTIONS */
+    /* failure NULL: the step is done, and committed. */
+    void (*answered)(
+        void *ctx, const struct answer_failure *failure, const struct fill_answer *answer);
+    void *ctx;
+};
+
+/* NULL: no memory. */
+struct fill *fill_new(const struct fill_request *request);
+/* An entry for FILL_PUT or FILL_CHECK, which is copied: a value, or a record of a key without a leader (TYPE_RECORD),
+ * whatever mode the bucket has here. Collections get the slot of a bucket that is
+ * together here. ERR_MISMATCH: it is a collection that this bucket cannot have; ERR_AGAIN: the bucket is
+ * not known here yet; ERR_UNSUPPORTED: the key is too long for the bucket, or for the cluster's level;
+ * ERR_TOO_LARGE, ERR_CORRUPT, ERR_NOMEM. */
+enum err fill_add(
+    struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value) MUST_CHECK;
+/* Once. answered() comes later, never from within. ERR_NOT_FOUND: there are no entries and there is nothing to do.
+ * ERR_NOMEM. */
+enum err fill_start(struct fill *fill, enum fill_step step) MUST_CHECK;
+/* Memory that it takes. */
+size_t fill_bytes(const struct fill *fill);
+/* Also while it runs. NULL is fine. */
+void fill_free(struct fill *fill);
+
+/* In the open transaction, which clears the range: no filling goes on in it. False: no room. */
+bool fill_forget(struct op_host *host, uint16_t range);
+/* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
+ * parts whose headers are still to come. */
+bool fill_is_unfinished(struct bytes key, struct bytes record);
+extern struct module restore_module;
+
+#endif

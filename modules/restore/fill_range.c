@@ -1,0 +1,496 @@
+#include "base/check.h"
+#include "cluster/node/chore.h"
+#include "exec/call/mode.h"
+#include "exec/call/module.h"
+#include "exec/call/watch.h"
+#include "exec/dispatch/execute.h"
+#include "exec/dispatch/once.h"
+#include "modules/directory/own.h"
+#include "modules/leaderless/leaderless.h"
+#include "modules/quota/evict.h"
+#include "modules/restore/fill.h"
+#include "modules/restore/fill_found.h"
+#include "types/collection/collection.h"
+
+/* The side of a range: what it remembers of a filling, and whether it takes part.
+ *
+ * The record is u8 1 | u8 ended | u64 done | id, in the hidden bucket, under a key of the range itself. Whether there
+ * are keys, whose filling it is, and the puts are one transaction, so no other write comes in between.
+ *
+ * Any entry may arrive again at any time, and meanwhile eviction, expiry and garbage collection go on. Two rules keep
+ * a repeated entry from bringing back half of a large collection:
+ *
+ * - Headers and chores are sent only when all parts are stored, and they may cause parts to be changed or removed. So
+ *   the first of them *seals* the range, which then ignores parts. The seal is a second record, with the id as its
+ *   value, because older versions would misread a longer first one.
+ * - A header is not put if the removal of its parts has begun. */
+
+enum { RECORD_VERSION = 1, RECORD_HEAD = 10, ENDED_EXPIRY_MS = 3600 * 1000 };
+/* A filling that was given up long ago must not be taken up again over what clients have written since. */
+#define BROKEN_OFF_EXPIRY_MS (INT64_C(24) * 3600 * 1000)
+
+struct filling {
+    struct op_host *host;
+    struct node_execution *execution;
+    enum fill_step step;
+    struct bytes id;
+    uint64_t done;
+    int64_t time_ms; /* of the cluster that the entries come from, when it begins; 0: not said */
+    uint64_t epoch;
+    /* what the range knows: */
+    uint8_t at[KEY_SIZE_MAX];
+    struct bytes key; /* of the record */
+    bool own; /* the record is of this filling */
+    bool ended;
+    uint64_t known; /* done, by the record */
+    bool sealed; /* before this request */
+    bool seals; /* this request has a header or a chore */
+};
+
+static struct bytes record_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
+{
+    return bytes_of(at, once_key(host, range, 'f', bytes_of_text("fill"), at));
+}
+
+static struct bytes seal_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
+{
+    return bytes_of(at, once_key(host, range, 'f', bytes_of_text("seal"), at));
+}
+
+static bool delete_if_there(struct node *node, struct bytes key)
+{
+    struct value value;
+    enum err err = node_get(node, NODE_PENDING, ONCE_BUCKET, key, &value);
+    return err == ERR_NOT_FOUND || node_delete(node, ONCE_BUCKET, key);
+}
+
+bool fill_forget(struct op_host *host, uint16_t range)
+{
+    uint8_t at[KEY_SIZE_MAX];
+    return delete_if_there(host->node, record_key(host, range, at)) &&
+        delete_if_there(host->node, seal_key(host, range, at));
+}
+
+bool fill_is_unfinished(struct bytes key, struct bytes record)
+{
+    static const char end[] = "}ffill";
+    const uint8_t *close = key.size == 0 ? NULL : memchr(key.at, '}', key.size);
+    return close != NULL &&
+        bytes_equal(bytes_skip(key, (size_t)(close - key.at)), bytes_of_text(end)) &&
+        record.size > RECORD_HEAD && record.at[1] == 0;
+}
+
+static enum err read_record(struct filling *filling)
+{
+    struct op_host *host = filling->host;
+    struct value value;
+    filling->key = record_key(host, filling->execution->range, filling->at);
+    enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, filling->key, &value);
+    if (err == ERR_NOT_FOUND) return OK;
+    TRY(err);
+    struct bytes record = value.bytes;
+    if (record.size <= RECORD_HEAD || record.at[0] != RECORD_VERSION) return OK;
+    struct bytes id = bytes_of(record.at + RECORD_HEAD, record.size - RECORD_HEAD);
+    filling->own = bytes_equal(id, filling->id);
+    filling->ended = filling->own && record.at[1] != 0;
+    filling->known = filling->own ? load_u64(record.at + 2) : 0;
+    uint8_t at[KEY_SIZE_MAX];
+    struct bytes seal = seal_key(host, filling->execution->range, at);
+    err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, seal, &value);
+    filling->sealed = err == OK && filling->own && bytes_equal(value.bytes, filling->id);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* In the open transaction; false: no room. */
+static bool write_record(struct filling *filling, bool ended, uint64_t done)
+{
+    struct node *node = filling->host->node;
+    ASSERT(filling->key.size > 0 && filling->id.size > 0);
+    /* after the end it matters only as long as something may still be under way */
+    int64_t left_ms = ended ? ENDED_EXPIRY_MS : BROKEN_OFF_EXPIRY_MS;
+    uint8_t *at = node_put(node, ONCE_BUCKET, filling->key, RECORD_HEAD + filling->id.size,
+        node_now_ms(node) + left_ms);
+    if (at == NULL) return false;
+    at[0] = RECORD_VERSION;
+    at[1] = ended;
+    store_u64(at + 2, done);
+    memcpy(at + RECORD_HEAD, filling->id.at, filling->id.size);
+    uint8_t key_at[KEY_SIZE_MAX];
+    struct bytes key = seal_key(filling->host, filling->execution->range, key_at);
+    if (ended || !(filling->sealed || filling->seals)) return delete_if_there(node, key);
+    struct value seal = {.bytes = filling->id, .expires_ms = node_now_ms(node) + left_ms};
+    return node_put_value(node, filling->execution->range, ONCE_BUCKET, key, &seal);
+}
+
+static bool has_keys(const struct filling *filling)
+{
+    struct node *node = filling->host->node;
+    /* also buckets whose names this node has not heard of yet */
+    uint16_t range = filling->execution->range;
+    for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX; bucket++) {
+        if (mode_of(node, bucket)->store->count(filling->host, NODE_PENDING, range, bucket) > 0)
+            return true;
+    }
+    return false;
+}
+
+/* It has put parts here, and perhaps none of their keys yet. */
+static bool has_parts(const struct filling *filling)
+{
+    for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && filling->own && !filling->ended;
+         bucket++) {
+        if (op_has_data(filling->host->node, filling->execution->range, bucket)) return true;
+    }
+    return false;
+}
+
+static void answer_look(const struct filling *filling)
+{
+    struct buffer *reply = filling->execution->reply;
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u8(reply, has_keys(filling) || has_parts(filling));
+    codec_put_u8(reply, filling->own);
+    codec_put_u8(reply, filling->ended);
+    codec_put_u64(reply, filling->known);
+}
+
+/* ---- entries ---- */
+
+/* What is to be said of some of them, in the form of the reply. */
+struct fates {
+    struct buffer list;
+    uint32_t count;
+};
+
+static void say(struct fates *fates, uint32_t index, enum fill_fate fate)
+{
+    codec_put_u32(&fates->list, index);
+    codec_put_u8(&fates->list, (uint8_t)fate);
+    fates->count++;
+}
+
+static void reply_fates(struct filling *filling, struct fates *fates)
+{
+    struct buffer *reply = filling->execution->reply;
+    struct bytes list = buffer_view(&fates->list);
+    codec_put_u8(reply, FORWARD_DONE);
+    codec_put_u32(reply, fates->count);
+    if (fates->list.failed || (list.size > 0 && buffer_append(reply, list.at, list.size) != OK))
+        reply->failed = true;
+    buffer_deinit(&fates->list);
+}
+
+/* Somebody has had the right to the key of a directory bucket since the filling began: what is put here now would not
+ * be found. */
+static bool is_used(struct op_host *host, uint16_t bucket, struct bytes key)
+{
+    struct own_object object;
+    const struct own *own = op_own(host);
+    return own != NULL && own_object_of(bucket, key, &object) && own_is_known(own, &object);
+}
+
+/* What the range has learnt since the filling began is newer: of a client that went on with its numbers, and of a job,
+ * which is not to run twice; a chore that has been begun, and a large value whose parts may have changed. */
+static bool is_known(
+    struct op_host *host, uint16_t bucket, const struct forward_entry *entry, struct value *value)
+{
+    bool large = (entry->version & VALUE_LARGE) != 0;
+    if (bucket < NODE_CHORE_BUCKETS && bucket != ONCE_BUCKET && bucket != JOB_WAITING_BUCKET &&
+        !large)
+        return false;
+    bool found = node_get(host->node, NODE_PENDING, bucket, entry->key, value) == OK;
+    if (bucket >= NODE_CHORE_BUCKETS) return found;
+    if (large)
+        return found && value->flags == entry->version &&
+            bytes_have_prefix(value->bytes, bytes_of(entry->value.at, VALUE_ID_SIZE));
+    if (bucket == ONCE_BUCKET)
+        return found && once_newest(value->bytes) >= once_newest(entry->value);
+    return found || node_get(host->node, NODE_PENDING, JOB_ENDED_BUCKET, entry->key, value) == OK;
+}
+
+/* In the open transaction; false: no room. */
+static bool put_entry(struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    struct op_host *host = filling->host;
+    struct value value;
+    ASSERT(filling->own && !filling->ended);
+    if (is_known(host, bucket, entry, &value)) return true;
+    watch_touch(host, bucket, entry->key);
+    value = (struct value){
+        .bytes = entry->value, .expires_ms = entry->expires_ms, .flags = (uint8_t)entry->version};
+    return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
+}
+
+/* OK: the entry is the header of a large collection that was put before and has been removed since, so that its parts
+ * are gone or going. ERR_NOT_FOUND: it is not. Other errors: that cannot be read. */
+static enum err find_removal(
+    const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    struct node *node = filling->host->node;
+    uint16_t range = filling->execution->range;
+    uint8_t chore[DELETED_KEY_SIZE], root[PART_KEY_SIZE];
+    struct value value;
+    if (bucket >= NODE_BUCKETS_MAX || (entry->version & VALUE_LARGE) == 0 ||
+        is_known(filling->host, bucket, entry, &value))
+        return ERR_NOT_FOUND;
+    struct bytes key = chore_deleted_key(entry->value.at, chore);
+    enum err err = node_get_in(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket, key, &value);
+    if (err != ERR_NOT_FOUND || !collection_root_key(entry->value, root)) return err;
+    key = bytes_of(root, sizeof root);
+    err = node_get_in(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket, key, &value);
+    return err == OK ? ERR_NOT_FOUND : err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* The entry is the chore for the expiring fields of a hash that is gone. It would count for the bucket's quota until
+ * those fields expire, and nothing could evict it. Chores are sent after all keys. */
+static bool has_lost_its_hash(
+    const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    struct value value;
+    if (bucket < NODE_CHORE_BUCKETS || entry->key.size != FIELD_EXPIRY_KEY_SIZE) return false;
+    if (entry->value.size > KEY_SIZE_MAX) return true;
+    enum err err = node_get_in(filling->host->node, NODE_PENDING, filling->execution->range,
+        bucket - NODE_CHORE_BUCKETS, entry->value, &value);
+    return err == ERR_NOT_FOUND || (err == OK && value_type(value.flags) != TYPE_HASH);
+}
+
+static bool may_be_evicted(
+    const struct node *node, uint16_t bucket, const struct forward_entry *entry)
+{
+    const struct bucket_settings *settings =
+        bucket < NODE_BUCKETS_MAX ? node_bucket_settings(node, bucket) : NULL;
+    return settings != NULL && quota_evicts(&settings->quota) &&
+        (entry->expires_ms != 0 || !policy_is_volatile(settings->quota.policy));
+}
+
+/* False: the value cannot be read. */
+static bool check_entry(struct filling *filling, uint16_t bucket, const struct forward_entry *entry,
+    uint32_t index, struct fates *fates)
+{
+    struct op_host *host = filling->host;
+    struct value value;
+    ASSERT(filling->own && !filling->ended);
+    enum err err = node_get(host->node, NODE_PENDING, bucket, entry->key, &value);
+    if (err != OK && err != ERR_NOT_FOUND) return false;
+    if (is_known(host, bucket, entry, &value)) return true;
+    if (err == ERR_NOT_FOUND)
+        say(fates, index, may_be_evicted(host->node, bucket, entry) ? FILL_EXPIRED : FILL_MISSING);
+    else if (!bytes_equal(value.bytes, entry->value) || value.expires_ms != entry->expires_ms ||
+        value.flags != entry->version)
+        say(fates, index, FILL_DIFFERENT);
+    return true;
+}
+
+static bool is_sound(
+    const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
+{
+    bool large = (entry->version & VALUE_LARGE) != 0;
+    if (entry->version > UINT8_MAX || (large && entry->value.size < VALUE_ID_SIZE)) return false;
+    return fill_takes(bucket) && entry->key.size <= KEY_SIZE_MAX &&
+        entry->value.size <= VALUE_SIZE_MAX && entry->expires_ms >= 0 &&
+        node_range_of(filling->host->node, bucket, entry->key) == filling->execution->range;
+}
+
+enum taken { TAKEN, TAKEN_NO_ROOM, TAKEN_NO_SENSE, TAKEN_DAMAGED };
+
+/* Puts the entries in the open transaction, or compares them. */
+static enum taken take_entries(
+    struct filling *filling, struct codec_reader *reader, struct fates *fates)
+{
+    struct op_host *host = filling->host;
+    uint32_t count = codec_get_u32(reader);
+    for (uint32_t i = 0; i < count; i++) {
+        struct forward_entry entry;
+        uint16_t bucket = codec_get_u16(reader);
+        forward_get_entry(reader, &entry);
+        if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
+        if (filling->sealed && node_is_of_collections(bucket) && bucket < NODE_CHORE_BUCKETS)
+            continue;
+        if (has_lost_its_hash(filling, bucket, &entry)) continue;
+        if ((entry.version & VALUE_LARGE) != 0 || bucket >= NODE_CHORE_BUCKETS)
+            filling->seals = true;
+        enum err removal = find_removal(filling, bucket, &entry);
+        if (removal != OK && removal != ERR_NOT_FOUND) return TAKEN_DAMAGED;
+        /* The time of a job or a chore is when the node looks at it. A large value is put whatever its time: its
+         * parts go when the node removes it. */
+        bool stays = (entry.version & VALUE_LARGE) != 0 && filling->step == FILL_PUT;
+        bool expires = entry.expires_ms != 0 && bucket < NODE_BUCKETS_DUE && !stays;
+        if (removal == OK || (expires && entry.expires_ms <= node_now_ms(host->node))) {
+            say(fates, i, FILL_EXPIRED);
+        } else if (bucket_has(host->node, bucket, MODE_LEASES) &&
+            is_used(host, bucket, entry.key)) {
+            say(fates, i, FILL_ELSEWHERE);
+        } else if (filling->step == FILL_CHECK) {
+            if (!check_entry(filling, bucket, &entry, i, fates)) return TAKEN_DAMAGED;
+        } else if (!put_entry(filling, bucket, &entry)) {
+            return TAKEN_NO_ROOM;
+        }
+    }
+    return reader->failed ? TAKEN_NO_SENSE : TAKEN;
+}
+
+/* False: this node has not heard of some bucket yet, and would not know whose keys may have moved. */
+static bool knows_buckets(const struct filling *filling, struct codec_reader reader)
+{
+    struct forward_entry entry;
+    for (uint32_t left = codec_get_u32(&reader); left > 0 && !reader.failed; left--) {
+        uint16_t bucket = codec_get_u16(&reader);
+        forward_get_entry(&reader, &entry);
+        if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
+        if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
+        if (bucket < NODE_BUCKETS_MAX &&
+            node_bucket_state(filling->host->node, bucket, filling->execution->generation) !=
+                NODE_BUCKET_THERE)
+            return false;
+    }
+    return true;
+}
+
+/* ---- steps ---- */
+
+/* Why the step cannot be done; NULL: it can. */
+static const char *refusal(const struct filling *filling)
+{
+    if (filling->step == FILL_BEGIN)
+        return filling->own || !has_keys(filling) ? NULL : FILL_HOLDS_KEYS;
+    if (!filling->own) return "another restore has begun here, or this one was over long ago";
+    if (filling->step != FILL_END && filling->ended)
+        return "this restore is over, and takes no more data";
+    return NULL;
+}
+
+static bool refuse_taken(struct node_execution *execution, enum taken taken)
+{
+    if (taken == TAKEN_NO_SENSE) return execution_malformed(execution);
+    if (taken == TAKEN_DAMAGED)
+        return execution_fail(execution, ANSWER_DAMAGED, "a value that was restored is damaged");
+    return execution_fail(execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+}
+
+static bool check(struct filling *filling, struct codec_reader *reader)
+{
+    struct fates fates = {0};
+    const char *why = refusal(filling);
+    if (why != NULL) return execution_fail(filling->execution, ANSWER_WRONG, why);
+    enum taken taken = take_entries(filling, reader, &fates);
+    if (taken == TAKEN) reply_fates(filling, &fates);
+    buffer_deinit(&fates.list);
+    return taken == TAKEN || refuse_taken(filling->execution, taken);
+}
+
+/* In the open transaction: what this cluster numbers by the time goes on from where the other one was. */
+static bool go_on_from(const struct filling *filling)
+{
+    struct op_host *host = filling->host;
+    return filling->epoch == 0 ||
+        (op_own(host) != NULL &&
+            own_raise_epochs(own_of(host), filling->execution->range, filling->epoch) == OK);
+}
+
+/* It does not go on with what it has put here before. A beginning that merely comes twice does. */
+static bool begins_anew(const struct filling *filling)
+{
+    return !filling->own || (filling->ended && filling->done == 0 && !has_keys(filling));
+}
+
+/* In the open transaction: the range has no keys, so what numbered writes and jobs did here is gone, and they must not
+ * pass for done. Nor may the sweeping of a deleted collection meet the parts that come with the same id. False: no
+ * room. */
+static bool forget_done(const struct filling *filling)
+{
+    ASSERT(filling->step == FILL_BEGIN);
+    static const uint16_t buckets[] = {ONCE_BUCKET, JOB_ENDED_BUCKET};
+    struct node *node = filling->host->node;
+    uint16_t range = filling->execution->range;
+    bool room = true;
+    for (size_t i = 0; i < sizeof buckets / sizeof *buckets && room; i++) {
+        if (node_count(node, NODE_PENDING, range, buckets[i]) > 0)
+            room = node_clear(node, buckets[i], range);
+    }
+    for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && room; bucket++) {
+        uint16_t charges = NODE_CHARGE_BUCKETS + bucket; /* of those replies and results */
+        if (op_has_data(node, range, bucket)) room = node_clear(node, bucket, range);
+        if (room && node_count(node, NODE_PENDING, range, charges) > 0)
+            room = node_clear(node, charges, range);
+    }
+    return room;
+}
+
+static bool write(struct filling *filling, struct codec_reader *reader)
+{
+    struct node_execution *execution = filling->execution;
+    struct node *node = filling->host->node;
+    enum { RECORD_SIZE = 512 };
+    enum err err = node_admit(node, execution->body.size + RECORD_SIZE);
+    if (err == ERR_AGAIN) return false;
+    if (err != OK) return execution_refuse(execution, err);
+    const char *why = refusal(filling);
+    if (why != NULL) return execution_fail(execution, ANSWER_WRONG, why);
+    bool begin = filling->step == FILL_BEGIN;
+    uint64_t done = filling->done > filling->known || begin ? filling->done : filling->known;
+    ASSERT_IF(!begin, filling->own && done >= filling->known);
+    /* a restore that starts over in an empty range needs its parts again */
+    if (begin && done == 0 && !has_parts(filling)) filling->sealed = false;
+    struct fates fates = {0};
+    node_hear_time(node, filling->time_ms);
+    node_txn_begin(node);
+    enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader, &fates) : TAKEN;
+    if (begin && begins_anew(filling) && !forget_done(filling)) taken = TAKEN_NO_ROOM;
+    if (taken == TAKEN && begin && !go_on_from(filling)) taken = TAKEN_NO_ROOM;
+    if (taken == TAKEN && !write_record(filling, filling->step == FILL_END, done))
+        taken = TAKEN_NO_ROOM;
+    if (taken != TAKEN) {
+        node_txn_abort(node);
+        buffer_deinit(&fates.list);
+        return refuse_taken(execution, taken);
+    }
+    execution->ticket = node_txn_commit(node);
+    reply_fates(filling, &fates);
+    return true;
+}
+
+static bool fill_execute(
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
+{
+    struct filling filling = {.host = host, .execution = execution};
+    filling.step = (enum fill_step)codec_get_u8(reader);
+    filling.id = codec_get_text(reader);
+    filling.done = codec_get_u64(reader);
+    bool entries = filling.step == FILL_PUT || filling.step == FILL_CHECK;
+    if (filling.step == FILL_BEGIN && !codec_at_end(reader)) { /* older nodes do not say it */
+        filling.time_ms = (int64_t)codec_get_u64(reader);
+        filling.epoch = codec_get_u64(reader);
+    }
+    if (reader->failed || execution->range == 0 || filling.step < FILL_LOOK ||
+        filling.step > FILL_CHECK || filling.id.size == 0 || filling.id.size > FILL_ID_MAX)
+        return execution_malformed(execution);
+    if (entries && !knows_buckets(&filling, *reader))
+        return execution->late &&
+            execution_fail(execution, ANSWER_UNAVAILABLE, "a bucket is not known here yet");
+    bool counts = filling.step == FILL_LOOK || filling.step == FILL_BEGIN;
+    bool done;
+    if (counts && !node_counted(host->node)) return false;
+    const struct mode *leaderless = counts ? mode_any_leaderless(host->node) : NULL;
+    if (leaderless != NULL && !leaderless->coordinator->sync(host, execution, true, &done))
+        return done;
+    if (read_record(&filling) != OK)
+        return execution_fail(
+            execution, ANSWER_DAMAGED, "the stored state of the restore cannot be read");
+    if (filling.step == FILL_LOOK)
+        answer_look(&filling);
+    else if (!(filling.step == FILL_CHECK ? check : write)(&filling, reader))
+        return false;
+    if (execution->ticket == 0)
+        execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
+    return true;
+}
+
+/* A flush that removes keys makes the range forget its restore. */
+static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    return (bucket != ALL_BUCKETS && !op_has_data(host->node, range, bucket)) ||
+        fill_forget(host, range);
+}
+
+struct module restore_module = {
+    .requests = {[FORWARD_FILL] = fill_execute}, .flushing = on_flushing};

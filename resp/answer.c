@@ -1,0 +1,211 @@
+#include "resp/answer.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+
+enum { ARRAY_HEADER_MAX = 24 };
+
+struct answer_failure answer_failure_of(enum answer_error error, const char *text)
+{
+    struct answer_failure failure = {.error = error};
+    (void)snprintf(failure.text, sizeof failure.text, "%s", text);
+    return failure;
+}
+
+/* A word that is left out is the one before it. */
+static const struct {
+    const char *word, *exact, *own;
+} words[] = {
+    [ANSWER_SOUND] = {.word = "OK"},
+    [ANSWER_WRONG] = {.word = "ERR"},
+    [ANSWER_DAMAGED] = {.word = "ERR", .exact = "DAMAGED"},
+    [ANSWER_FAILED] = {.word = "ERR", .exact = "FAILED"},
+    [ANSWER_NO_ROOM] = {.word = "OOM"},
+    [ANSWER_AGAIN] = {.word = "TRYAGAIN"},
+    [ANSWER_DISCARDED] = {.word = "EXECABORT"},
+    [ANSWER_SEVERAL_RANGES] = {.word = "CROSSSLOT"},
+    [ANSWER_UNAVAILABLE] = {.word = "CLUSTERDOWN"},
+    [ANSWER_UNKNOWN] = {.word = "UNKNOWN"},
+    [ANSWER_NUMBER_OLD] = {.word = "SEQOLD"},
+    [ANSWER_CLIENT_EXPIRED] = {.word = "SESSIONEXPIRED"},
+    [ANSWER_MOVED] = {.word = "MOVED"},
+    [ANSWER_OWNED] = {.word = "OWNED"},
+    [ANSWER_FENCED] = {.word = "FENCED"},
+    [ANSWER_WRONG_TYPE] = {.word = "WRONGTYPE"},
+    [ANSWER_BAD_OBJECT] = {.word = "INVALIDOBJ"},
+    [ANSWER_KEY_EXISTS] = {.word = "BUSYKEY"},
+    [ANSWER_NO_GROUP] = {.word = "NOGROUP"},
+    [ANSWER_GROUP_EXISTS] = {.word = "BUSYGROUP"},
+    [ANSWER_JOB_FAILED] = {.word = "JOBFAILED"},
+    [ANSWER_NO_SCRIPT] = {.word = "NOSCRIPT"},
+    [ANSWER_NOT_BUSY] = {.word = "NOTBUSY"},
+    [ANSWER_NOT_KNOWN] = {.word = "NOAUTH"},
+    [ANSWER_UNBLOCKED] = {.word = "UNBLOCKED"},
+    [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},
+    [ANSWER_OVER_RATE] = {.word = "QUOTA"},
+    [ANSWER_TOO_LARGE] = {.word = "ERR", .own = "TOOLARGE"},
+    [ANSWER_TOO_MANY_KEYS] = {.word = "OOM", .own = "TOOMANYKEYS"},
+    [ANSWER_TOO_MANY_BUCKETS] = {.word = "ERR", .own = "TOOMANYBUCKETS"},
+    [ANSWER_OVER_QUOTA] = {.word = "OOM", .own = "OVERQUOTA"},
+    [ANSWER_BAD_KEY] = {.word = "ERR", .own = "BADKEY"},
+    [ANSWER_BAD_CONDITION] = {.word = "ERR", .own = "BADCONDITION"},
+    [ANSWER_BUCKET_GONE] = {.word = "ERR", .own = "BUCKETGONE"},
+    [ANSWER_FORBIDDEN] = {.word = "NOPERM"},
+};
+
+const char *answer_word(enum answer_error error)
+{
+    return words[error].word;
+}
+
+const char *answer_exact_word(enum answer_error error)
+{
+    return words[error].exact != NULL ? words[error].exact : answer_word(error);
+}
+
+const char *answer_own_word(enum answer_error error)
+{
+    return words[error].own != NULL ? words[error].own : answer_exact_word(error);
+}
+
+enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
+{
+    /* backwards: ERR is also the beginning of a later one */
+    for (enum answer_error error = ANSWER_ERROR_LAST; error >= ANSWER_WRONG; error--) {
+        struct bytes word = bytes_of_text(answer_own_word(error));
+        if (!bytes_have_prefix(text, word)) continue;
+        if (text.size == word.size || text.at[word.size] != ' ') continue;
+        *rest_out = bytes_of(text.at + word.size + 1, text.size - word.size - 1);
+        return error;
+    }
+    *rest_out = text;
+    return ANSWER_WRONG;
+}
+
+enum answer_error answer_error_in(
+    const struct answer_format *format, struct bytes answer, struct bytes *text_out)
+{
+    struct answer_piece piece;
+    bool failed = format->take(&answer, &piece) && piece.type == ANSWER_ERROR;
+    return failed ? answer_error_of(piece.text, text_out) : ANSWER_SOUND;
+}
+
+static __attribute__((format(printf, 3, 0))) void write_error(
+    struct answer *answer, const char *word, const char *format, va_list arguments)
+{
+    char text[1024];
+    vsnprintf(text, sizeof text, format, arguments);
+    resp_error(answer->out, "%s %s", word, text);
+}
+
+void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+{
+    va_list arguments;
+    ASSERT(error != ANSWER_SOUND);
+    va_start(arguments, format);
+    write_error(answer, answer->format->word(error), format, arguments);
+    va_end(arguments);
+    answer->error = error;
+}
+
+void answer_error_as(struct answer *answer, const char *word, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    write_error(answer, word, format, arguments);
+    va_end(arguments);
+    answer->error = ANSWER_WRONG;
+}
+
+void answer_real(struct answer *answer, struct bytes text)
+{
+    if (answer->format->version < 3) {
+        answer_bytes(answer, text);
+        return;
+    }
+    uint8_t *at = buffer_reserve(answer->out, text.size + 3);
+    if (at == NULL) return;
+    at[0] = ',';
+    memcpy(at + 1, text.at, text.size);
+    at[text.size + 1] = '\r';
+    at[text.size + 2] = '\n';
+    buffer_wrote(answer->out, text.size + 3);
+}
+
+/* The place is counted from the live start: a buffer may slide its content when it grows. */
+size_t answer_array_begin(struct answer *answer)
+{
+    struct buffer *out = answer->out;
+    static const char room[ARRAY_HEADER_MAX] = {0};
+    size_t place = out->size - out->head;
+    if (buffer_append(out, room, sizeof room) != OK) return SIZE_MAX;
+    return place;
+}
+
+void answer_array_end(struct answer *answer, size_t place, uint64_t count)
+{
+    struct buffer *out = answer->out;
+    char header[ARRAY_HEADER_MAX];
+    if (place == SIZE_MAX) return;
+    int size = snprintf(header, sizeof header, "*%llu\r\n", (unsigned long long)count);
+    ASSERT(size > 0 && size < ARRAY_HEADER_MAX);
+    uint8_t *at = out->at + out->head + place;
+    size_t body = out->size - out->head - place - ARRAY_HEADER_MAX;
+    memcpy(at, header, (size_t)size);
+    memmove(at + size, at + ARRAY_HEADER_MAX, body);
+    out->size -= (size_t)(ARRAY_HEADER_MAX - size);
+}
+
+void answer_back(struct answer *answer, size_t size)
+{
+    enum { SPARE_MAX = 1 << 20 };
+    struct buffer *out = answer->out;
+    ASSERT(size <= answer_size(answer));
+    answer->error = ANSWER_SOUND;
+    answer->script_error = false;
+    out->size = out->head + size;
+    if (out->capacity - out->size < SPARE_MAX) return;
+    /* what was taken back was long: its memory is for others */
+    struct buffer kept = {0};
+    if (size > 0 && buffer_append(&kept, out->at + out->head, size) != OK) return;
+    buffer_deinit(out);
+    *out = kept;
+}
+
+void answer_in_dialect(struct answer *answer, struct bytes written)
+{
+    struct answer_piece piece;
+    for (struct bytes rest = written; answer->format->take(&rest, &piece); written = rest) {
+        if (piece.type == ANSWER_MAP) {
+            answer_map(answer, (uint64_t)piece.number);
+        } else if (piece.type == ANSWER_SET) {
+            answer_set(answer, (uint64_t)piece.number);
+        } else if (piece.type == ANSWER_REAL) {
+            answer_real(answer, piece.text);
+        } else if (piece.type == ANSWER_INTEGER && !answer->format->nests_pairs) {
+            answer_integer(answer, piece.number); /* it may have been a boolean */
+        } else if (piece.type == ANSWER_BYTES && !answer->format->nests_pairs) {
+            answer_bytes(answer, piece.text); /* or a big number, or verbatim */
+        } else if (piece.type == ANSWER_NOTHING && piece.number == 0) {
+            answer_null(answer); /* the other kinds of nothing are of all dialects */
+        } else {
+            answer_again(answer, bytes_of(written.at, written.size - rest.size));
+        }
+    }
+    answer_again(answer, written);
+}
+
+bool answer_insert(struct answer *answer, size_t place, struct bytes front)
+{
+    struct buffer *out = answer->out;
+    if (buffer_reserve(out, front.size) == NULL) {
+        answer_back(answer, place);
+        return false;
+    }
+    uint8_t *at = out->at + out->head + place;
+    memmove(at + front.size, at, answer_size(answer) - place);
+    memcpy(at, front.at, front.size);
+    buffer_wrote(out, front.size);
+    return true;
+}

@@ -1,9 +1,0 @@
-#ifndef SERVER_CLI_MEMBER_H
-#define SERVER_CLI_MEMBER_H
-
-#include <jansson.h>
-
-/* Prints the members of an answer of /status, with their addresses. */
-void member_print_table(const json_t *status, const char *node);
-
-#endif

@@ -1,0 +1,440 @@
+#define _GNU_SOURCE
+#include "server/config/config.h"
+
+#include <ctype.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/input.h"
+#include "base/suggest.h"
+#include "base/text.h"
+#include "cluster/map/map.h"
+#include "cluster/map/place.h"
+
+/* The order in which the places are read does not matter: a value is stored only over one of the
+ * same or a weaker origin. */
+
+enum { CONFIG_MEMORY_LEAST = 16 << 20 };
+
+#define FIELD(member) OPTION_FIELD(struct config, member)
+
+const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
+    {"data", "DIR", OPTION_PATH, FIELD(server.data), "",
+        "folder of this node's data; created if it does not exist"},
+    {"listen", "HOST:PORT", OPTION_ADDRESS, FIELD(server.listen), "127.0.0.1:7379",
+        "address for Redis clients; port 0 picks a free one, off serves none"},
+    {"http", "HOST:PORT", OPTION_ADDRESS, FIELD(server.http), "127.0.0.1:7380",
+        "address of the HTTP interface, metrics and dashboard, or off"},
+    {"tls-listen", "HOST:PORT", OPTION_ADDRESS, FIELD(server.tls_listen), "",
+        "address for Redis clients with TLS; if it is the same as listen, that port takes both"},
+    {"tls-http", "HOST:PORT", OPTION_ADDRESS, FIELD(server.tls_http), "",
+        "address of HTTPS; if it is the same as http, that port takes both"},
+    {"tls-cert", "FILE", OPTION_PATH, FIELD(server.tls_cert), "",
+        "the node's certificate, followed by its intermediate certificates, as PEM"},
+    {"tls-key", "FILE", OPTION_PATH, FIELD(server.tls_key), "",
+        "its private key, as PEM without a passphrase; others must not be able to read it"},
+    {"tls-ca", "FILE", OPTION_PATH, FIELD(server.tls_ca), "",
+        "the CAs of clients' certificates; without it no client is asked for one"},
+    {"tls-clients", "optional|required", OPTION_CHOICE, FIELD(server.tls_clients_required),
+        "optional", "whether clients with TLS must show a certificate",
+        .words = "optional|required"},
+    {"require-tls", "yes|no", OPTION_SWITCH, FIELD(server.require_tls), "no",
+        "refuses to start if other machines could reach an address without TLS"},
+    {"peer", "HOST:PORT", OPTION_ADDRESS, FIELD(server.peer), "127.0.0.1:7381",
+        "address other nodes reach this one by; port 0 picks a free one, off keeps the node alone"},
+    {"join", "HOST:PORT[,...]", OPTION_ADDRESSES, FIELD(server.join), "",
+        "peer address of any running node of the cluster that a new folder becomes a member of"},
+    {"join-timeout", "TIME", OPTION_SECONDS, FIELD(server.join_timeout_s), "60s",
+        "gives up joining after this long", .least = 1, .most = 86400},
+    {"cluster-secret-file", "FILE", OPTION_PATH, FIELD(server.cluster_secret_file), "",
+        "file with the secret all nodes share; needed unless peer is on loopback and there is no "
+        "password"},
+    {"name", "NAME", OPTION_NAME, FIELD(server.name), "",
+        "name of this node, fixed at the first start; generated if not given"},
+    {"zone", "ZONE", OPTION_NAME, FIELD(server.zone), "",
+        "failure domain of this node, such as its rack; copies are spread over zones"},
+    {"weight", "W", OPTION_HUNDREDTHS, FIELD(server.weight), "1",
+        "this node's share of copies and leaderships, relative to a node of weight 1",
+        .least = PLACE_WEIGHT_LEAST, .most = PLACE_WEIGHT_MOST},
+    {"replicas", "N", OPTION_NUMBER, FIELD(server.replicas), "3",
+        "copies of every range once there are enough nodes", .least = 1, .most = 7},
+    {"replace-after", "TIME", OPTION_SECONDS, FIELD(server.replace_after_s), "10min",
+        "the copies of a node that has been dead this long are rebuilt on the others; or off",
+        .least = 1, .most = 31536000, .or_off = true},
+    {"forget-after", "TIME", OPTION_SECONDS, FIELD(server.forget_after_s), "10min",
+        "how long deletions in quorum and gossip buckets are remembered at least", .least = 1,
+        .most = 31536000},
+    {"deadline-ms", "MILLISECONDS", OPTION_NUMBER, FIELD(server.deadline_ms), "2000",
+        "after this long a request that needs other nodes is answered with an error", .least = 100,
+        .most = 60000},
+    {"leases", "yes|no", OPTION_SWITCH, FIELD(server.leases), "no",
+        "leaders answer reads without asking a majority; needs clocks that run evenly"},
+    {"routing", "HOW", OPTION_WORD, FIELD(server.routing), "map",
+        "how this node finds a key's leader: map (it knows all leaders) or chord (it asks from "
+        "node to node)",
+        .words = "map|chord"},
+    {"ranges", "N", OPTION_NUMBER, FIELD(server.ranges), "64",
+        "parts of the key space, a power of two; fixed at the first start", .least = 1,
+        .most = MAP_RANGES_MAX},
+    {"memory", "SIZE", OPTION_SIZE, FIELD(server.memory), "512MiB",
+        "memory for writes that no checkpoint has stored yet (the memtables)",
+        .least = CONFIG_MEMORY_LEAST, .most = (uint64_t)1 << 46},
+    {"log-bytes", "SIZE", OPTION_SIZE, FIELD(server.log_bytes), "4GiB",
+        "disk space the log may take; writes wait when it is full", .least = 256 << 20,
+        .most = (uint64_t)1 << 46},
+    {"log-io", "HOW", OPTION_CHOICE, FIELD(server.log_io), "auto",
+        "how the log writes: auto, dsync, ring-dsync, ring-link or posix",
+        .words = "auto|dsync|ring-dsync|ring-link|posix"},
+    {"io", "HOW", OPTION_WORD, FIELD(server.io), "auto",
+        "how connections are served: auto, uring or posix (epoll)", .words = "auto|uring|posix"},
+    {"requirepass", "SECRET", OPTION_SECRET, FIELD(password), "",
+        "password of all clients, plain or as `duramen passwd` prints it; other users of the "
+        "machine can see flags, so prefer password-file"},
+    {"password-file", "FILE", OPTION_PATH, FIELD(password_file), "",
+        "file whose first line is the password, plain or as `duramen passwd` prints it"},
+    {"connections", "N", OPTION_NUMBER, FIELD(server.connections_max), "10000",
+        "clients at once; more are refused with an error", .least = 1, .most = 1000000},
+    {"output-limit", "SIZE", OPTION_SIZE, FIELD(server.output_limit), "64MiB",
+        "longest reply; a longer one is replaced by an error", .least = 64 << 10,
+        .most = (uint64_t)1 << 40},
+    {"client-memory", "SIZE", OPTION_SIZE, FIELD(server.client_memory), "256MiB",
+        "memory of all connections together; beyond it reading pauses", .least = 1 << 20,
+        .most = (uint64_t)1 << 46},
+    {"idle-timeout", "TIME", OPTION_SECONDS, FIELD(server.idle_timeout_s), "off",
+        "closes connections idle for longer, or off", .most = 31536000},
+    {"notify-keyspace-events", "LETTERS", OPTION_LETTERS, FIELD(server.notify_events), "",
+        "classes of keyspace events that are published, as in Redis, until CONFIG SET names others",
+        .words = "Ag$lshzxeKEtmdn"},
+    {"script-timeout", "TIME", OPTION_MILLIS, FIELD(server.script_timeout_ms), "300ms",
+        "processor time after which a Lua script is ended, and changes nothing", .least = 1,
+        .most = SCRIPT_TIMEOUT_MAX_MS},
+    {"script-memory", "SIZE", OPTION_SIZE, FIELD(server.script_memory), "64MiB",
+        "memory that a Lua script may take", .least = 1 << 20, .most = (uint64_t)1 << 32},
+    {"slowlog-us", "MICROSECONDS", OPTION_MICROS, FIELD(server.slowlog_us), "10000",
+        "commands that take longer go to SLOWLOG; off for none", .most = UINT64_MAX},
+    {"slowlog-len", "N", OPTION_NUMBER, FIELD(server.slowlog_max), "128", "entries SLOWLOG keeps",
+        .most = 100000},
+    {"enable-debug-command", "yes|no", OPTION_SWITCH, FIELD(server.debug_command), "no",
+        "allows DEBUG"},
+    {"redis-cluster", "auto|yes|no", OPTION_CHOICE, FIELD(server.redis_cluster), "auto",
+        "whether Redis clients are told which node leads a key: those that ask where slots are, "
+        "all, or none",
+        .words = "auto|yes|no"},
+    {"sentinel-names", "NAME[,...]", OPTION_HOSTS, FIELD(server.sentinel_names),
+        "mymaster,master,redis-master,redis,default,duramen",
+        "services that SENTINEL MASTERS lists, for clients that look for theirs there"},
+    {"jobs-dir", "DIR", OPTION_PATH, FIELD(server.jobs_dir), "",
+        "folder of executables that clients may run as jobs; none if not given"},
+    {"jobs-timeout", "TIME", OPTION_SECONDS, FIELD(server.jobs_timeout_s), "10s",
+        "an executable that runs for longer is ended", .least = 1, .most = 3600},
+    {"scrub", "yes|no", OPTION_SWITCH, FIELD(server.scrub), "yes",
+        "checks every stored value in the background"},
+    {"accept-loss", "LSN", OPTION_NUMBER, FIELD(server.accept_loss), "",
+        "cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged "
+        "from there on is lost",
+        .most = UINT64_MAX, .not_in_file = true, .only_flag = true},
+    {"rescue", "yes|no", OPTION_SWITCH, FIELD(server.rescue), "no",
+        "if you are locked out: the user default may do everything on this node, which then "
+        "listens on loopback only",
+        .not_in_file = true, .only_flag = true},
+    {"allowed-hosts", "NAME[,...]", OPTION_HOSTS, FIELD(server.allowed_hosts), "",
+        "names the HTTP Host header may have beside those of this machine"},
+    {"log-level", "LEVEL", OPTION_WORD, FIELD(server.log_level), "info",
+        "debug, info, warn or error", .words = "debug|info|warn|error"},
+    {"log-format", "FORMAT", OPTION_CHOICE, FIELD(server.log_json), "logfmt",
+        "logfmt or json, one line an event on standard error", .words = "logfmt|json"},
+    {"audit-log", "FILE|syslog", OPTION_TEXT, FIELD(server.audit_log), "",
+        "where a line is written for each login, refusal and change; none if not given"},
+    {"user", "USER[:GROUP]", OPTION_TEXT, FIELD(server.user), "",
+        "user of the machine that the node becomes, without capabilities, when it has bound its "
+        "ports and read its keys"},
+    {"seccomp", "HOW", OPTION_CHOICE, FIELD(server.seccomp), "auto",
+        "what happens on system calls that a node does not need: auto (they fail), kill (the node "
+        "ends) or no; "
+        "with jobs-dir there is no filter",
+        .words = "auto|kill|no"},
+    {"core-dumps", "yes|no", OPTION_SWITCH, FIELD(server.core_dumps), "no",
+        "a crash may leave a core dump, which has passwords, TLS keys and values in it"},
+    {"config", "FILE", OPTION_PATH, FIELD(file), "",
+        "file with settings, one `name = value` a line", .not_in_file = true},
+};
+
+int config_find(const char *name)
+{
+    return option_find(config_settings, name);
+}
+
+void config_variable(const struct option_spec *setting, char *target, size_t capacity)
+{
+    int size = snprintf(target, capacity, "DURAMEN_%s", setting->name);
+    ASSERT(size > 0 && (size_t)size < capacity);
+    for (; *target != '\0'; target++)
+        *target = *target == '-' ? '_' : (char)toupper((unsigned char)*target);
+}
+
+void config_say(config_complain complain, void *ctx, const char *format, ...)
+{
+    char sentence[1024];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(sentence, sizeof sentence, format, arguments);
+    va_end(arguments);
+    /* a line end in a value would hide what stands before it */
+    for (char *at = sentence; *at != '\0'; at++) {
+        if (iscntrl((unsigned char)*at)) *at = '?';
+    }
+    complain(ctx, sentence);
+}
+
+/* What releases up to 0.2 made of it. */
+static struct bytes older_reading(struct bytes typed, enum config_origin origin)
+{
+    return origin == CONFIG_FILE ? text_trim(text_before(typed, ";")) : typed;
+}
+
+/* What its writer means. A password stays as it was read before where a guess would make it a weaker one, or none. */
+static struct bytes meant_by(
+    const struct option_spec *setting, enum config_origin origin, struct bytes typed)
+{
+    if (origin != CONFIG_FILE && origin != CONFIG_ENVIRONMENT) return text_without_end(typed);
+    struct bytes value = text_value(typed);
+    if (setting->kind != OPTION_SECRET || (value.size > 0 && !text_is_unclear(typed))) return value;
+    return text_without_end(older_reading(typed, origin));
+}
+
+/* Says what has become of a password that is not simply what stands there. */
+static void explain_password(const struct config_value *value, struct bytes typed,
+    const char *place, config_complain complain, void *ctx)
+{
+    const char *text = value->text != NULL ? value->text : "";
+    const char *what = NULL;
+    if (value->older != NULL) {
+        what = "has blanks, quotes or a remark around it; clients are let in with them or without";
+    } else if (!bytes_equal(text_value(typed), bytes_of_text(text))) {
+        what = "has what may be a remark, which is taken as a part of the password";
+    } else if (text_is_unclear(typed)) {
+        what = text[0] != '\0' ? "ends before the ; that begins a remark"
+                               : "is only a remark, so there is no password";
+    }
+    if (what != NULL)
+        config_say(complain, ctx,
+            "%s: requirepass %s. In a password-file the whole first line counts", place, what);
+}
+
+static void forget_older(struct config_value *value)
+{
+    if (value->older != NULL) explicit_bzero(value->older, strlen(value->older));
+    free(value->older);
+    value->older = NULL;
+}
+
+/* Keeps the older reading of a path or password: what it names may be there since then, and clients may send it. False:
+ * no memory. */
+static bool keep_older(const struct option_spec *setting, enum config_origin origin,
+    const char *typed, struct config_value *value)
+{
+    struct bytes older = older_reading(bytes_of_text(typed), origin);
+    bool secret = setting->kind == OPTION_SECRET;
+    if (secret) older = text_without_end(older);
+    forget_older(value);
+    if ((setting->kind != OPTION_PATH && !secret) || value->text == NULL ||
+        bytes_equal(older, bytes_of_text(value->text)))
+        return true;
+    value->older = strndup((const char *)older.at, older.size);
+    return value->older != NULL;
+}
+
+enum err config_set(struct config *config, int index, enum config_origin origin, const char *place,
+    const char *typed, config_complain complain, void *ctx)
+{
+    ASSERT(index >= 0 && index < CONFIG_SETTINGS);
+    const struct option_spec *setting = &config_settings[index];
+    struct config_value *value = &config->values[index];
+    struct option_value parsed = {.advice = "write less than 4096 bytes"};
+    char text[CONFIG_VALUE_MAX + 1];
+    struct bytes meant = meant_by(setting, origin, bytes_of_text(typed));
+    snprintf(text, sizeof text, "%.*s", (int)meant.size, (const char *)meant.at);
+    /* empty means "as if not given": how an environment variable is unset in many places */
+    const char *wanted = text[0] != '\0' ? text : setting->fallback;
+    bool unset = wanted[0] == '\0';
+    if (meant.size >= sizeof text || (!unset && !option_parse(setting, wanted, &parsed))) {
+        bool named = strncmp(place, "--", 2) == 0; /* by its flag */
+        config_say(complain, ctx, "%s: '%.120s' is not valid%s%s; %s", place,
+            setting->kind == OPTION_SECRET ? "(hidden)" : input_quote(text).text,
+            named ? "" : " for ", named ? "" : setting->name, parsed.advice);
+        return ERR_INVALID;
+    }
+    if (origin < value->origin) return OK;
+    char *copy = unset ? NULL : strdup(parsed.text);
+    if (copy == NULL && !unset) return ERR_NOMEM;
+    option_store(setting, &parsed, copy, config);
+    free(value->text);
+    value->text = copy;
+    value->origin = text[0] != '\0' ? origin : CONFIG_DEFAULT;
+    snprintf(value->place, sizeof value->place, "%s", value->origin == CONFIG_DEFAULT ? "" : place);
+    if (!keep_older(setting, origin, typed, value)) return ERR_NOMEM;
+    if (setting->kind == OPTION_SECRET && origin != CONFIG_FLAG)
+        explain_password(value, bytes_of_text(typed), place, complain, ctx);
+    return OK;
+}
+
+void config_take_older(struct config *config, int index)
+{
+    struct config_value *value = &config->values[index];
+    ASSERT(config_settings[index].kind == OPTION_PATH && value->older != NULL);
+    free(value->text);
+    value->text = value->older;
+    value->older = NULL;
+    memcpy((uint8_t *)config + config_settings[index].offset, &value->text, sizeof value->text);
+}
+
+enum err config_init(struct config *config)
+{
+    /* no default is wrong, so there is nothing to complain of */
+    for (int i = 0; i < CONFIG_SETTINGS; i++)
+        TRY(config_set(config, i, CONFIG_DEFAULT, "", "", NULL, NULL));
+    return OK;
+}
+
+void config_deinit(struct config *config)
+{
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        char *text = config->values[i].text;
+        if (text != NULL && config_settings[i].kind == OPTION_SECRET)
+            explicit_bzero(text, strlen(text));
+        free(text);
+        free(config->values[i].asked);
+        forget_older(&config->values[i]);
+    }
+    memset(config, 0, sizeof *config);
+}
+
+bool config_given(const struct config *config, const char *name)
+{
+    int index = config_find(name);
+    ASSERT(index >= 0);
+    return config->values[index].origin != CONFIG_DEFAULT;
+}
+
+/* A variable of that prefix that no setting has: only a likely slip of the keyboard is worth a word. */
+static void complain_variable(const char *name, config_complain complain, void *ctx)
+{
+    char variables[CONFIG_SETTINGS][64];
+    struct suggest suggest;
+    size_t prefix = strlen("DURAMEN_");
+    suggest_begin(&suggest, name + prefix);
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        config_variable(&config_settings[i], variables[i], sizeof variables[i]);
+        suggest_offer(&suggest, variables[i] + prefix);
+    }
+    const char *meant = suggest_best(&suggest);
+    if (meant != NULL)
+        config_say(complain, ctx, "%s: is unknown; did you mean DURAMEN_%s?", name, meant);
+}
+
+enum err config_environment(
+    struct config *config, const char *const *variables, config_complain complain, void *ctx)
+{
+    enum err result = OK;
+    for (; *variables != NULL; variables++) {
+        const char *text = strchr(*variables, '=');
+        char name[64];
+        if (text == NULL || (size_t)(text - *variables) >= sizeof name) continue;
+        /* the first line of a file of variables may bring its byte-order mark along */
+        struct bytes seen = text_trim(bytes_of(*variables, (size_t)(text - *variables)));
+        snprintf(name, sizeof name, "%.*s", (int)seen.size, (const char *)seen.at);
+        if (strncmp(name, "DURAMEN_", 8) != 0) continue;
+        bool known = false;
+        for (int i = 0; i < CONFIG_SETTINGS && !known; i++) {
+            char variable[64];
+            config_variable(&config_settings[i], variable, sizeof variable);
+            known = strcmp(variable, name) == 0;
+            if (!known) continue;
+            if (config_settings[i].only_flag && text[1] != '\0')
+                config_say(complain, ctx,
+                    "%s: is ignored; --%s is taken from the command line only", name,
+                    config_settings[i].name);
+            if (config_settings[i].only_flag) continue;
+            enum err err = config_set(config, i, CONFIG_ENVIRONMENT, name, text + 1, complain, ctx);
+            if (err != OK) result = err;
+        }
+        if (!known) complain_variable(name, complain, ctx);
+    }
+    return result;
+}
+
+static bool is_on(const char *address)
+{
+    return address != NULL && strcmp(address, "off") != 0;
+}
+
+/* Who gives TLS a port that is the plain one only by default means it for TLS alone. */
+static void yield_port(const struct config *config, const char *name, char **plain, const char *tls)
+{
+    if (is_on(tls) && is_on(*plain) && !config_given(config, name) &&
+        strcmp(strrchr(tls, ':'), strrchr(*plain, ':')) == 0)
+        *plain = NULL;
+}
+
+enum err config_check_tls(const struct config *config, config_complain complain, void *ctx)
+{
+    const struct server_config *server = &config->server;
+    const char *name = NULL, *lack = NULL;
+    if (server->tls_clients_required && server->tls_ca == NULL) {
+        name = "tls-clients";
+        lack = "tls-ca, the CA of the clients' certificates";
+    } else if (is_on(server->tls_listen) || is_on(server->tls_http)) {
+        if (server->tls_cert != NULL && server->tls_key != NULL) return OK;
+        name = is_on(server->tls_listen) ? "tls-listen" : "tls-http";
+        lack = "tls-cert and tls-key; `duramen cert` makes them for a first try";
+    } else {
+        bool said = server->tls_listen != NULL || server->tls_http != NULL;
+        if (said || server->tls_cert == NULL) return OK;
+        name = "tls-cert";
+        lack = "tls-listen or tls-http, else nothing is encrypted";
+    }
+    config_say(
+        complain, ctx, "%s: %s needs %s", config->values[config_find(name)].place, name, lack);
+    return ERR_INVALID;
+}
+
+enum err config_finish(struct config *config, config_complain complain, void *ctx)
+{
+    struct server_config *server = &config->server;
+    enum err result = OK;
+    yield_port(config, "listen", &server->listen, server->tls_listen);
+    yield_port(config, "http", &server->http, server->tls_http);
+    if (!map_ranges_valid(server->ranges)) {
+        config_say(complain, ctx, "%s: ranges must be a power of two, up to %d",
+            config->values[config_find("ranges")].place, MAP_RANGES_MAX);
+        result = ERR_INVALID;
+    }
+    if (config->password != NULL && config->password_file != NULL) {
+        config_say(complain, ctx,
+            "%s: requirepass and password-file are both set; remove one of them",
+            config->values[config_find("requirepass")].place);
+        result = ERR_INVALID;
+    }
+    return result;
+}
+
+enum err config_fit_memory(
+    struct config *config, uint64_t most, config_complain complain, void *ctx)
+{
+    struct config_value *value = &config->values[config_find("memory")];
+    uint64_t mib = (most > CONFIG_MEMORY_LEAST ? most : CONFIG_MEMORY_LEAST) >> 20;
+    if (config->server.memory <= mib << 20) return OK;
+    char text[32];
+    snprintf(text, sizeof text, "%lluMiB", (unsigned long long)mib);
+    char *copy = strdup(text);
+    if (copy == NULL) return ERR_NOMEM;
+    config_say(complain, ctx, "%s: memory is %s, of which this node can use no more than %s here",
+        value->place[0] != '\0' ? value->place : "default", value->text, text);
+    free(value->asked);
+    value->asked = value->text;
+    value->text = copy;
+    config->server.memory = mib << 20;
+    return OK;
+}

@@ -1,0 +1,138 @@
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "exec/dispatch/block.h"
+#include "server/core/server.h"
+
+/* What the doors share: tickets that somebody waits for, the memory of clients, and who counts as one. */
+
+/* ---- tickets ---- */
+
+void server_run_waiters(struct server *server)
+{
+    struct ticket_waiter **at = &server->waiters;
+    while (*at != NULL) {
+        struct ticket_waiter *waiter = *at;
+        enum ticket_state state = node_ticket(server->node, waiter->ticket);
+        if (state == TICKET_WAITING) {
+            at = &waiter->next;
+            continue;
+        }
+        *at = waiter->next;
+        waiter->on_ready(waiter, state);
+    }
+}
+
+void server_wait(struct server *server, struct ticket_waiter *waiter)
+{
+    enum ticket_state state =
+        waiter->ticket == 0 ? TICKET_DONE : node_ticket(server->node, waiter->ticket);
+    if (state != TICKET_WAITING) {
+        waiter->on_ready(waiter, state);
+        return;
+    }
+    waiter->next = server->waiters;
+    server->waiters = waiter;
+}
+
+void server_unwait(struct server *server, struct ticket_waiter *waiter)
+{
+    struct ticket_waiter **at = &server->waiters;
+    while (*at != NULL && *at != waiter)
+        at = &(*at)->next;
+    if (*at != NULL) *at = waiter->next;
+}
+
+/* ---- connections ---- */
+
+/* As many workers as there are connections would keep out the client that brings them work. */
+bool clients_are_full(const struct server *server)
+{
+    uint64_t waiting = block_count(&server->op), spare = server->connections_spare;
+    return server->sessions.count >=
+        server->config.connections_max + (waiting < spare ? waiting : spare);
+}
+
+/* ---- memory ---- */
+
+bool clients_over_budget(const struct server *server)
+{
+    return server->config.client_memory != 0 && server->client_bytes > server->config.client_memory;
+}
+
+uint64_t clients_room(const struct server *server)
+{
+    uint64_t most = server->config.client_memory / 4 * 3;
+    if (most == 0) return UINT64_MAX;
+    return server->client_bytes + CLIENT_LITTLE < most ? most - server->client_bytes
+                                                       : CLIENT_LITTLE;
+}
+
+uint64_t strangers_budget(const struct server *server)
+{
+    enum { SHARE = 16, LEAST = 1 << 20 };
+    uint64_t budget = server->config.client_memory / SHARE;
+    return budget > LEAST ? budget : LEAST;
+}
+
+bool clients_have_plenty(const struct server *server)
+{
+    return server->client_bytes < server->config.client_memory / 4;
+}
+
+/* Those that do not read go first, while there is still memory for those that do. */
+bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck)
+{
+    uint64_t hard = server->push_limits.hard;
+    if (hard != 0 && waiting + more > hard) return false;
+    if (waiting + more <= CLIENT_LITTLE) return true;
+    return stuck ? clients_room(server) > CLIENT_LITTLE : !clients_over_budget(server);
+}
+
+/* ---- addresses ---- */
+
+uint32_t server_source(const struct sockaddr_storage *peer)
+{
+    if (peer->ss_family == AF_INET)
+        return ((const struct sockaddr_in *)(const void *)peer)->sin_addr.s_addr;
+    if (peer->ss_family != AF_INET6) return 0;
+    const struct sockaddr_in6 *six = (const struct sockaddr_in6 *)(const void *)peer;
+    uint32_t four;
+    /* who comes by IPv4 to a listener of both is known by that address */
+    memcpy(&four, six->sin6_addr.s6_addr + 12, sizeof four);
+    if (IN6_IS_ADDR_V4MAPPED(&six->sin6_addr)) return four;
+    /* a /64 is one subscriber, who chooses the rest */
+    return (uint32_t)hash64(0, bytes_of(six->sin6_addr.s6_addr, 8));
+}
+
+bool server_is_loopback(const struct sockaddr *address)
+{
+    if (address->sa_family == AF_INET) {
+        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
+        return ntohl(in->sin_addr.s_addr) >> 24 == 127;
+    }
+    if (address->sa_family != AF_INET6) return false;
+    const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
+    return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
+}
+
+void server_describe_address(const struct sockaddr_storage *address, char *text, size_t size)
+{
+    char host[INET6_ADDRSTRLEN] = "?";
+    if (address->ss_family == AF_INET) {
+        const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
+        inet_ntop(AF_INET, &in->sin_addr, host, sizeof host);
+        snprintf(text, size, "%s:%u", host, ntohs(in->sin_port));
+    } else if (address->ss_family == AF_INET6) {
+        const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)address;
+        /* who listens on [::] hears IPv4 clients, too, who want to be told what they know */
+        bool four = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
+        inet_ntop(
+            four ? AF_INET : AF_INET6, in6->sin6_addr.s6_addr + (four ? 12 : 0), host, sizeof host);
+        snprintf(text, size, four ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
+    } else {
+        snprintf(text, size, "?:0");
+    }
+}

@@ -1,0 +1,327 @@
+#ifndef SERVER_CORE_SERVER_H
+#define SERVER_CORE_SERVER_H
+
+#include <netinet/in.h>
+
+#include "base/buffer.h"
+#include "base/histogram.h"
+#include "base/list.h"
+#include "exec/dispatch/op.h"
+#include "resp/resp.h"
+#include "server/core/auth.h"
+#include "server/core/share.h"
+#include "server/loop/tls.h"
+
+/* The running server: one struct, nothing global. Owned by the loop's thread. */
+
+struct session;
+struct folder;
+struct command;
+struct peers;
+struct errands;
+struct json_writer;
+struct settings;
+
+/* Whether RESP clients take this for a Redis Cluster and look for leaders themselves: those that ask, all, none. */
+enum redis_cluster { REDIS_CLUSTER_AUTO, REDIS_CLUSTER_YES, REDIS_CLUSTER_NO };
+
+/* What a system call that the node has no use for gets: an error, the end of the process, or its way. */
+enum seccomp_mode { SECCOMP_AUTO, SECCOMP_KILL, SECCOMP_NO };
+
+/* What the operator set (server/config/config.c fills it: flag > environment > file > folder > default). */
+struct server_config {
+    const char *data;
+    char *listen; /* "host:port" or "off" */
+    char *http;
+    char *tls_listen; /* likewise, or NULL */
+    char *tls_http;
+    char *tls_cert, *tls_key, *tls_ca; /* paths; NULL: none */
+    bool tls_clients_required;
+    bool require_tls;
+    char *peer;
+    char *join;
+    char *name;
+    char *zone;
+    uint32_t weight; /* in hundredths */
+    uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
+    uint32_t
+        forget_after_s; /* deletions in buckets without leaders are remembered at least so long */
+    uint32_t replicas;
+    uint32_t ranges;
+    uint64_t memory;
+    uint64_t log_bytes;
+    enum log_io log_io;
+    char *io; /* "auto", "uring" or "posix": of the loop */
+    char *cluster_secret_file; /* shared by all nodes; needed where --peer is not loopback */
+    uint32_t join_timeout_s;
+    uint32_t deadline_ms; /* of a request that needs other nodes */
+    bool leases; /* answer reads by lease */
+    char *routing; /* "map" or "chord" */
+    char *password_hash; /* argon2id string, NULL: no authentication */
+    char *older_password_hash; /* of what 0.2 read in the same setting; NULL: the same */
+    bool rescue; /* `default` is as on a new node, whatever is stored of it */
+    uint32_t connections_max;
+    uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
+    uint64_t client_memory; /* of all connections together */
+    char *notify_events; /* letters of classes, until a client sets others; NULL: none */
+    uint32_t idle_timeout_s; /* 0: none */
+    uint32_t script_timeout_ms;
+    uint64_t script_memory;
+    uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
+    uint32_t slowlog_max;
+    bool debug_command;
+    uint32_t redis_cluster; /* enum redis_cluster */
+    char *sentinel_names; /* of the services in SENTINEL MASTERS, comma-separated */
+    char *jobs_dir; /* folder of executables that clients may run as jobs; NULL or empty: none */
+    uint32_t jobs_timeout_s; /* of each of them */
+    bool scrub;
+    lsn_t accept_loss;
+    char *allowed_hosts; /* HTTP Host allow-list beside loopback names, comma-separated */
+    char *log_level;
+    bool log_json;
+    char *audit_log; /* a file or "syslog"; NULL: none */
+    char *user; /* of the machine, USER[:GROUP]; NULL: the starter */
+    uint32_t seccomp; /* enum seccomp_mode */
+    bool core_dumps;
+    struct settings *settings; /* all of these by their names: server/observe/settings.h */
+};
+
+/* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */
+struct push_limits {
+    uint64_t hard, soft, soft_s;
+};
+
+/* Of CLIENT TRACKING. An item is a key and a client that has read it. */
+struct tracking_stats {
+    uint64_t clients, keys, items, prefixes;
+};
+
+struct server_counters {
+    uint64_t commands;
+    uint64_t asked; /* commands of this node's own clients, wherever they run */
+    uint64_t connections;
+    uint64_t connections_rejected;
+    uint64_t net_in;
+    uint64_t net_out;
+    uint64_t errors; /* error replies */
+    uint64_t protocol_errors;
+    uint64_t auth_failures;
+    uint64_t slow_readers; /* dropped */
+    uint64_t http_requests;
+    uint64_t reloads, reloads_failed;
+};
+
+/* Statistics of one command, kept by server/redis/operations.c; its place in the array is its place in
+ * command_table(). `failed` counts error replies of the command itself, `rejected` those of the dispatcher
+ * (arity, authentication, no room). */
+struct command_stats {
+    uint64_t calls;
+    uint64_t failed;
+    uint64_t rejected;
+    uint64_t ns; /* spent in all calls */
+    struct histogram *latency_ns; /* allocated at the first call; NULL: never called */
+};
+
+/* Counting keys walks the memtables: done at most once a second, for whoever reports. */
+enum { ERROR_WORDS_MAX = 32 }; /* more than there are */
+
+/* Of a bucket: commands run here, whoever asked, and errors that clients of this node were answered. */
+struct bucket_counters {
+    uint64_t reads, writes, errors;
+};
+
+struct report_cache {
+    uint64_t counted_ns; /* 0: never */
+    uint32_t buckets;
+    uint32_t replicas; /* of the range that has fewest */
+    uint64_t keys[NODE_BUCKETS_MAX];
+    uint64_t parts, chores; /* of all buckets' collections */
+    uint64_t memory_peak; /* the most that a report has seen */
+    uint64_t rated_ns; /* when these were taken: */
+    struct server_counters rated;
+    struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
+    double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
+    struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
+};
+
+/* Error replies that begin with the same word. */
+struct error_count {
+    char word[16];
+    uint64_t count;
+};
+
+/* For LATENCY: the worst of each second in which something was over the threshold, and of all. */
+enum { LATENCY_EVENTS = 2, LATENCY_SAMPLES = 160 };
+struct latency_sample {
+    int64_t wall_s, ms;
+};
+struct latency_event {
+    struct latency_sample samples[LATENCY_SAMPLES]; /* the oldest first */
+    uint32_t count;
+    int64_t highest_ms;
+};
+
+/* Somebody (HTTP) waits for a ticket: on_ready runs from the loop when it waits no more. Embedded. */
+struct ticket_waiter {
+    ticket_t ticket;
+    void (*on_ready)(struct ticket_waiter *waiter, enum ticket_state state);
+    struct ticket_waiter *next;
+};
+
+struct http_stats {
+    uint32_t connections; /* open */
+    uint64_t accepted;
+    uint64_t rejected; /* at a limit */
+    uint64_t refused; /* malformed requests */
+    uint64_t timed_out;
+    uint64_t answers[6]; /* by hundreds of the status: answers[2] is 2xx */
+    uint64_t backups; /* running */
+    struct histogram *latency_ns; /* head to answer; NULL before the first */
+};
+
+struct server {
+    struct server_config config;
+    struct io io;
+    struct node *node;
+    struct op_host op;
+    struct loop *loop;
+    struct disk *disk;
+    struct list sessions; /* all, newest first; of these: */
+    struct list held; /* with replies that wait for a ticket */
+    struct list dirty; /* with something for the end of the turn: output, or to be closed */
+    struct list paused; /* to be tried again */
+    struct list strangers; /* have not given the password; newest first */
+    struct list visited; /* by sessions_tick(), the next one first */
+    uint64_t next_session_id;
+    uint64_t client_bytes; /* memory in all connections' buffers */
+    uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
+    uint64_t stranger_bytes; /* the same of those that have not given the password yet */
+    struct resp_limits limits[2]; /* before and after authentication */
+    struct push_limits push_limits;
+    struct tracking *tracking; /* server/redis/tracking.c's; NULL: no client is tracked */
+    struct tracking_stats tracking_stats;
+    int64_t tracking_keys_max; /* 0: only memory limits them */
+    uint64_t now_ns; /* monotonic, taken once a turn */
+    uint64_t active_session; /* id of the last one that sent something */
+    uint64_t other_active_ns; /* when the active session last changed */
+    uint64_t modest_until_ns; /* until then clients who ask for little count as at work */
+    uint64_t rest_ends_ns; /* of the first connection that rests; 0: none does */
+    uint64_t stop_by_ns; /* shutdown: sessions are cut off then, */
+    uint64_t rest_by_ns; /* and until then each may finish what it has begun */
+    uint64_t left_ns; /* the others were told that this member leaves; 0: not yet */
+    uint64_t handed_over_ns; /* shutdown: since when nothing is led here; 0: something is */
+    uint64_t hand_over_by_ns; /* before that: others lead what this node led; 0: not stopping yet */
+    struct ticket_waiter *waiters;
+    struct peers *peers; /* server/peer.c's */
+    struct secret_state *secret; /* server/security/secret.c's; NULL: the nodes share none */
+    struct server_counters counters;
+    struct bucket_counters buckets[NODE_BUCKETS_MAX];
+    uint64_t started_ns;
+    int64_t started_wall_ms;
+    int listen_fd, http_fd, signal_fd;
+    struct sockaddr_storage resp_address, http_address;
+    char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
+    struct http *http; /* server/http/http.c's */
+    void (*http_stats)(
+        const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
+    struct server_tls *tls; /* server/core/tls.h; NULL: no port has TLS */
+    bool (*reload)(struct server *server, struct buffer *said); /* server_reload(), for the doors */
+    uint32_t handshakes_max; /* at once */
+    uint32_t http_connections_max; /* as descriptors allow */
+    uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
+    struct errands *errands; /* server/jobs/errand.c's */
+    struct auth *auth; /* server/core/auth.c's */
+    struct audit *audit; /* server/security/audit.c's; NULL: off */
+    struct list audit_changes; /* that wait for their answers: server/security/audit_commands.c */
+    struct denials *denials; /* server/security/denials.c's; NULL: none yet */
+    struct user *rescuer; /* server/security/login.c's: `default` under config.rescue; else NULL */
+    uint64_t warn_ns; /* likewise: no warning before then */
+    const char
+        *exposed; /* the flag of an address that others reach, and only the users guard; or NULL */
+    const char *exposed_address;
+    bool user_deleted; /* since the last turn's end: its requests over HTTP are to end */
+    struct report_cache report;
+    struct verdict_watch *verdict; /* server/observe/verdict.c's; NULL: it has not looked yet */
+    struct timeline *timeline; /* server/observe/timeline.h; NULL: none yet */
+    struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
+    struct error_count error_counts[ERROR_WORDS_MAX];
+    struct list slowlog; /* newest first */
+    uint64_t slowlog_next_id;
+    struct list monitors; /* sessions that are shown all commands */
+    void (*monitor_given)(void *ctx, const struct call *call); /* op.given for them, if any */
+    struct activity *activity; /* server/observe/activity.h; NULL: nobody has asked lately */
+    int64_t latency_threshold_ms; /* 0: nothing is noted in: */
+    struct latency_event latency[LATENCY_EVENTS];
+    uint64_t run_id[3]; /* random, shown by INFO */
+    uint32_t ticks;
+    uint64_t busy_ns; /* when a client last sent something, or a ticket was done */
+    bool stopping;
+    bool leaving; /* the cluster has removed this member */
+    uint64_t peers_hash; /* of what the folder's file `peers` has */
+    bool format_waits; /* the folder could not be made one of the present format */
+    struct folder *folder;
+};
+
+/* Registers a waiter; if its ticket does not wait (any more), on_ready runs before this returns. */
+void server_wait(struct server *server, struct ticket_waiter *waiter);
+void server_unwait(struct server *server, struct ticket_waiter *waiter);
+/* Some ticket is done, or came to nothing. */
+void server_run_waiters(struct server *server);
+
+/* What each client may hold even if all together use more than --client-memory. */
+enum { CLIENT_LITTLE = 64 << 10 };
+/* How long a reply may be now: three quarters of --client-memory are for those that nobody has read yet, so that there
+ * is always room for commands; but at least a little. */
+uint64_t clients_room(const struct server *server);
+/* All clients together use more memory than --client-memory allows. */
+bool clients_over_budget(const struct server *server);
+/* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
+bool clients_have_plenty(const struct server *server);
+
+/* What strangers, who have not given the password, may hold at each door; and what one needs for a login. */
+uint64_t strangers_budget(const struct server *server);
+enum { STRANGER_LITTLE = 4 << 10 };
+
+/* No further client of RESP is let in. */
+bool clients_are_full(const struct server *server);
+
+/* A client for which `waiting` bytes are kept may be pushed `more`; `stuck`: it has not taken what it was last sent. */
+bool clients_may_push(const struct server *server, uint64_t waiting, size_t more, bool stuck);
+
+/* server/observe/report.c: what INFO, /metrics and /status are made of. */
+enum err report_metrics(struct server *server, struct buffer *out) MUST_CHECK;
+enum err report_status(struct server *server, struct buffer *out) MUST_CHECK;
+/* Writes the members of /status into an open object. */
+void report_status_members(struct server *server, struct json_writer *json);
+/* Writes a member's name, or "#NUMBER" if this node does not know the name. */
+void report_node_name(
+    struct json_writer *json, const char *field, const struct node *node, uint16_t number);
+/* Why /health/ready says no; NULL: ready. */
+const char *report_unready(struct server *server, bool for_writes);
+/* In bytes, but for the keys that this node has. */
+struct memory_report {
+    uint64_t used, peak, resident;
+    uint64_t clients; /* of `used`; the rest is in memtables */
+    uint64_t keys;
+};
+struct memory_report report_memory(struct server *server);
+/* When the last checkpoint ended, in seconds since 1970; as in Redis the start, if there was none. */
+int64_t report_saved_s(struct server *server);
+/* Once a second: takes the rates that INFO shows. */
+void report_tick(struct server *server);
+/* server/observe/buckets.c. A command ran in the bucket; a client of this node was answered with an error. */
+void buckets_ran(struct server *server, uint16_t bucket, bool writes);
+void buckets_failed(struct server *server, uint16_t bucket);
+/* Appends what is to be told of a bucket beside its name and kind, as members of a JSON object. */
+void report_bucket(struct server *server, uint16_t bucket, struct json_writer *json);
+/* The sections that are named, also as "default", "all" or "everything", each once; without names the default ones.
+ * What is said of maxmemory is about the client's bucket. ERR_AGAIN: the call, an INFO, is to be run again. */
+enum err report_info(struct server *server, struct call *call, struct buffer *out) MUST_CHECK;
+
+bool server_is_loopback(const struct sockaddr *address);
+/* Whom a limit by address counts as one: an IPv4 address, or a hash of an IPv6 network (/64). */
+uint32_t server_source(const struct sockaddr_storage *peer);
+/* "host:port", as clients know themselves. */
+void server_describe_address(const struct sockaddr_storage *address, char *text, size_t size);
+
+#endif

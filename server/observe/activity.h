@@ -1,0 +1,59 @@
+#ifndef SERVER_OBSERVE_ACTIVITY_H
+#define SERVER_OBSERVE_ACTIVITY_H
+
+#include "server/core/server.h"
+#include "server/observe/hitters.h"
+
+/* What is busy and what is slow on this node in the last seconds: GET /activity.
+ *
+ * Ranges, keys and clients are counted where the client is, and the time of a command where it runs. So each is counted
+ * once, and the figures of all nodes add up. Nothing is counted until somebody asks, and for ACTIVITY_LASTS_S after. */
+
+enum { ACTIVITY_SLICES = 5, ACTIVITY_LASTS_S = 120 };
+
+struct command_time {
+    uint64_t calls, ns, longest_ns;
+};
+
+/* About a second. */
+struct activity_slice {
+    uint64_t began_ns; /* 0: it is not in use, and empty */
+    struct sampler sampler; /* of the commands that clients give */
+    struct hits *ranges; /* by their ids */
+    struct command_time *commands; /* as in command_table() */
+};
+
+/* The names in the summaries are texts, each with its NUL, and then bytes: bucket and key; protocol, address, user and
+ * the client's name. */
+struct activity {
+    struct activity_slice *now;
+    struct activity_slice slices[ACTIVITY_SLICES];
+    struct hitters keys[ACTIVITY_SLICES], clients[ACTIVITY_SLICES];
+    const struct command *table; /* command_table() */
+    uint32_t command_count, range_count;
+    uint64_t asked_ns;
+    struct buffer name; /* room to put one together */
+};
+
+/* Somebody asks: counts from now on, if it does not yet, and forgets what is old. ERR_NOMEM. */
+enum err activity_open(struct server *server) MUST_CHECK;
+void activity_close(struct server *server);
+/* Once a second. */
+void activity_tick(struct server *server);
+/* server->monitor_given has changed, which shares op_host.given with this. */
+void activity_listen(struct server *server);
+
+static inline void activity_ran(
+    struct activity *activity, const struct command *command, uint64_t spent_ns)
+{
+    struct command_time *time = &activity->now->commands[command - activity->table];
+    time->calls++;
+    time->ns += spent_ns;
+    if (spent_ns > time->longest_ns) time->longest_ns = spent_ns;
+}
+
+/* server/observe/activity_report.c: as one line of JSON, with null for what the client may not see. */
+enum err report_activity(
+    struct server *server, const struct op_client *client, struct buffer *out) MUST_CHECK;
+
+#endif

@@ -1,0 +1,128 @@
+#ifndef SERVER_OBSERVE_DIAGNOSIS_H
+#define SERVER_OBSERVE_DIAGNOSIS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* From plain facts about members and ranges to the verdict on a cluster. Pure. Fill in a struct diagnosis, give every
+ * range to diagnosis_add(), and ask diagnosis_conclude(). docs/operations/status.md has every reason in words.
+ *
+ * The verdict says what a write gets through the node that has the facts. A write waits for an election, so trouble
+ * that passes by itself is given some time: the caller keeps a struct diagnosis_memory for each range, and judges
+ * several times a second. */
+
+enum verdict_state { VERDICT_OK, VERDICT_DEGRADED, VERDICT_NO_WRITES };
+enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 9 };
+
+/* Its sentences have no capital of their own and no full stop. `why` has no times in it, and is the same on all nodes
+ * that know the same. */
+struct verdict {
+    enum verdict_state state;
+    char why[VERDICT_TEXT_MAX];
+    char advice[VERDICT_TEXT_MAX]; /* empty: there is nothing to do */
+    char notes[VERDICT_NOTES_MAX][VERDICT_NOTE_MAX];
+    uint32_t note_count;
+    uint32_t ranges_refusing, copies_missing; /* of data ranges */
+};
+
+/* "OK", "DEGRADED", "NO WRITES"; and as a label: "ok", "degraded", "no_writes". */
+const char *verdict_name(enum verdict_state state);
+const char *verdict_label(enum verdict_state state);
+
+enum presence {
+    PRESENCE_UP,
+    PRESENCE_INDIRECT, /* it does not answer this node, and others have not missed it so far */
+    PRESENCE_SUSPECT,
+    PRESENCE_DEAD,
+};
+
+/* A member's files of TLS, in the order of enum tls_part: its certificate, its clients' CAs, their revocation lists. */
+enum { DIAGNOSIS_TLS_PARTS = 3 };
+/* How long before the part expires the operator is told. */
+int64_t diagnosis_tls_notice_s(unsigned part);
+
+struct diagnosis_member {
+    const char *name;
+    enum presence presence;
+    bool joining; /* it has become a member a moment ago, and has not been reached yet */
+    bool leaving;
+    bool repair_comes; /* it is dead, and others get its copies by themselves */
+    /* Of one that is up: */
+    bool full, stalled; /* its disk takes no writes: for want of room; it does not finish them */
+    bool damaged, was_damaged; /* stored data fails its checksum; some did since it started */
+    bool broken; /* its scrub has found a broken collection */
+    uint64_t disk_free, disk_total; /* 0 in all: not known */
+    uint64_t store_bytes; /* that its data takes */
+    unsigned tls_untimely, tls_ending; /* a bit for each part: not valid now; expires soon */
+    /* Counted by diagnosis_add(), of data ranges: */
+    uint32_t leads, whole, missing;
+    bool awaited; /* it is up, and a range is short of its copy */
+};
+
+enum { DIAGNOSIS_COPIES_MAX = 24, DIAGNOSIS_NOBODY = 0xffff };
+
+/* One that is there, or shall be. */
+struct diagnosis_copy {
+    uint16_t member; /* index; DIAGNOSIS_NOBODY: one that is not known here */
+    bool voter;
+    bool whole; /* as last heard */
+};
+
+struct diagnosis_range {
+    bool meta; /* range 0: it has no keys of clients */
+    uint16_t leader; /* index of a member; DIAGNOSIS_NOBODY: none that evaluates writes */
+    bool changing; /* its voters are */
+    uint64_t uncommitted; /* its leader's first entry that awaits a majority; 0: none */
+    uint64_t age_ms; /* of that */
+    uint32_t wanted; /* copies */
+    struct diagnosis_copy copies[DIAGNOSIS_COPIES_MAX];
+    uint32_t copy_count;
+};
+
+/* All zero at first. */
+struct diagnosis_memory {
+    uint64_t blocked_ms; /* since when it takes no writes; 0: it does */
+    uint64_t
+        whole_ms; /* when the voters that are up were last known to be whole; 0: others are up */
+    uint64_t uncommitted, uncommitted_ms; /* as last heard; and since when that is so */
+    uint32_t up; /* how many there were last time */
+};
+
+/* Why a range takes no writes. */
+enum blockage {
+    BLOCKAGE_NONE,
+    BLOCKAGE_MAJORITY, /* too few of its voters answer */
+    BLOCKAGE_DISK, /* too few of these can write, or its leader cannot */
+    BLOCKAGE_LEADER, /* it has none */
+    BLOCKAGE_COMMIT, /* whatever the cause, no majority confirms what its leader sends */
+    BLOCKAGES
+};
+
+struct diagnosis {
+    uint64_t now_ms; /* monotonic, not 0 */
+    struct diagnosis_member *members;
+    uint32_t member_count;
+    uint32_t self; /* index of the node that has the facts */
+    uint32_t replicas; /* the setting */
+    bool starting; /* it has just started, and has yet to hear of everything */
+    bool stopping;
+    bool users_unknown; /* it refuses all commands, as it cannot tell who may give them */
+    uint32_t moves; /* copies on their way to a member */
+    bool moves_paused, repairs_paused;
+    /* Counted by diagnosis_add(), of data ranges: */
+    uint32_t ranges, copies_missing;
+    uint32_t refusing[BLOCKAGES];
+    bool meta_short, meta_refuses;
+};
+
+/* How many copies a data range shall have, with the members that stay. */
+uint32_t diagnosis_copies(const struct diagnosis *diagnosis);
+
+void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *range,
+    struct diagnosis_memory *memory);
+void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdict_out);
+
+/* With the members that stay and are up, one more failure stops writes. The sentence says so. */
+bool diagnosis_is_fragile(const struct diagnosis *diagnosis, char sentence_out[VERDICT_NOTE_MAX]);
+
+#endif

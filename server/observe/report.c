@@ -1,0 +1,220 @@
+/* What INFO, /metrics and /status are made of. All three are written by hand into a buffer: the formats
+ * are trivial, and a name stands beside the number it reports.
+ *
+ * INFO keeps the fields that Redis's clients and tools read (redis_version, loading, role, db0:keys=...)
+ * and adds two sections of our own. Prometheus gets base units and the suffixes its linter wants; a
+ * histogram is cut down from HdrHistogram's 7,000 slots to a dozen fixed bounds. */
+
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <sys/statvfs.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "cluster/node/survey.h"
+#include "exec/call/mode.h"
+#include "modules/jobs/job.h"
+#include "modules/leaderless/leaderless.h"
+#include "server/core/tls.h"
+#include "server/observe/report_internal.h"
+
+uint64_t report_now_ns(const struct server *server)
+{
+    return server->io.clock.monotonic_ns(server->io.clock.ctx);
+}
+
+static uint64_t resident_bytes(void)
+{
+    char text[128];
+    unsigned long long size = 0;
+    unsigned long long resident = 0;
+    int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return 0;
+    ssize_t got = read(fd, text, sizeof text - 1);
+    close(fd);
+    if (got <= 0) return 0;
+    text[got] = 0;
+    if (sscanf(text, "%llu %llu", &size, &resident) != 2) return 0;
+    return resident * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+static uint64_t micros(struct timeval time)
+{
+    return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_usec;
+}
+
+void sample_take(struct server *server, struct sample *sample)
+{
+    struct statvfs disk;
+    struct rusage usage;
+    *sample = (struct sample){0};
+    engine_stats(node_engine(server->node), &sample->engine);
+    if (server->http_stats != NULL) server->http_stats(server, &sample->http);
+    sample->rss = resident_bytes();
+    if (statvfs(server->config.data, &disk) == 0) {
+        sample->disk_free = (uint64_t)disk.f_bavail * disk.f_frsize;
+        sample->disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
+    }
+    if (getrusage(RUSAGE_SELF, &usage) == 0) {
+        sample->cpu_user_us = micros(usage.ru_utime);
+        sample->cpu_system_us = micros(usage.ru_stime);
+    }
+    sample->uptime_s = (report_now_ns(server) - server->started_ns) / SECOND;
+    sample->clients = server->client_bytes + server->stranger_bytes + server->http_bytes +
+        server_gate_stats(server).bytes;
+    sample->used_memory =
+        sample->engine.memtable_bytes + sample->engine.sealed_bytes + sample->clients;
+    if (sample->used_memory > server->report.memory_peak)
+        server->report.memory_peak = sample->used_memory;
+}
+
+static uint32_t micros_at(const struct histogram *histogram, double quantile)
+{
+    uint64_t us = histogram_quantile(histogram, quantile) / 1000;
+    return us > UINT32_MAX ? UINT32_MAX : (uint32_t)us;
+}
+
+static uint32_t troubles_of(struct server *server, const struct engine_stats *engine)
+{
+    struct damage_place place;
+    uint32_t troubles = engine->damaged > 0 ? NODE_WAS_DAMAGED : 0;
+    if (engine->kv.unreadable > 0 || engine_damaged(node_engine(server->node), 0, &place))
+        troubles |= NODE_DAMAGED;
+    if (engine->broken > 0) troubles |= NODE_BROKEN;
+    if (survey_stalled_ms(server->node) > NODE_DEADLINE_MS) troubles |= NODE_STALLED;
+    return troubles;
+}
+
+/* Tells the other members how this one is doing. */
+static void tell_load(struct server *server)
+{
+    struct report_cache *cache = &server->report;
+    struct engine_stats engine;
+    struct statvfs disk;
+    engine_stats(node_engine(server->node), &engine);
+    struct node_load load = {.store_bytes = engine.kv.used_bytes,
+        .memory_bytes = resident_bytes(),
+        .troubles = troubles_of(server, &engine),
+        .commands_per_second = (uint32_t)(cache->asked_per_s + 0.5),
+        .p50_us = micros_at(&cache->answers_ns, 0.5),
+        .p99_us = micros_at(&cache->answers_ns, 0.99),
+        .jobs = job_queue_length(&server->op),
+        .hints = report_quorum(server).hints};
+    if (statvfs(server->config.data, &disk) == 0) {
+        uint64_t left = (uint64_t)disk.f_bavail * disk.f_frsize;
+        /* 0 says that writes are refused; they may be taken without a free byte, in room that is reserved */
+        load.disk_free = engine.full ? 0 : left + (left == 0);
+        load.disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
+    }
+    server_tls_tell(server, &load);
+    node_set_load(server->node, &load);
+    if (cache->answers_ns.count > 0) histogram_reset(&cache->answers_ns);
+}
+
+/* CONFIG RESETSTAT lets counters begin anew. */
+static double rate_of(uint64_t now, uint64_t then, double seconds)
+{
+    return (double)(now < then ? now : now - then) / seconds;
+}
+
+void report_tick(struct server *server)
+{
+    struct report_cache *cache = &server->report;
+    const struct server_counters *now = &server->counters, *then = &cache->rated;
+    uint64_t at = report_now_ns(server);
+    double seconds = (double)(at - cache->rated_ns) / 1e9;
+    if (cache->rated_ns != 0 && seconds > 0) {
+        cache->commands_per_s = rate_of(now->commands, then->commands, seconds);
+        cache->asked_per_s = rate_of(now->asked, then->asked, seconds);
+        cache->in_per_s = rate_of(now->net_in, then->net_in, seconds);
+        cache->out_per_s = rate_of(now->net_out, then->net_out, seconds);
+        buckets_tell(server, seconds);
+    }
+    cache->rated_ns = at;
+    cache->rated = *now;
+    tell_load(server);
+}
+
+void report_count_keys(struct server *server)
+{
+    struct report_cache *cache = &server->report;
+    uint64_t now = report_now_ns(server);
+    if (cache->counted_ns != 0 && now - cache->counted_ns < SECOND) return;
+    cache->counted_ns = now;
+    cache->buckets = node_bucket_count(server->node);
+    if (cache->buckets > NODE_BUCKETS_MAX) cache->buckets = NODE_BUCKETS_MAX;
+    cache->parts = cache->chores = 0;
+    for (uint32_t i = 0; i < cache->buckets; i++) {
+        cache->keys[i] = mode_count_keys(&server->op, 0, (uint16_t)i);
+        cache->parts +=
+            node_count(server->node, NODE_COMMITTED, 0, (uint16_t)(NODE_PART_BUCKETS + i));
+        cache->chores +=
+            node_count(server->node, NODE_COMMITTED, 0, (uint16_t)(NODE_CHORE_BUCKETS + i));
+    }
+    cache->replicas = node_copies(server->node);
+}
+
+uint64_t report_all_keys(struct server *server)
+{
+    uint64_t keys = 0;
+    report_count_keys(server);
+    for (uint32_t i = 0; i < server->report.buckets; i++)
+        keys += server->report.keys[i];
+    return keys;
+}
+
+struct memory_report report_memory(struct server *server)
+{
+    struct sample sample;
+    sample_take(server, &sample);
+    return (struct memory_report){.used = sample.used_memory,
+        .peak = server->report.memory_peak,
+        .resident = sample.rss,
+        .clients = sample.clients,
+        .keys = report_all_keys(server)};
+}
+
+int64_t report_saved_s(struct server *server)
+{
+    struct engine_stats stats;
+    engine_stats(node_engine(server->node), &stats);
+    uint64_t ended_ns = stats.checkpoint_ended_ns;
+    uint64_t after_ns = ended_ns > server->started_ns ? ended_ns - server->started_ns : 0;
+    return (server->started_wall_ms + (int64_t)(after_ns / 1000000)) / 1000;
+}
+
+const char *report_unready(struct server *server, bool for_writes)
+{
+    struct engine_stats stats;
+    if (server->hand_over_by_ns != 0) return "the server is stopping";
+    if (server->op.users_unsure) return "the users are not known here yet";
+    engine_stats(node_engine(server->node), &stats);
+    if (for_writes && stats.full)
+        return "the disk is full: writes are refused until keys are deleted or there is room on it";
+    if (stats.damaged > 0)
+        return "stored values failed their checksum: see the log, and check the disk";
+    for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
+        if (node_range_leader(server->node, (uint16_t)id) == 0)
+            return "at least one range has no known leader";
+    }
+    return NULL;
+}
+
+struct leaderless_stats report_quorum(const struct server *server)
+{
+    struct leaderless_stats stats = {0};
+    if (leaderless_of(&server->op) != NULL) leaderless_stats(leaderless_of(&server->op), &stats);
+    return stats;
+}
+
+const char *report_state_name(enum node_state state)
+{
+    static const char *const names[] = {[NODE_STATE_ALIVE] = "alive",
+        [NODE_STATE_SUSPECT] = "suspect",
+        [NODE_STATE_DEAD] = "dead",
+        [NODE_STATE_LEFT] = "left"};
+    return state < COUNT_OF(names) ? names[state] : "dead";
+}

@@ -1,0 +1,50 @@
+#include "server/observe/report_timeline.h"
+
+#include <stdlib.h>
+
+#include "cluster/node/backup.h"
+#include "server/observe/report_internal.h"
+#include "server/observe/verdict.h"
+
+static struct timeline_time time_now(const struct server *server)
+{
+    const struct clock *clock = &server->io.clock;
+    return (struct timeline_time){.monotonic_ms = (int64_t)(report_now_ns(server) / 1000000),
+        .wall_ms = clock->wall_ms(clock->ctx)};
+}
+
+void report_note_timeline(struct server *server)
+{
+    static const enum timeline_level levels[] = {[VERDICT_OK] = TIMELINE_INFO,
+        [VERDICT_DEGRADED] = TIMELINE_WARNING,
+        [VERDICT_NO_WRITES] = TIMELINE_ERROR};
+    if (server->timeline == NULL && timeline_open(&server->timeline) != OK) return;
+    uint32_t count = node_members(server->node, NULL, 0);
+    struct node_member *members = calloc(count + 1, sizeof *members);
+    if (members == NULL) return;
+    struct verdict verdict;
+    verdict_take(server, &verdict);
+    (void)node_members(server->node, members, count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!verdict_member(server, members[i].number).reachable)
+            members[i].load = (struct node_load){0};
+    }
+    timeline_note(server->timeline,
+        &(struct timeline_look){.time = time_now(server),
+            .level = levels[verdict.state],
+            .state = verdict_name(verdict.state),
+            .why = verdict.why,
+            .self = node_number(server->node),
+            .members = members,
+            .member_count = count,
+            .moves = node_moves(server->node, NULL, 0),
+            .move_rate = verdict_moves(server).rate,
+            .last_backup_ms = node_last_backup_ms(server->node)});
+    free(members);
+}
+
+enum err report_timeline(struct server *server, int64_t since_ms, struct buffer *out)
+{
+    if (server->timeline == NULL) TRY(timeline_open(&server->timeline));
+    return timeline_write(server->timeline, time_now(server), since_ms, out);
+}

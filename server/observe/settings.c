@@ -1,0 +1,222 @@
+#include "server/observe/settings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/logger.h"
+#include "cluster/node/tuning.h"
+#include "server/core/tls.h"
+#include "server/observe/slowlog.h"
+
+static void tell_logger(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    logger_setup((enum log_level)option_word(LOG_LEVELS, config->log_level), config->log_json);
+}
+
+static void tell_deadline(struct server *server)
+{
+    server->op.deadline_ns = server->config.deadline_ms * UINT64_C(1000000);
+    node_set_deadline(server->node, server->config.deadline_ms);
+}
+
+static void tell_replace_after(struct server *server)
+{
+    node_set_replace_after(server->node, server->config.replace_after_s);
+}
+
+static void tell_scripts(struct server *server)
+{
+    server->op.script_timeout_ms = server->config.script_timeout_ms;
+    server->op.script_memory = server->config.script_memory;
+}
+
+static void tell_scrub(struct server *server)
+{
+    if (node_set_scrub(server->node, server->config.scrub) == OK) return;
+    server->config.scrub = false;
+    log_error("background checking of data (scrub) stays off: no thread can be started; raise the "
+              "limit (ulimit -u)",
+        "scrub=no");
+}
+
+static void tell_slowlog(struct server *server)
+{
+    slowlog_trim(server, server->config.slowlog_max);
+}
+
+static void tell_connections(struct server *server)
+{
+    settings_limit_connections(server, server->config.connections_max);
+}
+
+/* What may change while the node runs. Not what other members rely on (leases, forget-after, routing), what moves data
+ * and would move it back at the next start (zone, weight, replicas), what log and store were opened with, or what
+ * guards the process and its addresses. */
+static const struct live {
+    const char *name;
+    void (*tell)(struct server *server); /* those who keep a copy; NULL: all read server->config */
+} lives[] = {
+    {"allowed-hosts", NULL},
+    {"client-memory", NULL},
+    {"connections", tell_connections},
+    {"deadline-ms", tell_deadline},
+    {"idle-timeout", NULL},
+    {"jobs-timeout", NULL},
+    {"log-format", tell_logger},
+    {"log-level", tell_logger},
+    {"output-limit", NULL},
+    {"redis-cluster", NULL},
+    {"replace-after", tell_replace_after},
+    {"script-memory", tell_scripts},
+    {"script-timeout", tell_scripts},
+    {"scrub", tell_scrub},
+    {"sentinel-names", NULL},
+    {"slowlog-len", tell_slowlog},
+    {"slowlog-us", NULL},
+};
+
+static const struct live *live_of(const struct setting *setting)
+{
+    for (size_t i = 0; i < sizeof lives / sizeof *lives; i++) {
+        if (strcmp(lives[i].name, setting->spec->name) == 0) return &lives[i];
+    }
+    return NULL;
+}
+
+struct setting *settings_find(const struct settings *settings, const char *name)
+{
+    for (uint32_t i = 0; settings != NULL && i < settings->count; i++) {
+        if (strcmp(settings->rows[i].spec->name, name) == 0) return &settings->rows[i];
+    }
+    return NULL;
+}
+
+const char *settings_served_at(const struct server *server, const char *name)
+{
+    if (strcmp(name, "listen") == 0) return server->resp_text;
+    if (strcmp(name, "http") == 0) return server->http_text;
+    if (strcmp(name, "peer") == 0) return server->peer_text;
+    if (server->tls == NULL) return "off";
+    return strcmp(name, "tls-listen") == 0 ? server->tls->resp.text : server->tls->http.text;
+}
+
+void settings_limit_connections(struct server *server, uint32_t wanted)
+{
+    enum { SPARE_PART = 10 };
+    uint32_t most = server->config.settings->connections_most;
+    ASSERT(wanted <= most);
+    server->config.connections_max = wanted;
+    server->connections_spare =
+        most - wanted < wanted / SPARE_PART ? most - wanted : wanted / SPARE_PART;
+}
+
+static bool is_text(const struct option_spec *spec)
+{
+    return spec->kind <= OPTION_WORD;
+}
+
+static uint64_t number_of(const struct server *server, const struct option_spec *spec)
+{
+    uint64_t number = 0; /* the low bytes come first */
+    memcpy(&number, (const uint8_t *)&server->config + spec->offset, spec->size);
+    return number;
+}
+
+static const char *word_at(const char *words, uint64_t index, char room[SETTING_ROOM])
+{
+    for (; index > 0; index--)
+        words = strchr(words, '|') + 1;
+    snprintf(room, SETTING_ROOM, "%.*s", (int)strcspn(words, "|"), words);
+    return room;
+}
+
+const char *setting_text(
+    const struct server *server, const struct setting *setting, char room[SETTING_ROOM])
+{
+    const struct option_spec *spec = setting->spec;
+    if (spec->offset >= sizeof server->config || spec->kind == OPTION_SECRET) return NULL;
+    if (spec->kind == OPTION_ADDRESS) return settings_served_at(server, spec->name);
+    if (strcmp(spec->name, "name") == 0) return node_name(server->node);
+    if (is_text(spec)) {
+        const char *text;
+        memcpy(&text, (const uint8_t *)&server->config + spec->offset, sizeof text);
+        return text != NULL ? text : "";
+    }
+    uint64_t number = number_of(server, spec);
+    if (spec->kind == OPTION_SWITCH) return number != 0 ? "yes" : "no";
+    if (spec->kind == OPTION_CHOICE) return word_at(spec->words, number, room);
+    if (spec->kind == OPTION_SECONDS && number == 0) return "off";
+    if (spec->kind == OPTION_MICROS && number == UINT64_MAX) return "off";
+    if (spec->kind == OPTION_HUNDREDTHS) {
+        snprintf(room, SETTING_ROOM, "%g", (double)number / 100);
+    } else {
+        snprintf(
+            room, SETTING_ROOM, "%" PRIu64 "%s", number, spec->kind == OPTION_MILLIS ? "ms" : "");
+    }
+    return room;
+}
+
+/* As a flag is; but a setting without a default is taken away by an empty value. */
+static bool parse(const struct option_spec *spec, struct bytes value, struct option_value *parsed)
+{
+    char text[OPTION_TEXT_MAX + 1];
+    *parsed = (struct option_value){.advice = "the value must be shorter than 4096 bytes"};
+    if (value.size == 0 && spec->fallback[0] == '\0') return true;
+    if (value.size >= sizeof text || (value.size > 0 && memchr(value.at, '\0', value.size) != NULL))
+        return false;
+    snprintf(text, sizeof text, "%.*s", (int)value.size, (const char *)value.at);
+    return option_parse(spec, text, parsed);
+}
+
+static bool is_in_force(
+    const struct server *server, const struct setting *setting, const struct option_value *parsed)
+{
+    char room[SETTING_ROOM];
+    const char *text = setting_text(server, setting, room);
+    if (text == NULL) return false;
+    return is_text(setting->spec) ? strcmp(text, parsed->text) == 0
+                                  : number_of(server, setting->spec) == parsed->number;
+}
+
+const char *setting_refusal(
+    struct server *server, struct setting *setting, struct bytes value, char room[SETTING_ROOM])
+{
+    const struct option_spec *spec = setting->spec;
+    struct option_value parsed;
+    bool valid = parse(spec, value, &parsed);
+    uint32_t most = server->config.settings->connections_most;
+    if (live_of(setting) == NULL) {
+        if (valid && is_in_force(server, setting, &parsed)) return NULL;
+        if (option_word("name|ranges", spec->name) >= 0)
+            return "can't set immutable config: it was fixed at the node's first start";
+        snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with --%s %s",
+            spec->name, spec->argument);
+    } else if (!valid) {
+        snprintf(room, SETTING_ROOM, "the value is not valid; %s", parsed.advice);
+    } else if (strcmp(spec->name, "connections") == 0 && parsed.number > most) {
+        snprintf(room, SETTING_ROOM,
+            "the limit of open files allows %u clients; raise it (ulimit -n) and restart the node",
+            most);
+    } else {
+        if (is_text(spec) && setting->room == NULL) setting->room = malloc(sizeof parsed.text);
+        return is_text(spec) && setting->room == NULL ? "out of memory" : NULL;
+    }
+    return room;
+}
+
+void setting_change(struct server *server, struct setting *setting, struct bytes value)
+{
+    const struct live *live = live_of(setting);
+    struct option_value parsed;
+    if (live == NULL) return;
+    bool valid = parse(setting->spec, value, &parsed);
+    ASSERT(valid);
+    if (is_in_force(server, setting, &parsed)) return;
+    log_info("a setting was changed until the node stops", "%s=%s", live->name, parsed.text);
+    if (setting->room != NULL) memcpy(setting->room, parsed.text, sizeof parsed.text);
+    option_store(setting->spec, &parsed, value.size > 0 ? setting->room : NULL, &server->config);
+    if (live->tell != NULL) live->tell(server);
+}

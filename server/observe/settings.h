@@ -1,0 +1,46 @@
+#ifndef SERVER_OBSERVE_SETTINGS_H
+#define SERVER_OBSERVE_SETTINGS_H
+
+#include "base/option.h"
+
+/* The table of settings as a running node sees it, and their changes by CONFIG SET: these are of this node, and last
+ * until it stops. Whoever starts the node (cli/serve.c) owns the table. */
+
+struct server;
+
+struct setting {
+    /* Its field is one of struct server_config, if the offset is within that. */
+    const struct option_spec *spec;
+    char *room; /* for the text that a change gives it; the table's owner frees it */
+    bool remembered; /* nobody gave it: the folder had it from the last start */
+    bool picked; /* a remembered address whose port the system chose: another one will do */
+};
+
+enum { SETTINGS_MAX = 64, SETTING_ROOM = 192 };
+
+struct settings {
+    struct setting *rows;
+    uint32_t count;
+    uint32_t connections_most; /* that the limit of open files allows */
+    /* The node has all its addresses, and is about to say that it is ready. */
+    void (*served)(void *ctx, const struct server *server);
+    void *ctx;
+};
+
+/* NULL: there is none of that name. */
+struct setting *settings_find(const struct settings *settings, const char *name);
+/* Where the node serves for listen, http, peer, tls-listen or tls-http: "host:port" or "off". */
+const char *settings_served_at(const struct server *server, const char *name);
+/* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */
+void settings_limit_connections(struct server *server, uint32_t wanted);
+
+/* Its value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
+const char *setting_text(
+    const struct server *server, const struct setting *setting, char room[SETTING_ROOM]);
+/* Why it cannot become `value` now; NULL: it can, if only because it is that already. Changes no setting. */
+const char *setting_refusal(
+    struct server *server, struct setting *setting, struct bytes value, char room[SETTING_ROOM]);
+/* To a value that has met no refusal. Cannot fail. */
+void setting_change(struct server *server, struct setting *setting, struct bytes value);
+
+#endif

@@ -1,0 +1,26 @@
+#ifndef SERVER_OBSERVE_SLOWLOG_H
+#define SERVER_OBSERVE_SLOWLOG_H
+
+#include "server/core/server.h"
+
+/* The commands that took long on this node, for SLOWLOG and /activity. */
+
+struct slowlog_entry {
+    struct list_link link;
+    uint64_t id;
+    int64_t wall_s;
+    uint64_t duration_us;
+    uint32_t argc;
+    char address[64], name[256];
+    struct bytes argv[]; /* shortened as Redis does: 32 arguments of 128 bytes */
+};
+
+/* Keeps a slow command in server->slowlog. */
+void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
+/* Drops the oldest until there are `most`. */
+void slowlog_trim(struct server *server, uint32_t most);
+void slowlog_reset(struct server *server);
+/* An argument as the slow log and monitors may show it: never a password. */
+struct bytes argument_shown(const struct call *call, uint32_t position);
+
+#endif

@@ -1,1 +1,0 @@
-unit_test(test_acl USES cluster_acl SUITES acl)

@@ -1,8 +1,0 @@
-unit_test(test_glob USES cluster_codec SUITES glob)
-unit_test(test_wire USES cluster_codec SUITES forward_wire versions)
-unit_test(test_position USES cluster_codec SUITES position)
-unit_test(test_answer USES cluster_codec SUITES answer)
-unit_test(test_resp USES cluster_codec SUITES resp_parse resp_write)
-unit_test(test_resp_queue USES cluster_codec SUITES resp_queue)
-unit_test(test_resp_answer USES cluster_codec SUITES resp_answer)
-unit_test(test_reply USES cluster_codec SUITES reply)

@@ -1,3 +1,0 @@
-unit_test(test_collection SOURCES test_collection.c shelf.c USES cluster_collection SUITES collection collection_cost)
-unit_test(test_stream SOURCES test_stream.c shelf.c USES cluster_collection SUITES stream stream_cost)
-unit_test(test_check SOURCES test_check.c shelf.c USES cluster_collection SUITES check)

@@ -1,1 +1,0 @@
-unit_test(test_pubsub USES cluster_pubsub SUITES pubsub)

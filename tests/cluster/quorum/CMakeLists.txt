@@ -1,1 +1,0 @@
-unit_test(test_quorum USES cluster_quorum SUITES quorum)

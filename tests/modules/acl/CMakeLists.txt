@@ -1,0 +1,1 @@
+unit_test(test_acl USES modules_acl_rules SUITES acl)

@@ -1,0 +1,1 @@
+unit_test(test_position USES modules_changefeed SUITES position)

@@ -1,0 +1,2 @@
+unit_test(test_directory_core USES modules_directory_trees SUITES directory_core)
+unit_test(test_own_record USES modules_directory_own SUITES own_record)

@@ -1,0 +1,2 @@
+unit_test(test_program USES modules_jobs_language SUITES job_language job_limits)
+unit_test(test_schedule USES modules_jobs_language SUITES schedule)

@@ -1,0 +1,218 @@
+#include <criterion/criterion.h>
+
+#include "exec/call/module.h"
+#include "exec/dispatch/execute.h"
+#include "exec/dispatch/forward.h"
+#include "modules/leaderless/leaderless.h"
+
+/* FLUSHALL in two buckets of mode gossip, each with one key. The test plays the node and the other replicas. */
+
+enum { FIRST = NODE_BUCKETS_NUMBERED, BUCKETS = 2, ID = 100 };
+
+static struct fixture {
+    uint32_t generations[BUCKETS]; /* in which they have got their numbers */
+    bool gathered;
+    bool left; /* no request waits any more */
+    enum answer_error error; /* that was answered */
+    uint32_t deleted[BUCKETS]; /* keys */
+    struct leaderless_request *under_way[BUCKETS];
+} fixture;
+
+/* ---- what is asked of others ---- */
+
+enum node_bucket_state node_bucket_state(
+    const struct node *node, uint16_t bucket, uint32_t generation)
+{
+    (void)node;
+    return fixture.generations[bucket - FIRST] <= generation ? NODE_BUCKET_THERE : NODE_BUCKET_GONE;
+}
+
+void node_wake(struct node *node, uint64_t awaits)
+{
+    (void)node, (void)awaits;
+}
+
+bool node_awaited(const struct node *node, uint64_t awaits)
+{
+    (void)node, (void)awaits;
+    return !fixture.left;
+}
+
+struct module leaderless_module = {.slot = 1};
+
+struct leaderless *op_leaderless(struct op_host *host)
+{
+    return leaderless_of(host);
+}
+
+bool leaderless_concerns(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return true;
+}
+
+bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
+{
+    (void)leaderless, (void)range, (void)backup;
+    return fixture.gathered;
+}
+
+enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
+    struct node_position *position, uint64_t limit, bool *done_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+{
+    (void)leaderless, (void)position, (void)limit;
+    *done_out = true;
+    if (fixture.deleted[bucket - FIRST] == 0) (void)each(ctx, bytes_of_text("k"), NULL);
+    return OK;
+}
+
+enum err leaderless_start(struct leaderless *leaderless, struct leaderless_request *request,
+    enum leaderless_kind kind, uint16_t bucket, struct bytes key)
+{
+    (void)leaderless, (void)key;
+    cr_assert_eq(kind, LEADERLESS_WRITE);
+    fixture.deleted[bucket - FIRST]++;
+    fixture.under_way[bucket - FIRST] = request;
+    return OK;
+}
+
+void leaderless_cancel(struct leaderless *leaderless, struct leaderless_request *request)
+{
+    (void)leaderless, (void)request;
+}
+
+bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text)
+{
+    (void)execution, (void)text;
+    fixture.error = error;
+    return true;
+}
+
+enum answer_error rpc_outcome_error(enum node_outcome outcome, bool writes, const char **text_out)
+{
+    (void)writes;
+    *text_out = "it has failed";
+    return outcome == NODE_UNKNOWN ? ANSWER_UNKNOWN : ANSWER_FAILED;
+}
+
+/* ---- */
+
+static uint64_t still_ns(void *ctx)
+{
+    (void)ctx;
+    return 1;
+}
+
+static void turn(struct op_host *host)
+{
+    clearings_turn(host);
+    for (int i = 0; i < BUCKETS; i++) {
+        struct leaderless_request *request = fixture.under_way[i];
+        fixture.under_way[i] = NULL;
+        if (request != NULL) request->done(request, NODE_REPLIED);
+    }
+}
+
+static struct op_host host_new(void)
+{
+    struct op_host host = {.turn_ns = still_ns};
+    MODULE_STATE(&host, leaderless_module, void *) = &fixture;
+    return host;
+}
+
+/* What comes of a request, besides enum forward_clear. */
+enum { CLEARED = -1, WAITS = -2, FAILED = -3 };
+
+static int ask(struct op_host *host, bool begun)
+{
+    struct buffer reply = {0};
+    struct node_execution execution = {.range = 1, .generation = 3, .reply = &reply};
+    bool done;
+    if (execution_clear(host, &execution, ID, begun, FIRST, FIRST + BUCKETS - 1, &done))
+        return CLEARED;
+    if (!done) return WAITS;
+    int how = reply.size == 2 ? reply.at[1] : FAILED;
+    buffer_deinit(&reply);
+    return how;
+}
+
+static void pass(struct op_host *host)
+{
+    for (int i = 0; i < 4; i++)
+        turn(host);
+}
+
+static void begin_deleting(struct op_host *host)
+{
+    fixture.gathered = true;
+    cr_assert_eq(ask(host, false), WAITS);
+    turn(host);
+    cr_assert_eq(ask(host, false), FORWARD_CLEAR_BEGUN);
+}
+
+Test(clear, a_bucket_that_has_got_its_number_meanwhile_keeps_its_keys)
+{
+    struct op_host host = host_new();
+    cr_assert_eq(ask(&host, false), WAITS);
+    turn(&host);
+    fixture.generations[0] = 4;
+    begin_deleting(&host);
+    pass(&host);
+    cr_assert_eq(ask(&host, true), CLEARED);
+    cr_assert_eq(fixture.deleted[0], 0);
+    cr_assert_eq(fixture.deleted[1], 1);
+    cr_assert_eq(ask(&host, true), CLEARED, "the rest of the request may have found no room");
+    execution_cleared(&host, &(struct node_execution){.range = 1}, ID);
+    cr_assert_eq(MODULE_STATE(&host, clear_module, struct list).count, 0);
+}
+
+Test(clear, a_former_leader_deletes_nothing_when_the_next_one_has_answered)
+{
+    struct op_host former = host_new(), next = host_new();
+    cr_assert_eq(ask(&former, false), WAITS);
+    begin_deleting(&next);
+    pass(&next);
+    cr_assert_eq(ask(&next, true), CLEARED);
+    fixture.deleted[0] = 0; /* the key is written again */
+    pass(&former);
+    cr_assert_eq(fixture.deleted[0], 0);
+    clearings_close(&former);
+    clearings_close(&next);
+}
+
+Test(clear, what_one_leader_has_begun_no_other_calls_done)
+{
+    struct op_host first = host_new(), earlier = host_new(), next = host_new();
+    cr_assert_eq(ask(&earlier, false), WAITS);
+    begin_deleting(&first);
+    cr_assert_eq(ask(&next, true), FAILED);
+    cr_assert_eq(fixture.error, ANSWER_UNKNOWN);
+    cr_assert_eq(ask(&earlier, true), FAILED);
+    clearings_close(&first);
+    clearings_close(&earlier);
+}
+
+Test(clear, keys_are_deleted_only_while_a_request_waits)
+{
+    struct op_host host = host_new();
+    begin_deleting(&host);
+    fixture.left = true;
+    pass(&host);
+    cr_assert_eq(fixture.deleted[1], 0);
+    cr_assert_eq(ask(&host, true), WAITS);
+    cr_assert_eq(fixture.deleted[1], 1);
+    clearings_close(&host);
+}
+
+Test(clear, nothing_has_begun_where_there_are_no_keys)
+{
+    struct op_host host = host_new();
+    fixture = (struct fixture){.gathered = true, .deleted = {1, 1}};
+    cr_assert_eq(ask(&host, false), WAITS);
+    turn(&host);
+    cr_assert_eq(ask(&host, false), WAITS);
+    turn(&host);
+    cr_assert_eq(ask(&host, false), CLEARED);
+    clearings_close(&host);
+}

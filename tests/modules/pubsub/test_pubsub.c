@@ -1,0 +1,320 @@
+#include <criterion/criterion.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/buffer.h"
+#include "base/prng.h"
+#include "modules/pubsub/core/pubsub.h"
+
+/* Three cores on a network that loses and reorders packets. Each node has one subscriber. A message is its publisher's
+ * number and a count, padded. */
+
+#define NODES 3
+enum { MESSAGE_SIZE = 9 };
+
+struct member {
+    uint16_t number;
+    uint64_t start;
+    struct pubsub *pubsub;
+    struct subscriber subscriber;
+    bool hangs, cut;
+    uint32_t setting;
+    uint64_t published;
+    uint64_t last[NODES + 1], got[NODES + 1]; /* by publisher; over all of its starts */
+};
+
+struct packet {
+    uint16_t from, to;
+    struct buffer bytes;
+};
+
+static struct world {
+    struct member members[NODES + 1];
+    ARRAY(struct packet) packets;
+    struct prng chance;
+    uint64_t now_ns, told;
+    uint32_t lost, late; /* of a hundred packets */
+} world;
+
+#define NAME(text) bytes_of_text(text)
+
+static uint64_t on_now(void *ctx)
+{
+    (void)ctx;
+    return world.now_ns;
+}
+
+static uint16_t on_peers(void *ctx)
+{
+    (void)ctx;
+    return NODES;
+}
+
+static enum peer_state on_peer_state(void *ctx, uint16_t number)
+{
+    const struct member *member = ctx;
+    return member->cut || world.members[number].cut ? PEER_AWAY : PEER_REACHED;
+}
+
+static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body)
+{
+    const struct member *member = ctx;
+    world.told++;
+    if (on_peer_state(ctx, to) != PEER_REACHED || prng_below(&world.chance, 100) < world.lost)
+        return;
+    struct packet *packet = ARRAY_ADD(&world.packets);
+    *packet = (struct packet){.from = member->number, .to = to};
+    (void)!buffer_append(&packet->bytes, head.at, head.size);
+    (void)!buffer_append(&packet->bytes, body.at, body.size);
+}
+
+static void on_deliver(
+    void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
+{
+    struct member *member = ctx;
+    uint8_t from = message->payload.at[0];
+    uint64_t count = load_u64(message->payload.at + 1);
+    (void)subscriber;
+    if (message->kind == TOPIC_PATTERN) return;
+    if (count <= member->last[from])
+        cr_assert_fail("message %lu after %lu: twice, or out of order", count, member->last[from]);
+    member->last[from] = count;
+    member->got[from]++;
+}
+
+static void on_setting(void *ctx, uint32_t setting)
+{
+    struct member *member = ctx;
+    member->setting = setting;
+}
+
+static void on_wake(void *ctx)
+{
+    (void)ctx;
+}
+
+static void stop(struct member *member)
+{
+    struct bytes name;
+    for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
+        while (subscriber_oldest(&member->subscriber, kind, &name))
+            pubsub_unsubscribe(member->pubsub, &member->subscriber, kind, name);
+    }
+    pubsub_free(member->pubsub);
+}
+
+static struct member *restart(uint16_t number)
+{
+    struct member *member = &world.members[number];
+    stop(member);
+    member->number = number;
+    member->setting = 0;
+    member->pubsub = pubsub_new(&(struct pubsub_config){member, number, ++member->start, 1, on_now,
+        on_peers, on_peer_state, on_tell, on_deliver, on_setting, on_wake});
+    return member;
+}
+
+/* A millisecond for each. */
+static void turns(int count)
+{
+    for (; count > 0; count--) {
+        size_t kept = 0;
+        world.now_ns += 1000000;
+        for (size_t i = 0; i < world.packets.count; i++) {
+            struct packet packet = world.packets.at[i];
+            struct member *to = &world.members[packet.to];
+            if (to->hangs || prng_below(&world.chance, 100) < world.late) {
+                world.packets.at[kept++] = packet;
+                continue;
+            }
+            pubsub_told(to->pubsub, packet.from, buffer_view(&packet.bytes));
+            buffer_deinit(&packet.bytes);
+        }
+        world.packets.count = kept;
+        for (struct member *member = &world.members[1]; member <= &world.members[NODES]; member++) {
+            if (member->hangs) continue;
+            pubsub_turn(member->pubsub);
+            pubsub_flush(member->pubsub);
+        }
+    }
+}
+
+static bool is_confirmed(const struct member *member)
+{
+    return pubsub_confirmed(member->pubsub) == pubsub_changes(member->pubsub);
+}
+
+/* Returns how many milliseconds the others have taken to confirm it. */
+static int subscribe(struct member *member, enum topic_kind kind, const char *name)
+{
+    int took = 0;
+    cr_assert(pubsub_subscribe(member->pubsub, &member->subscriber, kind, NAME(name)));
+    for (; !is_confirmed(member) && took < 5000; took++)
+        turns(1);
+    return took;
+}
+
+static uint64_t publish(struct member *member, size_t size)
+{
+    static uint8_t payload[300 << 10];
+    payload[0] = (uint8_t)member->number;
+    store_u64(payload + 1, ++member->published);
+    return pubsub_publish(member->pubsub, TOPIC_CHANNEL, NAME("news"), bytes_of(payload, size));
+}
+
+static void begin(void)
+{
+    world = (struct world){.now_ns = 1000000000};
+    prng_init(&world.chance, 1);
+    for (uint16_t number = 1; number <= NODES; number++)
+        restart(number);
+}
+
+static void end(void)
+{
+    for (uint16_t number = 1; number <= NODES; number++)
+        stop(&world.members[number]);
+    for (size_t i = 0; i < world.packets.count; i++)
+        buffer_deinit(&world.packets.at[i].bytes);
+    free(world.packets.at);
+}
+
+static struct member *const one = &world.members[1], *const two = &world.members[2],
+                            *const three = &world.members[3];
+
+TestSuite(pubsub, .init = begin, .fini = end);
+
+Test(pubsub, what_is_confirmed_counts_on_every_node_and_then_all_is_silent)
+{
+    world.late = 50;
+    cr_assert_gt(subscribe(one, TOPIC_CHANNEL, "news"), 0);
+    cr_assert_eq(publish(three, MESSAGE_SIZE), 1);
+    subscribe(one, TOPIC_PATTERN, "n*");
+    subscribe(two, TOPIC_PATTERN, "n*");
+    subscribe(two, TOPIC_SHARD, "news");
+    cr_assert_eq(publish(three, MESSAGE_SIZE), 3);
+    cr_assert_eq(pubsub_count(three->pubsub, TOPIC_CHANNEL, NAME("news"), false), 1);
+    cr_assert_eq(pubsub_count(three->pubsub, TOPIC_CHANNEL, NAME("news"), true), 0);
+    turns(200);
+    cr_assert_eq(one->got[3], 2);
+    cr_assert_eq(two->got[3], 0);
+    uint64_t told = world.told;
+    turns(2000);
+    cr_assert_eq(world.told, told);
+}
+
+Test(pubsub, lost_and_late_packets_lose_no_message)
+{
+    for (uint16_t number = 1; number <= NODES; number++)
+        subscribe(&world.members[number], TOPIC_CHANNEL, "news");
+    world.lost = 10;
+    world.late = 30;
+    for (int i = 0; i < 2000; i++) {
+        struct member *member = &world.members[1 + prng_below(&world.chance, NODES)];
+        if (pubsub_is_ready(member->pubsub))
+            publish(member, i % 100 == 0 ? 300 << 10 : MESSAGE_SIZE);
+        turns(1);
+    }
+    turns(2000);
+    for (uint16_t from = 1; from <= NODES; from++) {
+        cr_assert_eq(pubsub_stats(world.members[from].pubsub).queued_bytes, 0);
+        for (uint16_t to = 1; to <= NODES; to++)
+            cr_assert_eq(world.members[to].got[from], world.members[from].published);
+    }
+}
+
+/* on_deliver() judges. */
+Test(pubsub, nothing_comes_twice_whoever_restarts_or_is_cut_off)
+{
+    world.lost = 20;
+    world.late = 60;
+    for (int i = 0; i < 20000; i++) {
+        uint16_t number = (uint16_t)(1 + prng_below(&world.chance, NODES));
+        struct member *member = &world.members[number];
+        uint64_t luck = prng_below(&world.chance, 200);
+        if (luck == 0) restart(number);
+        if (luck <= 3) member->cut = luck == 1;
+        if (luck == 4) world.now_ns += 40000000000;
+        (void)pubsub_subscribe(member->pubsub, &member->subscriber, TOPIC_CHANNEL, NAME("news"));
+        publish(member, MESSAGE_SIZE);
+        turns(1);
+    }
+    one->cut = two->cut = three->cut = false;
+    world.lost = 0;
+    turns(1000);
+    for (uint16_t number = 1; number <= NODES; number++)
+        subscribe(&world.members[number], TOPIC_CHANNEL, "news");
+    for (uint16_t from = 1; from <= NODES; from++) {
+        cr_assert_eq(publish(&world.members[from], MESSAGE_SIZE), NODES);
+        turns(500);
+        for (uint16_t to = 1; to <= NODES; to++)
+            cr_assert_eq(world.members[to].last[from], world.members[from].published);
+    }
+}
+
+Test(pubsub, a_node_that_has_started_hears_the_others_before_it_publishes)
+{
+    subscribe(one, TOPIC_CHANNEL, "news");
+    subscribe(two, TOPIC_CHANNEL, "news");
+    pubsub_set(one->pubsub, 7, 1000);
+    turns(10);
+    restart(two->number);
+    cr_assert_not(pubsub_is_ready(two->pubsub));
+    while (!pubsub_is_ready(two->pubsub))
+        turns(1);
+    cr_assert_eq(two->setting, 7);
+    cr_assert_eq(publish(two, MESSAGE_SIZE), 1);
+    turns(10);
+    cr_assert_eq(
+        publish(three, MESSAGE_SIZE), 1, "the subscriber of its last start counts no more");
+}
+
+Test(pubsub, a_node_that_hangs_is_waited_for_once_and_costs_bounded_memory)
+{
+    subscribe(three, TOPIC_CHANNEL, "news");
+    three->hangs = true;
+    int took = subscribe(one, TOPIC_CHANNEL, "news");
+    cr_assert(took >= 900 && took <= 1100, "%d ms", took);
+    cr_assert_leq(subscribe(one, TOPIC_CHANNEL, "more"), 5);
+    for (int i = 0; i < 1300; i++) {
+        if (pubsub_is_ready(two->pubsub)) publish(two, 100 << 10);
+        turns(1);
+        if (i == 500) cr_assert_lt(two->published, 30, "it waits as long as there is hope");
+    }
+    turns(10);
+    cr_assert_gt(two->published, 200);
+    cr_assert_eq(one->got[2], two->published);
+    cr_assert_lt(pubsub_stats(two->pubsub).queued_bytes, 9 << 20);
+    three->hangs = false;
+    turns(200);
+    cr_assert_eq(three->got[2] + pubsub_stats(two->pubsub).dropped, two->published);
+}
+
+Test(pubsub, a_node_that_is_away_is_neither_counted_nor_waited_for)
+{
+    subscribe(three, TOPIC_CHANNEL, "news");
+    three->cut = true;
+    turns(10);
+    cr_assert_leq(subscribe(one, TOPIC_CHANNEL, "news"), 5);
+    cr_assert_eq(publish(two, MESSAGE_SIZE), 1);
+    three->cut = false;
+    turns(200);
+    cr_assert_eq(publish(three, MESSAGE_SIZE), 2);
+    cr_assert_eq(three->got[2], 1, "a short absence loses nothing");
+}
+
+Test(pubsub, packets_that_are_cut_short_do_no_harm)
+{
+    subscribe(one, TOPIC_PATTERN, "n*");
+    for (int i = 0; i < 3000; i++) {
+        publish(two, MESSAGE_SIZE);
+        if (i % 2 == 0) pubsub_subscribe(two->pubsub, &two->subscriber, TOPIC_SHARD, NAME("s"));
+        if (i % 2 == 1) pubsub_unsubscribe(two->pubsub, &two->subscriber, TOPIC_SHARD, NAME("s"));
+        turns(1);
+        if (world.packets.count == 0) continue;
+        struct buffer *bytes = &world.packets.at[0].bytes;
+        bytes->size = prng_below(&world.chance, bytes->size);
+    }
+    turns(500);
+    cr_assert_eq(pubsub_stats(one->pubsub).delivered, two->published);
+}

@@ -1,0 +1,1 @@
+unit_test(test_fill_source USES modules_restore SUITES fill_source)

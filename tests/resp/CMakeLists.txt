@@ -1,0 +1,6 @@
+unit_test(test_glob USES resp SUITES glob)
+unit_test(test_answer USES exec_wire SUITES answer)
+unit_test(test_resp USES resp SUITES resp_parse resp_write)
+unit_test(test_resp_queue USES resp SUITES resp_queue)
+unit_test(test_resp_answer USES resp SUITES resp_answer)
+unit_test(test_reply USES resp SUITES reply)

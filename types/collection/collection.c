@@ -1,0 +1,610 @@
+#include <math.h>
+
+#include "base/check.h"
+#include "types/collection/internal.h"
+
+/* The types, of up to two trees:
+ *
+ *               BY_MEMBER                    BY_RANK
+ *   set         members
+ *   hash        fields, values, expiries     the fields that expire, by expiry
+ *   sorted set  members and scores           the same, by score
+ *   list                                     values, with no keys
+ *   stream      groups (and ranked, too)     entries: stream_form.c
+ *
+ * A small collection is a single leaf, of the tree that walks take: BY_RANK for lists and sorted sets, else BY_MEMBER,
+ * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
+ * it over the limits, and stays so until it is empty.
+ *
+ * A large value: id | varint last part | for each tree varint root, count, and the two shifts in zigzag. */
+
+enum {
+    /* Each change of a small collection writes all of it. Those that are changed element by element become large when
+     * a leaf would be split; hashes and sets, mostly read and written as a whole, when they would leave a page of the
+     * bottom store half empty. */
+    SMALL_COUNT = 128,
+    SMALL_BYTES = 1500,
+    SMALL_RANKED_BYTES = LEAF_BYTES,
+    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX + STREAM_STATE_MAX,
+};
+
+static struct work *work_of(const struct collection *collection)
+{
+    return collection->parts.work;
+}
+
+static bool is_ranked(const struct collection *collection)
+{
+    return collection->type == TYPE_LIST || collection->type == TYPE_ZSET;
+}
+
+static struct tree *main_tree(struct collection *collection)
+{
+    bool by_rank = is_ranked(collection) || collection->type == TYPE_STREAM;
+    return &collection->trees[by_rank ? BY_RANK : BY_MEMBER];
+}
+
+static bool has_expired(const struct collection *collection, const struct item *item)
+{
+    struct work *work = work_of(collection);
+    if (collection->type != TYPE_HASH || !item->numbered || item->number > (double)work->now_ms)
+        return false;
+    work->saw_expired = true;
+    return true;
+}
+
+/* ---- opening and saving ---- */
+
+static uint64_t zigzag(int64_t number)
+{
+    return number < 0 ? ~((uint64_t)number << 1) : (uint64_t)number << 1;
+}
+
+static bool take_shift(struct bytes *rest, int64_t *shift_out)
+{
+    uint64_t number;
+    if (!varint_take(rest, &number) || number > UINT32_MAX) return false;
+    *shift_out = (number & 1) != 0 ? -(int64_t)(number >> 1) - 1 : (int64_t)(number >> 1);
+    return true;
+}
+
+bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES])
+{
+    if (rest->size < VALUE_ID_SIZE) return false;
+    parts->large = true;
+    memcpy(parts->id, rest->at, VALUE_ID_SIZE);
+    *rest = bytes_skip(*rest, VALUE_ID_SIZE);
+    bool sound = varint_take(rest, &parts->last);
+    for (struct tree *tree = trees; tree < trees + TREES && sound; tree++) {
+        sound = varint_take(rest, &tree->root_part) && varint_take(rest, &tree->count) &&
+            take_shift(rest, &tree->shifts[FRONT]) && take_shift(rest, &tree->shifts[BACK]) &&
+            (tree->root_part == 0) == (tree->count == 0) && tree->count <= INT64_MAX;
+    }
+    return sound;
+}
+
+bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE])
+{
+    struct parts parts = {0};
+    struct tree trees[TREES] = {0};
+    if (!header_decode(&header, &parts, trees)) return false;
+    uint64_t root = trees[trees[BY_MEMBER].root_part != 0 ? BY_MEMBER : BY_RANK].root_part;
+    if (root != 0) (void)parts_key(&parts, root, key_out);
+    return root != 0;
+}
+
+static size_t header_encode(const struct collection *collection, uint8_t at[HEADER_MAX])
+{
+    memcpy(at, collection->parts.id, VALUE_ID_SIZE);
+    size_t size = VALUE_ID_SIZE + varint_put(at + VALUE_ID_SIZE, collection->parts.last);
+    for (const struct tree *tree = collection->trees; tree < collection->trees + TREES; tree++) {
+        size += varint_put(at + size, tree->root_part);
+        size += varint_put(at + size, tree->count);
+        size += varint_put(at + size, zigzag(tree->shifts[FRONT]));
+        size += varint_put(at + size, zigzag(tree->shifts[BACK]));
+    }
+    if (collection->type == TYPE_STREAM) size += stream_encode_state(collection, at + size);
+    return size;
+}
+
+static void make_empty(
+    struct collection *collection, struct work *work, struct collection_store *store)
+{
+    collection->parts = (struct parts){.work = work, .store = store};
+    collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts};
+    collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
+    collection->walked = NULL;
+    if (collection->type == TYPE_STREAM) stream_make_empty(collection);
+}
+
+static bool decode(struct collection *collection, const struct value *value)
+{
+    struct bytes rest = value->bytes;
+    bool large = (value->flags & VALUE_LARGE) != 0;
+    if (!large && rest.size == 0) return true;
+    if (large && !header_decode(&rest, &collection->parts, collection->trees)) return false;
+    if (collection->type == TYPE_STREAM) return stream_decode(collection, rest);
+    return large ? rest.size == 0 : tree_decode_small(main_tree(collection), rest);
+}
+
+struct collection *collection_open(
+    struct work *work, struct collection_store *store, const struct value *value)
+{
+    struct collection *collection = work_take(work, sizeof *collection);
+    if (collection == NULL || !work_spend(work, STEPS_TO_OPEN)) return NULL;
+    collection->type = value_type(value->flags);
+    collection->changed = false;
+    make_empty(collection, work, store);
+    if (type_is_collection(collection->type) && decode(collection, value)) return collection;
+    work_fail(work, ERR_CORRUPT);
+    return NULL;
+}
+
+static struct bytes encode_small(struct collection *collection)
+{
+    if (collection->type == TYPE_STREAM) return stream_encode_small(collection);
+    const struct page *leaf = main_tree(collection)->root;
+    size_t size = page_size(leaf);
+    uint8_t *at = work_take(work_of(collection), size);
+    if (at != NULL) page_encode(leaf, at);
+    return bytes_of(at, size);
+}
+
+static struct bytes write_large(struct collection *collection)
+{
+    uint8_t *at = work_take(work_of(collection), HEADER_MAX);
+    if (at == NULL) return bytes_of(NULL, 0);
+    tree_write(&collection->trees[BY_MEMBER]);
+    tree_write(&collection->trees[BY_RANK]);
+    parts_write_changes(&collection->parts);
+    return bytes_of(at, header_encode(collection, at));
+}
+
+bool collection_save(struct collection *collection, struct value *value_out)
+{
+    /* nothing is written of one that is gone: the value that goes is swept as it was stored */
+    if (!collection_exists(collection)) return false;
+    bool large = collection->parts.large;
+    struct bytes bytes = large ? write_large(collection) : encode_small(collection);
+    if (work_of(collection)->err != OK) return false;
+    value_out->bytes = bytes;
+    value_out->flags = (uint8_t)(collection->type | (large ? VALUE_LARGE : 0));
+    return true;
+}
+
+void collection_clear(struct collection *collection)
+{
+    collection->changed = collection->changed || main_tree(collection)->count > 0 ||
+        (collection->type == TYPE_STREAM && collection->stream.exists);
+    make_empty(collection, work_of(collection), collection->parts.store);
+}
+
+uint8_t collection_type(const struct collection *collection)
+{
+    return collection->type;
+}
+
+bool collection_is_small(const struct collection *collection)
+{
+    return !collection->parts.large;
+}
+
+bool collection_is_changed(const struct collection *collection)
+{
+    return collection->changed;
+}
+
+static uint64_t count_expired(struct collection *collection)
+{
+    const struct page *leaf = collection->trees[BY_MEMBER].root;
+    uint64_t count = 0;
+    if (collection->parts.large) {
+        count = collection_rank_of_score(collection, (double)work_of(collection)->now_ms, true);
+        if (count > 0) work_of(collection)->saw_expired = true;
+        return count;
+    }
+    for (uint32_t i = 0; leaf != NULL && i < leaf->count; i++)
+        count += has_expired(collection, &leaf->items[i]);
+    return count;
+}
+
+uint64_t collection_count(struct collection *collection)
+{
+    uint64_t count = main_tree(collection)->count;
+    uint64_t expired = collection->type == TYPE_HASH ? count_expired(collection) : 0;
+    if (expired > count) work_fail(work_of(collection), ERR_CORRUPT);
+    return work_of(collection)->err == OK ? count - expired : 0;
+}
+
+bool collection_exists(struct collection *collection)
+{
+    if (collection->type != TYPE_STREAM) return collection_count(collection) > 0;
+    return collection->stream.exists && work_of(collection)->err == OK;
+}
+
+/* ---- walking ---- */
+
+static bool element_of(
+    struct collection *collection, struct item *item, uint32_t flags, struct element *element_out)
+{
+    bool values = (flags & WALK_NO_VALUES) == 0;
+    if (!item->whole && !parts_read_member(&collection->parts, item)) return false;
+    if (values && item->value_part != 0 && !parts_read_value(&collection->parts, item))
+        return false;
+    bool expires = collection->type == TYPE_HASH && item->number > 0 && item->number < 0x1p63;
+    *element_out = (struct element){
+        .member = item->member,
+        .value = values ? item->value : bytes_of("", 0),
+        .score = collection->type == TYPE_ZSET ? item->number : 0,
+        .expires_ms = expires ? (int64_t)item->number : 0,
+    };
+    return true;
+}
+
+void collection_walk(struct collection *collection, uint64_t position, uint32_t flags)
+{
+    struct tree *tree = main_tree(collection);
+    bool back = (flags & WALK_BACK) != 0;
+    ASSERT(is_ranked(collection) || (position == 0 && !back && collection->type != TYPE_STREAM));
+    collection->walked = position < tree->count ? tree : NULL;
+    collection->walk_flags = flags;
+    collection->walk_counts = true;
+    collection->walk_passed = back ? tree->count - 1 - position : position;
+    if (collection->walked != NULL) tree_seek_position(tree, position + back);
+}
+
+void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags)
+{
+    ASSERT(collection->type != TYPE_LIST && (flags & WALK_BACK) == 0);
+    if (!collection->parts.large) {
+        collection_walk(collection, 0, flags);
+        return;
+    }
+    collection->walked = &collection->trees[BY_MEMBER];
+    collection->walk_flags = flags;
+    collection->walk_counts = false;
+    (void)tree_seek(collection->walked, 0, from);
+}
+
+/* Answers say how many elements follow before these are read: a client would wait for ever for one that is missing. */
+static bool end_walk(struct collection *collection)
+{
+    if (collection->walk_counts && collection->walk_passed != collection_count(collection))
+        work_fail(work_of(collection), ERR_CORRUPT);
+    return false;
+}
+
+bool collection_next(struct collection *collection, struct element *element_out)
+{
+    struct tree *tree = collection->walked;
+    while (tree != NULL && work_spend(work_of(collection), 1)) {
+        struct item *item =
+            (collection->walk_flags & WALK_BACK) != 0 ? tree_previous(tree) : tree_next(tree);
+        if (item == NULL) return end_walk(collection);
+        if (has_expired(collection, item)) continue;
+        collection->walk_passed++;
+        return element_of(collection, item, collection->walk_flags, element_out);
+    }
+    return false;
+}
+
+bool collection_random(struct collection *collection, struct element *element_out)
+{
+    struct tree *tree = main_tree(collection);
+    struct item *item = NULL;
+    if (collection_count(collection) == 0) return false;
+    do {
+        tree_seek_random(tree);
+        item = tree_next(tree);
+    } while (item != NULL && has_expired(collection, item));
+    return item != NULL && element_of(collection, item, 0, element_out);
+}
+
+/* ---- finding members ---- */
+
+/* The tree in which members are found. */
+static struct tree *member_tree(struct collection *collection)
+{
+    return collection->parts.large ? &collection->trees[BY_MEMBER] : main_tree(collection);
+}
+
+/* Sets the cursor of member_tree() to the member, or to where it would be added; NULL: it is not there. */
+static struct item *seek_member(struct collection *collection, struct bytes member)
+{
+    ASSERT(collection->type != TYPE_LIST);
+    struct tree *tree = member_tree(collection);
+    if (!work_spend(work_of(collection), STEPS_TO_FIND)) return NULL;
+    if (collection->parts.large)
+        return tree_seek(tree, 0, member) ? &tree->leaf->items[tree->leaf->index] : NULL;
+    struct page *leaf = tree->leaf = tree->root;
+    if (leaf == NULL || !work_spend(work_of(collection), leaf->count / 16)) return NULL;
+    uint32_t i = 0;
+    while (i < leaf->count && !(leaf->items[i].whole && bytes_equal(leaf->items[i].member, member)))
+        i++;
+    leaf->index = i;
+    return i < leaf->count ? &leaf->items[i] : NULL;
+}
+
+bool collection_find(
+    struct collection *collection, struct bytes member, struct element *element_out)
+{
+    struct item *item = seek_member(collection, member);
+    if (item == NULL || has_expired(collection, item)) return false;
+    return element_out == NULL || element_of(collection, item, 0, element_out);
+}
+
+uint64_t collection_rank(
+    struct collection *collection, double score, struct bytes member, bool inclusive)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (tree->count == 0 || !work_spend(work_of(collection), STEPS_TO_FIND)) return 0;
+    bool equal = tree_seek(tree, score, member);
+    uint64_t rank = tree_position(tree) + (equal && inclusive);
+    if (rank > tree->count) work_fail(work_of(collection), ERR_CORRUPT);
+    return work_of(collection)->err == OK ? rank : 0;
+}
+
+uint64_t collection_rank_of_score(struct collection *collection, double score, bool inclusive)
+{
+    if (inclusive && score == INFINITY) return collection_count(collection);
+    return collection_rank(
+        collection, inclusive ? nextafter(score, INFINITY) : score, bytes_of("", 0), false);
+}
+
+/* ---- changing ---- */
+
+/* In a large collection a member with a number is in both trees. */
+static void add_rank(struct collection *collection, const struct item *item)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (!item->numbered) return;
+    if (tree_seek(tree, item->number, item->member)) work_fail(work_of(collection), ERR_CORRUPT);
+    tree_insert(
+        tree, (struct item){.member = item->member, .number = item->number, .numbered = true});
+}
+
+static void remove_rank(struct collection *collection, const struct item *item, struct bytes member)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (!item->numbered) return;
+    if (!tree_seek(tree, item->number, member)) work_fail(work_of(collection), ERR_CORRUPT);
+    tree_remove(tree);
+}
+
+static void become_large(struct collection *collection)
+{
+    struct collection_store *store = collection->parts.store;
+    const struct page *leaf = main_tree(collection)->root;
+    struct tree *tree = &collection->trees[collection->type == TYPE_LIST ? BY_RANK : BY_MEMBER];
+    make_empty(collection, work_of(collection), store);
+    collection->parts.large = true;
+    store->new_id(store, collection->parts.id);
+    for (const struct item *item = leaf->items; item < leaf->items + leaf->count; item++) {
+        if (!item->whole || item->value_part != 0) work_fail(work_of(collection), ERR_CORRUPT);
+        if (collection->type == TYPE_LIST) {
+            tree_seek_position(tree, tree->count);
+        } else if (work_of(collection)->err == OK && tree_seek(tree, 0, item->member)) {
+            work_fail(work_of(collection), ERR_CORRUPT);
+        }
+        tree_insert(tree, *item);
+        if (work_of(collection)->err != OK) return;
+        add_rank(collection, item);
+    }
+}
+
+/* After an element was added, or has grown. */
+static void check_form(struct collection *collection)
+{
+    struct page *leaf = main_tree(collection)->root;
+    collection->changed = true;
+    if (collection->parts.large || work_of(collection)->err != OK) return;
+    size_t size = page_weight(leaf);
+    if (collection->parts.store->new_id == NULL) {
+        if (leaf->count > COLLECTION_PLAIN_COUNT || size > COLLECTION_PLAIN_BYTES)
+            work_fail(work_of(collection), ERR_UNSUPPORTED);
+    } else if (leaf->count > SMALL_COUNT ||
+        size > (is_ranked(collection) ? SMALL_RANKED_BYTES : SMALL_BYTES)) {
+        become_large(collection);
+    }
+}
+
+/* Where an integer goes in a small set of integers, which clients of Redis know sorted; else to the end. */
+static uint32_t place_in_set(const struct page *leaf, struct bytes member)
+{
+    int64_t number, other;
+    uint32_t place = 0;
+    if (!bytes_integer(member, &number)) return leaf->count;
+    for (uint32_t i = 0; i < leaf->count; i++) {
+        if (!leaf->items[i].whole || !bytes_integer(leaf->items[i].member, &other))
+            return leaf->count;
+        place += other < number;
+    }
+    return place;
+}
+
+/* The cursor is where seek_member() has left it. */
+static void put_small(struct collection *collection, struct item *old, const struct item *item)
+{
+    struct tree *tree = main_tree(collection);
+    if (collection->type == TYPE_ZSET) {
+        if (old != NULL) tree_remove(tree);
+        add_rank(collection, item);
+    } else if (old != NULL) {
+        tree_update(tree, item);
+    } else {
+        if (collection->type == TYPE_SET && tree->leaf != NULL)
+            tree->leaf->index = place_in_set(tree->leaf, item->member);
+        tree_insert(tree, *item);
+    }
+}
+
+static void put_large(struct collection *collection, struct item *old, const struct item *item)
+{
+    struct tree *tree = &collection->trees[BY_MEMBER];
+    if (old == NULL || old->numbered != item->numbered || old->number != item->number) {
+        if (old != NULL) remove_rank(collection, old, item->member);
+        add_rank(collection, item);
+    }
+    if (old != NULL) {
+        tree_update(tree, item);
+    } else {
+        tree_insert(tree, *item);
+    }
+}
+
+bool collection_put(struct collection *collection, const struct element *element)
+{
+    struct work *work = work_of(collection);
+    bool hash = collection->type == TYPE_HASH;
+    ASSERT(!isnan(element->score));
+    struct item item = {
+        .number = hash ? (double)element->expires_ms : element->score,
+        .numbered = hash ? element->expires_ms != 0 : collection->type == TYPE_ZSET,
+        .whole = true,
+    };
+    struct item *old = seek_member(collection, element->member);
+    if (old != NULL && !hash && (!item.numbered || old->number == item.number)) return false;
+    bool is_new = old == NULL || has_expired(collection, old);
+    item.member = work_copy(work, element->member);
+    /* a value that was found, and only gets another expiry, keeps its part */
+    bool same =
+        old != NULL && old->value.at == element->value.at && old->value.size == element->value.size;
+    if (hash) item.value = same ? old->value : work_copy(work, element->value);
+    if (work->err != OK) return false;
+    (collection->parts.large ? put_large : put_small)(collection, old, &item);
+    check_form(collection);
+    return is_new && work->err == OK;
+}
+
+bool collection_remove(struct collection *collection, struct bytes member)
+{
+    struct item *item = seek_member(collection, member);
+    if (item == NULL) return false;
+    bool expired = has_expired(collection, item);
+    if (collection->parts.large) remove_rank(collection, item, member);
+    tree_remove(member_tree(collection));
+    collection->changed = true;
+    return !expired && work_of(collection)->err == OK;
+}
+
+/* Removes the member that has this position in BY_RANK. */
+static void remove_at(struct collection *collection, uint64_t position)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    uint64_t before = tree->count;
+    tree_seek_position(tree, position);
+    struct item *item = tree_next(tree);
+    if (item != NULL && parts_read_member(&collection->parts, item))
+        (void)collection_remove(collection, item->member);
+    if (tree->count == before) work_fail(work_of(collection), ERR_CORRUPT);
+}
+
+void collection_cut(struct collection *collection, uint64_t first, uint64_t count)
+{
+    struct tree *tree = &collection->trees[BY_RANK];
+    if (count == 0 || work_of(collection)->err != OK) return;
+    ASSERT(is_ranked(collection) && first <= tree->count && count <= tree->count - first);
+    if (count == tree->count) {
+        collection_clear(collection);
+    } else if (collection->type == TYPE_LIST || !collection->parts.large) {
+        tree_cut(tree, first, count);
+    } else {
+        for (; count > 0 && work_of(collection)->err == OK; count--)
+            remove_at(collection, first);
+    }
+    collection->changed = true;
+}
+
+/* Sets the cursor of a list, and returns the item for a value. */
+static struct item seek_in_list(
+    struct collection *collection, uint64_t position, struct bytes value)
+{
+    ASSERT(collection->type == TYPE_LIST);
+    if (work_spend(work_of(collection), STEPS_TO_FIND))
+        tree_seek_position(&collection->trees[BY_RANK], position);
+    return (struct item){.value = work_copy(work_of(collection), value), .whole = true};
+}
+
+void collection_insert(struct collection *collection, uint64_t position, struct bytes value)
+{
+    tree_insert(&collection->trees[BY_RANK], seek_in_list(collection, position, value));
+    check_form(collection);
+}
+
+void collection_set(struct collection *collection, uint64_t position, struct bytes value)
+{
+    struct item item = seek_in_list(collection, position, value);
+    tree_update(&collection->trees[BY_RANK], &item);
+    check_form(collection);
+}
+
+void collection_copy(struct collection *from, struct collection *to)
+{
+    struct element element;
+    ASSERT(from != to && from->type == to->type);
+    if (from->type == TYPE_STREAM) {
+        stream_copy(from, to);
+        return;
+    }
+    collection_walk(from, 0, 0);
+    while (collection_next(from, &element)) {
+        if (to->type == TYPE_LIST) {
+            collection_insert(to, to->trees[BY_RANK].count, element.value);
+        } else {
+            (void)collection_put(to, &element);
+        }
+    }
+}
+
+uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
+{
+    enum { READ_MAX = 1 << 20 };
+    uint64_t seen = 0, bytes = 0;
+    struct element element;
+    if (!collection->parts.large) return 0;
+    if (collection->type == TYPE_STREAM) return stream_parts_size(collection, samples);
+    collection_walk(collection, 0, 0);
+    while (seen < samples && bytes < READ_MAX && collection_next(collection, &element)) {
+        uint64_t member = ITEM_BYTES + element.member.size;
+        bool in_both_trees = collection->type == TYPE_ZSET || element.expires_ms != 0;
+        bytes += element.value.size + (in_both_trees ? 2 * (member + sizeof(double)) : member);
+        seen++;
+    }
+    return seen == 0 ? 0 : (bytes + seen - 1) / seen * collection_count(collection);
+}
+
+/* ---- fields that expire ---- */
+
+/* The field that expires first; NULL: none does. */
+static struct item *first_to_expire(struct collection *collection)
+{
+    if (collection->type != TYPE_HASH || work_of(collection)->err != OK) return NULL;
+    if (collection->parts.large) {
+        tree_seek_position(&collection->trees[BY_RANK], 0);
+        return tree_next(&collection->trees[BY_RANK]);
+    }
+    struct page *leaf = collection->trees[BY_MEMBER].root;
+    struct item *first = NULL;
+    for (uint32_t i = 0; leaf != NULL && i < leaf->count; i++) {
+        struct item *item = &leaf->items[i];
+        if (item->numbered && (first == NULL || item->number < first->number)) first = item;
+    }
+    return first;
+}
+
+int64_t collection_next_expiry(struct collection *collection)
+{
+    struct item *item = first_to_expire(collection);
+    return item != NULL && item->number > 0 && item->number < 0x1p63 ? (int64_t)item->number : 0;
+}
+
+void collection_expire(struct collection *collection, uint32_t most)
+{
+    for (; most > 0; most--) {
+        struct item *item = first_to_expire(collection);
+        if (item == NULL || !has_expired(collection, item) ||
+            !parts_read_member(&collection->parts, item))
+            return;
+        (void)collection_remove(collection, item->member);
+    }
+}

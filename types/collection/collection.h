@@ -1,0 +1,160 @@
+#ifndef TYPES_COLLECTION_COLLECTION_H
+#define TYPES_COLLECTION_COLLECTION_H
+
+#include "storage/effect.h"
+#include "storage/memtable.h"
+
+/* How hashes, sets, lists, sorted sets and streams lie in a store of keys. Pure: all that is read and written goes
+ * through a struct collection_store. Why so: docs/decisions/0053-collections-are-trees-of-pages.md.
+ *
+ * A small collection is one value. A large one has a header there, and its elements in *parts*: keys that begin with
+ * its id. Nothing here shows which of the two it is.
+ *
+ * Collections are opened for a piece of *work*, such as a command. Changes stay in its memory until collection_save(),
+ * so work that ends early has changed nothing. All bytes that are returned last as long as the work; those that are
+ * given are copied.
+ *
+ * The first error ends the work: from then on all calls do and find nothing. So callers write straight on, and ask
+ * work_error() once at the end. */
+
+/* Bytes of a member, a field, its value, or an element of a list. */
+enum { COLLECTION_STRING_MAX = 8 << 20 };
+/* Where there are no parts a collection is small or nothing, and these are its limits. */
+enum { COLLECTION_PLAIN_BYTES = 64 << 10, COLLECTION_PLAIN_COUNT = 1024 };
+
+/* Work is counted in steps of some 50 ns. Walking over an element is one, and this is what other things cost. */
+enum {
+    WORK_STEPS_MAX = 1 << 22,
+    STEPS_TO_FIND = 6, /* or to put, or to sort, one element */
+    STEPS_TO_READ = 12, /* a part */
+    STEPS_TO_WRITE = 48,
+    STEPS_TO_OPEN = 32,
+};
+
+/* A part's key is an id and a number. */
+enum { PART_KEY_SIZE = VALUE_ID_SIZE + 8 };
+
+struct collection_store {
+    /* A part: ERR_NOT_FOUND, or why it cannot be read. The bytes must last as long as the work. */
+    enum err (*get)(struct collection_store *store, struct bytes key, struct bytes *bytes_out);
+    /* Room for a part, which is filled at once. NULL and false: there is none. */
+    uint8_t *(*put)(struct collection_store *store, struct bytes key, size_t size);
+    bool (*remove)(struct collection_store *store, struct bytes key);
+    /* Keeps `chore` under a new key that is like a part's, and has collection_sweep() called with it later. */
+    bool (*sweep_later)(struct collection_store *store, struct bytes key, struct bytes chore);
+    /* Writes an id that never comes again. NULL: this store has no parts. */
+    void (*new_id)(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]);
+    /* A number below `most`. */
+    uint64_t (*random)(struct collection_store *store, uint64_t most);
+};
+
+/* ---- work ---- */
+
+struct work;
+
+/* Fields that expire at `now_ms` or before are gone. *spare is NULL, or memory that work_end() has left there: it is
+ * taken. NULL: no memory. */
+struct work *work_begin(int64_t now_ms, void **spare);
+/* Frees all of the work; if *spare is NULL, some stays there for the next one, or for free(). */
+void work_end(struct work *work, void **spare);
+/* OK; ERR_FULL: too many steps, or bytes; ERR_TOO_LARGE: a string is; ERR_UNSUPPORTED: a collection is too large for a
+ * store without parts; ERR_AGAIN: the store had no room; ERR_NOMEM; ERR_CORRUPT, or why else a part cannot be read. */
+enum err work_error(const struct work *work);
+uint64_t work_steps(const struct work *work);
+/* Some field was taken for expired. */
+bool work_saw_expired(const struct work *work);
+/* For what the caller does with elements. False, NULL: the work has ended. */
+bool work_spend(struct work *work, uint64_t steps);
+void *work_take(struct work *work, size_t size);
+
+/* ---- any type ---- */
+
+struct collection;
+
+struct element {
+    struct bytes member; /* of a set or a sorted set; a hash's field */
+    struct bytes value; /* of a field; a list's element */
+    double score; /* never NaN */
+    int64_t expires_ms; /* of a field; 0: never */
+};
+
+/* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
+struct collection *collection_open(
+    struct work *work, struct collection_store *store, const struct value *value);
+/* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, or TYPE_STREAM: types/collection/stream.h. */
+uint8_t collection_type(const struct collection *collection);
+/* Without expired fields. */
+uint64_t collection_count(struct collection *collection);
+/* It has elements, or is a stream that was made and not cleared. */
+bool collection_exists(struct collection *collection);
+/* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
+ * megabytes. */
+uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
+/* It is one value. Then the fields of a hash, and the members of a set, are in the order of their arrival, unless all
+ * members are integers, which are sorted; otherwise they are in the order of their bytes. */
+bool collection_is_small(const struct collection *collection);
+bool collection_is_changed(const struct collection *collection);
+/* Writes the parts that have changed, and sets bytes and flags of the value that the caller then stores. It is not
+ * used afterwards. False: it does not exist, and its key is to be deleted; or the work has ended.
+ *
+ * Who replaces or deletes a large value has it swept: collection_sweep(). */
+bool collection_save(struct collection *collection, struct value *value_out);
+/* Removes all elements, at no cost. */
+void collection_clear(struct collection *collection);
+/* Puts all elements into `to`, which is empty and of the same type. */
+void collection_copy(struct collection *from, struct collection *to);
+
+/* A walk begins at a position (0 for hashes and sets, which have none), or at the first member that is not below
+ * `from` (not for lists; a small collection begins at its beginning). Any other call with the collection ends it. */
+enum walk_flags { WALK_BACK = 1, WALK_NO_VALUES = 2 };
+void collection_walk(struct collection *collection, uint64_t position, uint32_t flags);
+void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags);
+/* False: there are no more. If that disagrees with collection_count(), the work ends with ERR_CORRUPT. */
+bool collection_next(struct collection *collection, struct element *element_out);
+
+/* ---- by member: hashes, sets, sorted sets ---- */
+
+/* `element_out` may be NULL. */
+bool collection_find(
+    struct collection *collection, struct bytes member, struct element *element_out);
+/* Adds or replaces. True: the member is new. */
+bool collection_put(struct collection *collection, const struct element *element);
+bool collection_remove(struct collection *collection, struct bytes member);
+/* Each is as likely as any other. False: it is empty. */
+bool collection_random(struct collection *collection, struct element *element_out);
+
+/* ---- by position: lists, sorted sets ---- */
+
+/* Removes elements that are there. For a list the cost does not grow with their number. */
+void collection_cut(struct collection *collection, uint64_t first, uint64_t count);
+/* In a list: adds before `position`, which may be its count; replaces. */
+void collection_insert(struct collection *collection, uint64_t position, struct bytes value);
+void collection_set(struct collection *collection, uint64_t position, struct bytes value);
+/* In a sorted set: how many elements are before this one, which need not be there, or have a lower score; with
+ * `inclusive`, the equal ones as well. */
+uint64_t collection_rank(
+    struct collection *collection, double score, struct bytes member, bool inclusive);
+uint64_t collection_rank_of_score(struct collection *collection, double score, bool inclusive);
+
+/* ---- what is done later ---- */
+
+/* When the first field expires, or has; 0: none does. */
+int64_t collection_next_expiry(struct collection *collection);
+/* Removes up to `most` fields that have expired. */
+void collection_expire(struct collection *collection, uint32_t most);
+/* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
+bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
+/* The roots of a large value: all that collection_copy_parts() has to copy, and a chore for collection_sweep(). */
+struct bytes collection_roots(struct work *work, const struct value *value);
+/* Copies about `most_bytes` of the parts that are `left`, unchanged, to another id. Returns what is left then: no bytes
+ * if nothing. A sweep from the roots finds all that was copied so far. With `to` NULL the parts are only read. */
+struct bytes collection_copy_parts(struct work *work, struct collection_store *from,
+    const uint8_t *from_id, struct collection_store *to, const uint8_t *to_id, struct bytes left,
+    size_t most_bytes);
+/* Removes about `most` of the parts that nobody needs any more. `chore` is a large value that was replaced or deleted,
+ * what sweep_later() was given, or what the call before has returned; `key` begins with the id. Returns what is left
+ * to do: no bytes if nothing. What cannot be read is removed, but not what only it knows of. */
+struct bytes collection_sweep(struct work *work, struct collection_store *store, struct bytes key,
+    const struct value *chore, uint32_t most);
+
+#endif

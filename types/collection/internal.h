@@ -1,0 +1,211 @@
+#ifndef TYPES_COLLECTION_INTERNAL_H
+#define TYPES_COLLECTION_INTERNAL_H
+
+#include "types/collection/stream.h"
+
+/* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes
+ * B+trees of them; collection.c the types of one or two trees, stream*.c streams; sweep.c takes trees apart. */
+
+enum {
+    /* A longer string is a part of its own. The page keeps the beginning of such a member, to compare with. */
+    NEAR_MAX = 200,
+    PREFIX_SIZE = 64,
+    /* A page with more is split. */
+    LEAF_ITEMS = 64,
+    LEAF_BYTES = 1024,
+    INNER_ITEMS = 32,
+    INNER_BYTES = 1900,
+    VARINT_MAX = 10,
+    ITEM_BYTES = 8, /* about: an item's sizes, and its share of a part's key */
+    BYTES_PER_COPY_STEP = 64,
+};
+
+/* An element in a leaf; in other pages a child, and the least key that it may have. The first child has no key. */
+struct item {
+    struct bytes
+        member; /* with its whole size, although without `whole` only PREFIX_SIZE bytes are there */
+    double number; /* score, or expiry */
+    uint64_t member_part; /* 0: it is in the page */
+    union {
+        struct {
+            struct bytes value; /* .at NULL: not read yet */
+            uint64_t value_part;
+        };
+        struct {
+            struct page *child; /* NULL: not read yet */
+            uint64_t child_part;
+            uint64_t count; /* of the elements below */
+        };
+    };
+    bool numbered;
+    bool whole;
+};
+
+/* Items point to bytes that never change: those of the store, or copies in the work's memory. */
+struct page {
+    struct item *items;
+    uint32_t count, capacity;
+    uint64_t part; /* 0: the only page of a small collection */
+    size_t size; /* of a leaf: about page_size(), for page_weight(); 0: not known */
+    uint8_t height; /* 0: a leaf */
+    bool stored, dirty;
+    /* As of the last way down through it: */
+    bool first, last; /* of its height */
+    uint32_t index; /* where that went on */
+    struct page *parent;
+    struct page *next; /* in a list of those that are free, or cut off */
+};
+
+/* ---- work.c ---- */
+
+struct work {
+    enum err err;
+    int64_t now_ms;
+    bool saw_expired;
+    uint64_t steps;
+    size_t bytes; /* of all chunks */
+    struct chunk *chunks; /* the newest first; the work itself is in the oldest */
+    uint8_t *at; /* what is left of it */
+    size_t left;
+    struct page *free_pages;
+};
+
+/* Ends the work, if nothing has before. Returns false. */
+bool work_fail(struct work *work, enum err err);
+/* A copy of a client's string; empty if the work has ended. */
+struct bytes work_copy(struct work *work, struct bytes string);
+
+/* ---- page.c ---- */
+
+size_t varint_put(uint8_t *at, uint64_t number);
+/* Takes a number off the front. False: there is none. */
+bool varint_take(struct bytes *rest, uint64_t *number_out);
+
+/* An empty one. NULL: the work has ended. */
+struct page *page_make(struct work *work, uint8_t height);
+/* Its memory is used for the next. */
+void page_recycle(struct work *work, struct page *page);
+/* NULL: the work has ended, with ERR_CORRUPT if this is no page. */
+struct page *page_decode(struct work *work, struct bytes bytes);
+size_t page_size(const struct page *page);
+/* About the same, and cheap while a leaf only gets further items. Who changes items otherwise sets `size` to 0. */
+size_t page_weight(struct page *page);
+/* Writes page_size() bytes. */
+void page_encode(const struct page *page, uint8_t *at);
+/* Elements in it, or below. */
+uint64_t page_total(const struct page *page);
+bool page_insert(struct work *work, struct page *page, uint32_t index, const struct item *item);
+void page_remove(struct page *page, uint32_t index, uint32_t count);
+
+/* ---- parts.c ---- */
+
+struct part_change;
+
+struct parts {
+    struct work *work;
+    struct collection_store *store;
+    bool large; /* else there are none, and no id */
+    uint8_t id[VALUE_ID_SIZE];
+    uint64_t last; /* the highest number so far; none is used twice */
+    struct part_change *changes, **changes_end; /* strings to be written, parts to be removed */
+};
+
+struct bytes parts_key(const struct parts *parts, uint64_t part, uint8_t at[PART_KEY_SIZE]);
+/* NULL, false: the work has ended. */
+struct page *parts_read_page(struct parts *parts, uint64_t part);
+bool parts_read_member(struct parts *parts, struct item *item);
+bool parts_read_value(struct parts *parts, struct item *item);
+/* Give a string that is too long for its page a part. */
+void parts_place_member(struct parts *parts, struct item *item);
+void parts_place_value(struct parts *parts, struct item *item);
+/* Notes that a part is to be removed; nothing for 0. */
+void parts_drop(struct parts *parts, uint64_t part);
+/* The two that write to the store. */
+void parts_write_page(struct parts *parts, const struct page *page);
+void parts_write_changes(struct parts *parts);
+
+/* ---- tree.c ---- */
+
+enum { FRONT, BACK };
+
+struct tree {
+    struct parts *parts;
+    bool ranked; /* counts are exact, and the order is by number, then member; else by member */
+    uint32_t leaf_bytes; /* in the place of LEAF_BYTES, unless 0 */
+    uint32_t leaves_kept, leaves_read; /* see descend() */
+    uint64_t root_part; /* 0: it is empty, or small */
+    uint64_t count;
+    int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
+    struct page *root; /* NULL: not read yet, or empty */
+    struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
+    uint64_t searched; /* part of the leaf that a key was last searched in */
+    struct item *lent; /* has the leaf that was read last, which makes room for the next */
+    struct page *cut_off; /* roots of what tree_cut() has left to be swept */
+};
+
+/* Gives an empty tree of a small collection its only leaf, if there are bytes. False: they are none. */
+bool tree_decode_small(struct tree *tree, struct bytes leaf);
+
+/* These set the cursor. To the first item that is not below the key, or behind the last of its leaf; true: it is
+ * equal. */
+bool tree_seek(struct tree *tree, double number, struct bytes member);
+/* The same in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
+bool tree_seek_near(struct tree *tree, struct bytes member);
+/* To a position up to the count; in a tree that is not ranked only to 0. */
+void tree_seek_position(struct tree *tree, uint64_t position);
+/* To any item of a tree that has some. */
+void tree_seek_random(struct tree *tree);
+uint64_t tree_position(const struct tree *tree);
+/* Return the item at the cursor and move behind it; move before the one in front of it and return that. NULL: none. */
+struct item *tree_next(struct tree *tree);
+struct item *tree_previous(struct tree *tree);
+
+/* These act at the cursor, which is nowhere afterwards. */
+void tree_insert(struct tree *tree, struct item item);
+/* Gives the item there the value and number of this one; the order must stay. */
+void tree_update(struct tree *tree, const struct item *item);
+void tree_remove(struct tree *tree);
+/* Removes items of a ranked tree, without reading whole branches. */
+void tree_cut(struct tree *tree, uint64_t first, uint64_t count);
+/* Writes the pages that have changed. */
+void tree_write(struct tree *tree);
+
+/* ---- collection.c ---- */
+
+enum { BY_MEMBER, BY_RANK, TREES };
+
+struct stream_head {
+    struct stream_state state;
+    uint64_t numbers; /* the highest of a group or a consumer so far */
+    bool exists;
+};
+
+struct collection {
+    uint8_t type;
+    bool changed;
+    struct parts parts;
+    struct tree trees[TREES];
+    struct tree *walked;
+    uint32_t walk_flags;
+    bool walk_counts; /* it began at a position, so it knows: */
+    uint64_t walk_passed; /* how many elements are behind it */
+    struct stream_head stream; /* of TYPE_STREAM */
+};
+
+/* Takes what all large values begin with off the front. False: it is not there. */
+bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
+
+/* ---- stream_form.c: what collection.c does otherwise for a stream ---- */
+
+enum { STREAM_STATE_MAX = 8 * VARINT_MAX };
+
+void stream_make_empty(struct collection *stream);
+/* Reads a small value, or what follows the header in a large one. False: it is not that. */
+bool stream_decode(struct collection *stream, struct bytes rest);
+/* Writes the latter, and returns its size. */
+size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX]);
+struct bytes stream_encode_small(const struct collection *stream);
+void stream_copy(struct collection *from, struct collection *to);
+uint64_t stream_parts_size(struct collection *stream, uint64_t samples);
+
+#endif

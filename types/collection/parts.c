@@ -1,0 +1,127 @@
+#include "types/collection/internal.h"
+
+/* The parts of a large collection: pages, and strings that are too long for them. A string's part never changes. */
+
+enum { BYTES_PER_STEP = 256 };
+
+struct part_change {
+    struct part_change *next;
+    uint64_t part;
+    struct bytes string; /* none: the part is removed */
+};
+
+struct bytes parts_key(const struct parts *parts, uint64_t part, uint8_t at[PART_KEY_SIZE])
+{
+    memcpy(at, parts->id, VALUE_ID_SIZE);
+    store_u64_be(at + VALUE_ID_SIZE, part);
+    return bytes_of(at, PART_KEY_SIZE);
+}
+
+/* ---- reading ---- */
+
+static bool read_part(struct parts *parts, uint64_t part, struct bytes *bytes_out)
+{
+    uint8_t key[PART_KEY_SIZE];
+    if (!work_spend(parts->work, STEPS_TO_READ)) return false;
+    enum err err = parts->large
+        ? parts->store->get(parts->store, parts_key(parts, part, key), bytes_out)
+        : ERR_NOT_FOUND;
+    if (err == OK) return work_spend(parts->work, bytes_out->size / BYTES_PER_STEP);
+    /* something has named it, so it has to be there */
+    return work_fail(parts->work, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+}
+
+struct page *parts_read_page(struct parts *parts, uint64_t part)
+{
+    struct bytes bytes;
+    struct page *page = read_part(parts, part, &bytes) ? page_decode(parts->work, bytes) : NULL;
+    if (page == NULL) return NULL;
+    page->part = part;
+    page->stored = true;
+    return page;
+}
+
+static bool read_string(struct parts *parts, uint64_t part, struct bytes *string)
+{
+    struct bytes bytes;
+    if (!read_part(parts, part, &bytes)) return false;
+    if (bytes.size != string->size) return work_fail(parts->work, ERR_CORRUPT);
+    string->at = bytes.at;
+    return true;
+}
+
+bool parts_read_member(struct parts *parts, struct item *item)
+{
+    if (!item->whole) item->whole = read_string(parts, item->member_part, &item->member);
+    return item->whole;
+}
+
+bool parts_read_value(struct parts *parts, struct item *item)
+{
+    return item->value_part == 0 || item->value.at != NULL ||
+        read_string(parts, item->value_part, &item->value);
+}
+
+/* ---- writing ---- */
+
+static void note_change(struct parts *parts, uint64_t part, struct bytes string)
+{
+    struct part_change *change = work_take(parts->work, sizeof *change);
+    if (change == NULL || !work_spend(parts->work, STEPS_TO_READ)) return;
+    *change = (struct part_change){.part = part, .string = string};
+    *(parts->changes == NULL ? &parts->changes : parts->changes_end) = change;
+    parts->changes_end = &change->next;
+}
+
+static uint64_t place(struct parts *parts, struct bytes string)
+{
+    if (!parts->large || string.size <= NEAR_MAX) return 0;
+    note_change(parts, ++parts->last, string);
+    return parts->last;
+}
+
+void parts_place_member(struct parts *parts, struct item *item)
+{
+    item->whole = true;
+    item->member_part = place(parts, item->member);
+}
+
+void parts_place_value(struct parts *parts, struct item *item)
+{
+    item->value_part = place(parts, item->value);
+}
+
+void parts_drop(struct parts *parts, uint64_t part)
+{
+    if (part != 0) note_change(parts, part, bytes_of(NULL, 0));
+}
+
+static uint8_t *room_for(struct parts *parts, uint64_t part, size_t size)
+{
+    uint8_t key[PART_KEY_SIZE];
+    if (parts->work->err != OK) return NULL;
+    uint8_t *at = parts->store->put(parts->store, parts_key(parts, part, key), size);
+    if (at == NULL) work_fail(parts->work, ERR_AGAIN);
+    return at;
+}
+
+void parts_write_page(struct parts *parts, const struct page *page)
+{
+    uint8_t *at = room_for(parts, page->part, page_size(page));
+    if (at != NULL) page_encode(page, at);
+}
+
+void parts_write_changes(struct parts *parts)
+{
+    uint8_t key[PART_KEY_SIZE];
+    for (const struct part_change *change = parts->changes;
+         change != NULL && parts->work->err == OK; change = change->next) {
+        if (change->string.size > 0) {
+            uint8_t *at = room_for(parts, change->part, change->string.size);
+            if (at != NULL) memcpy(at, change->string.at, change->string.size);
+        } else if (!parts->store->remove(parts->store, parts_key(parts, change->part, key))) {
+            work_fail(parts->work, ERR_AGAIN);
+        }
+    }
+    parts->changes = NULL;
+}

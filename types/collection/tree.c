@@ -1,0 +1,595 @@
+#include "base/check.h"
+#include "types/collection/internal.h"
+
+/* A B+tree whose pages are parts. Every child has the number of elements below it, so a position is found like a key.
+ *
+ * Exact counts would have each insertion write all pages above its leaf. Two things spare most of that:
+ *
+ * - In a tree that is not ranked the counts only serve tree_seek_random(). They are brought up to date when a leaf has
+ *   more than twice, or less than half, of what is said of it.
+ * - Queues change at their ends. What happens in the first and the last leaf is added up in the header (`shifts`), and
+ *   to the counts on the way there as their pages are read. Pages in memory always have true counts. Before the shape
+ *   of the tree changes, settle() has these pages written as they are.
+ *
+ * So most writes are one leaf and the header. A page that has become empty goes; a sparse one is merged with a
+ * neighbour that has room, except at the ends, where queues drain it anyway.
+ *
+ * A small collection is a tree whose only leaf is never split. */
+
+static struct work *work_of(const struct tree *tree)
+{
+    return tree->parts->work;
+}
+
+static void touch(struct tree *tree, struct page *page)
+{
+    if (!page->dirty) work_spend(work_of(tree), STEPS_TO_WRITE);
+    page->dirty = true;
+}
+
+static struct page *new_page(struct tree *tree, uint8_t height)
+{
+    struct page *page = page_make(work_of(tree), height);
+    if (page == NULL) return NULL;
+    if (tree->parts->large) page->part = ++tree->parts->last;
+    touch(tree, page);
+    return page;
+}
+
+static void set_root(struct tree *tree, struct page *root)
+{
+    tree->root = root;
+    tree->root_part = root == NULL ? 0 : root->part;
+    if (root == NULL) return;
+    root->parent = NULL;
+    root->first = root->last = true;
+}
+
+bool tree_decode_small(struct tree *tree, struct bytes leaf)
+{
+    if (leaf.size == 0) return true;
+    tree->root = page_decode(work_of(tree), leaf);
+    if (tree->root != NULL) tree->count = tree->root->count;
+    return tree->root != NULL && tree->root->height == 0;
+}
+
+/* Between stored and true counts: `sign` is 1 for a page that was read, -1 for one to be written. */
+static void shift_counts(const struct tree *tree, struct page *page, int64_t sign)
+{
+    if (page->height == 0) return;
+    if (page->first) page->items[0].count += (uint64_t)(sign * tree->shifts[FRONT]);
+    if (page->last) page->items[page->count - 1].count += (uint64_t)(sign * tree->shifts[BACK]);
+}
+
+/* ---- the way down ---- */
+
+/* NULL, here and below: there is none, or the work has ended. */
+static struct page *root_of(struct tree *tree)
+{
+    tree->leaf = NULL;
+    if (work_of(tree)->err != OK) return NULL;
+    if (tree->root == NULL && tree->root_part != 0) {
+        struct page *root = parts_read_page(tree->parts, tree->root_part);
+        if (root == NULL) return NULL;
+        set_root(tree, root);
+        shift_counts(tree, root, 1);
+    }
+    if (tree->root != NULL) set_root(tree, tree->root);
+    return tree->root;
+}
+
+static struct page *child_at(struct tree *tree, struct page *page, uint32_t index)
+{
+    struct item *item = &page->items[index];
+    bool reads = item->child == NULL;
+    struct page *child = reads ? parts_read_page(tree->parts, item->child_part) : item->child;
+    if (child == NULL) return NULL;
+    if (child->height + 1 != page->height) {
+        work_fail(work_of(tree), ERR_CORRUPT);
+        return NULL;
+    }
+    item->child = child;
+    child->parent = page;
+    child->first = page->first && index == 0;
+    child->last = page->last && index + 1 == page->count;
+    if (reads) shift_counts(tree, child, 1);
+    return child;
+}
+
+/* Moves the cursor down by the page's index. The first few leaves that it only reads stay in memory, as a command
+ * may come back to them; of all further ones, one at a time. */
+static struct page *descend(struct tree *tree, struct page *page)
+{
+    struct item *item = &page->items[page->index], *lent = tree->lent;
+    if (page->height == 1 && item->child == NULL && ++tree->leaves_read > tree->leaves_kept) {
+        if (lent != NULL && lent->child != NULL && !lent->child->dirty) {
+            page_recycle(work_of(tree), lent->child);
+            lent->child = NULL;
+        }
+        tree->lent = item;
+    }
+    return child_at(tree, page, page->index);
+}
+
+/* How the item compares with a key. The rest of a long member is read only if its beginning does not decide. */
+static int compare(struct tree *tree, struct item *item, double number, struct bytes member)
+{
+    if (tree->ranked && item->number != number) return item->number < number ? -1 : 1;
+    if (!item->whole) {
+        size_t size = member.size < PREFIX_SIZE ? member.size : PREFIX_SIZE;
+        int order = bytes_compare(bytes_of(item->member.at, size), bytes_of(member.at, size));
+        if (order != 0) return order;
+        if (member.size <= PREFIX_SIZE || !parts_read_member(tree->parts, item)) return 1;
+    }
+    return bytes_compare(item->member, member);
+}
+
+/* Sets the index to the first item from `low` on that is not below the key. True: it is equal. */
+static bool search(
+    struct tree *tree, struct page *page, uint32_t low, double number, struct bytes member)
+{
+    uint32_t high = page->count;
+    bool equal = false;
+    while (low < high && !equal) {
+        uint32_t middle = (low + high) / 2;
+        int order = compare(tree, &page->items[middle], number, member);
+        equal = order == 0;
+        if (order <= 0) low = equal ? middle : middle + 1;
+        if (order > 0) high = middle;
+    }
+    page->index = low;
+    return equal;
+}
+
+bool tree_seek(struct tree *tree, double number, struct bytes member)
+{
+    struct page *page = root_of(tree);
+    for (; page != NULL && page->height > 0; page = descend(tree, page)) {
+        if (!search(tree, page, 1, number, member)) page->index--;
+    }
+    tree->leaf = page;
+    if (page == NULL) return false;
+    /* a way that was not gone right before is in no cache */
+    if (page->part != tree->searched) work_spend(work_of(tree), STEPS_TO_READ);
+    tree->searched = page->part;
+    return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
+}
+
+bool tree_seek_near(struct tree *tree, struct bytes member)
+{
+    struct page *leaf = tree->leaf;
+    if (leaf == NULL || (!leaf->first && compare(tree, &leaf->items[0], 0, member) > 0) ||
+        (!leaf->last && compare(tree, &leaf->items[leaf->count - 1], 0, member) < 0))
+        return tree_seek(tree, 0, member);
+    return search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
+}
+
+/* The leaf that has the position, by what is said of the children. *position becomes one within it. */
+static struct page *leaf_with(struct tree *tree, uint64_t *position)
+{
+    struct page *page = root_of(tree);
+    for (; page != NULL && page->height > 0; page = descend(tree, page)) {
+        page->index = 0;
+        while (page->index + 1 < page->count && *position >= page->items[page->index].count)
+            *position -= page->items[page->index++].count;
+    }
+    return page;
+}
+
+void tree_seek_position(struct tree *tree, uint64_t position)
+{
+    ASSERT(position <= tree->count && (tree->ranked || position == 0));
+    bool behind = position == tree->count;
+    struct page *leaf = leaf_with(tree, &position);
+    if (leaf == NULL) return;
+    if (behind ? position != leaf->count : position >= leaf->count) {
+        work_fail(work_of(tree), ERR_CORRUPT);
+        return;
+    }
+    leaf->index = (uint32_t)position;
+    tree->leaf = leaf;
+}
+
+/* A leaf is chosen by what is said of it, which is at least half of what it has; then one of twice as many places. If
+ * nothing is there, all begins again: so each item has the same chance (Olken 1993). */
+void tree_seek_random(struct tree *tree)
+{
+    struct collection_store *store = tree->parts->store;
+    const struct page *root;
+    while ((root = root_of(tree)) != NULL && work_spend(work_of(tree), STEPS_TO_FIND)) {
+        uint64_t position = store->random(store, page_total(root));
+        struct page *leaf = leaf_with(tree, &position);
+        if (leaf == NULL) return;
+        if (!tree->ranked && leaf->parent != NULL)
+            position = store->random(store, 2 * leaf->parent->items[leaf->parent->index].count);
+        if (position >= leaf->count) continue;
+        leaf->index = (uint32_t)position;
+        tree->leaf = leaf;
+        return;
+    }
+}
+
+uint64_t tree_position(const struct tree *tree)
+{
+    if (tree->leaf == NULL) return 0;
+    uint64_t position = tree->leaf->index;
+    for (const struct page *page = tree->leaf->parent; page != NULL; page = page->parent) {
+        for (uint32_t i = 0; i < page->index; i++)
+            position += page->items[i].count;
+    }
+    return position;
+}
+
+/* Moves the cursor to the near end of the neighbouring leaf. False: there is none. */
+static bool cross(struct tree *tree, int side)
+{
+    struct page *page = tree->leaf->parent;
+    while (page != NULL && page->index == (side == FRONT ? 0 : page->count - 1))
+        page = page->parent;
+    if (page != NULL) page->index = side == FRONT ? page->index - 1 : page->index + 1;
+    while (page != NULL && page->height > 0) {
+        page = descend(tree, page);
+        if (page != NULL) page->index = side == BACK ? 0 : page->count - (page->height > 0);
+    }
+    tree->leaf = page;
+    return page != NULL;
+}
+
+struct item *tree_next(struct tree *tree)
+{
+    if (tree->leaf == NULL || (tree->leaf->index == tree->leaf->count && !cross(tree, BACK)))
+        return NULL;
+    return &tree->leaf->items[tree->leaf->index++];
+}
+
+struct item *tree_previous(struct tree *tree)
+{
+    if (tree->leaf == NULL || (tree->leaf->index == 0 && !cross(tree, FRONT))) return NULL;
+    return &tree->leaf->items[--tree->leaf->index];
+}
+
+/* ---- counts ---- */
+
+static void recount(struct tree *tree, struct page *page)
+{
+    for (; page->parent != NULL; page = page->parent) {
+        page->parent->items[page->parent->index].count = page_total(page);
+        touch(tree, page->parent);
+    }
+}
+
+/* The leaf has `more` items than before, and stays where it is. */
+static void note_count(struct tree *tree, struct page *leaf, int64_t more)
+{
+    if (leaf->parent == NULL || more == 0) return;
+    if (!tree->ranked) {
+        uint64_t said = leaf->parent->items[leaf->parent->index].count;
+        if (leaf->count > 2 * said || 2 * (uint64_t)leaf->count < said) recount(tree, leaf);
+    } else if (leaf->first || leaf->last) {
+        tree->shifts[leaf->first ? FRONT : BACK] += more;
+        for (struct page *page = leaf->parent; page != NULL; page = page->parent)
+            page->items[page->index].count += (uint64_t)more;
+    } else {
+        recount(tree, leaf);
+    }
+}
+
+/* Comes before every change of shape. False: the work has ended. */
+static bool settle(struct tree *tree)
+{
+    tree->lent = NULL; /* items will move */
+    for (int side = FRONT; side <= BACK; side++) {
+        struct page *page = tree->shifts[side] != 0 ? tree->root : NULL;
+        while (page != NULL && page->height > 0) {
+            touch(tree, page);
+            page = page->height == 1 ? NULL
+                                     : child_at(tree, page, side == FRONT ? 0 : page->count - 1);
+        }
+    }
+    tree->shifts[FRONT] = tree->shifts[BACK] = 0;
+    return work_of(tree)->err == OK;
+}
+
+/* ---- growing ---- */
+
+static uint32_t items_max(const struct page *page)
+{
+    return page->height == 0 ? LEAF_ITEMS : INNER_ITEMS;
+}
+
+static size_t bytes_max(const struct tree *tree, const struct page *page)
+{
+    if (page->height > 0) return INNER_BYTES;
+    return tree->leaf_bytes != 0 ? tree->leaf_bytes : LEAF_BYTES;
+}
+
+static bool is_overfull(const struct tree *tree, struct page *page)
+{
+    return page->count > items_max(page) ||
+        (page->count > 1 && page_weight(page) > bytes_max(tree, page));
+}
+
+/* The item has the key of `from`, which has none any more. */
+static void move_key(struct item *item, struct item *from)
+{
+    item->member = from->member;
+    item->member_part = from->member_part;
+    item->number = from->number;
+    item->numbered = from->numbered;
+    item->whole = from->whole;
+    *from = (struct item){
+        .child = from->child, .child_part = from->child_part, .count = from->count, .whole = true};
+}
+
+/* The shortest key that is above `left`, and not above `right`. */
+static struct item separator_of(struct tree *tree, struct item *left, struct item *right)
+{
+    struct item separator = {.numbered = tree->ranked && right->numbered, .whole = true};
+    if (separator.numbered) separator.number = right->number;
+    if (right->member.size == 0 || (separator.numbered && left->number != right->number))
+        return separator;
+    if (!parts_read_member(tree->parts, left) || !parts_read_member(tree->parts, right))
+        return separator;
+    size_t same = 0;
+    while (same < left->member.size && same + 1 < right->member.size &&
+        left->member.at[same] == right->member.at[same])
+        same++;
+    separator.member = bytes_of(right->member.at, same + 1);
+    parts_place_member(tree->parts, &separator);
+    return separator;
+}
+
+static bool add_root(struct tree *tree)
+{
+    struct page *old = tree->root, *root = new_page(tree, (uint8_t)(old->height + 1));
+    if (root == NULL) return false;
+    root->items[root->count++] =
+        (struct item){.child = old, .child_part = old->part, .whole = true};
+    set_root(tree, root);
+    old->parent = root;
+    return true;
+}
+
+/* What arrives at an end of the tree leaves a full page behind; others are halved. */
+static bool split(struct tree *tree, struct page *page)
+{
+    if (page->parent == NULL && !add_root(tree)) return false;
+    struct page *parent = page->parent, *right = new_page(tree, page->height);
+    if (right == NULL) return false;
+    bool at_back = page->last && page->index + 1 == page->count;
+    uint32_t kept = at_back               ? page->count - 1
+        : page->first && page->index == 0 ? 1
+                                          : page->count / 2;
+    for (uint32_t i = kept; i < page->count; i++) {
+        if (!page_insert(work_of(tree), right, right->count, &page->items[i])) return false;
+    }
+    page_remove(page, kept, page->count - kept);
+    struct item item = {0};
+    if (page->height == 0) {
+        item = separator_of(tree, &page->items[kept - 1], &right->items[0]);
+    } else {
+        move_key(&item, &right->items[0]);
+    }
+    item.child = right;
+    item.child_part = right->part;
+    item.count = page_total(right);
+    parent->items[parent->index].count = page_total(page);
+    touch(tree, parent);
+    if (!page_insert(work_of(tree), parent, parent->index + 1, &item)) return false;
+    parent->index += at_back;
+    return true;
+}
+
+/* The leaf at the cursor has `more` items, or a larger one. */
+static void grown(struct tree *tree, int64_t more)
+{
+    struct page *page = tree->leaf;
+    tree->leaf = NULL;
+    tree->count += (uint64_t)more;
+    touch(tree, page);
+    if (!tree->parts->large || !is_overfull(tree, page)) {
+        note_count(tree, page, more);
+        return;
+    }
+    if (!settle(tree)) return;
+    do {
+        if (!split(tree, page)) return;
+        page = page->parent;
+    } while (is_overfull(tree, page));
+    recount(tree, page);
+}
+
+void tree_insert(struct tree *tree, struct item item)
+{
+    if (work_of(tree)->err != OK) return;
+    if (tree->root == NULL) {
+        tree->leaf = new_page(tree, 0);
+        if (tree->leaf == NULL) return;
+        set_root(tree, tree->leaf);
+    }
+    parts_place_member(tree->parts, &item);
+    parts_place_value(tree->parts, &item);
+    if (page_insert(work_of(tree), tree->leaf, tree->leaf->index, &item)) grown(tree, 1);
+}
+
+void tree_update(struct tree *tree, const struct item *item)
+{
+    if (work_of(tree)->err != OK) return;
+    ASSERT(tree->leaf->index < tree->leaf->count);
+    struct item *old = &tree->leaf->items[tree->leaf->index];
+    old->number = item->number;
+    old->numbered = item->numbered;
+    if (old->value.at != item->value.at || old->value.size != item->value.size) {
+        parts_drop(tree->parts, old->value_part);
+        old->value = item->value;
+        parts_place_value(tree->parts, old);
+    }
+    tree->leaf->size = 0;
+    grown(tree, 0);
+}
+
+/* ---- shrinking ---- */
+
+static bool is_sparse(const struct tree *tree, const struct page *page)
+{
+    return page->parent != NULL && !page->first && !page->last &&
+        page->count < items_max(page) / 4 && page_size(page) < bytes_max(tree, page) / 4;
+}
+
+static void drop_page(struct tree *tree, const struct page *page)
+{
+    if (page->stored) parts_drop(tree->parts, page->part);
+}
+
+static void drop_key(struct tree *tree, struct item *item)
+{
+    struct item key = {0};
+    move_key(&key, item);
+    parts_drop(tree->parts, key.member_part);
+}
+
+static void remove_child(struct tree *tree, struct page *page, uint32_t index)
+{
+    drop_key(tree, &page->items[index]);
+    page_remove(page, index, 1);
+    if (index == 0 && page->count > 0) drop_key(tree, &page->items[0]);
+}
+
+/* Makes one of the child at `index` and the next, if that leaves room. */
+static void merge(struct tree *tree, struct page *parent, uint32_t index)
+{
+    struct page *left = child_at(tree, parent, index), *right = child_at(tree, parent, index + 1);
+    if (left == NULL || right == NULL || left->count + right->count > items_max(left) * 3 / 4 ||
+        page_size(left) + page_size(right) > bytes_max(tree, left) * 3 / 4)
+        return;
+    if (right->height > 0) move_key(&right->items[0], &parent->items[index + 1]);
+    memcpy(left->items + left->count, right->items, right->count * sizeof *right->items);
+    left->count += right->count;
+    left->size = 0;
+    touch(tree, left);
+    parent->items[index].count = page_total(left);
+    drop_page(tree, right);
+    remove_child(tree, parent, index + 1);
+}
+
+/* The page on the cursor's way has lost items: mends it, and all above. */
+static void shrink(struct tree *tree, struct page *page)
+{
+    for (struct page *parent; (parent = page->parent) != NULL; page = parent) {
+        touch(tree, parent);
+        parent->items[parent->index].count = page_total(page);
+        if (page->count == 0) {
+            drop_page(tree, page);
+            remove_child(tree, parent, parent->index);
+        } else if (parent->count > 1 && is_sparse(tree, page)) {
+            merge(tree, parent, parent->index > 0 ? parent->index - 1 : 0);
+        }
+    }
+    while (page != NULL && page->count <= (page->height > 0 ? 1u : 0u)) {
+        drop_page(tree, page);
+        page = page->count == 0 ? NULL : child_at(tree, page, 0);
+        set_root(tree, page);
+    }
+}
+
+static void remove_items(struct tree *tree, uint32_t count)
+{
+    struct page *leaf = tree->leaf;
+    tree->leaf = NULL;
+    for (uint32_t i = leaf->index; i < leaf->index + count; i++) {
+        parts_drop(tree->parts, leaf->items[i].member_part);
+        parts_drop(tree->parts, leaf->items[i].value_part);
+    }
+    page_remove(leaf, leaf->index, count);
+    touch(tree, leaf);
+    tree->count -= count;
+    if (leaf->count > 0 && !is_sparse(tree, leaf)) {
+        note_count(tree, leaf, -(int64_t)count);
+    } else if (settle(tree)) {
+        shrink(tree, leaf);
+    }
+}
+
+void tree_remove(struct tree *tree)
+{
+    if (work_of(tree)->err == OK) remove_items(tree, 1);
+}
+
+/* Takes a branch on the cursor's way out of the tree. */
+static void cut_off(struct tree *tree, struct page *branch)
+{
+    struct page *parent = branch->parent;
+    tree->leaf = NULL;
+    if (!settle(tree)) return;
+    tree->count -= page_total(branch);
+    branch->next = tree->cut_off;
+    tree->cut_off = branch;
+    remove_child(tree, parent, parent->index);
+    touch(tree, parent);
+    shrink(tree, parent);
+}
+
+void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
+{
+    ASSERT(tree->ranked && first <= tree->count && count <= tree->count - first);
+    uint64_t left = tree->count - count;
+    while (tree->count > left && work_spend(work_of(tree), STEPS_TO_FIND)) {
+        uint64_t most = tree->count - left;
+        tree_seek_position(tree, first);
+        if (tree->leaf == NULL) return;
+        struct page *branch = tree->leaf; /* the largest that begins here, and goes as a whole */
+        for (struct page *page = tree->leaf;
+             page->parent != NULL && page->index == 0 && page_total(page) <= most;
+             page = page->parent)
+            branch = page;
+        uint32_t here = tree->leaf->count - tree->leaf->index;
+        if (page_total(branch) > tree->leaf->count) {
+            cut_off(tree, branch);
+        } else {
+            remove_items(tree, most < here ? (uint32_t)most : here);
+        }
+    }
+}
+
+/* ---- writing ---- */
+
+/* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
+static void write_branch(struct tree *tree, struct page *page, bool first, bool last)
+{
+    for (uint32_t i = 0; page->height > 0 && i < page->count; i++) {
+        if (page->items[i].child != NULL)
+            write_branch(tree, page->items[i].child, first && i == 0, last && i + 1 == page->count);
+    }
+    if (!page->dirty) return;
+    page->first = first;
+    page->last = last;
+    shift_counts(tree, page, -1);
+    parts_write_page(tree->parts, page);
+}
+
+/* What was cut off is written too: the sweep finds strings and pages only through the pages that name them. */
+static void write_cut_off(struct tree *tree)
+{
+    struct parts *parts = tree->parts;
+    size_t size = 0;
+    for (const struct page *page = tree->cut_off; page != NULL; page = page->next)
+        size += sizeof(uint64_t);
+    uint8_t key[PART_KEY_SIZE], *chore = work_take(parts->work, size), *at = chore;
+    if (chore == NULL) return;
+    for (struct page *page = tree->cut_off; page != NULL; page = page->next) {
+        write_branch(tree, page, false, false);
+        store_u64(at, page->part);
+        at += sizeof(uint64_t);
+    }
+    if (parts->work->err == OK &&
+        !parts->store->sweep_later(
+            parts->store, parts_key(parts, tree->cut_off->part, key), bytes_of(chore, size)))
+        work_fail(parts->work, ERR_AGAIN);
+}
+
+void tree_write(struct tree *tree)
+{
+    if (work_of(tree)->err != OK) return;
+    if (tree->root != NULL) write_branch(tree, tree->root, true, true);
+    if (tree->cut_off != NULL) write_cut_off(tree);
+}

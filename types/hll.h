@@ -1,0 +1,43 @@
+#ifndef TYPES_HLL_H
+#define TYPES_HLL_H
+
+#include "base/bytes.h"
+#include "base/err.h"
+
+/* HyperLogLog (Flajolet and others 2007) in strings as Redis has them, with its hash function and its estimator (Ertl
+ * 2017): counts are equal to Redis', and the strings go from one to the other. Pure.
+ *
+ * A string is "HYLL" | u8 1 if sparse, 0 if dense | 3 unused | u64 cached count, stale if its highest bit is set |
+ * registers. Dense: 6 bits each, lowest first. Sparse: runs of equal ones,
+ *   00nnnnnn           n + 1 zeros
+ *   01nnnnnn nnnnnnnn  the same
+ *   1vvvvvnn           n + 1 times v + 1 */
+
+enum {
+    HLL_REGISTERS = 1 << 14,
+    HLL_HEADER = 16,
+    HLL_SPARSE_MAX = 3000, /* bytes of a string that is written sparse */
+    HLL_DENSE_SIZE = HLL_HEADER + HLL_REGISTERS * 6 / 8,
+};
+
+/* Zero-initialised it is empty. */
+struct hll {
+    uint8_t registers[HLL_REGISTERS];
+    bool dense; /* is to be written so, however few registers are used */
+};
+
+/* Whether the header is one; all other functions take only such strings. */
+bool hll_is_one(struct bytes string);
+bool hll_is_dense(struct bytes string);
+/* False: it is stale. */
+bool hll_cached_count(struct bytes string, int64_t *count_out);
+
+/* Makes it the union with a string, and dense if that is. ERR_CORRUPT: the runs do not add up; `hll` is spoilt. */
+enum err hll_merge(struct hll *hll, struct bytes string) MUST_CHECK;
+/* True: a register has changed. */
+bool hll_add(struct hll *hll, struct bytes element);
+int64_t hll_count(const struct hll *hll);
+/* Writes its string, whose cached count is stale. `old` is the one that it replaces, or has no bytes. */
+struct bytes hll_encode(const struct hll *hll, struct bytes old, uint8_t room[HLL_DENSE_SIZE]);
+
+#endif

@@ -1,0 +1,118 @@
+#include <stdio.h>
+
+#include "types/rdb/rdb_internal.h"
+
+enum {
+    LZF_LITERALS = 32, /* a first byte below this is followed by that many bytes and one more */
+    LZF_LONG = 7,
+    LZF_GAIN_MAX = 88, /* three bytes stand for up to 264 */
+    BYTES_PER_STEP = 32,
+};
+
+void reader_fail(struct reader *reader, enum err err)
+{
+    if (reader->err == OK) reader->err = err;
+    reader->rest.size = 0;
+}
+
+void reader_expect(struct reader *reader, bool so)
+{
+    if (!so) reader_fail(reader, ERR_CORRUPT);
+}
+
+struct bytes reader_bytes(struct reader *reader, uint64_t size)
+{
+    reader_expect(reader, size <= reader->rest.size);
+    struct bytes bytes = bytes_of(reader->rest.at, reader->err == OK ? size : 0);
+    reader->rest = bytes_skip(reader->rest, bytes.size);
+    return bytes;
+}
+
+uint64_t reader_unsigned(struct reader *reader, size_t size)
+{
+    struct bytes bytes = reader_bytes(reader, size);
+    uint64_t number = 0;
+    for (size_t i = 0; i < bytes.size; i++)
+        number |= (uint64_t)bytes.at[i] << 8 * i;
+    return number;
+}
+
+int64_t reader_signed(struct reader *reader, size_t size)
+{
+    uint64_t sign = UINT64_C(1) << (8 * size - 1);
+    return (int64_t)((reader_unsigned(reader, size) ^ sign) - sign);
+}
+
+uint64_t reader_big(struct reader *reader, size_t size)
+{
+    return __builtin_bswap64(reader_unsigned(reader, size)) >> (64 - 8 * size);
+}
+
+static uint64_t length_behind(struct reader *reader, uint64_t first)
+{
+    if (first < LENGTH_14) return first;
+    if (first < LENGTH_32) return (first - LENGTH_14) << 8 | reader_unsigned(reader, 1);
+    reader_expect(reader, first <= LENGTH_64);
+    return reader_big(reader, first == LENGTH_32 ? 4 : 8);
+}
+
+uint64_t reader_length(struct reader *reader)
+{
+    return length_behind(reader, reader_unsigned(reader, 1));
+}
+
+/* Lehmann's LZF: bytes as they are, and repetitions of what was before, lllddddd [llllllll] dddddddd. True: they are
+ * exactly `size` bytes. */
+static bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
+{
+    struct reader reader = {.rest = compressed};
+    size_t done = 0;
+    while (reader.rest.size > 0) {
+        size_t first = reader_unsigned(&reader, 1);
+        if (first < LZF_LITERALS) {
+            struct bytes literals = reader_bytes(&reader, first + 1);
+            if (literals.size > size - done) return false;
+            memcpy(at + done, literals.at, literals.size);
+            done += literals.size;
+            continue;
+        }
+        size_t count =
+            2 + (first >> 5) + (first >> 5 == LZF_LONG ? reader_unsigned(&reader, 1) : 0);
+        size_t distance = ((first & 31) << 8 | reader_unsigned(&reader, 1)) + 1;
+        if (distance > done || count > size - done) return false;
+        for (; count > 0; count--, done++)
+            at[done] = at[done - distance]; /* it may overlap itself */
+    }
+    return reader.err == OK && done == size;
+}
+
+static struct bytes read_compressed(struct reader *reader, struct work *work)
+{
+    uint64_t compressed_size = reader_length(reader);
+    uint64_t size = reader_length(reader);
+    struct bytes compressed = reader_bytes(reader, compressed_size);
+    reader_expect(reader, size > 0 && size <= (uint64_t)compressed.size * LZF_GAIN_MAX);
+    if (size > VALUE_SIZE_MAX) reader_fail(reader, ERR_TOO_LARGE);
+    uint8_t *at =
+        reader->err == OK && work_spend(work, size / BYTES_PER_STEP) ? work_take(work, size) : NULL;
+    reader_expect(reader, at != NULL && lzf_expand(compressed, at, size));
+    return reader->err == OK ? bytes_of(at, size) : bytes_of("", 0);
+}
+
+void rdb_string_of(int64_t number, struct rdb_string *string_out)
+{
+    int size = snprintf(string_out->digits, sizeof string_out->digits, "%lld", (long long)number);
+    string_out->bytes = bytes_of(string_out->digits, (size_t)size);
+}
+
+void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out)
+{
+    uint64_t first = reader_unsigned(reader, 1);
+    if (first >= STRING_INT8 && first <= STRING_INT32) {
+        rdb_string_of(reader_signed(reader, (size_t)1 << (first - STRING_INT8)), string_out);
+    } else if (first == STRING_LZF) {
+        string_out->bytes = read_compressed(reader, work);
+    } else {
+        string_out->bytes = reader_bytes(reader, length_behind(reader, first));
+    }
+}

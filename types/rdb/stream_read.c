@@ -1,0 +1,234 @@
+#include <stdlib.h>
+
+#include "types/collection/stream.h"
+#include "types/rdb/rdb_internal.h"
+
+/* A stream. Each form has all that those before it have, and what is marked with its number:
+ *
+ *   stream    count | nodes | length | last id | 19: first id, highest deleted id, entries added | count | groups |
+ *             26: what Redis 8.6 keeps to find entries that are added twice
+ *   node      string of a raw id | listpack: entries, deleted ones, count, fields, 0, and for each entry:
+ *             flags, two differences from the node's id, (count, fields and values) or values, how many these were
+ *   group     name | last id | 19: entries read | count | (raw id, i64 delivered, deliveries)* | count | consumers |
+ *             27: count | raw ids of those that a consumer has given back
+ *   consumer  name | i64 seen | 21: i64 active | count | raw ids
+ *
+ * Ids are two lengths, raw ones two big-endian numbers. */
+
+struct reading {
+    struct reader reader;
+    struct work *work;
+    uint8_t form;
+    struct collection *stream;
+    /* Room for the strings of an entry and for the fields of a node; it grows, and the work frees it. */
+    struct strings {
+        struct bytes *at;
+        uint64_t capacity;
+    } entry, fields;
+};
+
+static bool goes_on(struct reading *reading)
+{
+    reader_expect(&reading->reader, work_spend(reading->work, 1));
+    return reading->reader.err == OK;
+}
+
+static struct stream_id read_id(struct reader *reader)
+{
+    uint64_t ms = reader_length(reader);
+    return (struct stream_id){ms, reader_length(reader)};
+}
+
+static struct stream_id read_raw_id(struct reader *reader)
+{
+    uint64_t ms = reader_big(reader, 8);
+    return (struct stream_id){ms, reader_big(reader, 8)};
+}
+
+/* ---- entries ---- */
+
+static uint64_t packed_number(struct reading *reading, struct packed *packed)
+{
+    struct rdb_string string;
+    int64_t number = 0;
+    reader_expect(
+        &reading->reader, packed_next(packed, &string) && bytes_integer(string.bytes, &number));
+    return (uint64_t)number;
+}
+
+/* Bytes that last as long as the work. */
+static struct bytes packed_string(struct reading *reading, struct packed *packed)
+{
+    struct rdb_string string = {0};
+    reader_expect(&reading->reader, packed_next(packed, &string));
+    if (string.bytes.at != (const uint8_t *)string.digits) return string.bytes;
+    void *at = work_take(reading->work, string.bytes.size);
+    reader_expect(&reading->reader, at != NULL);
+    if (at == NULL) return bytes_of("", 0);
+    return bytes_of(memcpy(at, string.digits, string.bytes.size), string.bytes.size);
+}
+
+/* Of fields that follow, each of which takes some bytes. */
+static uint64_t packed_count(struct reading *reading, struct packed *packed)
+{
+    uint64_t count = packed_number(reading, packed);
+    reader_expect(&reading->reader, count <= packed->reader.rest.size / 2);
+    return reading->reader.err == OK ? count : 0;
+}
+
+static bool make_room(struct reading *reading, struct strings *strings, uint64_t count)
+{
+    if (count > strings->capacity) {
+        strings->capacity = count + strings->capacity;
+        strings->at = work_take(reading->work, strings->capacity * sizeof *strings->at);
+    }
+    return work_spend(reading->work, count) && goes_on(reading);
+}
+
+/* True: it is not marked as deleted. */
+static bool read_entry(
+    struct reading *reading, struct packed *packed, struct stream_id id, uint64_t node_fields)
+{
+    uint64_t before = packed->count, flags = packed_number(reading, packed);
+    bool same = (flags & ENTRY_SAME_FIELDS) != 0;
+    id.ms += packed_number(reading, packed);
+    id.sequence += packed_number(reading, packed);
+    uint64_t fields = same ? node_fields : packed_count(reading, packed);
+    if (!make_room(reading, &reading->entry, 2 * fields)) return false;
+    for (uint64_t i = 0; i < fields; i++) {
+        reading->entry.at[2 * i] = same ? reading->fields.at[i] : packed_string(reading, packed);
+        reading->entry.at[2 * i + 1] = packed_string(reading, packed);
+    }
+    uint64_t taken = packed->count - before;
+    reader_expect(&reading->reader, packed_number(reading, packed) == taken && fields > 0);
+    if ((flags & ENTRY_DELETED) != 0) return false;
+    reader_expect(&reading->reader, stream_id_compare(id, stream_state(reading->stream)->last) > 0);
+    if (goes_on(reading)) stream_append(reading->stream, id, 2 * fields, reading->entry.at);
+    return true;
+}
+
+static void read_node(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    struct rdb_string key, listpack;
+    struct packed packed;
+    reader_string(reader, reading->work, &key);
+    reader_expect(reader, key.bytes.size == RAW_ID_SIZE);
+    struct stream_id id = read_raw_id(&(struct reader){.rest = key.bytes});
+    reader_string(reader, reading->work, &listpack);
+    packed_open(&packed, PACKED_LISTPACK, listpack.bytes);
+    uint64_t live = packed_count(reading, &packed), deleted = packed_count(reading, &packed);
+    uint64_t fields = packed_count(reading, &packed), found = 0;
+    if (!make_room(reading, &reading->fields, fields)) return;
+    for (uint64_t i = 0; i < fields; i++)
+        reading->fields.at[i] = packed_string(reading, &packed);
+    reader_expect(reader, packed_number(reading, &packed) == 0);
+    for (uint64_t i = 0; i < live + deleted && goes_on(reading); i++)
+        found += read_entry(reading, &packed, id, fields);
+    reader_expect(reader, found == live && !packed_next(&packed, &key) && packed.reader.err == OK);
+}
+
+static void read_state(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    struct stream_state state = *stream_state(reading->stream);
+    reader_expect(reader, reader_length(reader) == state.added);
+    struct stream_id last = read_id(reader);
+    reader_expect(reader, stream_id_compare(last, state.last) >= 0);
+    state.last = last;
+    if (reading->form >= FORM_STREAM_COUNTING) {
+        (void)read_id(reader); /* the first is known */
+        state.deleted = read_id(reader);
+        state.added = reader_length(reader);
+    }
+    stream_set_state(reading->stream, &state);
+}
+
+/* ---- groups ---- */
+
+/* Those of a group, in order. They come before their consumers, which then name them. */
+struct pending_list {
+    struct stream_pending *at;
+    uint64_t count;
+};
+
+static struct pending_list read_pending(struct reading *reading)
+{
+    enum { SIZE_LEAST = RAW_ID_SIZE + 8 + 1 };
+    struct reader *reader = &reading->reader;
+    uint64_t count = reader_length(reader);
+    reader_expect(reader, count <= reader->rest.size / SIZE_LEAST);
+    struct stream_pending *at =
+        goes_on(reading) ? work_take(reading->work, count * sizeof *at) : NULL;
+    for (uint64_t i = 0; at != NULL && i < count && goes_on(reading); i++) {
+        at[i] = (struct stream_pending){.id = read_raw_id(reader), .consumer = STREAM_ANY_CONSUMER};
+        at[i].delivered_ms = reader_signed(reader, 8);
+        at[i].deliveries = reader_length(reader);
+        reader_expect(reader, i == 0 || stream_id_compare(at[i - 1].id, at[i].id) < 0);
+    }
+    return (struct pending_list){at, goes_on(reading) && at != NULL ? count : 0};
+}
+
+static int compare_pending(const void *id, const void *pending)
+{
+    return stream_id_compare(
+        *(const struct stream_id *)id, ((const struct stream_pending *)pending)->id);
+}
+
+static void read_consumer(struct reading *reading, uint64_t group, const struct pending_list *list)
+{
+    struct reader *reader = &reading->reader;
+    struct stream_consumer consumer, other;
+    struct rdb_string name;
+    reader_string(reader, reading->work, &name);
+    consumer = (struct stream_consumer){.name = name.bytes, .seen_ms = reader_signed(reader, 8)};
+    consumer.active_ms =
+        reading->form >= FORM_STREAM_ACTIVE ? reader_signed(reader, 8) : consumer.seen_ms;
+    reader_expect(reader, !stream_consumer_find(reading->stream, group, name.bytes, &other));
+    if (goes_on(reading)) stream_consumer_put(reading->stream, group, &consumer);
+    for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
+        struct stream_id id = read_raw_id(reader);
+        struct stream_pending *pending = list->count == 0
+            ? NULL
+            : bsearch(&id, list->at, list->count, sizeof *list->at, compare_pending);
+        reader_expect(reader, pending != NULL && pending->consumer == STREAM_ANY_CONSUMER);
+        if (pending != NULL) pending->consumer = consumer.number;
+    }
+}
+
+static void read_group(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    struct stream_group group, other;
+    struct rdb_string name;
+    reader_string(reader, reading->work, &name);
+    group = (struct stream_group){.name = name.bytes, .last = read_id(reader)};
+    group.read = reading->form >= FORM_STREAM_COUNTING
+        ? (int64_t)reader_length(reader)
+        : stream_read_up_to(reading->stream, group.last);
+    reader_expect(reader, !stream_group_find(reading->stream, name.bytes, &other));
+    if (goes_on(reading)) stream_group_put(reading->stream, &group);
+    struct pending_list list = read_pending(reading);
+    for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--)
+        read_consumer(reading, group.number, &list);
+    /* here every pending entry has a consumer */
+    if (reading->form >= FORM_STREAM_GIVEN_BACK) reader_expect(reader, reader_length(reader) == 0);
+    for (uint64_t i = 0; i < list.count && goes_on(reading); i++) {
+        reader_expect(reader, list.at[i].consumer != STREAM_ANY_CONSUMER);
+        stream_pending_put(reading->stream, group.number, &list.at[i]);
+    }
+}
+
+/* What follows the groups is of no use here. */
+enum err rdb_read_stream(
+    struct work *work, uint8_t form, struct bytes body, struct collection *stream)
+{
+    struct reading reading = {.reader.rest = body, .work = work, .form = form, .stream = stream};
+    struct reader *reader = &reading.reader;
+    for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
+        read_node(&reading);
+    if (goes_on(&reading)) read_state(&reading);
+    for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
+        read_group(&reading);
+    return reader->err;
+}

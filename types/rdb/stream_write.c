@@ -1,0 +1,220 @@
+#include "types/collection/stream.h"
+#include "types/rdb/rdb_internal.h"
+
+/* A stream in the form that stream_read.c describes. Redis has no plain one: entries have to be in listpacks. */
+
+enum { NODE_ENTRIES = 100, NODE_BYTES = 4096, LISTPACK_HEADER = 6, LISTPACK_END = 0xff };
+
+struct node {
+    struct buffer bytes; /* the listpack's entries behind the counts of the node's */
+    uint64_t strings; /* how many these are */
+    uint64_t count;
+    struct stream_entry first;
+    bool disputed; /* some string has a size for which is_disputed() holds */
+};
+
+/* ---- listpacks ---- */
+
+/* A listpack entry ends with its size. For the last size of each width Redis 7 expects one byte more than Valkey 9.1
+ * and Redis 8.8 do. RESTORE does not check that, and the server crashes when it reads the entry. No encoding suits
+ * both, so such a payload gets a version that Redis refuses. */
+static bool is_disputed(uint64_t size)
+{
+    return size == (1 << 14) - 1 || size == (1 << 21) - 1;
+}
+
+static void pack(struct buffer *out, const uint8_t *head, size_t head_size, struct bytes string)
+{
+    uint64_t size = head_size + string.size;
+    size_t back = size < 1 << 7 ? 1 : size < 1 << 14 ? 2 : size < 1 << 21 ? 3 : 4;
+    writer_bytes(out, head, head_size);
+    writer_bytes(out, string.at, string.size);
+    for (size_t i = 0; i < back; i++)
+        writer_number(out, (size >> 7 * (back - 1 - i) & 0x7f) | (i > 0 ? 0x80 : 0), 1);
+}
+
+static void pack_number(struct buffer *out, uint64_t number)
+{
+    uint8_t head[9] = {number < 0x80 ? (uint8_t)number : number <= INT16_MAX ? 0xf1 : 0xf4};
+    store_u64(head + 1, number);
+    pack(out, head, number < 0x80 ? 1 : number <= INT16_MAX ? 3 : 9, bytes_of("", 0));
+}
+
+static void add_number(struct node *node, uint64_t number)
+{
+    pack_number(&node->bytes, number);
+    node->strings++;
+}
+
+static void add_string(struct node *node, struct bytes string)
+{
+    uint8_t head[5] = {0xf0};
+    size_t head_size = string.size < 1 << 6 ? 1 : string.size < 1 << 12 ? 2 : 5;
+    store_u32(head + 1, (uint32_t)string.size);
+    if (head_size == 1) head[0] = (uint8_t)(0x80 | string.size);
+    if (head_size == 2) store_u16_be(head, (uint16_t)(0xe000 | string.size));
+    pack(&node->bytes, head, head_size, string);
+    node->disputed = node->disputed || is_disputed(head_size + string.size);
+    node->strings++;
+}
+
+/* ---- entries ---- */
+
+static bool have_same_fields(struct stream_entry one, struct stream_entry other)
+{
+    if (one.count != other.count) return false;
+    while (one.count > 0) {
+        bool is_field = one.count % 2 == 0;
+        struct bytes string = stream_entry_string(&one), others = stream_entry_string(&other);
+        if (is_field && !bytes_equal(string, others)) return false;
+    }
+    return true;
+}
+
+static void begin_node(struct node *node, struct stream_entry entry)
+{
+    node->first = entry;
+    add_number(node, entry.count / 2);
+    while (entry.count > 0) {
+        add_string(node, stream_entry_string(&entry));
+        (void)stream_entry_string(&entry);
+    }
+    add_number(node, 0);
+}
+
+static void add_entry(struct node *node, struct stream_entry entry)
+{
+    if (node->count++ == 0) begin_node(node, entry);
+    bool same = have_same_fields(entry, node->first);
+    uint64_t before = node->strings;
+    add_number(node, same ? ENTRY_SAME_FIELDS : 0);
+    add_number(node, entry.id.ms - node->first.id.ms);
+    add_number(node, entry.id.sequence - node->first.id.sequence);
+    if (!same) add_number(node, entry.count / 2);
+    while (entry.count > 0) {
+        struct bytes field = stream_entry_string(&entry);
+        if (!same) add_string(node, field);
+        add_string(node, stream_entry_string(&entry));
+    }
+    add_number(node, node->strings - before);
+}
+
+static void put_raw_id(struct buffer *out, struct stream_id id)
+{
+    writer_number(out, __builtin_bswap64(id.ms), 8);
+    writer_number(out, __builtin_bswap64(id.sequence), 8);
+}
+
+static void end_node(struct buffer *out, struct node *node)
+{
+    enum { COUNTS_SIZE = 4 };
+    _Static_assert(NODE_ENTRIES < 0x80, "each count is a byte, and one for the way back");
+    struct bytes bytes = buffer_view(&node->bytes);
+    uint64_t size = LISTPACK_HEADER + COUNTS_SIZE + bytes.size + 1, strings = 2 + node->strings;
+    writer_length(out, RAW_ID_SIZE);
+    put_raw_id(out, node->first.id);
+    writer_length(out, size);
+    writer_number(out, size, 4);
+    writer_number(out, strings < UINT16_MAX ? strings : UINT16_MAX, 2);
+    pack_number(out, node->count);
+    pack_number(out, 0);
+    writer_bytes(out, bytes.at, bytes.size);
+    writer_number(out, LISTPACK_END, 1);
+    out->failed = out->failed || node->bytes.failed;
+    buffer_deinit(&node->bytes);
+    *node = (struct node){0};
+}
+
+/* True: a string has a disputed size. */
+static bool put_entries(struct buffer *out, struct collection *stream, uint64_t size_max)
+{
+    struct stream_span span = STREAM_ALL;
+    struct stream_entry entry;
+    struct node node = {0};
+    uint32_t nodes = 0;
+    bool disputed = false;
+    writer_number(out, LENGTH_32, 1);
+    size_t place = out->size;
+    writer_number(out, 0, sizeof nodes);
+    while (!out->failed && out->size <= size_max && stream_take(stream, &span, 0, &entry)) {
+        nodes += node.count == 0;
+        add_entry(&node, entry);
+        disputed = disputed || node.disputed;
+        if (node.count == NODE_ENTRIES || node.bytes.size >= NODE_BYTES) end_node(out, &node);
+    }
+    if (node.count > 0) end_node(out, &node);
+    if (!out->failed) store_u32(out->at + place, __builtin_bswap32(nodes));
+    return disputed;
+}
+
+/* ---- groups ---- */
+
+static void put_id(struct buffer *out, struct stream_id id)
+{
+    writer_length(out, id.ms);
+    writer_length(out, id.sequence);
+}
+
+static void put_pending(
+    struct buffer *out, struct collection *stream, uint64_t group, uint64_t consumer)
+{
+    struct stream_span span = STREAM_ALL;
+    struct stream_pending pending;
+    writer_length(out, stream_pending_count(stream, group, consumer));
+    while (stream_pending_take(stream, group, consumer, &span, 0, &pending)) {
+        put_raw_id(out, pending.id);
+        if (consumer != STREAM_ANY_CONSUMER) continue;
+        writer_number(out, (uint64_t)pending.delivered_ms, 8);
+        writer_length(out, pending.deliveries);
+    }
+}
+
+static void put_group(struct buffer *out, struct collection *stream,
+    const struct stream_group *group, bool with_activity)
+{
+    struct stream_consumer consumer = {0};
+    writer_string(out, group->name);
+    put_id(out, group->last);
+    writer_length(out, (uint64_t)group->read);
+    put_pending(out, stream, group->number, STREAM_ANY_CONSUMER);
+    writer_length(out, stream_consumer_count(stream, group->number));
+    while (stream_consumer_next(stream, group->number, &consumer)) {
+        writer_string(out, consumer.name);
+        writer_number(out, (uint64_t)consumer.seen_ms, 8);
+        if (with_activity) writer_number(out, (uint64_t)consumer.active_ms, 8);
+        put_pending(out, stream, group->number, consumer.number);
+    }
+}
+
+/* The older form takes each consumer for active when it was last seen. */
+static bool needs_activity(struct collection *stream)
+{
+    struct stream_group group = {0};
+    while (stream_group_next(stream, &group)) {
+        struct stream_consumer consumer = {0};
+        while (stream_consumer_next(stream, group.number, &consumer)) {
+            if (consumer.active_ms != consumer.seen_ms) return true;
+        }
+    }
+    return false;
+}
+
+bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t size_max)
+{
+    const struct stream_state *state = stream_state(stream);
+    struct stream_group group = {0};
+    bool with_activity = needs_activity(stream);
+    writer_number(out, with_activity ? FORM_STREAM_ACTIVE : FORM_STREAM_COUNTING, 1);
+    uint16_t version = with_activity ? VERSION_STREAM_ACTIVE : VERSION_STREAM_COUNTING;
+    if (put_entries(out, stream, size_max)) version = VERSION_VALKEY;
+    writer_length(out, collection_count(stream));
+    put_id(out, state->last);
+    put_id(out, state->first);
+    put_id(out, state->deleted);
+    writer_length(out, state->added);
+    writer_length(out, stream_group_count(stream));
+    while (!out->failed && out->size <= size_max && stream_group_next(stream, &group))
+        put_group(out, stream, &group, with_activity);
+    writer_footer(out, version);
+    return out->size <= size_max;
+}

@@ -1,0 +1,38 @@
+#include "types/rdb/rdb_internal.h"
+
+void writer_bytes(struct buffer *out, const void *at, size_t size)
+{
+    if (buffer_append(out, at, size) != OK) out->failed = true;
+}
+
+void writer_number(struct buffer *out, uint64_t number, size_t size)
+{
+    writer_bytes(out, &number, size);
+}
+
+void writer_length(struct buffer *out, uint64_t length)
+{
+    size_t size = length < LENGTH_14 ? 1 : length < 1 << 14 ? 2 : length <= UINT32_MAX ? 4 : 8;
+    if (size == 2) length |= LENGTH_14 << 8;
+    if (size > 2) writer_number(out, size == 4 ? LENGTH_32 : LENGTH_64, 1);
+    writer_number(out, __builtin_bswap64(length) >> (64 - 8 * size), size);
+}
+
+void writer_string(struct buffer *out, struct bytes string)
+{
+    int64_t number;
+    if (bytes_integer(string, &number) && number == (int32_t)number) {
+        uint32_t order = number == (int8_t)number ? 0 : number == (int16_t)number ? 1 : 2;
+        writer_number(out, STRING_INT8 + order, 1);
+        writer_number(out, (uint64_t)number, (size_t)1 << order);
+    } else {
+        writer_length(out, string.size);
+        writer_bytes(out, string.at, string.size);
+    }
+}
+
+void writer_footer(struct buffer *out, uint16_t version)
+{
+    writer_number(out, version, 2);
+    if (!out->failed) writer_number(out, rdb_crc64(buffer_view(out)), 8);
+}
