@@ -165,16 +165,14 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
 /* ---- changes ---- */
 
 struct bucket_change {
-    struct op_host *host;
     bucket_changed *done;
     void *ctx;
     struct bucket_request request;
-    struct scatter scatter;
+    struct scatter scatter; /* before a drop: searches for a key that a client has a lease on */
     struct together together; /* .host NULL: that is not wanted */
     bool drops;
-    bool searching; /* whether a client has the right to one of its keys */
     uint16_t bucket;
-    bool is_held; /* one is: */
+    bool is_held; /* the search has found this key: */
     struct buffer held;
 };
 
@@ -183,7 +181,7 @@ static struct bucket_change *change_new(
 {
     struct bucket_change *change = calloc(1, sizeof *change);
     if (change == NULL) return NULL;
-    change->host = change->request.host = host;
+    change->request.host = host;
     change->done = done;
     change->ctx = ctx;
     size_t size = name.size <= NODE_BUCKET_NAME_MAX ? name.size : NODE_BUCKET_NAME_MAX;
@@ -265,7 +263,6 @@ static void on_searched(struct scatter *scatter, const struct answer_failure *fa
     struct bucket_change *change = change_of(scatter);
     struct answer_failure refusal = {.error = ANSWER_OWNED};
     ASSERT(change->drops && change->request.what == BUCKET_DROP);
-    change->searching = false;
     if (failure == NULL && change->is_held) {
         snprintf(refusal.text, sizeof refusal.text,
             "a client has the right to '%.*s' in this bucket; nothing was changed",
@@ -294,7 +291,7 @@ static void on_together(struct together *together, const struct answer_failure *
 
 static void put_together(struct bucket_change *change, uint16_t id)
 {
-    const struct node *node = change->host->node;
+    const struct node *node = change->request.host->node;
     struct answer_failure refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
     change->together.bucket = id;
     if (!bucket_has(node, id, MODE_TOGETHER))
@@ -326,17 +323,15 @@ static void on_found(
     change->bucket = id;
     change->request.what = BUCKET_DROP;
     change->request.done = on_changed;
-    change->scatter = (struct scatter){.host = change->host,
+    change->scatter = (struct scatter){.host = change->request.host,
         .first = 1,
-        .last = (uint16_t)node_ranges(change->host->node),
+        .last = (uint16_t)node_ranges(change->request.host->node),
         .ask = ask_held,
         .take = take_held,
         .done = on_searched};
-    if (bucket_has(change->host->node, id, MODE_LEASES))
-        change->searching = scatter_start(&change->scatter) == OK;
-    if (change->searching || bucket_request_start(&change->request) == OK) return;
-    refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
-    change->done(change->ctx, &refusal);
+    if (!bucket_has(change->request.host->node, id, MODE_LEASES) ||
+        scatter_start(&change->scatter) != OK)
+        on_searched(&change->scatter, NULL);
 }
 
 static struct bucket_change *find(
@@ -383,8 +378,8 @@ struct bucket_change *bucket_drop(
 void bucket_change_free(struct bucket_change *change)
 {
     if (change == NULL) return;
-    if (change->searching) scatter_cancel(&change->scatter);
-    if (change->together.step != 0) scatter_cancel(&change->together.scatter);
+    scatter_cancel(&change->scatter);
+    scatter_cancel(&change->together.scatter);
     if (change->request.rpc.active) log_drop(change, false);
     bucket_request_cancel(&change->request);
     buffer_deinit(&change->held);

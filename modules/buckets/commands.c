@@ -51,6 +51,12 @@ static void answer_number(struct answer *answer, const char *name, uint64_t numb
     answer_integer(answer, (int64_t)number);
 }
 
+static void answer_string(struct answer *answer, const char *name, const char *text)
+{
+    answer_text(answer, name);
+    answer_text(answer, text);
+}
+
 enum { FIGURES = 5, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
 
 /* How it is used. */
@@ -75,18 +81,15 @@ static void answer_together(const struct node *node, struct answer *answer, uint
     const char *leader = node_member_name(node, node_range_leader(node, range));
     answer_number(answer, "together", 1);
     answer_number(answer, "range", range);
-    answer_text(answer, "leader");
-    answer_text(answer, leader != NULL ? leader : "");
-    answer_text(answer, "cost");
-    answer_text(answer, TOGETHER_COST);
+    answer_string(answer, "leader", leader != NULL ? leader : "");
+    answer_string(answer, "cost", TOGETHER_COST);
 }
 
 static void answer_quota(struct answer *answer, const struct bucket_quota *quota)
 {
     answer_number(answer, "max_keys", (uint64_t)quota->most.of[QUOTA_KEYS]);
     answer_number(answer, "max_bytes", (uint64_t)quota->most.of[QUOTA_BYTES]);
-    answer_text(answer, "eviction");
-    answer_text(answer, quota_policy_name(quota->policy));
+    answer_string(answer, "eviction", quota_policy_name(quota->policy));
 }
 
 /* `more` pairs follow. */
@@ -97,19 +100,14 @@ static void answer_bucket(
     bool directory = bucket_has(node, bucket, MODE_LEASES);
     if (quota_is_set(&settings->quota)) more += QUOTA_PARTS;
     answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
-    answer_text(answer, "name");
-    answer_text(answer, node_bucket_name(node, bucket));
-    answer_text(answer, "mode");
-    answer_text(answer, bucket_mode_name(settings->mode));
+    answer_string(answer, "name", node_bucket_name(node, bucket));
+    answer_string(answer, "mode", bucket_mode_name(settings->mode));
     if (settings->together) answer_together(node, answer, bucket);
     if (quota_is_set(&settings->quota)) answer_quota(answer, &settings->quota);
     if (!directory) return;
-    answer_text(answer, "protocol");
-    answer_text(answer, bucket_protocol_name(settings->policy));
-    answer_text(answer, "policy");
-    answer_text(answer, directory_policy_name(settings->policy));
-    answer_text(answer, "tree");
-    answer_text(answer, own_tree_name(settings->tree));
+    answer_string(answer, "protocol", bucket_protocol_name(settings->policy));
+    answer_string(answer, "policy", directory_policy_name(settings->policy));
+    answer_string(answer, "tree", own_tree_name(settings->tree));
 }
 
 /* `bytes` NULL: as this node has heard. */

@@ -70,10 +70,7 @@ void position_write(struct buffer *out, const struct position *position)
 {
     const struct place *places = position->places;
     uint8_t *at = buffer_reserve(out, position_size_max(position->count));
-    if (at == NULL) {
-        out->failed = true;
-        return;
-    }
+    if (at == NULL) return; /* out->failed */
     uint32_t widths = 0, inside = places[0].effect != 0;
     for (uint32_t i = 1; i < position->count; i++) {
         widths += width_of(distance(places[i - 1].index, places[i].index));

@@ -33,7 +33,6 @@ enum {
 struct waiting {
     uint16_t bucket;
     uint32_t generation;
-    int64_t submitted_ms;
     struct forward_arguments arguments;
 };
 
@@ -42,7 +41,7 @@ static bool read_waiting(struct bytes record, struct waiting *waiting_out)
     struct codec_reader reader = {.rest = record};
     uint8_t version = codec_get_u8(&reader);
     waiting_out->bucket = codec_get_u16(&reader);
-    waiting_out->submitted_ms = (int64_t)codec_get_u64(&reader);
+    (void)codec_get_u64(&reader); /* submitted */
     bool sound = (version == RECORD_VERSION || version == RECORD_LATER) &&
         forward_get_arguments(&reader, &waiting_out->arguments);
     if (version == RECORD_LATER) waiting_out->generation = codec_get_u32(&reader);

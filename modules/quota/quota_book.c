@@ -497,7 +497,7 @@ static void follow_table(struct op_host *host)
     if (version == quota_host(host)->table_seen) return;
     for (uint32_t id = 0; id < node_bucket_count(host->node); id++) {
         whole = follow_bucket(host, (uint16_t)id) && whole;
-        any = any || (host->quotas != NULL && host->quotas->books[id] != NULL);
+        any = any || book_of(host, (uint16_t)id) != NULL;
     }
     if (!any) quota_close(host);
     if (whole) quota_host(host)->table_seen = version;
@@ -552,8 +552,7 @@ static void quota_told(struct op_host *host, uint16_t from, struct bytes message
     uint8_t kind = codec_get_u8(&reader);
     struct ledger_note note;
     follow_table(host);
-    struct book *book =
-        host->quotas == NULL || bucket >= NODE_BUCKETS_MAX ? NULL : host->quotas->books[bucket];
+    struct book *book = book_of(host, bucket);
     if (book == NULL || node_bucket_state(host->node, bucket, generation) != NODE_BUCKET_THERE)
         return;
     if (kind == KIND_USES && book->evictor != NULL) evictor_learn(book->evictor, &reader);
@@ -604,8 +603,7 @@ struct quota_figures quota_figures(struct op_host *host, uint16_t bucket)
     const struct bucket_settings *settings = node_bucket_settings(host->node, bucket);
     struct quota_figures figures = {0};
     if (settings != NULL) figures.quota = settings->quota;
-    struct book *book =
-        settings == NULL || host->quotas == NULL ? NULL : host->quotas->books[bucket];
+    struct book *book = settings == NULL ? NULL : book_of(host, bucket);
     if (book == NULL) return figures;
     follow(book);
     figures.use = ledger_total(&book->ledger);

@@ -274,9 +274,8 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
         codec_put_u64(body, fill->request.epoch);
     }
     if (!has_entries(fill->step)) return;
-    struct bytes entries = buffer_view(&part->entries);
     codec_put_u32(body, part->count);
-    if (buffer_append(body, entries.at, entries.size) != OK) body->failed = true;
+    codec_put_bytes(body, buffer_view(&part->entries));
 }
 
 static void take_look(struct fill *fill, struct codec_reader *reader)
@@ -404,29 +403,27 @@ static void on_records(struct fill_records *records)
 static void on_done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct fill *fill = fill_of(scatter);
-    struct answer_failure refusal = {.error = ANSWER_WRONG};
+    struct answer_failure refusal;
     if (failure == NULL && has_entries(fill->step)) {
         if (fill->records.all.count == 0 || !fill_records_start(&fill->records))
             on_records(&fill->records);
         return;
     }
     if (failure != NULL && failure->error == ANSWER_UNAVAILABLE) {
-        refusal.error = ANSWER_UNAVAILABLE;
-        snprintf(
-            refusal.text, sizeof refusal.text, "not every range can be reached; send it again");
+        refusal =
+            answer_failure_of(ANSWER_UNAVAILABLE, "not every range can be reached; send it again");
         failure = &refusal;
     }
     if (failure == NULL && node_level(fill->request.host->node) < LEVEL_RESTORE) {
-        refusal.error = ANSWER_UNAVAILABLE; /* or this node has only just joined */
-        snprintf(refusal.text, sizeof refusal.text,
+        refusal = answer_failure_of(ANSWER_UNAVAILABLE, /* or this node has only just joined */
             "some nodes run an older version, so nothing can be restored yet: upgrade them first");
         failure = &refusal;
     }
     if (failure == NULL && fill->step == FILL_LOOK) {
         const char *why = judge(fill);
         if (why == NULL && run(fill, FILL_BEGIN) == OK) return;
-        if (why == NULL) refusal.error = ANSWER_FAILED;
-        snprintf(refusal.text, sizeof refusal.text, "%s", why == NULL ? "out of memory" : why);
+        refusal = why == NULL ? answer_failure_of(ANSWER_FAILED, "out of memory")
+                              : answer_failure_of(ANSWER_WRONG, why);
         failure = &refusal;
     }
     answer(fill, failure);

@@ -172,11 +172,10 @@ static void say(struct fates *fates, uint32_t index, enum fill_fate fate)
 static void reply_fates(struct filling *filling, struct fates *fates)
 {
     struct buffer *reply = filling->execution->reply;
-    struct bytes list = buffer_view(&fates->list);
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u32(reply, fates->count);
-    if (fates->list.failed || (list.size > 0 && buffer_append(reply, list.at, list.size) != OK))
-        reply->failed = true;
+    codec_put_bytes(reply, buffer_view(&fates->list));
+    if (fates->list.failed) reply->failed = true;
     buffer_deinit(&fates->list);
 }
 
