@@ -17,9 +17,8 @@ static bool open_backup(struct request *request)
     struct parameter consistency = {.name = "consistency"};
     if (request_query(request, &consistency, 1) != OK ||
         (consistency.found && !parameter_is(&consistency, "local"))) {
-        request_fail(
+        return request_fail(
             request, 400, "bad_query", "a backup takes ?consistency=local, and nothing else");
-        return false;
     }
     enum err err = ERR_BUSY;
     if (http->backup == NULL)

@@ -32,15 +32,10 @@ void request_publish(struct request *request)
 
 /* ---- subscribing ---- */
 
-static struct request *request_of(const struct op_client *client)
-{
-    return CONTAINER_OF(client, struct request, commands.client);
-}
-
 static void on_give_up(struct op_client *client)
 {
     client->closing = true;
-    connection_close(connection_of(request_of(client)));
+    connection_close(connection_of(request_of_client(client)));
 }
 
 /* `message` is an array in RESP 2: its word, the pattern if it has one, channel and payload. */
@@ -59,7 +54,7 @@ static enum err write_message(struct buffer *out, struct bytes message)
 
 static void on_push(struct op_client *client, struct bytes message)
 {
-    struct request *request = request_of(client);
+    struct request *request = request_of_client(client);
     struct server *server = request->http->server;
     struct buffer data = {0};
     if (message.size == 0) { /* the other nodes know */
@@ -77,11 +72,6 @@ static void on_push(struct op_client *client, struct bytes message)
     buffer_deinit(&data);
 }
 
-static bool on_greedy(const struct op_client *client, uint64_t held)
-{
-    return held > CLIENT_LITTLE && clients_over_budget(request_of(client)->http->server);
-}
-
 /* False: the outcome is decided. */
 static bool subscribe(struct request *request, struct op_client *client)
 {
@@ -97,15 +87,13 @@ static bool subscribe(struct request *request, struct op_client *client)
         if (!request_demand(request, pattern ? "psubscribe KEY" : "subscribe KEY")) return false;
         if (!client_subscribe(
                 client, pattern ? TOPIC_PATTERN : TOPIC_CHANNEL, bytes_of(request->key, size))) {
-            request->outcome = outcome_busy(
-                "the memory for clients (--client-memory) is used up; try again later", 1);
+            request->outcome = outcome_no_client_memory(1);
             return false;
         }
     }
-    if (sound) return true;
-    request_fail(request, 400, "bad_query",
-        "give channel= or pattern=, once or more, each of up to 4096 bytes, and nothing else");
-    return false;
+    return sound ||
+        request_fail(request, 400, "bad_query",
+            "give channel= or pattern=, once or more, each of up to 4096 bytes, and nothing else");
 }
 
 /* False: the outcome is decided. */
@@ -125,8 +113,7 @@ void request_subscribe(struct request *request)
 {
     /* it is given no commands */
     static const struct op_door door = {
-        .give_up = on_give_up, .greedy = on_greedy, .push = on_push};
-    static const struct event_source source = {0};
+        .give_up = on_give_up, .greedy = request_is_greedy, .push = on_push};
     struct op_client *client = request_client(request);
     if (client->subscriptions == 0) {
         if (!has_channels(request, client)) return;
@@ -135,5 +122,5 @@ void request_subscribe(struct request *request)
         if (!subscribe(request, client)) return;
         request_put_event(request, "subscribed", bytes_of("", 0), bytes_of_text("{}"));
     }
-    if (!client->withheld) request_begin_events(request, &source, NULL);
+    if (!client->withheld) request_begin_events(request, NULL);
 }

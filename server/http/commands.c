@@ -7,20 +7,15 @@
 #include "server/http/internal.h"
 #include "server/security/audit_commands.h"
 
-static struct request *request_of(const struct op_client *client)
-{
-    return CONTAINER_OF(client, struct request, commands.client);
-}
-
 static void on_answered(struct op_client *client, size_t before, ticket_t ticket)
 {
-    struct commands *commands = &request_of(client)->commands;
-    struct server *server = request_of(client)->http->server;
+    struct commands *commands = &request_of_client(client)->commands;
+    struct server *server = request_of_client(client)->http->server;
     if (server->audit != NULL) audit_answered(server, client, before);
     ASSERT(commands->submitted && !commands->answered);
     commands->answered = true;
     commands->ticket = ticket;
-    if (!commands->submitting) request_retry(request_of(client));
+    if (!commands->submitting) request_retry(request_of_client(client));
 }
 
 static void on_resume(struct op_client *client)
@@ -30,7 +25,7 @@ static void on_resume(struct op_client *client)
 
 static void on_give_up(struct op_client *client)
 {
-    struct request *request = request_of(client);
+    struct request *request = request_of_client(client);
     request->commands.reply.failed = request->commands.answered = true;
     request_retry(request);
 }
@@ -38,19 +33,19 @@ static void on_give_up(struct op_client *client)
 static void on_keeps(struct op_client *client, uint64_t bytes)
 {
     (void)bytes;
-    request_count_bytes(request_of(client));
+    request_count_bytes(request_of_client(client));
 }
 
-static bool on_greedy(const struct op_client *client, uint64_t held)
+bool request_is_greedy(const struct op_client *client, uint64_t held)
 {
-    return held > CLIENT_LITTLE && clients_over_budget(request_of(client)->http->server);
+    return held > CLIENT_LITTLE && clients_over_budget(request_of_client(client)->http->server);
 }
 
 static const struct op_door door = {.answered = on_answered,
     .resume = on_resume,
     .give_up = on_give_up,
     .keeps = on_keeps,
-    .greedy = on_greedy};
+    .greedy = request_is_greedy};
 
 struct op_client *request_client(struct request *request)
 {

@@ -91,36 +91,32 @@ static bool read_key_request(struct request *request, struct versioned_request *
         .client = get ? (struct bytes){0} : head->client};
     if (request_query(request, parameters, put ? 3 : 2) != OK ||
         !consistency_valid(&parameters[0])) {
-        request->outcome = outcome_of(400, "bad_query",
+        return request_fail(request, 400, "bad_query",
             get ? "GET takes ?consistency=linearizable, ?consistency=local or ?consistency=all, "
                   "and "
                   "?fence="
                 : put ? "PUT takes ?ttl_ms= and ?fence=, and nothing else"
                       : "DELETE takes ?fence= and nothing else");
-        return false;
     }
     struct op_client *client = request_client(request);
     client->dialect = RESP_VERSIONED;
     client->takes_stale = parameter_is(&parameters[0], "local");
     client->reads_all = parameter_is(&parameters[0], "all");
     if (!parameter_number(&parameters[1], 1, INT64_MAX, &key->fence)) {
-        request->outcome = outcome_of(
-            400, "bad_fence", "the fence is an epoch, a positive number that POST .../own/ gives");
-        return false;
+        return request_fail(request, 400, "bad_fence",
+            "the fence is an epoch, a positive number that POST .../own/ gives");
     }
     if (!parameter_number(&parameters[2], 1, TTL_MS_MAX, &key->ttl_ms)) {
-        request->outcome =
-            outcome_of(400, "bad_ttl", "ttl_ms is a number of milliseconds from 1 to 100 years");
-        return false;
+        return request_fail(
+            request, 400, "bad_ttl", "ttl_ms is a number of milliseconds from 1 to 100 years");
     }
     if (get || (head->client.at == NULL && head->sequence.at == NULL)) return true;
     if (head->client.size > 0 && head->client.size <= ONCE_CLIENT_MAX &&
         head->sequence.at != NULL && bytes_decimal(head->sequence, INT64_MAX, &key->sequence) &&
         key->sequence > 0)
         return true;
-    request->outcome = outcome_of(400, "bad_sequence",
+    return request_fail(request, 400, "bad_sequence",
         "Duramen-Client (1 to 128 bytes) and Duramen-Sequence (a number from 1) belong together");
-    return false;
 }
 
 /* False: the outcome is decided, or the request runs again. */
@@ -135,17 +131,15 @@ static bool submit_key(struct request *request)
     const struct mode *mode = make ? mode_table[BUCKET_LEADER] : mode_of(node, request->bucket);
     /* a leader of an older version would not look at the fence there */
     if (key.fence != 0 && !mode_has(mode, MODE_LEASES)) {
-        request_fail(request, 400, "not_in_mode",
+        return request_fail(request, 400, "not_in_mode",
             "a fence is only for keys in a bucket of the mode directory");
-        return false;
     }
     if (request->head->client.size > 0 && !mode_has(mode, MODE_VERSIONS)) {
-        request_fail(request, 400, "not_in_mode",
+        return request_fail(request, 400, "not_in_mode",
             mode_has(mode, MODE_LEASES)
                 ? "a directory bucket has no versions and no Duramen-Client: use the right to a "
                   "key (POST .../own/) instead"
                 : "Duramen-Client (exactly once) needs a leader: use a bucket of another mode");
-        return false;
     }
     if (make) key.new_bucket = bytes_of_text(request->bucket_name);
     request->commands.client.bucket = make ? 0 : request->bucket;
@@ -461,9 +455,9 @@ static enum err make_cursor(
         return buffer_append(cursor, cursor_of_empty_key, 1);
     if (listing->count > 0)
         return base64_append(cursor, bytes_of(listing->last, listing->last_size), true);
-    if (page_passed(request->page).size == 0) return OK;
+    if (page_passed(request->operation.page).size == 0) return OK;
     /* the page has only skipped keys that the client may not see, so the cursor must not reveal the last one */
-    struct node_position position = node_position_behind(0, page_passed(request->page));
+    struct node_position position = node_position_behind(0, page_passed(request->operation.page));
     uint64_t id = cursor_keep(&request->http->server->op, request->bucket, &position);
     if (id == 0) return ERR_NOMEM;
     return buffer_printf(cursor, "%s%llu", cursor_of_empty_key, (unsigned long long)id);
@@ -503,7 +497,7 @@ static void write_listing(struct request *request)
         .names_only = lists_objects(request),
         .merges = bucket_has(node, request->bucket, MODE_MERGES)};
     json_begin_array(&listing.json, "entries");
-    enum err err = page_read(request->page, each_entry, &listing, &more);
+    enum err err = page_read(request->operation.page, each_entry, &listing, &more);
     json_end(&listing.json);
     if (err == OK && more) err = make_cursor(request, &listing, &cursor);
     if (cursor.size > 0) json_put_string(&listing.json, "cursor", buffer_view(&cursor));
@@ -512,8 +506,7 @@ static void write_listing(struct request *request)
     request_end_json(request, &listing.json);
     if (err != OK) request->outcome = outcome_err(err);
     request_count_bytes(request);
-    page_free(request->page);
-    request->page = NULL;
+    request_end_operation(request);
 }
 
 static void on_page(void *ctx, const struct answer_failure *failure)
@@ -573,7 +566,7 @@ void request_list_keys(struct request *request)
         .done = on_page,
         .ctx = request};
     bool asked;
-    request->page = page_new(&wanted, &asked);
-    if (request->page == NULL) request->outcome = outcome_err(ERR_NOMEM);
-    if (request->page != NULL && !asked) write_listing(request);
+    request->operation.page = page_new(&wanted, &asked);
+    if (request->operation.page == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    if (request->operation.page != NULL && !asked) write_listing(request);
 }

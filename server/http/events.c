@@ -9,8 +9,8 @@ static enum err read_events(struct request *request, void *at, size_t capacity, 
 {
     struct events *events = &request->events;
     if (request->http->stopping) return ERR_NOT_FOUND;
-    if (request_events_waiting(request) == 0 && !events->last && events->source->more != NULL)
-        events->source->more(request);
+    if (request_events_waiting(request) == 0 && !events->last && events->more != NULL)
+        events->more(request);
     if (events->out.failed) return ERR_NOMEM;
     struct bytes waiting = buffer_view(&events->out);
     if (waiting.size == 0) return events->last ? ERR_NOT_FOUND : ERR_AGAIN;
@@ -23,12 +23,12 @@ static enum err read_events(struct request *request, void *at, size_t capacity, 
     return OK;
 }
 
-void request_begin_events(struct request *request, const struct event_source *source, void *ctx)
+void request_begin_events(struct request *request, events_more_fn *more)
 {
     struct events *events = &request->events;
-    ASSERT(events->source == NULL);
-    events->source = source;
-    events->ctx = ctx;
+    ASSERT(!events->begun);
+    events->begun = true;
+    events->more = more;
     events->sent_ns = request->http->server->now_ns;
     request_stream(request, EVENTS_FIELDS, "text/event-stream", read_events);
     connection_of(request)->ends_with_client = true;
@@ -64,17 +64,9 @@ void request_end_events(struct request *request)
 void request_keep_events_alive(struct request *request)
 {
     struct events *events = &request->events;
-    if (request->http == NULL || events->source == NULL || events->last) return;
+    if (request->http == NULL || !events->begun || events->last) return;
     uint64_t quiet_ns = request->http->server->now_ns - events->sent_ns;
     if (request_events_waiting(request) > 0 || quiet_ns < KEEP_ALIVE_MS * MILLISECOND) return;
     put_line(&events->out, ":\n", bytes_of("", 0));
     connection_wake(connection_of(request));
-}
-
-void request_close_events(struct request *request)
-{
-    struct events *events = &request->events;
-    if (events->source != NULL && events->source->end != NULL) events->source->end(request);
-    buffer_deinit(&events->out);
-    *events = (struct events){0};
 }

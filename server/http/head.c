@@ -248,9 +248,7 @@ static void check_quotas(struct request *request)
     bool seated = seat_take(&connection_of(request)->seat, user);
     if (seated && rate_take(user, request->http->server->now_ns) == RATE_WITHIN) return;
     struct answer_failure failure = seated ? rate_refusal(user) : seat_refusal(user);
-    if (request->outcome.status == 0)
-        request_refuse(
-            request, outcome_of_answer(request, failure.error, bytes_of_text(failure.text)));
+    if (request->outcome.status == 0) request->outcome = outcome_of_failure(request, &failure);
 }
 
 void request_take_auth(struct request *request, enum auth_result result)
@@ -278,12 +276,10 @@ void request_take_auth(struct request *request, enum auth_result result)
         return;
     case AUTH_BUSY:
         request_refuse(request,
-            (struct outcome){.status = 503,
-                .code = "busy",
-                .message = request->http->server->op.users_unsure
+            outcome_busy(request->http->server->op.users_unsure
                     ? USERS_UNKNOWN_TEXT
                     : "too many passwords are being checked; try again",
-                .retry_s = 1});
+                1));
         return;
     }
 }

@@ -86,22 +86,28 @@ struct commands {
     bool submitting, submitted, answered, writes;
 };
 
-/* What feeds a response of server-sent events. */
-struct event_source {
-    /* All events so far have left: it may put some more, or end them. If it does neither, it is asked again after
-     * connection_wake(). NULL: it puts them as they come, and looks at request_events_waiting(). */
-    void (*more)(struct request *request);
-    /* The request ends: frees events.ctx. May be NULL. */
-    void (*end)(struct request *request);
-};
+/* Called when all server-sent events so far have left. It may put more events or end them; if it does neither, it is
+ * called again after connection_wake(). */
+typedef void events_more_fn(struct request *request);
 
 /* server/http/events.c's */
 struct events {
-    const struct event_source *source; /* NULL: the response is of another kind */
-    void *ctx; /* the source's */
+    bool begun; /* false: the response is of another kind */
+    events_more_fn *more;
     struct buffer out;
     uint64_t sent_ns;
     bool last; /* the response ends when `out` has left */
+};
+
+/* The module's operation that a request waits for. At most one of these is set. */
+struct operation {
+    struct page *page;
+    struct fill *fill;
+    struct users_change *users;
+    struct own_request *own;
+    struct own_view_request *view;
+    struct bucket_change *bucket;
+    struct quota_change *quota;
 };
 
 struct request {
@@ -137,19 +143,12 @@ struct request {
     char code[64], message[256]; /* of an answer from another node */
     struct node_request remote;
     struct bucket_request bucket_request;
-    struct page *page; /* keys that are asked for */
     struct commands commands;
     struct txn *txn; /* server/http/txn.c's */
-    struct fill *fill; /* server/http/restore.c's */
-    struct users_change *users_change; /* likewise, while it is under way; then: */
-    bool users_restored;
+    struct operation operation;
+    bool users_restored; /* server/http/restore.c's */
     bool compares; /* bucket_request.settings with those of the bucket that is found; likewise */
-    /* server/http/own.c's, each while it is under way: */
-    struct own_request *own;
-    bool own_acquires; /* it waits for the right */
-    struct own_view_request *own_view;
-    struct bucket_change *bucket_change;
-    struct quota_change *quota_change;
+    bool own_acquires; /* operation.own waits for the right */
     uint32_t admin_range, admin_last; /* still to be asked: these */
     uint32_t admin_done;
     struct outcome outcome;
@@ -265,6 +264,11 @@ static inline struct connection *connection_of(struct request *request)
     return CONTAINER_OF(request, struct connection, request);
 }
 
+static inline struct request *request_of_client(const struct op_client *client)
+{
+    return CONTAINER_OF(client, struct request, commands.client);
+}
+
 /* It owes a response. */
 static inline bool connection_is_busy(const struct connection *connection)
 {
@@ -323,6 +327,10 @@ void request_take_body(struct request *request, struct bytes data);
 void request_run(struct request *request);
 /* Takes back all that is under way, and frees all; harmless if it has ended. */
 void request_end(struct request *request);
+/* Frees the operation that a handler has begun, and cancels it if it is still under way. */
+void request_end_operation(struct request *request);
+/* For the callback of that operation: frees it, and sends request->outcome. */
+void request_finish(struct request *request);
 /* For callbacks: the request runs again, soon. */
 void request_retry(struct request *request);
 /* For handlers: it runs again in the next turn; or when there is room for writes, until its deadline. */
@@ -360,6 +368,8 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
 /* True, once for each command: its reply may be told. False: the handler runs again, or the outcome is decided. */
 bool request_has_reply(struct request *request);
 void request_close_client(struct request *request);
+/* The op_door.greedy() of every request. */
+bool request_is_greedy(const struct op_client *client, uint64_t held);
 
 /* ---- server/http/outcome.c ---- */
 
@@ -373,10 +383,12 @@ static inline struct outcome outcome_busy(const char *message, unsigned retry_s)
     return (struct outcome){.status = 503, .code = "busy", .message = message, .retry_s = retry_s};
 }
 
-static inline void request_fail(
+/* Decides the outcome. Returns false, for functions whose false means just that. */
+static inline bool request_fail(
     struct request *request, unsigned status, const char *code, const char *message)
 {
     request->outcome = outcome_of(status, code, message);
+    return false;
 }
 
 /* 200 with the JSON in request->value, unless writing that has failed. */
@@ -385,6 +397,7 @@ struct outcome outcome_page(const struct request *request);
 void request_end_json(struct request *request, struct json_writer *json);
 struct outcome outcome_err(enum err err);
 struct outcome outcome_error(enum node_outcome outcome, bool writes);
+struct outcome outcome_no_client_memory(unsigned retry_s);
 struct outcome outcome_no_bucket(void);
 struct outcome outcome_bad_bucket(void);
 /* `what` is over the limit of keys; the message is kept in the request. */
@@ -392,6 +405,7 @@ struct outcome outcome_too_long(struct request *request, const char *what, size_
 /* The error of a command, taken apart or as the text of its reply. The message is copied. */
 struct outcome outcome_of_answer(
     struct request *request, enum answer_error error, struct bytes message);
+struct outcome outcome_of_failure(struct request *request, const struct answer_failure *failure);
 struct outcome outcome_of_reply(struct request *request, struct bytes text);
 /* Copies as much as fits, and ends it with NUL. */
 void copy_text(char *target, size_t size, struct bytes text);
@@ -418,8 +432,9 @@ void response_refusal(struct buffer *out, unsigned status, const char *reason);
 /* Proxies that collect answers before they pass them on leave such a one alone. */
 #define EVENTS_FIELDS "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n"
 
-/* Answers 200. The response lasts until the source ends it, the client closes, or the server stops. */
-void request_begin_events(struct request *request, const struct event_source *source, void *ctx);
+/* Answers 200. The response lasts until request_end_events(), the client closes, or the server stops. With `more`
+ * NULL, the caller puts events as they come, and checks request_events_waiting() itself. */
+void request_begin_events(struct request *request, events_more_fn *more);
 /* `id` and `data` have no line ends. What is NULL or empty is left out: an event without data only tells its id. */
 void request_put_event(
     struct request *request, const char *name, struct bytes id, struct bytes data);
@@ -427,7 +442,6 @@ void request_put_event(
 void request_end_events(struct request *request);
 /* Sends a comment if there has been no event for a while, so that nobody on the way takes the connection for dead. */
 void request_keep_events_alive(struct request *request);
-void request_close_events(struct request *request);
 
 /* Bytes of events that have not left. */
 static inline size_t request_events_waiting(const struct request *request)
@@ -490,8 +504,6 @@ void request_list_buckets(struct request *request);
 void request_run_bucket(struct request *request);
 void request_run_own(struct request *request);
 void request_show_directory(struct request *request);
-/* Nobody waits for what these have begun: a place in a queue is given up. */
-void request_cancel_own(struct request *request);
 /* The server stops: who waits for a right hears that it will not get it here. */
 void request_stop_waiting(struct request *request);
 

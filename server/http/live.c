@@ -82,8 +82,7 @@ void request_follow_status(struct request *request)
         request->outcome =
             outcome_busy("too many clients follow the status already; try again later", 5);
     else if (clients_over_budget(http->server))
-        request->outcome =
-            outcome_busy("the memory for clients (--client-memory) is used up; try again later", 5);
+        request->outcome = outcome_no_client_memory(5);
     if (request->outcome.status != 0) return;
     enum err err = open_live(http);
     if (err == OK) err = news_join(http->live->news, &request->reader);

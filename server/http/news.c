@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/list.h"
 #include "server/http/changes.h"
 
 /* Shared by those that read it; the last one frees it. */
@@ -16,7 +17,7 @@ struct news {
     struct changes changes;
     struct buffer report; /* the newest */
     struct event *whole; /* the same as an event; NULL: nobody has needed it yet */
-    struct news_reader *readers;
+    struct list readers;
 };
 
 struct news_reader {
@@ -24,7 +25,7 @@ struct news_reader {
     struct event *event; /* NULL: has read everything */
     size_t at;
     bool behind; /* missed a change */
-    struct news_reader *next;
+    struct list_link link;
 };
 
 enum err news_open(uint64_t *counted, struct news **news_out)
@@ -83,7 +84,7 @@ static enum err give_whole(struct news_reader *reader)
 
 void news_close(struct news *news)
 {
-    ASSERT(news->readers == NULL);
+    ASSERT(news->readers.count == 0);
     event_drop(news, &news->whole);
     *news->counted -= news->report.capacity;
     buffer_deinit(&news->report);
@@ -115,7 +116,7 @@ enum err news_tell(struct news *news, struct bytes report)
     buffer_deinit(&change);
     if (err != OK) changes_deinit(&news->changes);
     /* without a change to tell, everybody begins anew */
-    for (struct news_reader *reader = news->readers; reader != NULL; reader = reader->next) {
+    LIST_EACH (&news->readers, struct news_reader, link, reader) {
         if (reader->event != NULL || event == NULL) {
             reader->behind = true;
         } else if (!reader->behind) {
@@ -136,18 +137,14 @@ enum err news_join(struct news *news, struct news_reader **reader_out)
         free(reader);
         return err;
     }
-    reader->next = news->readers;
-    news->readers = reader;
+    list_append(&news->readers, &reader->link);
     *reader_out = reader;
     return OK;
 }
 
 void news_leave(struct news_reader *reader)
 {
-    struct news_reader **at = &reader->news->readers;
-    while (*at != reader)
-        at = &(*at)->next;
-    *at = reader->next;
+    list_remove(&reader->link);
     event_drop(reader->news, &reader->event);
     free(reader);
 }

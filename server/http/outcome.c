@@ -29,6 +29,12 @@ void request_end_json(struct request *request, struct json_writer *json)
     request->outcome = outcome_page(request);
 }
 
+struct outcome outcome_no_client_memory(unsigned retry_s)
+{
+    return outcome_busy(
+        "the memory for clients (--client-memory) is used up; try again later", retry_s);
+}
+
 struct outcome outcome_no_bucket(void)
 {
     return outcome_of(404, "bucket_not_found", "there is no such bucket");
@@ -110,6 +116,11 @@ struct outcome outcome_of_answer(
         outcome_of(outcomes[error].status, outcomes[error].code, request->message);
     outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE;
     return outcome;
+}
+
+struct outcome outcome_of_failure(struct request *request, const struct answer_failure *failure)
+{
+    return outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
 }
 
 struct outcome outcome_of_reply(struct request *request, struct bytes text)

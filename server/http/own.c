@@ -9,31 +9,6 @@
 /* Buckets that are made with a kind, and, in directories, the exclusive right to a key: waited for, renewed, given up
  * and shown to people. */
 
-void request_cancel_own(struct request *request)
-{
-    own_request_free(request->own);
-    own_view_free(request->own_view);
-    bucket_change_free(request->bucket_change);
-    quota_change_free(request->quota_change);
-    request->quota_change = NULL;
-    request->own = NULL;
-    request->own_view = NULL;
-    request->bucket_change = NULL;
-}
-
-/* What was begun is over: answers with the outcome. */
-static void finish(struct request *request)
-{
-    request_cancel_own(request);
-    request_answer(request);
-}
-
-static struct outcome outcome_of_failure(
-    struct request *request, const struct answer_failure *failure)
-{
-    return outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
-}
-
 /* ---- buckets ---- */
 
 static void put_kind(struct json_writer *json, const struct bucket_settings *settings)
@@ -60,7 +35,7 @@ static void on_all_heard(void *ctx, const struct answer_failure *failure)
     struct request *request = ctx;
     (void)failure; /* what is known here is told anyway */
     request->bucket_known = true;
-    request_cancel_own(request);
+    request_end_operation(request);
     request_retry(request);
 }
 
@@ -68,8 +43,8 @@ void request_list_buckets(struct request *request)
 {
     struct op_host *host = &request->http->server->op;
     if (!request->bucket_known) {
-        request->bucket_change = bucket_find_all(host, on_all_heard, request);
-        if (request->bucket_change != NULL) return;
+        request->operation.bucket = bucket_find_all(host, on_all_heard, request);
+        if (request->operation.bucket != NULL) return;
     }
     struct server *server = request->http->server;
     const struct node *node = server->node;
@@ -102,9 +77,8 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
     char text[160] =
         "the body is a JSON object whose values are strings, such as {\"mode\":\"leader\"}";
     if (body.size > BODY_MAX) {
-        request->outcome =
-            outcome_of(413, "too_large", "the body is too long for a bucket's settings");
-        return false;
+        return request_fail(
+            request, 413, "too_large", "the body is too long for a bucket's settings");
     }
     json_t *settings = text_open(body, &body) == NULL
         ? json_loadb((const char *)body.at, body.size, JSON_REJECT_DUPLICATES, NULL)
@@ -150,7 +124,7 @@ static void on_bucket_changed(void *ctx, const struct answer_failure *failure)
         else if (failure->error == ANSWER_WRONG && makes)
             request->outcome = outcome_of(507, "too_many_buckets", request->message);
     }
-    finish(request);
+    request_finish(request);
 }
 
 static void on_together(void *ctx, const struct answer_failure *failure)
@@ -164,7 +138,7 @@ static void on_together(void *ctx, const struct answer_failure *failure)
         else if (strcmp(failure->text, BUCKET_NOT_FOUND) == 0)
             request->outcome = outcome_no_bucket();
     }
-    finish(request);
+    request_finish(request);
 }
 
 static void on_quota_changed(void *ctx, const struct answer_failure *failure)
@@ -178,7 +152,7 @@ static void on_quota_changed(void *ctx, const struct answer_failure *failure)
         else if (failure->error == ANSWER_WRONG)
             request->outcome = bad_settings(request->message);
     }
-    finish(request);
+    request_finish(request);
 }
 
 static void make_bucket(struct request *request)
@@ -199,19 +173,19 @@ static void make_bucket(struct request *request)
             request->outcome = bad_settings("set together and a quota in separate requests");
             return;
         }
-        request->quota_change =
+        request->operation.quota =
             quota_change_start(&server->op, name, &wish.quota, on_quota_changed, request);
-        if (request->quota_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+        if (request->operation.quota == NULL) request->outcome = outcome_err(ERR_NOMEM);
         return;
     }
     if (err == OK && !sets) {
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
         return;
     }
-    request->bucket_change = sets
+    request->operation.bucket = sets
         ? bucket_put_together(&server->op, name, on_together, request)
         : bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
-    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 static void drop_bucket(struct request *request)
@@ -222,9 +196,9 @@ static void drop_bucket(struct request *request)
             request, 400, "bad_bucket", "numbered buckets are always there; FLUSHDB empties one");
         return;
     }
-    request->bucket_change =
+    request->operation.bucket =
         bucket_drop(&server->op, bytes_of_text(request->bucket_name), on_bucket_changed, request);
-    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 void request_run_bucket(struct request *request)
@@ -284,16 +258,7 @@ static void on_own_done(
         json_put_uint(&json, "ttl_ms", left_ms);
         request_end_json(request, &json);
     }
-    finish(request);
-}
-
-/* A number within bounds, or *number as it is; false: the outcome is decided. */
-static bool take_number(struct request *request, const struct parameter *parameter, uint64_t least,
-    uint64_t most, const char *code, const char *message, uint64_t *number)
-{
-    if (parameter_number(parameter, least, most, number)) return true;
-    request->outcome = outcome_of(400, code, message);
-    return false;
+    request_finish(request);
 }
 
 struct own_wish {
@@ -307,27 +272,30 @@ static bool read_own_wish(struct request *request, struct own_wish *wish)
     bool post = request->method == METHOD_POST;
     *wish = (struct own_wish){.ttl_ms = OWN_TTL_MS, .wait_ms = OWN_WAIT_MS};
     if (request_query(request, parameters, post ? 3 : 1) != OK) {
-        request->outcome = outcome_of(400, "bad_query",
+        return request_fail(request, 400, "bad_query",
             post ? "POST takes ?ttl_ms= and ?wait_ms=, or ?epoch= and ?ttl_ms= to renew"
                  : "give ?epoch= with the epoch that POST returned, and nothing else");
-        return false;
     }
     if (!post && !parameters[0].found) {
-        request->outcome =
-            outcome_of(400, "bad_epoch", "give ?epoch= with the epoch that POST returned");
-        return false;
+        return request_fail(
+            request, 400, "bad_epoch", "give ?epoch= with the epoch that POST returned");
     }
-    return take_number(request, &parameters[0], 1, INT64_MAX, "bad_epoch",
-               "the epoch must be the positive number that POST returned", &wish->epoch) &&
-        take_number(request, &parameters[1], 1, OWN_TTL_MAX_MS, "bad_ttl",
-            "ttl_ms is a number of milliseconds from 1 to one day", &wish->ttl_ms) &&
-        take_number(request, &parameters[2], 0, OWN_TTL_MAX_MS, "bad_wait",
-            "wait_ms is a number of milliseconds from 0 to one day", &wish->wait_ms);
+    if (!parameter_number(&parameters[0], 1, INT64_MAX, &wish->epoch)) {
+        request_fail(
+            request, 400, "bad_epoch", "the epoch must be the positive number that POST returned");
+    } else if (!parameter_number(&parameters[1], 1, OWN_TTL_MAX_MS, &wish->ttl_ms)) {
+        request_fail(
+            request, 400, "bad_ttl", "ttl_ms is a number of milliseconds from 1 to one day");
+    } else if (!parameter_number(&parameters[2], 0, OWN_TTL_MAX_MS, &wish->wait_ms)) {
+        request_fail(
+            request, 400, "bad_wait", "wait_ms is a number of milliseconds from 0 to one day");
+    }
+    return request->outcome.status == 0;
 }
 
 static bool start_own(struct request *request, const struct own_wish *wish)
 {
-    struct own_request *own = request->own;
+    struct own_request *own = request->operation.own;
     if (request->method == METHOD_DELETE) return own_release(own, wish->epoch);
     if (request->method != METHOD_POST) return own_verify(own, wish->epoch);
     if (wish->epoch != 0) return own_renew(own, wish->epoch, (uint32_t)wish->ttl_ms);
@@ -347,17 +315,18 @@ void request_run_own(struct request *request)
         !request_demand(request, wish.epoch != 0 ? "own.renew KEY" : "own KEY"))
         return;
     if (!find_object(request, &object)) return;
-    request->own = own_request_new(&request->http->server->op, &object, on_own_done, request);
-    if (request->own != NULL && start_own(request, &wish)) return;
-    request_cancel_own(request);
+    request->operation.own =
+        own_request_new(&request->http->server->op, &object, on_own_done, request);
+    if (request->operation.own != NULL && start_own(request, &wish)) return;
+    request_end_operation(request);
     request->outcome = outcome_err(ERR_NOMEM);
 }
 
 void request_stop_waiting(struct request *request)
 {
-    if (request->own == NULL || !request->own_acquires) return;
+    if (request->operation.own == NULL || !request->own_acquires) return;
     request->outcome = outcome_of(503, "stopping", "this node is stopping; ask another one");
-    finish(request);
+    request_finish(request);
 }
 
 /* ---- how it stands ---- */
@@ -454,7 +423,7 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
     } else {
         request->outcome = outcome_of_failure(request, failure);
     }
-    finish(request);
+    request_finish(request);
 }
 
 void request_show_directory(struct request *request)
@@ -465,6 +434,7 @@ void request_show_directory(struct request *request)
         return;
     }
     if (!find_object(request, &object)) return;
-    request->own_view = own_view_start(&request->http->server->op, &object, on_viewed, request);
-    if (request->own_view == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    request->operation.view =
+        own_view_start(&request->http->server->op, &object, on_viewed, request);
+    if (request->operation.view == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }

@@ -43,7 +43,8 @@ void request_count_bytes(struct request *request)
 {
     const struct commands *commands = &request->commands;
     size_t bytes = request->body.capacity + request->value.capacity + txn_bytes(request->txn) +
-        fill_bytes(request->fill) + commands->reply.capacity + request->events.out.capacity;
+        fill_bytes(request->operation.fill) + commands->reply.capacity +
+        request->events.out.capacity;
     if (request->feed != NULL) bytes += changefeed_bytes(request->feed);
     if (commands->client.host != NULL) bytes += op_client_bytes(&commands->client);
     request->http->server->client_bytes += bytes;
@@ -57,8 +58,7 @@ bool request_has_room(struct request *request, size_t all, size_t more)
     uint64_t room = clients_room(server);
     if (all <= CLIENT_LITTLE || (room > CLIENT_LITTLE && more <= room)) return true;
     server->op.throttled++;
-    request->outcome =
-        outcome_busy("the memory for clients (--client-memory) is used up; try again later", 1);
+    request->outcome = outcome_no_client_memory(1);
     return false;
 }
 
@@ -140,6 +140,25 @@ void request_await(struct request *request, ticket_t ticket, bool writes)
     request->waits_for_ticket = request->waiter.ticket != 0;
 }
 
+void request_end_operation(struct request *request)
+{
+    struct operation *operation = &request->operation;
+    page_free(operation->page);
+    fill_free(operation->fill);
+    users_change_free(operation->users);
+    own_request_free(operation->own);
+    own_view_free(operation->view);
+    bucket_change_free(operation->bucket);
+    quota_change_free(operation->quota);
+    *operation = (struct operation){0};
+}
+
+void request_finish(struct request *request)
+{
+    request_end_operation(request);
+    request_answer(request);
+}
+
 void request_end(struct request *request)
 {
     struct http *http = request->http;
@@ -148,20 +167,16 @@ void request_end(struct request *request)
     if (request->waits_for_ticket) server_unwait(http->server, &request->waiter);
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
     bucket_request_cancel(&request->bucket_request);
-    page_free(request->page);
+    request_end_operation(request);
     end_commands(request);
-    fill_free(request->fill);
-    request->fill = NULL;
-    users_change_free(request->users_change);
-    request->users_change = NULL;
-    request_cancel_own(request);
     if (request->backup != NULL) {
         ASSERT(http->backup == request);
         http->backup = NULL;
         node_backup_close(request->backup);
     }
     request_unfollow(request);
-    request_close_events(request);
+    buffer_deinit(&request->events.out);
+    request->events = (struct events){0};
     changefeed_close(request->feed);
     request->feed = NULL;
     list_remove(&request->link);

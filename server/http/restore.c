@@ -62,20 +62,12 @@ static void take_number(struct request *request, const char *name, uint64_t numb
 
 static void take_failure(struct request *request, const struct answer_failure *failure)
 {
-    snprintf(request->message, sizeof request->message, "%s", failure->text);
-    switch (failure->error) {
-    case ANSWER_WRONG:
-        request->outcome = outcome_of(409, "refused", request->message);
-        break;
-    case ANSWER_NO_ROOM:
-        request->outcome = outcome_of(507, "full", request->message);
-        break;
-    case ANSWER_DAMAGED:
-        request->outcome = outcome_of(500, "corrupt", request->message);
-        break;
-    default:
+    request->outcome = outcome_of_failure(request, failure);
+    if (failure->error == ANSWER_WRONG) {
+        request_fail(request, 409, "refused", request->message);
+    } else if (failure->error != ANSWER_NO_ROOM && failure->error != ANSWER_DAMAGED) {
         /* all of it may be sent again */
-        request->outcome = outcome_of(503, "unavailable", request->message);
+        request_fail(request, 503, "unavailable", request->message);
         request->outcome.retry_s = 1;
     }
 }
@@ -91,8 +83,7 @@ static void on_filled(
     } else {
         take_failure(request, failure);
     }
-    fill_free(request->fill);
-    request->fill = NULL;
+    request_end_operation(request);
     request_count_bytes(request);
     request_answer(request);
 }
@@ -156,12 +147,11 @@ static void on_set(void *ctx, const struct answer_failure *failure)
 {
     struct request *request = ctx;
     if (failure == NULL) {
-        take_number(request, request->quota_change != NULL ? "quota" : "together", 1);
+        take_number(request, request->operation.quota != NULL ? "quota" : "together", 1);
     } else {
         take_failure(request, failure);
     }
-    request_cancel_own(request);
-    request_answer(request);
+    request_finish(request);
 }
 
 static void put_together(struct request *request, struct bytes name)
@@ -171,8 +161,9 @@ static void put_together(struct request *request, struct bytes name)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
         return;
     }
-    request->bucket_change = bucket_put_together(&request->http->server->op, name, on_set, request);
-    if (request->bucket_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    request->operation.bucket =
+        bucket_put_together(&request->http->server->op, name, on_set, request);
+    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)
@@ -186,9 +177,9 @@ static void set_quota(struct request *request, const struct parameter *parameter
         bad_query(request);
         return;
     }
-    request->quota_change = quota_change_start(&request->http->server->op,
+    request->operation.quota = quota_change_start(&request->http->server->op,
         parameter_value(&parameters[AT_BUCKET]), &wish, on_set, request);
-    if (request->quota_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    if (request->operation.quota == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 static bool is_type(uint16_t bucket, uint8_t flags)
@@ -210,7 +201,7 @@ static enum err add_entries(struct request *request)
         uint16_t bucket = load_u16_be(entry.key.at);
         if (!fill_takes(bucket) || !is_type(bucket, entry.value.flags)) return ERR_CORRUPT;
         struct bytes key = bytes_of(entry.key.at + 2, entry.key.size - 2);
-        TRY(fill_add(request->fill, bucket, key, &entry.value));
+        TRY(fill_add(request->operation.fill, bucket, key, &entry.value));
     }
 }
 
@@ -229,7 +220,7 @@ static enum err add_value(struct request *request, const struct parameter *param
     struct value value = {.bytes = buffer_view(&request->body),
         .expires_ms = (int64_t)expires_ms,
         .flags = (uint8_t)type};
-    return fill_add(request->fill, (uint16_t)bucket, key, &value);
+    return fill_add(request->operation.fill, (uint16_t)bucket, key, &value);
 }
 
 static void start(struct request *request, enum fill_step step, const struct parameter *parameters)
@@ -251,16 +242,15 @@ static void start(struct request *request, enum fill_step step, const struct par
     wanted.time_ms = (int64_t)time_ms;
     wanted.ranges = (uint32_t)ranges;
     request->compares = step == FILL_CHECK;
-    request->fill = fill_new(&wanted);
-    enum err err = request->fill == NULL ? ERR_NOMEM : OK;
+    request->operation.fill = fill_new(&wanted);
+    enum err err = request->operation.fill == NULL ? ERR_NOMEM : OK;
     if (err == OK && (step == FILL_PUT || step == FILL_CHECK))
         err = parameters[AT_KEY].found ? add_value(request, parameters) : add_entries(request);
     buffer_deinit(&request->body);
-    if (err == OK) err = fill_start(request->fill, step);
+    if (err == OK) err = fill_start(request->operation.fill, step);
     request_count_bytes(request);
     if (err == OK) return;
-    fill_free(request->fill);
-    request->fill = NULL;
+    request_end_operation(request);
     request_count_bytes(request);
     if (err == ERR_CORRUPT)
         request_fail(request, 400, "bad_entries",
@@ -294,8 +284,7 @@ static bool takes_users(struct request *request)
 static void on_users(void *ctx, const struct answer_failure *failure)
 {
     struct request *request = ctx;
-    users_change_free(request->users_change);
-    request->users_change = NULL;
+    request_end_operation(request);
     request->users_restored = failure == NULL;
     if (failure != NULL) {
         take_failure(request, failure);
@@ -309,10 +298,10 @@ static void end_with_users(struct request *request, const struct parameter *para
 {
     if (request->users_restored) {
         start(request, FILL_END, parameters);
-    } else if (request->users_change == NULL && takes_users(request)) {
-        request->users_change = users_restore(
+    } else if (request->operation.users == NULL && takes_users(request)) {
+        request->operation.users = users_restore(
             &request->http->server->op, buffer_view(&request->body), on_users, request);
-        if (request->users_change == NULL) request->outcome = outcome_err(ERR_NOMEM);
+        if (request->operation.users == NULL) request->outcome = outcome_err(ERR_NOMEM);
     }
 }
 

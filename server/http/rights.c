@@ -40,7 +40,7 @@ static struct attempt take_attempt(
 
 static bool refuse(struct request *request, const struct answer_failure *failure)
 {
-    request->outcome = outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
+    request->outcome = outcome_of_failure(request, failure);
     return false;
 }
 
@@ -76,8 +76,8 @@ bool request_has_rights(struct request *request)
     if (request->method == METHOD_DELETE) needs = all->delete;
     if ((request->route->flags & ROUTE_PUBLIC) != 0) return true;
     if (needs == NULL || request->user == NULL) {
-        request_fail(request, 403, "forbidden", "no user is allowed this method on this path");
-        return false;
+        return request_fail(
+            request, 403, "forbidden", "no user is allowed this method on this path");
     }
     if (!request->user->acl->unrestricted)
         return request_demand(request, needs) && demand_bucket(request);
@@ -96,7 +96,7 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
     } else if (request->feed != NULL || request_demand(request, request->review_needs)) {
         return; /* a changefeed checks its own permissions, and ends with a reset event */
     }
-    request_cancel_own(request);
+    request_end_operation(request);
     if (connection->phase == PHASE_RUN) {
         request_retry(request);
     } else {

@@ -21,8 +21,7 @@ static bool has_answers(struct request *request)
     bool late = request_is_older(request, ADMISSION_MS);
     /* a node that has just started learns the level in a moment */
     if (hindrance != NULL && (late || server->secret == NULL)) {
-        request_fail(request, 409, "refused", hindrance);
-        return false;
+        return request_fail(request, 409, "refused", hindrance);
     }
     if (hindrance == NULL && (secret_survey(server, request->began_ns) || late)) return true;
     request_defer(request);

@@ -135,9 +135,8 @@ static bool load_body(struct request *request, struct txn *txn)
     size_t bytes;
     if (!has_only_body(request)) return false;
     if (body.size > BODY_MAX || items_of(body, &bytes) > ITEMS_MAX) {
-        request->outcome = outcome_of(
-            413, "too_large", "a transaction has at most 1048576 bytes and 65536 arguments in all");
-        return false;
+        return request_fail(request, 413, "too_large",
+            "a transaction has at most 1048576 bytes and 65536 arguments in all");
     }
     if (!request_has_room(request, bytes, bytes)) return false;
     txn->body_bytes = bytes;

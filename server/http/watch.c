@@ -54,7 +54,7 @@ static void put_events(struct request *request)
 static void on_ready(void *ctx)
 {
     struct request *request = ctx;
-    if (request->events.source == NULL) {
+    if (!request->events.begun) {
         request_retry(request);
     } else {
         connection_wake(connection_of(request));
@@ -73,8 +73,7 @@ static void open_feed(struct request *request)
     } else if (parameters[0].size > KEY_SIZE_MAX) {
         request->outcome = outcome_too_long(request, "prefix", KEY_SIZE_MAX);
     } else if (clients_over_budget(server)) {
-        request->outcome =
-            outcome_busy("the memory for clients (--client-memory) is used up; try again later", 5);
+        request->outcome = outcome_no_client_memory(5);
     }
     if (request->outcome.status != 0 || !request_has_bucket(request, NULL)) return;
     /* a browser that comes back repeats the address, and says in the field how far it has got */
@@ -90,21 +89,20 @@ static void open_feed(struct request *request)
                             .ctx = request},
             &failure);
     if (request->feed != NULL) return;
-    request->outcome = outcome_of_answer(request, failure.error, bytes_of_text(failure.text));
+    request->outcome = outcome_of_failure(request, &failure);
     if (failure.error == ANSWER_BAD_CONDITION) request->outcome.code = "bad_position";
 }
 
 void request_run_watch(struct request *request)
 {
-    static const struct event_source source = {.more = put_events};
     struct changefeed_event event;
     if (request->feed == NULL) open_feed(request);
     if (request->feed == NULL) return;
     const struct answer_failure *failure = changefeed_failure(request->feed);
     if (failure != NULL) {
-        request->outcome = outcome_of_answer(request, failure->error, bytes_of_text(failure->text));
+        request->outcome = outcome_of_failure(request, failure);
     } else if (changefeed_next(request->feed, &event)) {
-        request_begin_events(request, &source, NULL);
+        request_begin_events(request, put_events);
         put_event(request, &event);
     }
 }
