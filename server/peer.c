@@ -244,8 +244,7 @@ static bool interrupted(struct server *server)
 static int ask_to_join(struct server *server, struct join *join)
 {
     const struct server_config *config = &server->config;
-    const struct clock *clock = &server->io.clock;
-    uint64_t began_ns = clock->monotonic_ns(clock->ctx);
+    uint64_t began_ns = server_clock_ns(server);
     char why[SEEDS_WHY_SIZE] = "";
     const char *founding = join->founders != 0
         ? "; a new cluster starts only when all nodes of --join run, each with the same list"
@@ -256,7 +255,7 @@ static int ask_to_join(struct server *server, struct join *join)
         if (err != ERR_AGAIN)
             return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
-        uint64_t waited_ms = (clock->monotonic_ns(clock->ctx) - began_ns) / 1000000;
+        uint64_t waited_ms = (server_clock_ns(server) - began_ns) / 1000000;
         uint64_t limit_ms = config->join_timeout_s * UINT64_C(1000);
         bool late = waited_ms > limit_ms;
         if (late || (waited_ms > JOIN_SAY_MS && why[0] == '\0')) {

@@ -84,15 +84,14 @@ static bool ask(struct server *server, const struct join_request *request, bool 
 {
     struct join *join = calloc(1, sizeof *join);
     if (join == NULL) return false;
-    const struct clock *clock = &server->io.clock;
     uint64_t patience_s = patient ? server->config.join_timeout_s : IMPATIENT_S;
-    uint64_t until_ns = clock->monotonic_ns(clock->ctx) + patience_s * UINT64_C(1000000000);
+    uint64_t until_ns = server_clock_ns(server) + patience_s * UINT64_C(1000000000);
     enum err err = ERR_AGAIN;
     char said[sizeof join->result.detail] = "";
-    while (err != OK && clock->monotonic_ns(clock->ctx) < until_ns) {
+    while (err != OK && server_clock_ns(server) < until_ns) {
         join_start(join, &server->io, request);
         /* a refusal may be for now only: the others may not have noticed yet that this node is down */
-        while ((err = join_poll(join)) == ERR_AGAIN && clock->monotonic_ns(clock->ctx) < until_ns) {
+        while ((err = join_poll(join)) == ERR_AGAIN && server_clock_ns(server) < until_ns) {
             (void)poll(NULL, 0, POLL_MS);
         }
         if (err != ERR_PERMISSION) continue;

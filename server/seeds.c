@@ -56,7 +56,6 @@ static void on_frame(
 bool seeds_fit(struct server *server, struct folder *folder, const char *const *seeds)
 {
     const struct net *net = &server->io.net;
-    const struct clock *clock = &server->io.clock;
     struct start_history starts;
     struct asked asked = {0};
     uint16_t count = 0;
@@ -75,9 +74,8 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     uint64_t all = count == JOIN_SEEDS_MAX ? UINT64_MAX : (UINT64_C(1) << count) - 1;
     bool alone = !rejoin_has_others(folder);
     uint64_t wait_ms = alone ? ALONE_WAIT_MS : WAIT_MS;
-    uint64_t until_ns = clock->monotonic_ns(clock->ctx) + wait_ms * 1000000;
-    while (!asked.known && !have_spoken(net, &asked, count) &&
-        clock->monotonic_ns(clock->ctx) < until_ns) {
+    uint64_t until_ns = server_clock_ns(server) + wait_ms * 1000000;
+    while (!asked.known && !have_spoken(net, &asked, count) && server_clock_ns(server) < until_ns) {
         struct pollfd ready = {.fd = net->ready, .events = POLLIN};
         (void)poll(&ready, 1, POLL_MS);
         (void)net->poll(net->ctx, 64);

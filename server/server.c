@@ -104,7 +104,7 @@ static void on_turn_begin(void *ctx)
 {
     struct server *server = ctx;
     server->op.turn++;
-    server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    server->now_ns = server_clock_ns(server);
     users_turn_begins(&server->op);
     node_turn_begin(server->node);
 }
@@ -340,14 +340,15 @@ static void on_signal(void *ctx)
 static int bind_all(struct server *server)
 {
     const struct server_config *config = &server->config;
+    struct sockaddr_storage bound;
     int code = tls_ports_open(server);
     const struct server_tls *tls = server->tls;
     if (code == 0 && (tls == NULL || !tls->resp.shared))
-        code = address_bind(server, "listen", config->listen, true, &server->listen_fd,
-            &server->resp_address, server->resp_text, sizeof server->resp_text);
+        code = address_bind(server, "listen", config->listen, true, &server->listen_fd, &bound,
+            server->resp_text, sizeof server->resp_text);
     if (code == 0 && (tls == NULL || !tls->http.shared))
-        code = address_bind(server, "http", config->http, true, &server->http_fd,
-            &server->http_address, server->http_text, sizeof server->http_text);
+        code = address_bind(server, "http", config->http, true, &server->http_fd, &bound,
+            server->http_text, sizeof server->http_text);
     if (code == 0) code = peer_open(server);
     if (code == 0) peer_name_addresses(server);
     return code == 0 ? address_refuse_same(server) : code;
@@ -481,15 +482,14 @@ static int exit_code_of(enum err err)
  * level then. */
 static int lead_alone(struct server *server)
 {
-    const struct clock *clock = &server->io.clock;
-    uint64_t until_ns = clock->monotonic_ns(clock->ctx) + LEAD_WITHIN_MS * 1000000ull;
+    uint64_t until_ns = server_clock_ns(server) + LEAD_WITHIN_MS * 1000000ull;
     struct node *node = server->node;
     uint32_t range = 0;
     while (node_alone(node)) {
         while (range <= node_ranges(node) && node_serves(node, (uint16_t)range))
             range++;
         bool leads = range > node_ranges(node);
-        bool late = clock->monotonic_ns(clock->ctx) >= until_ns;
+        bool late = server_clock_ns(server) >= until_ns;
         if (leads && (late || node_level(node) == release_own.highest)) return 0;
         if (late)
             return SERVER_FAIL(EXIT_FAILED,
@@ -630,7 +630,7 @@ static int open_node(struct server *server, struct folder *folder)
             config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
     }
     opening_ends(opening);
-    server->now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    server->now_ns = server_clock_ns(server);
     secret_tick(server);
     operations_open(server);
     module_register(&errand_module, 0);
@@ -654,7 +654,7 @@ static int open_node(struct server *server, struct folder *folder)
         config->data, (unsigned long long)report.checkpointed,
         (unsigned long long)report.log.records, (unsigned long long)report.log.bytes,
         (unsigned long long)report.log.last, report.log.torn_tail,
-        (unsigned long long)(report.replay_ns / 1000000), server->disk->name,
+        (unsigned long long)(report.replay_ns / 1000000), server->io.disk.name,
         loop_name(server->loop));
     return lead_alone(server);
 }
@@ -719,7 +719,7 @@ static int serve(struct server *server)
     if (code != 0) return code;
     const struct settings *settings = server->config.settings;
     settings->served(settings->ctx, server);
-    server->started_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    server->started_ns = server_clock_ns(server);
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;
     print_ready(server);
@@ -781,7 +781,6 @@ static int run_in_folder(
             folder->wal, log_io_name(server->config.log_io), err_text(err));
     if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;
-    server->disk = &server->io.disk;
     int code = open_the_loop(server);
     if (code == 0) disk.set_wake(disk.ctx, wake_loop, &server->op);
     if (code == 0) code = open_node(server, folder);

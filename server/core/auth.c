@@ -179,11 +179,6 @@ static enum auth_result judge(
 
 /* ---- sources ---- */
 
-static uint64_t now_ns(const struct auth *auth)
-{
-    return auth->server->io.clock.monotonic_ns(auth->server->io.clock.ctx);
-}
-
 /* Neighbours in a network of 256 addresses never share one. */
 static struct source *source_of(struct auth *auth, uint32_t address)
 {
@@ -328,7 +323,7 @@ void auth_poll(struct server *server)
     struct auth *auth = server->auth;
     if (auth == NULL || (auth->waiting.count == 0 && auth->held.count == 0 && !auth->checked))
         return;
-    uint64_t now = now_ns(auth);
+    uint64_t now = server_clock_ns(server);
     if (auth->checked != NULL) take_job(auth, now);
     if (now < auth->poll_ns) return;
     auth->poll_ns = now + POLL_MS * MILLISECOND;
@@ -380,7 +375,7 @@ enum auth_result auth_check(struct server *server, struct auth_client *client,
     enum auth_result result = judge(auth, claim.basis, &digests);
     if (result == AUTH_OK && proof == client->proof) return AUTH_OK;
 
-    uint64_t now = now_ns(auth);
+    uint64_t now = server_clock_ns(server);
     struct source *source = source_of(auth, client->source);
     if (source->queue.count > 0 || !may_learn(auth, source, now)) result = AUTH_WAIT;
     if (result == AUTH_WRONG) result = charge(source, now);
@@ -420,7 +415,7 @@ void auth_hurry(struct server *server, struct auth_client *client)
     if (attempt == NULL || attempt == auth->checking) return;
     if (attempt->result == AUTH_WAIT) {
         const struct source *source = attempt->source;
-        uint64_t now = now_ns(auth);
+        uint64_t now = server_clock_ns(server);
         bool crowded = source->queue.count > VERDICTS_BURST && source->mistakes_paid_ns > now;
         if (!crowded && has_verdict_left(source, VERDICTS_BURST / 2, now)) return;
         hold(attempt, AUTH_LIMITED, 0);

@@ -12,15 +12,10 @@
 
 void server_run_waiters(struct server *server)
 {
-    struct ticket_waiter **at = &server->waiters;
-    while (*at != NULL) {
-        struct ticket_waiter *waiter = *at;
+    LIST_EACH (&server->waiters, struct ticket_waiter, link, waiter) {
         enum ticket_state state = node_ticket(server->node, waiter->ticket);
-        if (state == TICKET_WAITING) {
-            at = &waiter->next;
-            continue;
-        }
-        *at = waiter->next;
+        if (state == TICKET_WAITING) continue;
+        list_remove(&waiter->link);
         waiter->on_ready(waiter, state);
     }
 }
@@ -33,16 +28,7 @@ void server_wait(struct server *server, struct ticket_waiter *waiter)
         waiter->on_ready(waiter, state);
         return;
     }
-    waiter->next = server->waiters;
-    server->waiters = waiter;
-}
-
-void server_unwait(struct server *server, struct ticket_waiter *waiter)
-{
-    struct ticket_waiter **at = &server->waiters;
-    while (*at != NULL && *at != waiter)
-        at = &(*at)->next;
-    if (*at != NULL) *at = waiter->next;
+    list_prepend(&server->waiters, &waiter->link);
 }
 
 /* ---- connections ---- */

@@ -165,7 +165,7 @@ struct latency_event {
 struct ticket_waiter {
     ticket_t ticket;
     void (*on_ready)(struct ticket_waiter *waiter, enum ticket_state state);
-    struct ticket_waiter *next;
+    struct list_link link; /* in server.waiters; list_remove() ends the wait */
 };
 
 struct http_stats {
@@ -175,8 +175,8 @@ struct http_stats {
     uint64_t refused; /* malformed requests */
     uint64_t timed_out;
     uint64_t answers[6]; /* by hundreds of the status: answers[2] is 2xx */
-    uint64_t backups; /* running */
-    struct histogram *latency_ns; /* head to answer; NULL before the first */
+    bool backup_running;
+    struct histogram latency_ns; /* head to answer */
 };
 
 struct server {
@@ -185,7 +185,6 @@ struct server {
     struct node *node;
     struct op_host op;
     struct loop *loop;
-    struct disk *disk;
     struct list sessions; /* all, newest first; of these: */
     struct list held; /* with replies that wait for a ticket */
     struct list dirty; /* with something for the end of the turn: output, or to be closed */
@@ -211,7 +210,7 @@ struct server {
     uint64_t left_ns; /* the others were told that this member leaves; 0: not yet */
     uint64_t handed_over_ns; /* shutdown: since when nothing is led here; 0: something is */
     uint64_t hand_over_by_ns; /* before that: others lead what this node led; 0: not stopping yet */
-    struct ticket_waiter *waiters;
+    struct list waiters; /* for tickets, newest first */
     struct peers *peers; /* server/peer.c's */
     struct secret_state *secret; /* server/security/secret.c's; NULL: the nodes share none */
     struct server_counters counters;
@@ -219,11 +218,9 @@ struct server {
     uint64_t started_ns;
     int64_t started_wall_ms;
     int listen_fd, http_fd, signal_fd;
-    struct sockaddr_storage resp_address, http_address;
     char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
     struct http *http; /* server/http/http.c's */
-    void (*http_stats)(
-        const struct server *server, struct http_stats *stats_out); /* NULL: HTTP is off */
+    struct http_stats http_stats;
     struct server_tls *tls; /* server/core/tls.h; NULL: no port has TLS */
     bool (*reload)(struct server *server, struct buffer *said); /* server_reload(), for the doors */
     uint32_t handshakes_max; /* at once */
@@ -262,9 +259,14 @@ struct server {
     struct folder *folder;
 };
 
+/* The monotonic time of this very moment; server->now_ns is that of the turn. */
+static inline uint64_t server_clock_ns(const struct server *server)
+{
+    return server->io.clock.monotonic_ns(server->io.clock.ctx);
+}
+
 /* Registers a waiter; if its ticket does not wait (any more), on_ready runs before this returns. */
 void server_wait(struct server *server, struct ticket_waiter *waiter);
-void server_unwait(struct server *server, struct ticket_waiter *waiter);
 /* Some ticket is done, or came to nothing. */
 void server_run_waiters(struct server *server);
 

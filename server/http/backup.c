@@ -25,6 +25,7 @@ static bool open_backup(struct request *request)
         err = node_backup_open(http->server->node, consistency.found, &request->backup);
     if (err == OK) {
         http->backup = request;
+        http->stats->backup_running = true;
         loop_wake(http->server->loop);
     } else if (err != ERR_BUSY) {
         request->outcome = outcome_err(err);

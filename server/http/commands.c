@@ -105,8 +105,7 @@ void request_close_client(struct request *request)
     if (commands->client.host == NULL) return;
     /* how long a stream takes says nothing of this node */
     if (commands->answered && request->read == NULL) {
-        histogram_record(
-            &server->report.answers_ns, http_now_ns(request->http) - request->began_ns);
+        histogram_record(&server->report.answers_ns, server_clock_ns(server) - request->began_ns);
     }
     if (server->audit != NULL) audit_abandoned(server, &commands->client);
     op_client_close(&commands->client);

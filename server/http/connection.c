@@ -137,7 +137,8 @@ static void end_response(struct connection *connection)
     struct http *http = connection->http;
     struct request *request = &connection->request;
     if (request->http != NULL && request->read == NULL)
-        histogram_record(http->stats.latency_ns, http_now_ns(http) - request->began_ns);
+        histogram_record(
+            &http->stats->latency_ns, server_clock_ns(http->server) - request->began_ns);
     request_end(request);
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     buffer_reset(&connection->out, BUFFER_KEEP);
@@ -192,7 +193,7 @@ static struct bytes parse(struct connection *connection, struct bytes input)
             connection->request.runnable = true;
             break;
         case HTTP_ERROR:
-            http->stats.refused++;
+            http->stats->refused++;
             http->server->counters.protocol_errors++;
             log_debug(
                 "HTTP request refused", "status=%u reason=\"%s\"", parser->status, parser->reason);
@@ -215,11 +216,11 @@ static void run_in_turn(struct connection *connection)
         request_defer(&connection->request);
         return;
     }
-    uint64_t began_ns = http_now_ns(http);
+    uint64_t began_ns = server_clock_ns(http->server);
     connection->request.runnable = false;
     share_begin(http->server, &connection->share);
     request_run(&connection->request);
-    uint64_t spent_ns = http_now_ns(http) - began_ns;
+    uint64_t spent_ns = server_clock_ns(http->server) - began_ns;
     share_end(http->server, &connection->share, spent_ns, 0);
     http->ran_ns += spent_ns;
 }
@@ -325,7 +326,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     struct sockaddr_storage peer = {0};
     socklen_t size = sizeof peer;
     int one = 1;
-    http->stats.accepted++;
+    http->stats->accepted++;
     if (getpeername(fd, (struct sockaddr *)&peer, &size) != 0) {
         loop_turn_away(fd, tls, "");
         return;
@@ -336,7 +337,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     if (connection == NULL) {
         static const char busy[] = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n"
                                    "Connection: close\r\n\r\n";
-        http->stats.rejected++;
+        http->stats->rejected++;
         loop_turn_away(fd, tls, busy);
         return;
     }
@@ -350,7 +351,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);
-    http->stats.connections++;
+    http->stats->connections++;
     loop_start_tls(http->server->loop, &connection->stream, &ops, fd, tls);
     place_count_memory(connection);
 }
@@ -358,7 +359,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
 /* Without a reason nothing is said. */
 static void time_out(struct connection *connection, const char *reason)
 {
-    connection->http->stats.timed_out++;
+    connection->http->stats->timed_out++;
     if (reason == NULL) {
         connection_close(connection);
     } else {
@@ -370,7 +371,7 @@ static void time_out(struct connection *connection, const char *reason)
 /* A stranger's body that nobody will look at is not waited for to its end. */
 static void refuse_without_body(struct connection *connection)
 {
-    connection->http->stats.timed_out++;
+    connection->http->stats->timed_out++;
     connection->last = true;
     connection->phase = PHASE_RUN;
     request_retry(&connection->request);

@@ -58,13 +58,6 @@ bool http_has_work(const struct server *server)
     return server->http != NULL && server->http->ready.count > 0;
 }
 
-static void stats_of(const struct server *server, struct http_stats *stats_out)
-{
-    *stats_out = server->http->stats;
-    stats_out->backups = server->http->backup != NULL;
-    if (stats_out->latency_ns->count == 0) stats_out->latency_ns = NULL;
-}
-
 enum err http_open(struct server *server, int listen_fd)
 {
     struct http *http = calloc(1, sizeof *http);
@@ -76,9 +69,8 @@ enum err http_open(struct server *server, int listen_fd)
         return err;
     }
     http->server = server;
-    http->stats.latency_ns = &http->latency_ns;
+    http->stats = &server->http_stats;
     server->http = http;
-    server->http_stats = stats_of;
     return OK;
 }
 
@@ -123,6 +115,5 @@ void http_close(struct server *server)
     ASSERT(http->connections.count == 0 && http->backup == NULL && http->stranger_bytes == 0);
     if (!http->stopping) loop_unlisten(server->loop, server->http_fd);
     server->http = NULL;
-    server->http_stats = NULL;
     free(http);
 }

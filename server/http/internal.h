@@ -215,8 +215,7 @@ struct http {
     uint64_t swept_ns, dated_ns;
     int64_t date_s;
     char date[32]; /* of date_s, for the field Date */
-    struct http_stats stats;
-    struct histogram latency_ns;
+    struct http_stats *stats; /* the server's */
 };
 
 enum { PARAMETER_MAX = 640, PARAMETER_KEY_MAX = KEY_SIZE_MAX / 2 * 3 };
@@ -246,12 +245,6 @@ static inline bool parameter_number(
 {
     return !parameter->found ||
         (bytes_decimal(parameter_value(parameter), most, number) && *number >= least);
-}
-
-/* Monotonic, of this very moment. */
-static inline uint64_t http_now_ns(const struct http *http)
-{
-    return http->server->io.clock.monotonic_ns(http->server->io.clock.ctx);
 }
 
 static inline bool http_has_time(const struct http *http)

@@ -44,7 +44,7 @@ void place_note_bytes(struct connection *connection, size_t size)
 
 static void push_out(struct connection *connection)
 {
-    connection->http->stats.rejected++;
+    connection->http->stats->rejected++;
     connection_close(connection);
 }
 
@@ -127,8 +127,8 @@ static uint32_t make_room(struct http *http, const uint32_t *source, uint32_t mo
 enum http_place place_find(struct http *http, uint32_t source)
 {
     uint32_t most = http->server->http_connections_max, each = most / 2;
-    if (http->stats.connections < each) return HTTP_PLACE_USUAL;
-    uint32_t same = make_room(http, &source, each), all = http->stats.connections;
+    if (http->stats->connections < each) return HTTP_PLACE_USUAL;
+    uint32_t same = make_room(http, &source, each), all = http->stats->connections;
     if (same >= each + SPARE) return HTTP_PLACE_NONE;
     if (all >= most) all = make_room(http, NULL, most);
     if (all >= most + SPARE) return HTTP_PLACE_NONE;

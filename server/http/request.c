@@ -164,7 +164,7 @@ void request_end(struct request *request)
     struct http *http = request->http;
     if (http == NULL) return;
     if (http->server->audit != NULL) request_audit(request, 0);
-    if (request->waits_for_ticket) server_unwait(http->server, &request->waiter);
+    list_remove(&request->waiter.link);
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
     bucket_request_cancel(&request->bucket_request);
     request_end_operation(request);
@@ -172,6 +172,7 @@ void request_end(struct request *request)
     if (request->backup != NULL) {
         ASSERT(http->backup == request);
         http->backup = NULL;
+        http->stats->backup_running = false;
         node_backup_close(request->backup);
     }
     request_unfollow(request);

@@ -102,7 +102,7 @@ void connection_close(struct connection *connection)
     if (connection->phase == PHASE_CLOSED) return;
     seat_leave(&connection->seat);
     connection->phase = PHASE_CLOSED;
-    connection->http->stats.connections--;
+    connection->http->stats->connections--;
     loop_close_stream(&connection->stream);
 }
 
@@ -136,7 +136,7 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     bool old = request->head->minor == 0;
     count_in_bucket(request, status);
     if (http->server->audit != NULL) request_audit(request, status);
-    if (!request->probes) http->stats.answers[status / 100 < 6 ? status / 100 : 0]++;
+    if (!request->probes) http->stats->answers[status / 100 < 6 ? status / 100 : 0]++;
     /* HTTP/1.0 has no chunks; and the next request to a node that is about to stop goes to another one */
     connection->last |= request->head->close || (old && request->read != NULL) ||
         http->server->hand_over_by_ns != 0;

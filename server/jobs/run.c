@@ -39,7 +39,7 @@ struct run {
     /* whose transaction it is */
     struct op_client client;
     struct buffer out; /* the answer to the command that was submitted last */
-    bool submitted, answered, confirmed;
+    bool submitted, confirmed;
     struct ticket_waiter waiter;
     enum run_end end;
     struct buffer text;
@@ -131,7 +131,6 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
 {
     struct run *run = run_of(client);
     (void)before;
-    run->answered = true;
     run->waiter = (struct ticket_waiter){.ticket = ticket, .on_ready = on_confirmed};
     server_wait(run->server, &run->waiter);
 }
@@ -181,7 +180,7 @@ void run_free(struct run *run)
 {
     if (run->has_child && !run->child_ended) loop_unwatch(run->server->loop, run->child.ready_fd);
     if (run->has_child) child_close(&run->child);
-    if (run->answered && !run->confirmed) server_unwait(run->server, &run->waiter);
+    list_remove(&run->waiter.link);
     op_client_close(&run->client);
     buffer_deinit(&run->order);
     buffer_deinit(&run->values);
@@ -510,7 +509,7 @@ static void take_answer(struct run *run)
 static bool step_client(struct run *run)
 {
     if (!run->submitted) {
-        run->answered = run->confirmed = false;
+        run->confirmed = false;
         run->submitted = submit(run);
     }
     if (!run->submitted || !run->confirmed || run->stage == STAGE_ENDED) return false;

@@ -3,6 +3,7 @@
 
 #include <stdatomic.h>
 
+#include "base/list.h"
 #include "server/loop/loop.h"
 
 /* What the two back ends share. Each embeds struct loop as its first member. */
@@ -16,7 +17,7 @@ struct loop_source {
     void (*on_accept)(void *ctx, int fd);
     void (*on_ready)(void *ctx);
     void *ctx;
-    struct loop_source *next;
+    struct list_link link;
 };
 
 struct loop_ops {
@@ -61,7 +62,7 @@ struct loop {
     bool accept_failed; /* some listener is disarmed until the next tick */
     uint32_t turn;
     uint32_t turn_streams;
-    struct loop_source *sources;
+    struct list sources;
 };
 
 enum err loop_uring_open(const struct loop_config *config, struct loop **loop_out) MUST_CHECK;

@@ -26,9 +26,7 @@ enum err loop_init(struct loop *loop, const struct loop_config *config, const st
 
 void loop_deinit(struct loop *loop)
 {
-    while (loop->sources != NULL) {
-        struct loop_source *source = loop->sources;
-        loop->sources = source->next;
+    LIST_EACH (&loop->sources, struct loop_source, link, source) {
         free(source);
     }
     if (loop->wake_fd >= 0) close(loop->wake_fd);
@@ -85,7 +83,7 @@ void loop_stop(struct loop *loop)
 static void rearm_listeners(struct loop *loop)
 {
     loop->accept_failed = false;
-    for (struct loop_source *source = loop->sources; source != NULL; source = source->next) {
+    LIST_EACH (&loop->sources, struct loop_source, link, source) {
         if (!source->listening || source->armed || source->gone) continue;
         if (loop->ops->arm(loop, source) != OK) loop->accept_failed = true;
     }
@@ -95,14 +93,10 @@ static void rearm_listeners(struct loop *loop)
 static void sweep(struct loop *loop)
 {
     loop->sweep = false;
-    for (struct loop_source **at = &loop->sources; *at != NULL;) {
-        struct loop_source *source = *at;
-        if (source->gone && !source->armed) {
-            *at = source->next;
-            free(source);
-        } else {
-            at = &source->next;
-        }
+    LIST_EACH (&loop->sources, struct loop_source, link, source) {
+        if (!source->gone || source->armed) continue;
+        list_remove(&source->link);
+        free(source);
     }
 }
 
@@ -155,14 +149,13 @@ static enum err add_source(struct loop *loop, struct loop_source wanted)
         free(source);
         return err;
     }
-    source->next = loop->sources;
-    loop->sources = source;
+    list_prepend(&loop->sources, &source->link);
     return OK;
 }
 
 static void remove_source(struct loop *loop, int fd)
 {
-    for (struct loop_source *source = loop->sources; source != NULL; source = source->next) {
+    LIST_EACH (&loop->sources, struct loop_source, link, source) {
         if (source->fd != fd || source->gone) continue;
         source->gone = true;
         loop->sweep = true;

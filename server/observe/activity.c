@@ -173,7 +173,7 @@ static enum err allocate(struct server *server)
 enum err activity_open(struct server *server)
 {
     if (server->activity == NULL) TRY(allocate(server));
-    server->activity->asked_ns = report_now_ns(server);
+    server->activity->asked_ns = server_clock_ns(server);
     forget_old(server, server->activity->asked_ns);
     activity_listen(server);
     return OK;
@@ -197,7 +197,7 @@ void activity_close(struct server *server)
 void activity_tick(struct server *server)
 {
     if (server->activity == NULL) return;
-    uint64_t now_ns = report_now_ns(server);
+    uint64_t now_ns = server_clock_ns(server);
     if (now_ns - server->activity->asked_ns > ACTIVITY_LASTS_S * SECOND) {
         activity_close(server);
     } else {

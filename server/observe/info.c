@@ -84,7 +84,7 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("blocked_clients", "%llu", U(block_count(&server->op)));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
-    FIELD("http_connections", "%u", sample->http.connections);
+    FIELD("http_connections", "%u", server->http_stats.connections);
 }
 
 static void info_memory(struct buffer *out, struct server *server, const struct sample *sample)
@@ -137,6 +137,7 @@ static void info_persistence(struct buffer *out, struct server *server, const st
 
 static void info_stats(struct buffer *out, struct server *server, const struct sample *sample)
 {
+    (void)sample;
     const struct server_counters *counters = &server->counters;
     FIELD("total_connections_received", "%llu", U(counters->connections));
     FIELD("total_commands_processed", "%llu", U(counters->commands));
@@ -173,7 +174,7 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));
-    FIELD("http_refused", "%llu", U(sample->http.refused));
+    FIELD("http_refused", "%llu", U(server->http_stats.refused));
 }
 
 static void info_replication(struct buffer *out, struct server *server, const struct sample *sample)

@@ -190,7 +190,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
 {
     static const char *const classes[] = {"other", "1xx", "2xx", "3xx", "4xx", "5xx"};
     const struct server_counters *counters = &server->counters;
-    const struct http_stats *http = &sample->http;
+    const struct http_stats *http = &server->http_stats;
     about(out, "connections", "gauge", "Open client connections.");
     sample_of(out, "connections", "protocol", "resp", server->sessions.count);
     sample_of(out, "connections", "protocol", "http", http->connections);
@@ -248,13 +248,13 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "http_refused_total", "HTTP requests that were malformed.", http->refused);
     counter(
         out, "http_timeouts_total", "HTTP connections ended for being too slow.", http->timed_out);
-    gauge(out, "http_backups", "Backups being streamed.", http->backups);
+    gauge(out, "http_backups", "Backups being streamed.", http->backup_running);
     gauge(out, "backup_last_success_timestamp_seconds",
         "When a backup of the cluster was last verified; 0: never.",
         (uint64_t)node_last_backup_ms(server->node) / 1000);
     about(out, "http_request_seconds", "histogram",
         "Time from an HTTP request's header to the end of its response.");
-    buckets(out, "http_request_seconds", "", http->latency_ns, seconds_bounds,
+    buckets(out, "http_request_seconds", "", &http->latency_ns, seconds_bounds,
         COUNT_OF(seconds_bounds), 1e9);
 }
 

@@ -21,11 +21,6 @@
 #include "server/core/tls.h"
 #include "server/observe/report_internal.h"
 
-uint64_t report_now_ns(const struct server *server)
-{
-    return server->io.clock.monotonic_ns(server->io.clock.ctx);
-}
-
 static uint64_t resident_bytes(void)
 {
     char text[128];
@@ -52,7 +47,6 @@ void sample_take(struct server *server, struct sample *sample)
     struct rusage usage;
     *sample = (struct sample){0};
     engine_stats(node_engine(server->node), &sample->engine);
-    if (server->http_stats != NULL) server->http_stats(server, &sample->http);
     sample->rss = resident_bytes();
     if (statvfs(server->config.data, &disk) == 0) {
         sample->disk_free = (uint64_t)disk.f_bavail * disk.f_frsize;
@@ -62,7 +56,7 @@ void sample_take(struct server *server, struct sample *sample)
         sample->cpu_user_us = micros(usage.ru_utime);
         sample->cpu_system_us = micros(usage.ru_stime);
     }
-    sample->uptime_s = (report_now_ns(server) - server->started_ns) / SECOND;
+    sample->uptime_s = (server_clock_ns(server) - server->started_ns) / SECOND;
     sample->clients = server->client_bytes + server->stranger_bytes + server->http_bytes +
         server_gate_stats(server).bytes;
     sample->used_memory =
@@ -124,7 +118,7 @@ void report_tick(struct server *server)
 {
     struct report_cache *cache = &server->report;
     const struct server_counters *now = &server->counters, *then = &cache->rated;
-    uint64_t at = report_now_ns(server);
+    uint64_t at = server_clock_ns(server);
     double seconds = (double)(at - cache->rated_ns) / 1e9;
     if (cache->rated_ns != 0 && seconds > 0) {
         cache->commands_per_s = rate_of(now->commands, then->commands, seconds);
@@ -141,7 +135,7 @@ void report_tick(struct server *server)
 void report_count_keys(struct server *server)
 {
     struct report_cache *cache = &server->report;
-    uint64_t now = report_now_ns(server);
+    uint64_t now = server_clock_ns(server);
     if (cache->counted_ns != 0 && now - cache->counted_ns < SECOND) return;
     cache->counted_ns = now;
     cache->buckets = node_bucket_count(server->node);

@@ -16,7 +16,6 @@
 struct sample {
     const struct op_client *client; /* who asks for INFO */
     struct engine_stats engine;
-    struct http_stats http;
     uint64_t rss;
     uint64_t disk_free, disk_total;
     uint64_t cpu_user_us, cpu_system_us;
@@ -28,7 +27,6 @@ struct sample {
 };
 void sample_take(struct server *server, struct sample *sample);
 
-uint64_t report_now_ns(const struct server *server);
 /* Counts keys by bucket, parts and chores into server->report, unless that was done within the last second. */
 void report_count_keys(struct server *server);
 /* Of all buckets. */

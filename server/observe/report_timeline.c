@@ -9,7 +9,7 @@
 static struct timeline_time time_now(const struct server *server)
 {
     const struct clock *clock = &server->io.clock;
-    return (struct timeline_time){.monotonic_ms = (int64_t)(report_now_ns(server) / 1000000),
+    return (struct timeline_time){.monotonic_ms = (int64_t)(server_clock_ns(server) / 1000000),
         .wall_ms = clock->wall_ms(clock->ctx)};
 }
 

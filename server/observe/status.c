@@ -326,7 +326,7 @@ void report_status_members(struct server *server, struct json_writer *json)
     json_put_uint(json, "uptime_seconds", sample.uptime_s);
     json_begin_object(json, "connections");
     json_put_uint(json, "resp", server->sessions.count);
-    json_put_uint(json, "http", sample.http.connections);
+    json_put_uint(json, "http", server->http_stats.connections);
     json_end(json);
     status_tls(json, server);
     status_moves(json, server);

@@ -284,7 +284,7 @@ static struct verdict_watch *look(struct server *server)
     }
     struct verdict_watch *watch = server->verdict;
     if (watch == NULL || !survey(watch, node)) return NULL;
-    uint64_t now_ms = report_now_ns(server) / 1000000 + 1;
+    uint64_t now_ms = server_clock_ns(server) / 1000000 + 1;
     if (watch->first_ms == 0) watch->first_ms = now_ms;
     uint16_t self = index_of(watch, node_number(node));
     ASSERT(self != DIAGNOSIS_NOBODY);
@@ -466,7 +466,8 @@ void verdict_tick(struct server *server)
     uint64_t every_ms = node_ranges(server->node) / RANGES_PER_MS;
     if (node_alone(server->node) && every_ms < ALONE_MS) every_ms = ALONE_MS;
     struct verdict_watch *watch = server->verdict;
-    if (watch == NULL || report_now_ns(server) / 1000000 + 1 - watch->diagnosis.now_ms >= every_ms)
+    if (watch == NULL ||
+        server_clock_ns(server) / 1000000 + 1 - watch->diagnosis.now_ms >= every_ms)
         watch = look(server);
     if (watch != NULL) count_for_others(server, watch);
 }

@@ -360,7 +360,7 @@ static void describe_client(
     const struct session *session, const struct session *asking, struct buffer *out)
 {
     const struct server *server = session->server;
-    uint64_t now = server->io.clock.monotonic_ns(server->io.clock.ctx);
+    uint64_t now = server_clock_ns(server);
     const struct tracker *tracker = session->tracker;
     char flags[16];
     size_t count = 0;

@@ -92,7 +92,7 @@ static void finish(void)
     struct server *server = &fixture->server;
     turns(20);
     cr_assert_eq(fixture->node->request_count, 0, "nobody waits for it any more");
-    cr_assert_null(server->waiters);
+    cr_assert_eq(server->waiters.count, 0);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are counted for nobody",
         (unsigned long long)server->client_bytes);
     http_close(server);
@@ -295,7 +295,7 @@ static void leave(int fd)
     cr_assert_str_eq(heard(fd), "");
     hang_up(fd);
     cr_assert_eq(fixture->node->request_count, 0);
-    cr_assert_null(fixture->server.waiters);
+    cr_assert_eq(fixture->server.waiters.count, 0);
     cr_assert_eq(fixture->server.client_bytes, 0);
 }
 
