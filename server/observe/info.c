@@ -14,7 +14,6 @@
 #include "server/observe/activity.h"
 #include "server/observe/report_internal.h"
 #include "server/observe/verdict.h"
-#include "server/security/denials.h"
 
 /* INFO, as Redis has it. */
 
@@ -166,11 +165,11 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("total_error_replies", "%llu", U(counters->errors));
     FIELD("protocol_errors", "%llu", U(counters->protocol_errors));
     FIELD("auth_failures", "%llu", U(counters->auth_failures));
-    FIELD("acl_access_denied_auth", "%llu", U(denials_count(server, DENIED_AUTH)));
-    FIELD("acl_access_denied_cmd", "%llu", U(denials_count(server, DENIED_COMMAND)));
-    FIELD("acl_access_denied_key", "%llu", U(denials_count(server, DENIED_KEY)));
-    FIELD("acl_access_denied_channel", "%llu", U(denials_count(server, DENIED_CHANNEL)));
-    FIELD("acl_access_denied_bucket", "%llu", U(denials_count(server, DENIED_BUCKET)));
+    FIELD("acl_access_denied_auth", "%llu", U(server->denials.counts[DENIED_AUTH]));
+    FIELD("acl_access_denied_cmd", "%llu", U(server->denials.counts[DENIED_COMMAND]));
+    FIELD("acl_access_denied_key", "%llu", U(server->denials.counts[DENIED_KEY]));
+    FIELD("acl_access_denied_channel", "%llu", U(server->denials.counts[DENIED_CHANNEL]));
+    FIELD("acl_access_denied_bucket", "%llu", U(server->denials.counts[DENIED_BUCKET]));
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));
@@ -344,25 +343,24 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
 
 /* In Redis's order; commandstats and latencystats only when asked for. */
 static const struct info_section {
-    const char *name; /* lower case, as it is asked for */
-    const char *title;
+    const char *title; /* asked for in any case */
     bool on_demand;
     void (*write)(struct buffer *out, struct server *server, const struct sample *sample);
 } info_sections[] = {
-    {"server", "Server", false, info_server},
-    {"clients", "Clients", false, info_clients},
-    {"memory", "Memory", false, info_memory},
-    {"persistence", "Persistence", false, info_persistence},
-    {"stats", "Stats", false, info_stats},
-    {"replication", "Replication", false, info_replication},
-    {"cpu", "CPU", false, info_cpu},
-    {"commandstats", "Commandstats", true, info_commandstats},
-    {"latencystats", "Latencystats", true, info_latencystats},
-    {"errorstats", "Errorstats", false, info_errorstats},
-    {"cluster", "Cluster", false, info_cluster},
-    {"keyspace", "Keyspace", false, info_keyspace},
-    {"log", "Log", false, info_log},
-    {"engine", "Engine", false, info_engine},
+    {"Server", false, info_server},
+    {"Clients", false, info_clients},
+    {"Memory", false, info_memory},
+    {"Persistence", false, info_persistence},
+    {"Stats", false, info_stats},
+    {"Replication", false, info_replication},
+    {"CPU", false, info_cpu},
+    {"Commandstats", true, info_commandstats},
+    {"Latencystats", true, info_latencystats},
+    {"Errorstats", false, info_errorstats},
+    {"Cluster", false, info_cluster},
+    {"Keyspace", false, info_keyspace},
+    {"Log", false, info_log},
+    {"Engine", false, info_engine},
 };
 
 enum { INFO_ALL = (1 << COUNT_OF(info_sections)) - 1 };
@@ -373,7 +371,7 @@ static uint32_t info_meant(struct bytes name)
     uint32_t standard = 0;
     if (bytes_is_word(name, "all") || bytes_is_word(name, "everything")) return INFO_ALL;
     for (size_t i = 0; i < COUNT_OF(info_sections); i++) {
-        if (bytes_is_word(name, info_sections[i].name)) return UINT32_C(1) << i;
+        if (bytes_is_word(name, info_sections[i].title)) return UINT32_C(1) << i;
         if (!info_sections[i].on_demand) standard |= UINT32_C(1) << i;
     }
     return bytes_is_word(name, "default") ? standard : 0;

@@ -4,6 +4,7 @@
 
 #include "cluster/node/backup.h"
 #include "exec/dispatch/block.h"
+#include "modules/acl/users.h"
 #include "modules/jobs/job.h"
 #include "modules/lua/eval.h"
 #include "modules/pubsub/messages.h"
@@ -452,28 +453,88 @@ static void metrics_quorum(struct buffer *out, struct server *server)
         stats.stamps_ahead);
 }
 
-static void per_bucket(struct buffer *out, const struct server *server, const char *name,
-    const char *help, size_t field)
-{
-    about(out, name, "counter", help);
-    for (uint32_t i = 0; i < node_bucket_count(server->node) && i < NODE_BUCKETS_MAX; i++) {
-        const struct bucket_counters *counters = &server->buckets[i];
-        const char *bucket = node_bucket_name(server->node, (uint16_t)i);
-        uint64_t value = *(const uint64_t *)(const void *)((const char *)counters + field);
-        if (bucket == NULL || counters->reads + counters->writes + counters->errors == 0) continue;
-        sample_of(out, name, "bucket", bucket, value);
-    }
-}
+struct series {
+    const char *name, *type, *help;
+};
 
 static void metrics_buckets(struct buffer *out, const struct server *server)
 {
-    per_bucket(out, server, "bucket_reads_total", "Commands that read keys of a bucket.",
-        offsetof(struct bucket_counters, reads));
-    per_bucket(out, server, "bucket_writes_total", "Commands that write keys of a bucket.",
-        offsetof(struct bucket_counters, writes));
-    per_bucket(out, server, "bucket_errors_total",
-        "Error replies to this node's clients, by bucket.",
-        offsetof(struct bucket_counters, errors));
+    static const struct series all[] = {
+        {"bucket_reads_total", "counter", "Commands that read keys of a bucket."},
+        {"bucket_writes_total", "counter", "Commands that write keys of a bucket."},
+        {"bucket_errors_total", "counter", "Error replies to this node's clients, by bucket."},
+    };
+    for (size_t i = 0; i < COUNT_OF(all); i++) {
+        about(out, all[i].name, all[i].type, all[i].help);
+        for (uint32_t id = 0; id < node_bucket_count(server->node) && id < NODE_BUCKETS_MAX; id++) {
+            const struct bucket_counters *counters = &server->buckets[id];
+            const char *name = node_bucket_name(server->node, (uint16_t)id);
+            const uint64_t values[] = {counters->reads, counters->writes, counters->errors};
+            if (name == NULL || values[0] + values[1] + values[2] == 0) continue;
+            sample_of(out, all[i].name, "bucket", name, values[i]);
+        }
+    }
+}
+
+static void metrics_bucket_quotas(struct buffer *out, struct server *server)
+{
+    static const struct series all[] = {
+        {"bucket_quota_keys", "gauge", "Keys that a bucket may have; 0: no limit."},
+        {"bucket_quota_bytes", "gauge", "Bytes that a bucket may have; 0: no limit."},
+        {"bucket_quota_used_keys", "gauge", "Keys of a bucket with a quota, in the cluster."},
+        {"bucket_quota_used_bytes", "gauge", "Bytes of a bucket with a quota, in the cluster."},
+        {"bucket_quota_refusals_total", "counter",
+            "Writes that this node has refused because of a bucket's quota."},
+        {"bucket_evicted_keys_total", "counter",
+            "Keys that this node has evicted because of a bucket's quota."},
+    };
+    for (size_t i = 0; i < COUNT_OF(all); i++) {
+        about(out, all[i].name, all[i].type, all[i].help);
+        for (uint32_t id = 0; server->op.quotas != NULL && id < node_bucket_count(server->node);
+             id++) {
+            struct quota_figures figures = quota_figures(&server->op, (uint16_t)id);
+            const char *name = node_bucket_name(server->node, (uint16_t)id);
+            if (name == NULL || !quota_limits(&figures.quota)) continue;
+            const uint64_t values[] = {U(figures.quota.most.of[QUOTA_KEYS]),
+                U(figures.quota.most.of[QUOTA_BYTES]), U(figures.use.of[QUOTA_KEYS]),
+                U(figures.use.of[QUOTA_BYTES]), figures.refusals, figures.evictions};
+            sample_of(out, all[i].name, "bucket", name, values[i]);
+        }
+    }
+}
+
+/* A name may have any bytes, and a label may not: these are written as in a URL. */
+static void put_label(struct buffer *out, const char *name)
+{
+    for (const uint8_t *at = (const uint8_t *)name; *at != '\0'; at++) {
+        bool plain = *at > ' ' && *at <= '~' && *at != '"' && *at != '\\' && *at != '%';
+        buffer_printf(out, plain ? "%c" : "%%%02X", *at);
+    }
+}
+
+static void metrics_user_quotas(struct buffer *out, const struct users *users)
+{
+    static const struct series all[] = {
+        {"user_quota_rate", "gauge",
+            "Requests a second that a user may send to this node; 0: no limit."},
+        {"user_quota_connections", "gauge",
+            "Connections that a user may have to this node; 0: no limit."},
+        {"user_connections", "gauge", "Connections of a user with a quota to this node."},
+        {"user_quota_refused_requests_total", "counter", "Requests over a user's rate."},
+        {"user_quota_refused_connections_total", "counter",
+            "Refusals because a user was at its limit of connections."},
+    };
+    for (size_t i = 0; i < COUNT_OF(all); i++) {
+        about(out, all[i].name, all[i].type, all[i].help);
+        LIST_EACH (&users->all, struct user, link, user) {
+            const uint64_t values[] = {user->acl->rate_max, user->acl->connections_max,
+                user->connections, user->requests_refused, user->connections_refused};
+            if (user->acl->rate_max == 0 && user->acl->connections_max == 0) continue;
+            buffer_printf(out, "duramen_%s{user=\"", all[i].name);
+            put_label(out, user->name);
+            buffer_printf(out, "\"} %llu\n", U(values[i]));
+        }
+    }
 }
 
 /* One series a move, as long as it lasts. */
@@ -533,7 +594,8 @@ enum err report_metrics(struct server *server, struct buffer *out)
     metrics_verdict(out, server);
     metrics_cluster(out, server);
     metrics_buckets(out, server);
-    metrics_quotas(out, server);
+    metrics_bucket_quotas(out, server);
+    if (server->op.users != NULL) metrics_user_quotas(out, server->op.users);
     metrics_quorum(out, server);
     metrics_moves(out, server);
     return out->failed ? ERR_NOMEM : OK;

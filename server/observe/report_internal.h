@@ -37,9 +37,6 @@ struct leaderless_stats report_quorum(const struct server *server);
 /* buckets.c: takes the rates of the last seconds, and tells the other members. */
 void buckets_tell(struct server *server, double seconds);
 
-/* metrics_quotas.c */
-void metrics_quotas(struct buffer *out, struct server *server);
-
 enum { MOVES_SHOWN = 1024 };
 
 /* Of a move whose rate is not 0. */

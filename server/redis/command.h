@@ -29,10 +29,6 @@ static inline struct server *call_server(const struct call *call)
 {
     return call->host->ctx;
 }
-static inline int call_version(const struct call *call)
-{
-    return call->client->dialect;
-}
 
 /* The arguments for "%.*s" in an error that quotes the client: cut as Redis does. */
 #define QUOTED(text) (int)((text).size < 128 ? (text).size : 128), (const char *)(text).at

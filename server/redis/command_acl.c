@@ -258,12 +258,8 @@ static void reply_denial(struct call *call, const struct denial_entry *entry)
 
 static void run_log(struct call *call)
 {
-    struct denials *denials = denials_of(call_server(call));
+    struct denials *denials = &call_server(call)->denials;
     int64_t wanted = 10;
-    if (denials == NULL) {
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
-        return;
-    }
     if (call->argc > 3) {
         refuse_arguments(call);
         return;

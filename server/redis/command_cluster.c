@@ -214,13 +214,6 @@ static bool is_told_leaders(struct call *call)
     return true;
 }
 
-static void reply_id(struct call *call, uint16_t number)
-{
-    char id[NODE_ID_SIZE + 1];
-    endpoint_id(call->node, number, id);
-    answer_text(&call->answer, id);
-}
-
 static struct endpoint endpoint_of(struct call *call, const struct node_member *member)
 {
     struct endpoint endpoint = {0};
@@ -250,7 +243,7 @@ static void run_slots(struct call *call)
             answer_array(&call->answer, 4);
             answer_text(&call->answer, endpoint.host);
             answer_integer(&call->answer, endpoint.port);
-            reply_id(call, member->number);
+            endpoint_reply_id(call, member->number);
             answer_map(&call->answer, 0);
         }
     }
@@ -264,7 +257,7 @@ static void reply_shard_node(
     bool tls = loop_is_encrypted(&call_session(call)->conn.stream);
     answer_map(&call->answer, tls ? 8 : 7);
     answer_text(&call->answer, "id");
-    reply_id(call, member->number);
+    endpoint_reply_id(call, member->number);
     reply_integer_field(call, "port", endpoint.port);
     if (tls) reply_integer_field(call, "tls-port", endpoint.port); /* clients take either */
     reply_text_field(call, "ip", endpoint.host);
@@ -457,7 +450,7 @@ static void run_info(struct call *call)
 /* Of the node: a shard is not tied to one here. */
 static void run_myid(struct call *call)
 {
-    if (is_enabled(call)) reply_id(call, node_number(call->node));
+    if (is_enabled(call)) endpoint_reply_id(call, node_number(call->node));
 }
 
 static void run_keyslot(struct call *call)

@@ -150,7 +150,7 @@ static void reply_hello(struct call *call)
     answer_map(&call->answer, 7);
     reply_text_field(call, "server", "redis");
     reply_text_field(call, "version", REDIS_COMPATIBLE_VERSION);
-    reply_integer_field(call, "proto", call_version(call));
+    reply_integer_field(call, "proto", call->client->dialect);
     reply_integer_field(call, "id", (int64_t)call_session(call)->id);
     bool cluster = call_server(call)->config.redis_cluster == REDIS_CLUSTER_YES;
     reply_text_field(call, "mode", cluster ? "cluster" : "standalone");

@@ -109,13 +109,6 @@ static void reply_number_field(struct call *call, const char *name, uint64_t num
     reply_number_text(call, number);
 }
 
-static void reply_id(struct call *call, uint16_t number)
-{
-    char id[NODE_ID_SIZE + 1];
-    endpoint_id(call->node, number, id);
-    answer_text(&call->answer, id);
-}
-
 /* `more` fields follow. */
 static void begin_instance(struct call *call, const struct instance *instance, struct bytes name,
     const char *flags, uint64_t more)
@@ -126,7 +119,7 @@ static void begin_instance(struct call *call, const struct instance *instance, s
     reply_text_field(call, "ip", instance->endpoint.host);
     reply_number_field(call, "port", instance->endpoint.port);
     answer_text(&call->answer, "runid");
-    reply_id(call, instance->number);
+    endpoint_reply_id(call, instance->number);
     reply_text_field(call, "flags", flags);
 }
 
@@ -237,7 +230,7 @@ static void run_ckquorum(struct call *call)
 
 static void run_myid(struct call *call)
 {
-    reply_id(call, node_number(call->node));
+    endpoint_reply_id(call, node_number(call->node));
 }
 
 static void run_help(struct call *call)

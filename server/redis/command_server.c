@@ -10,7 +10,6 @@
 #include <time.h>
 
 #include "base/check.h"
-#include "base/text.h"
 #include "exec/call/mode.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users.h"
@@ -44,7 +43,7 @@ struct parameter {
     const char *flag; /* that changes it at a start */
 };
 
-enum { REDIS_PARAMETERS = 50, PARAMETERS = REDIS_PARAMETERS + SETTINGS_MAX, NUMBER_SIZE = 24 };
+enum { REDIS_PARAMETERS = 50, PARAMETERS = REDIS_PARAMETERS + SETTINGS_MAX };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -82,31 +81,20 @@ static struct parameter classes_parameter(const struct server *server)
     return parameter;
 }
 
-/* Takes a word off the front; false: there is none. */
-static bool next_word(struct bytes *rest, struct bytes *word_out)
-{
-    *rest = text_trim(*rest);
-    *word_out = bytes_of(rest->at, 0);
-    while (word_out->size < rest->size && rest->at[word_out->size] != ' ')
-        word_out->size++;
-    *rest = bytes_skip(*rest, word_out->size);
-    return word_out->size > 0;
-}
-
 static bool next_amount(struct bytes *rest, uint64_t *amount_out)
 {
     struct bytes word;
-    return next_word(rest, &word) && quota_number(word, amount_out);
+    return config_next_word(rest, &word) && quota_number(word, amount_out);
 }
 
 /* Those of other classes are taken and have no effect: their output is bounded anyway, or there are no such clients. */
 static const char *take_push_limits(struct call *call, struct bytes value, bool sets)
 {
     size_t words = 0;
-    for (struct bytes rest = value, word; next_word(&rest, &word);)
+    for (struct bytes rest = value, word; config_next_word(&rest, &word);)
         words++;
     if (words % 4 != 0) return "Wrong number of arguments in buffer limit configuration.";
-    for (struct bytes class; next_word(&value, &class);) {
+    for (struct bytes class; config_next_word(&value, &class);) {
         struct push_limits limits;
         bool pubsub = argument_is(class, "pubsub");
         if (!pubsub && !argument_is(class, "normal") && !argument_is(class, "replica") &&
@@ -138,20 +126,10 @@ static const char *take_pubsub_default(struct call *call, struct bytes value, bo
     return NULL;
 }
 
-static struct parameter pubsub_default_parameter(const struct users *users)
-{
-    struct parameter parameter = {"acl-pubsub-default", .take = take_pubsub_default};
-    snprintf(parameter.room, sizeof parameter.room, "%s",
-        users->all_channels ? "allchannels" : "resetchannels");
-    return parameter;
-}
-
 static void set_denials_kept(struct server *server, int64_t value)
 {
-    struct denials *denials = denials_of(server);
-    if (denials == NULL) return;
-    denials->most = value;
-    denials_trim(denials, (uint64_t)value);
+    server->denials.most = value;
+    denials_trim(&server->denials, (uint64_t)value);
 }
 
 static void set_tracking_keys(struct server *server, int64_t value)
@@ -267,13 +245,6 @@ static struct parameter maxmemory_parameter(const struct bucket_quota *quota)
     return parameter;
 }
 
-static struct parameter policy_parameter(const struct bucket_quota *quota)
-{
-    struct parameter parameter = {"maxmemory-policy", .take = take_policy};
-    snprintf(parameter.room, sizeof parameter.room, "%s", quota_policy_name(quota->policy));
-    return parameter;
-}
-
 /* Answers a CONFIG SET whose arguments are sound. */
 static void set_quota(struct call *call)
 {
@@ -295,9 +266,11 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
     const char *colon = strrchr(server->resp_text, ':');
     const char *tls_colon = server->tls == NULL ? NULL : strrchr(server->tls->resp.text, ':');
     const struct parameter all[] = {
-        pubsub_default_parameter(server->op.users),
-        {"acllog-max-len", .number = server->denials != NULL ? server->denials->most : DENIALS_KEPT,
-            .set = set_denials_kept, .most = DENIALS_KEPT_MAX},
+        {"acl-pubsub-default",
+            .text = server->op.users->all_channels ? "allchannels" : "resetchannels",
+            .take = take_pubsub_default},
+        {"acllog-max-len", .number = server->denials.most, .set = set_denials_kept,
+            .most = DENIALS_KEPT_MAX},
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
         script_timeout(server, "busy-reply-threshold"),
@@ -320,7 +293,7 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         setting_parameter(server, "maxclients", "connections"),
         maxmemory_parameter(&quota),
         setting_parameter(server, "maxmemory-clients", "client-memory"),
-        policy_parameter(&quota),
+        {"maxmemory-policy", .text = quota_policy_name(quota.policy), .take = take_policy},
         classes_parameter(server),
         {"port", .text = colon == NULL ? "0" : colon + 1, .flag = "--listen HOST:PORT"},
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
@@ -374,25 +347,17 @@ static size_t parameters_take(struct call *call, struct parameter out[PARAMETERS
     return count;
 }
 
-static struct bytes number_text(int64_t number, char room[NUMBER_SIZE])
-{
-    return bytes_of(room, (size_t)snprintf(room, NUMBER_SIZE, "%lld", (long long)number));
-}
-
-static struct bytes parameter_text(const struct parameter *parameter, char room[NUMBER_SIZE])
-{
-    if (parameter->take != NULL && parameter->text == NULL) return bytes_of_text(parameter->room);
-    return parameter->text != NULL ? bytes_of_text(parameter->text)
-                                   : number_text(parameter->number, room);
-}
-
-/* NULL: it is not shown. */
-static const char *parameter_shown(
+/* Returns the parameter's present value. NULL: it is not shown. */
+static const char *parameter_text(
     struct call *call, const struct parameter *parameter, char room[SETTING_ROOM])
 {
-    if (parameter->setting != NULL)
+    if (parameter->setting != NULL) {
         return setting_text(call_server(call), parameter->setting, room);
-    return (const char *)parameter_text(parameter, room).at;
+    }
+    if (parameter->text != NULL) return parameter->text;
+    if (parameter->take != NULL) return parameter->room;
+    snprintf(room, SETTING_ROOM, "%lld", (long long)parameter->number);
+    return room;
 }
 
 static void run_config_get(struct call *call)
@@ -415,7 +380,7 @@ static void run_config_get(struct call *call)
                 names[i] = name;
             }
         }
-        if (names[i].size > 0 && parameter_shown(call, &parameters[i], room) == NULL)
+        if (names[i].size > 0 && parameter_text(call, &parameters[i], room) == NULL)
             names[i].size = 0;
         count += names[i].size > 0;
     }
@@ -423,7 +388,7 @@ static void run_config_get(struct call *call)
     for (size_t i = 0; i < known; i++) {
         if (names[i].size == 0) continue;
         answer_bytes(&call->answer, names[i]);
-        answer_text(&call->answer, parameter_shown(call, &parameters[i], room));
+        answer_text(&call->answer, parameter_text(call, &parameters[i], room));
     }
 }
 
@@ -435,7 +400,7 @@ static const char *parameter_refusal(
         return setting_refusal(call_server(call), parameter->setting, value, room);
     if (parameter->take != NULL) return parameter->take(call, value, false);
     if (parameter->set == NULL && parameter->place == NULL) {
-        if (bytes_equal(parameter_text(parameter, room), value)) return NULL;
+        if (bytes_equal(bytes_of_text(parameter_text(call, parameter, room)), value)) return NULL;
         if (parameter->flag == NULL) return "can't set immutable config";
         snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with %s",
             parameter->flag);
@@ -534,7 +499,7 @@ static void run_config_resetstat(struct call *call)
     (void)command_table(&count);
     server->counters = (struct server_counters){0};
     memset(server->error_counts, 0, sizeof server->error_counts);
-    if (server->denials != NULL) memset(server->denials->counts, 0, sizeof server->denials->counts);
+    memset(server->denials.counts, 0, sizeof server->denials.counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
     quota_host(&server->op)->keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {

@@ -8,6 +8,16 @@ static const char *const client_words[] = {[TLS_CLIENTS_UNASKED] = "no",
     [TLS_CLIENTS_OPTIONAL] = "optional",
     [TLS_CLIENTS_REQUIRED] = "yes"};
 
+bool config_next_word(struct bytes *rest, struct bytes *word_out)
+{
+    *rest = text_trim(*rest);
+    *word_out = bytes_of(rest->at, 0);
+    while (word_out->size < rest->size && rest->at[word_out->size] != ' ')
+        word_out->size++;
+    *rest = bytes_skip(*rest, word_out->size);
+    return word_out->size > 0;
+}
+
 static struct tls_rules rules_of(const struct server *server)
 {
     return server->tls == NULL ? (struct tls_rules){0} : server->tls->rules;
@@ -54,12 +64,8 @@ const char *config_tls_take_clients(struct call *call, struct bytes value, bool 
 const char *config_tls_take_protocols(struct call *call, struct bytes value, bool sets)
 {
     struct tls_rules rules = rules_of(call_server(call));
-    struct bytes rest = text_trim(value);
-    rules.no_1_2 = rules.no_1_3 = rest.size > 0;
-    while (rest.size > 0) {
-        const uint8_t *blank = memchr(rest.at, ' ', rest.size);
-        struct bytes word =
-            bytes_of(rest.at, blank == NULL ? rest.size : (size_t)(blank - rest.at));
+    rules.no_1_2 = rules.no_1_3 = text_trim(value).size > 0;
+    for (struct bytes word; config_next_word(&value, &word);) {
         if (argument_is(word, "tlsv1.2")) {
             rules.no_1_2 = false;
         } else if (argument_is(word, "tlsv1.3")) {
@@ -67,7 +73,6 @@ const char *config_tls_take_protocols(struct call *call, struct bytes value, boo
         } else {
             return "argument must be TLSv1.2, TLSv1.3 or both";
         }
-        rest = text_trim(bytes_skip(rest, word.size));
     }
     return load(call_server(call), rules, sets);
 }

@@ -5,6 +5,9 @@
 
 /* The parameters of TLS for CONFIG, in Redis' words. What is set holds for this node, until it stops. */
 
+/* Takes a word off the front of a value; false: there is none. */
+bool config_next_word(struct bytes *rest, struct bytes *word_out);
+
 const char *config_tls_clients(const struct server *server);
 const char *config_tls_protocols(const struct server *server);
 

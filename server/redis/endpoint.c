@@ -65,3 +65,10 @@ void endpoint_id(const struct node *node, uint16_t number, char id_out[NODE_ID_S
 {
     snprintf(id_out, NODE_ID_SIZE + 1, "%08x%s", (unsigned)number, node_cluster_id(node));
 }
+
+void endpoint_reply_id(struct call *call, uint16_t number)
+{
+    char id[NODE_ID_SIZE + 1];
+    endpoint_id(call->node, number, id);
+    answer_text(&call->answer, id);
+}

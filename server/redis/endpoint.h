@@ -32,5 +32,7 @@ void endpoint_of_self(
     const struct session *session, const struct node_member *self, struct endpoint *out);
 /* A member's number is never given to another, so this names it for ever. */
 void endpoint_id(const struct node *node, uint16_t number, char id_out[NODE_ID_SIZE + 1]);
+/* Answers that id. */
+void endpoint_reply_id(struct call *call, uint16_t number);
 
 #endif

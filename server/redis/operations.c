@@ -171,6 +171,7 @@ void operations_open(struct server *server)
     operations_register();
     server->push_limits = (struct push_limits){.hard = 32 << 20, .soft = 8 << 20, .soft_s = 60};
     server->tracking_keys_max = 1000000;
+    server->denials.most = DENIALS_KEPT;
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,

@@ -10,14 +10,6 @@ enum { ALIKE_WITHIN_MS = 60000, ALIKE_AMONG = 10 };
 /* A script may be refused any number of times. Entries beyond this size stay on the node that runs it. */
 enum { REPLY_ENTRIES_BYTES_MAX = 64 << 10 };
 
-struct denials *denials_of(struct server *server)
-{
-    if (server->denials != NULL) return server->denials;
-    server->denials = calloc(1, sizeof *server->denials);
-    if (server->denials != NULL) server->denials->most = DENIALS_KEPT;
-    return server->denials;
-}
-
 static void drop(struct denial_entry *entry)
 {
     list_remove(&entry->link);
@@ -29,13 +21,6 @@ void denials_trim(struct denials *denials, uint64_t most)
 {
     while (denials->entries.count > most)
         drop(CONTAINER_OF(denials->entries.last, struct denial_entry, link));
-}
-
-void denials_close(struct server *server)
-{
-    if (server->denials != NULL) denials_trim(server->denials, 0);
-    free(server->denials);
-    server->denials = NULL;
 }
 
 const char *denial_reason_name(enum denial_reason reason)
@@ -126,8 +111,7 @@ void denials_receive(void *server, const struct op_client *client, struct bytes 
 void denials_note(struct server *server, const struct denial *denial)
 {
     if (send_with_reply(&server->op, denial)) return;
-    struct denials *denials = denials_of(server);
-    if (denials == NULL) return;
+    struct denials *denials = &server->denials;
     denials->counts[denial->reason]++;
     int64_t now_ms = node_now_ms(server->node);
     struct denial_entry *entry = find_alike(denials, denial, now_ms);

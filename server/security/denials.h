@@ -6,8 +6,6 @@
 /* What ACL LOG shows: the last logins and requests that this node has refused. Those that are alike and come within a
  * minute are one entry. Entries have a bounded size, and there is a bounded number of them. */
 
-enum denial_reason { DENIED_AUTH, DENIED_COMMAND, DENIED_KEY, DENIED_CHANNEL, DENIED_BUCKET };
-enum { DENIAL_REASONS = DENIED_BUCKET + 1 };
 enum { DENIALS_KEPT = 128, DENIALS_KEPT_MAX = 16384, DENIAL_TEXT_MAX = 256 };
 
 struct denial {
@@ -29,16 +27,6 @@ struct denial_entry {
     struct buffer client_info; /* of the last one, in the form of CLIENT INFO */
 };
 
-struct denials {
-    struct list entries; /* the one that happened last first */
-    int64_t most;
-    uint64_t next_id;
-    uint64_t counts[DENIAL_REASONS];
-};
-
-/* Makes server->denials if there is none yet. NULL: no memory. */
-struct denials *denials_of(struct server *server);
-void denials_close(struct server *server);
 /* Logs a denial on the client's node. If a script runs here for a client of another node, the entry goes there with the
  * script's reply. */
 void denials_note(struct server *server, const struct denial *denial);
@@ -46,10 +34,6 @@ void denials_note(struct server *server, const struct denial *denial);
 void denials_receive(void *server, const struct op_client *client, struct bytes entries);
 /* Keeps the newest `most`. */
 void denials_trim(struct denials *denials, uint64_t most);
-static inline uint64_t denials_count(const struct server *server, enum denial_reason reason)
-{
-    return server->denials != NULL ? server->denials->counts[reason] : 0;
-}
 const char *denial_reason_name(enum denial_reason reason);
 
 #endif

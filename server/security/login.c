@@ -193,7 +193,7 @@ enum err login_open(struct server *server)
 
 void login_close(struct server *server)
 {
-    denials_close(server);
+    denials_trim(&server->denials, 0);
     user_release(server->rescuer);
     server->rescuer = NULL;
 }

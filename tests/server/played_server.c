@@ -76,7 +76,7 @@ void finish(void)
     cr_assert_eq(server->client_bytes, 0);
     loop_close(server->loop);
     op_close(&server->op);
-    denials_close(server);
+    denials_trim(&server->denials, 0);
     fake_node_free(fixture->node);
     free(fixture);
 }

@@ -221,7 +221,7 @@ static void finish(void)
     while (server->sessions.count > 0)
         turn();
     auth_close(server);
-    denials_close(server);
+    denials_trim(&server->denials, 0);
     verdict_close(server);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);
