@@ -21,8 +21,10 @@ import concurrent.futures
 import glob
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tempfile
 import time
 
 sys.dont_write_bytecode = True
@@ -54,12 +56,18 @@ def fails(command, bug, build, seconds):
     """Whether the check fails; one that does not end within so many seconds does. Without a bug it tells why."""
     environment = dict(os.environ, DURAMEN=os.path.join(build, "duramen"), SOURCE=SOURCE, BUILD=build)
     environment["DURAMEN_BUG"] = str(bug)
+    # A check that crashes or is killed leaves its files. They would fill TMPDIR, and a check that fails for lack of
+    # space would count as having caught its bug.
+    environment["TMPDIR"] = tempfile.mkdtemp(prefix="bug-")
+    os.chmod(environment["TMPDIR"], 0o1777)  # like /tmp, for tests that run a node as another user
     try:
         done = subprocess.run("exec " + command, shell=True, cwd=build, env=environment, timeout=seconds,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         failed, output = done.returncode != 0, done.stdout
     except subprocess.TimeoutExpired as late:
         failed, output = True, (late.stdout or b"") + b"\nit does not end within %d s" % seconds
+    finally:
+        shutil.rmtree(environment["TMPDIR"], ignore_errors=True)
     if b"Tested: 0 " in output:
         sys.exit("no such test: " + command)
     if failed and bug == 0:
@@ -160,7 +168,7 @@ def main():
     parser.add_argument("numbers", nargs="*", type=int)
     arguments = parser.parse_args()
     if arguments.self_test:
-        return self_test(text_of("tests/bugs/choose.c"))
+        return self_test(text_of("tests/bugs/choose.c"), fails)
     bugs = planted.read_bugs(FOLDER)
     misplaced = planted.misplaced(bugs, planted.read_functions(SOURCE))
     if arguments.names:

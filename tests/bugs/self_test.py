@@ -93,12 +93,24 @@ def wrong_samples(root):
         yield "the sample has %s: %s" % (sorted(chosen), told)
 
 
-def self_test(choose):
+def wrong_leftovers(root, fails):
+    """A check that crashes leaves its files behind, and the bank must remove them."""
+    if not fails("sh -c 'mktemp > left; exit 1'", 1, root, 60):
+        yield "a check that exits with 1 did not fail"
+    with open(os.path.join(root, "left"), encoding="utf-8") as file:
+        left = file.read().strip()
+    if os.path.exists(left):
+        os.unlink(left)
+        yield "the files of a failed check were not removed"
+
+
+def self_test(choose, fails):
     with tempfile.TemporaryDirectory() as root:
         write(root, "base/check.c", CHECK)
         write(root, "tests/bugs/choose.c", choose)
         write(root, "wal/one.c", SOURCE)
         write(root, "storage/two.c", "void twice(int x)\n{\n    x++;\n    x++;\n}\n")
         wrong = list(wrong_places(root)) + list(wrong_programs(root)) + list(wrong_samples(root))
+        wrong += wrong_leftovers(root, fails)
     print("\n".join(wrong) or "the bank finds what does not fit")
     return 1 if wrong else 0
