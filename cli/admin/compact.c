@@ -31,7 +31,6 @@ static int run_compact(const struct command_line *line)
 {
     enum { STEP_MS = 200 };
     struct operator_input *input = line->values;
-    char sizes[3][32];
     struct store_state before, after;
     struct client_request request = {.path = "/admin/compact", .post = true};
     if (!fetch_store(input, &before) || !operator_send(input, &request)) return CLI_FAILED;
@@ -54,9 +53,7 @@ static int run_compact(const struct command_line *line)
             "freed_bytes", (json_int_t)freed));
     }
     printf("%s: the store takes %s of disk space, before %s; %s given back\n", operator_node(input),
-        cli_bytes(after.disk, sizes[0], sizeof sizes[0]),
-        cli_bytes(before.disk, sizes[1], sizeof sizes[1]),
-        cli_bytes(freed, sizes[2], sizeof sizes[2]));
+        cli_bytes(after.disk).text, cli_bytes(before.disk).text, cli_bytes(freed).text);
     return CLI_DONE;
 }
 

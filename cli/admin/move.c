@@ -26,9 +26,9 @@ static bool describe_move(const void *moves, size_t index, struct layout_row *ro
     LAYOUT_CELL(row, RANGE, "%.0f", number_in(move, "range"));
     LAYOUT_CELL(row, FROM, "%s", text_of(move, "from"));
     LAYOUT_CELL(row, TO, "%s", text_of(move, "to"));
-    cli_bytes(number_in(move, "bytes_done"), row->cells[DONE], LAYOUT_CELL_SIZE);
-    cli_bytes(number_in(move, "bytes_left"), row->cells[LEFT], LAYOUT_CELL_SIZE);
-    cli_bytes(number_in(move, "rate"), row->cells[RATE], LAYOUT_CELL_SIZE);
+    LAYOUT_CELL(row, DONE, "%s", cli_bytes(number_in(move, "bytes_done")).text);
+    LAYOUT_CELL(row, LEFT, "%s", cli_bytes(number_in(move, "bytes_left")).text);
+    LAYOUT_CELL(row, RATE, "%s", cli_bytes(number_in(move, "rate")).text);
     if (json_is_true(json_object_get(move, "paused"))) LAYOUT_CELL(row, RATE, "paused");
     if (json_is_number(json_object_get(move, "eta_seconds")))
         LAYOUT_CELL(row, ETA, seconds < 600 ? "%.0f s" : "%.0f min",
@@ -43,14 +43,12 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
 {
     size_t index;
     const json_t *move;
-    char limit[32] = "";
     double rate = number_in(settings, "limit");
-    if (rate > 0) cli_bytes(rate, limit, sizeof limit);
     printf("moves are %s; each node may send %s%s, %.0f snapshot%s at once\n",
         !json_is_true(json_object_get(settings, "paused"))          ? "on"
             : json_is_true(json_object_get(settings, "paused_all")) ? "paused, all of them"
                                                                     : "paused",
-        rate > 0 ? limit : "as much as it can", rate > 0 ? " a second" : "",
+        rate > 0 ? cli_bytes(rate).text : "as much as it can", rate > 0 ? " a second" : "",
         number_in(settings, "at_once"), number_in(settings, "at_once") == 1 ? "" : "s");
     if (json_array_size(moves) == 0) {
         puts("nothing is being moved");
@@ -70,9 +68,8 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
     }
     double seconds = all != NULL ? number_in(all, "eta_seconds") : sent > 0 ? left / sent : 0;
     if (all != NULL) left = number_in(all, "bytes_left");
-    char size[32], speed[32];
-    printf("\n%zu in all, %s left, %s a second", json_array_size(moves),
-        cli_bytes(left, size, sizeof size), cli_bytes(sent, speed, sizeof speed));
+    printf("\n%zu in all, %s left, %s a second", json_array_size(moves), cli_bytes(left).text,
+        cli_bytes(sent).text);
     if (sent > 0) printf(": about %.0f s", seconds);
     putchar('\n');
 }

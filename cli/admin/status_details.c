@@ -49,11 +49,10 @@ static void print_ranges(const json_t *ranges)
 /* "12.5 MiB" for what counts bytes, else the value as JSON has it, without quotes. */
 static void print_value(const char *name, const json_t *value, bool bytes)
 {
-    char size[32];
     size_t length = strlen(name);
     bool named = length > 6 && strcmp(name + length - 6, "_bytes") == 0;
     if ((bytes || named) && json_is_integer(value)) {
-        fputs(cli_bytes((double)json_integer_value(value), size, sizeof size), stdout);
+        fputs(cli_bytes((double)json_integer_value(value)).text, stdout);
     } else if (json_is_string(value)) {
         fputs(json_string_value(value), stdout);
     } else {
@@ -137,11 +136,10 @@ void status_print_details(const json_t *status, const char *node)
         text_of(status, "version"));
     printf("cluster     %s\n", text_of(status, "cluster_id"));
     const json_t *wal = json_object_get(status, "wal");
-    char size[32];
     printf("log         last %" JSON_INTEGER_FORMAT ", durable %" JSON_INTEGER_FORMAT
            ", checkpoint %" JSON_INTEGER_FORMAT ", %s on disk, %s\n",
         number_of(wal, "last"), number_of(wal, "durable"), number_of(wal, "checkpoint"),
-        cli_bytes((double)number_of(wal, "bytes"), size, sizeof size), text_of(status, "io"));
+        cli_bytes((double)number_of(wal, "bytes")).text, text_of(status, "io"));
     print_details(status);
     member_print_table(status, node);
     print_ranges(json_object_get(status, "ranges"));

@@ -48,27 +48,30 @@ static int64_t now_s(void)
     return clock_wall_ns(&clock) / 1000000000;
 }
 
-/* "45 s", "12 min", "5 h", "3 days". Returns target. */
-static const char *duration_of(json_int_t seconds, char *target, size_t capacity)
+/* "45 s", "12 min", "5 h", "3 days". */
+static struct figure duration_of(json_int_t seconds)
 {
+    struct figure figure;
     const json_int_t minute = 60, hour = 3600, day = 86400;
     json_int_t unit = seconds < 2 * minute ? 1 : seconds < 2 * hour ? minute : hour;
     if (seconds >= 2 * day) unit = day;
     const char *name = unit == 1 ? "s" : unit == minute ? "min" : unit == hour ? "h" : "days";
-    snprintf(target, capacity, "%" JSON_INTEGER_FORMAT " %s",
+    snprintf(figure.text, sizeof figure.text, "%" JSON_INTEGER_FORMAT " %s",
         seconds / unit + (seconds % unit * 2 >= unit), name);
-    return target;
+    return figure;
 }
 
-/* The local time of day, or the day if that is long ago. Returns target. */
-static const char *moment_of(json_int_t ago_s, char *target, size_t capacity)
+/* The local time of day, or the day if that is long ago. */
+static struct figure moment_of(json_int_t ago_s)
 {
     time_t then = (time_t)(now_s() - (ago_s < 0 ? 0 : ago_s));
     struct tm local;
+    struct figure figure;
     if (localtime_r(&then, &local) == NULL ||
-        strftime(target, capacity, ago_s / 3600 < 20 ? "%H:%M:%S" : "%Y-%m-%d", &local) == 0)
-        snprintf(target, capacity, "?");
-    return target;
+        strftime(figure.text, sizeof figure.text, ago_s / 3600 < 20 ? "%H:%M:%S" : "%Y-%m-%d",
+            &local) == 0)
+        return (struct figure){"?"};
+    return figure;
 }
 
 void status_print_verdict(const json_t *status, bool colour)
@@ -99,36 +102,36 @@ struct member_table {
 /* "dead since 11:03:46 (45 s)"; `compact`: the first word. Returns target. */
 static const char *absence_of(const json_t *member, bool compact, char *target, size_t capacity)
 {
-    char moment[16], duration[32];
     const char *state = text_of(member, "state");
     const char *word = option_word("dead|left", state) >= 0 ? state : "silent";
     json_int_t ago_s = number_of(member, "state_seconds");
     if (!compact && json_is_integer(json_object_get(member, "state_seconds"))) {
-        snprintf(target, capacity, "%s since %s (%s)", word,
-            moment_of(ago_s, moment, sizeof moment), duration_of(ago_s, duration, sizeof duration));
+        snprintf(target, capacity, "%s since %s (%s)", word, moment_of(ago_s).text,
+            duration_of(ago_s).text);
     } else {
         snprintf(target, capacity, "%s", word);
     }
     return target;
 }
 
-/* "12.3 GiB"; `compact`: "12G". Returns target. */
-static const char *size_of(double bytes, bool compact, char *target, size_t capacity)
+/* "12.3 GiB"; `compact`: "12G". */
+static struct figure size_of(double bytes, bool compact)
 {
     char *unit;
-    double number = strtod(cli_bytes(bytes, target, capacity), &unit);
-    if (compact) snprintf(target, capacity, "%.*f%c", number < 10 ? 1 : 0, number, unit[1]);
-    return target;
+    struct figure figure = cli_bytes(bytes);
+    double number = strtod(figure.text, &unit);
+    if (compact)
+        snprintf(figure.text, sizeof figure.text, "%.*f%c", number < 10 ? 1 : 0, number, unit[1]);
+    return figure;
 }
 
 static void describe_repair(const json_t *status, const json_t *member, struct layout_row *row)
 {
-    char duration[32];
     bool dead = strcmp(text_of(member, "state"), "dead") == 0;
     json_int_t repair_s = number_of(member, "repair_in_seconds");
     if (json_object_get(status, "moves_total") == NULL) return; /* an older node does not say */
     if (repair_s > 0) {
-        CELL(row, REPAIR, "in %s", duration_of(repair_s, duration, sizeof duration));
+        CELL(row, REPAIR, "in %s", duration_of(repair_s).text);
     } else if (json_is_integer(json_object_get(member, "repair_in_seconds"))) {
         CELL(row, REPAIR, "now");
     } else if (dead && number_of(json_object_get(member, "copies"), "missing") == 0) {
@@ -140,18 +143,16 @@ static void describe_repair(const json_t *status, const json_t *member, struct l
 
 static void describe_load(const json_t *load, bool compact, struct layout_row *row)
 {
-    char size[32];
     double free = (double)number_of(load, "disk_free"),
            total = (double)number_of(load, "disk_total");
     if (json_is_true(json_object_get(load, "disk_full"))) {
         CELL(row, DISK, "full");
         row->tints[DISK] = RED;
     } else if (total > 0) {
-        CELL(row, DISK, "%s (%.0f%%)", size_of(free, compact, size, sizeof size),
-            100 * free / total);
+        CELL(row, DISK, "%s (%.0f%%)", size_of(free, compact).text, 100 * free / total);
     }
     if (number_of(load, "memory_bytes") > 0)
-        size_of((double)number_of(load, "memory_bytes"), compact, row->cells[MEMORY], sizeof size);
+        CELL(row, MEMORY, "%s", size_of((double)number_of(load, "memory_bytes"), compact).text);
 }
 
 static bool describe_member(const void *ctx, size_t index, struct layout_row *row)
@@ -180,7 +181,7 @@ static bool describe_member(const void *ctx, size_t index, struct layout_row *ro
     json_int_t own = number_of(json_object_get(status, "memory"), "rss");
     if (row->cells[MEMORY][0] == '\0' && own > 0 &&
         strcmp(text_of(member, "name"), text_of(status, "node")) == 0)
-        size_of((double)own, table->compact, row->cells[MEMORY], LAYOUT_CELL_SIZE);
+        CELL(row, MEMORY, "%s", size_of((double)own, table->compact).text);
     return true;
 }
 
@@ -250,25 +251,21 @@ static void print_keys(const json_t *status)
 
 static void print_moves(const json_t *all)
 {
-    char left[32], rate[32], duration[32];
     if (number_of(all, "copies") == 0) return;
     printf("moves   %" JSON_INTEGER_FORMAT " to go, about %s", number_of(all, "copies"),
-        cli_bytes((double)number_of(all, "bytes_left"), left, sizeof left));
+        cli_bytes((double)number_of(all, "bytes_left")).text);
     if (json_is_integer(json_object_get(all, "eta_seconds"))) {
-        printf(", %s/s, done in about %s",
-            cli_bytes((double)number_of(all, "rate"), rate, sizeof rate),
-            duration_of(number_of(all, "eta_seconds"), duration, sizeof duration));
+        printf(", %s/s, done in about %s", cli_bytes((double)number_of(all, "rate")).text,
+            duration_of(number_of(all, "eta_seconds")).text);
     }
     putchar('\n');
 }
 
 static void print_backup(const json_t *at_ms)
 {
-    char duration[32];
     json_int_t ago_s = now_s() - json_integer_value(at_ms) / 1000;
     if (json_is_integer(at_ms)) {
-        printf("backup  the last one %s ago\n",
-            duration_of(ago_s < 0 ? 0 : ago_s, duration, sizeof duration));
+        printf("backup  the last one %s ago\n", duration_of(ago_s < 0 ? 0 : ago_s).text);
     } else if (at_ms != NULL) {
         puts("backup  none known");
     }
@@ -276,7 +273,6 @@ static void print_backup(const json_t *at_ms)
 
 void status_print(const json_t *status, const char *node, bool colour)
 {
-    char moment[16];
     size_t index;
     const json_t *note;
     status_print_verdict(status, colour);
@@ -285,8 +281,7 @@ void status_print(const json_t *status, const char *node, bool colour)
     print_keys(status);
     print_moves(json_object_get(status, "moves_total"));
     print_backup(json_object_get(status, "last_backup_ms"));
-    printf("asked   %s at %s, %s\n", text_of(status, "node"), node,
-        moment_of(0, moment, sizeof moment));
+    printf("asked   %s at %s, %s\n", text_of(status, "node"), node, moment_of(0).text);
     json_array_foreach(json_object_get(json_object_get(status, "verdict"), "notes"), index, note)
     {
         if (json_is_string(note)) printf("note    %s\n", json_string_value(note));

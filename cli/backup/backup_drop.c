@@ -146,13 +146,13 @@ static void write_mark(const struct backup_drops *drops, const char *mark)
 
 static void warn(const char *path, const struct bucket_sizes *bucket, uint32_t buckets)
 {
-    char size[32], others[48] = "";
+    char others[48] = "";
     if (buckets > 1) snprintf(others, sizeof others, ", as did %u more", buckets - 1);
     cli_complain("warning: bucket %s shrank sharply from %llu keys (%s)%s; the last backup from "
                  "before that, %s, is kept in addition to --keep: restore it if data was lost, "
                  "else delete it and its " MARK " file",
         bucket->name, (unsigned long long)bucket->here.keys,
-        cli_bytes((double)bucket->here.bytes, size, sizeof size), others, path);
+        cli_bytes((double)bucket->here.bytes).text, others, path);
 }
 
 static uint64_t lower(uint64_t one, uint64_t other)

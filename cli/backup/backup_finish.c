@@ -113,12 +113,11 @@ static bool record_success(struct operator_input *input, const struct backup_inf
 
 static void print_text(const char *name, const struct backup_info *info, const json_t *removed)
 {
-    char size[32];
     size_t index;
     const json_t *path;
     printf("%s: %llu entries as of LSN %llu, %s, %schecked\n", name,
         (unsigned long long)info->entries, (unsigned long long)info->end_lsn,
-        cli_bytes((double)info->bytes, size, sizeof size), info->encrypted ? "encrypted, " : "");
+        cli_bytes((double)info->bytes).text, info->encrypted ? "encrypted, " : "");
     json_array_foreach(removed, index, path)
     {
         printf("%s: removed\n", json_string_value(path));

@@ -259,9 +259,8 @@ static enum err push(struct fill_run *run)
 static enum err look(void *ctx, struct bytes raw)
 {
     struct fill_run *run = ctx;
-    char size[32];
     if (run->terminal && cli_progress_due(&run->shown))
-        fprintf(stderr, "\rchecked %s\033[K", cli_bytes((double)run->bytes, size, sizeof size));
+        fprintf(stderr, "\rchecked %s\033[K", cli_bytes((double)run->bytes).text);
     TRY(backup_structure_add(&run->structure, raw));
     struct backup_entry entry;
     enum err err;
@@ -446,7 +445,7 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, c
 /* All of the file is sound. */
 static int fill(struct fill_run *run, const char *file, const struct backup_info *checked)
 {
-    char detail[512] = "", parameters[64], size[32];
+    char detail[512] = "", parameters[64];
     uint64_t number, entries = run->entries;
     if (!begin(run, detail, sizeof detail)) {
         cli_fail(run->code, "%s", detail);
@@ -495,7 +494,7 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     }
     printf("%s: restored, %llu entries as of LSN %llu, %s, %llu keys\n", run->node,
         (unsigned long long)entries, (unsigned long long)checked->end_lsn,
-        cli_bytes((double)run->bytes, size, sizeof size), (unsigned long long)run->keys);
+        cli_bytes((double)run->bytes).text, (unsigned long long)run->keys);
     return CLI_DONE;
 }
 

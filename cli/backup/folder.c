@@ -44,7 +44,7 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
 static int print_backup(const char *path, const struct backup_info *info, const char *what)
 {
     if (output_json()) return result_print(result_backup(path, info, what));
-    char size[32], from[32] = "", users[32] = "";
+    char from[32] = "", users[32] = "";
     if (info->nodes > 1) snprintf(from, sizeof from, " from %u nodes", info->nodes);
     if (info->users > 0)
         snprintf(users, sizeof users, "%llu users, ", (unsigned long long)info->users);
@@ -52,7 +52,7 @@ static int print_backup(const char *path, const struct backup_info *info, const 
         "%s: %s, cluster %s, node %s, %u ranges%s, %llu entries as of LSN %llu, %s, %s%llu keys\n",
         path, what, info->cluster_id, info->name, info->ranges, from,
         (unsigned long long)info->entries, (unsigned long long)info->end_lsn,
-        cli_bytes((double)info->bytes, size, sizeof size), users, (unsigned long long)info->keys);
+        cli_bytes((double)info->bytes).text, users, (unsigned long long)info->keys);
     return CLI_DONE;
 }
 

@@ -29,17 +29,18 @@ void cli_complain_setting(void *ctx, const char *sentence)
     cli_complain("%s", sentence);
 }
 
-const char *cli_bytes(double bytes, char *target, size_t capacity)
+struct figure cli_bytes(double bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
+    struct figure figure;
     size_t unit = 0;
     while (bytes >= 1024 && unit + 1 < sizeof units / sizeof *units) {
         bytes /= 1024;
         unit++;
     }
-    snprintf(
-        target, capacity, unit == 0 || bytes >= 100 ? "%.0f %s" : "%.1f %s", bytes, units[unit]);
-    return target;
+    snprintf(figure.text, sizeof figure.text, unit == 0 || bytes >= 100 ? "%.0f %s" : "%.1f %s",
+        bytes, units[unit]);
+    return figure;
 }
 
 double cli_now_s(void)
@@ -58,13 +59,12 @@ bool cli_progress_due(double *shown_s)
 void cli_bar(double part, double bytes, double seconds, double left)
 {
     enum { WIDTH = 24 };
-    char bar[WIDTH + 1], size[32], speed[32];
+    char bar[WIDTH + 1];
     memset(bar, '-', WIDTH);
     memset(bar, '#', (size_t)(part * WIDTH));
     bar[WIDTH] = '\0';
-    cli_bytes(bytes, size, sizeof size);
-    cli_bytes(seconds > 0 ? bytes / seconds : 0, speed, sizeof speed);
-    fprintf(stderr, "\r[%s] %3.0f%% %s %s/s", bar, 100 * part, size, speed);
+    fprintf(stderr, "\r[%s] %3.0f%% %s %s/s", bar, 100 * part, cli_bytes(bytes).text,
+        cli_bytes(seconds > 0 ? bytes / seconds : 0).text);
     if (left >= 0) fprintf(stderr, " ETA %.0fs", left);
     fputs("\033[K", stderr);
 }

@@ -35,8 +35,12 @@ int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE]);
 /* Hashes what 0.2 took for the password in requirepass. False: that is the same, or was none. */
 bool cli_hash_older_password(const struct config *config, char target[CLI_HASH_SIZE]);
 
-/* A byte count for people: "1.5 GiB". Returns target. */
-const char *cli_bytes(double bytes, char *target, size_t capacity);
+/* A short formatted number, returned by value: printf("%s", cli_bytes(size).text). */
+struct figure {
+    char text[32];
+};
+/* Formats a byte count for people: "1.5 GiB". */
+struct figure cli_bytes(double bytes);
 /* Seconds of the monotonic clock. */
 double cli_now_s(void);
 /* Returns whether progress is to be shown again, ten times a second, and notes the time if so. */

@@ -33,10 +33,6 @@ struct drawing {
 
 /* ---- figures ---- */
 
-struct figure {
-    char text[32];
-};
-
 static struct figure rate_text(const json_t *object, const char *name)
 {
     struct figure figure = {"-"};
@@ -74,10 +70,8 @@ static struct figure seconds_text(const json_t *object, const char *name)
 
 static struct figure bytes_text(const json_t *object, const char *name)
 {
-    struct figure figure = {"-"};
-    if (json_is_number(json_object_get(object, name)))
-        cli_bytes(real_of(object, name), figure.text, sizeof figure.text);
-    return figure;
+    if (!json_is_number(json_object_get(object, name))) return (struct figure){"-"};
+    return cli_bytes(real_of(object, name));
 }
 
 /* ---- lines ---- */
