@@ -18,7 +18,7 @@ static bool find_directory(struct operator_input *input)
     if (answer == NULL) return false;
     json_array_foreach(json_object_get(answer, "buckets"), index, each)
     {
-        if (strcmp(text_of(each, "mode"), "directory") != 0) continue;
+        if (!text_is(each, "mode", "directory")) continue;
         snprintf(input->directory, sizeof input->directory, "%s", text_of(each, "name"));
         count++;
     }
@@ -51,8 +51,8 @@ static void print_quota(const json_t *bucket)
     if (json_object_get(bucket, "eviction") == NULL) return;
     printf("%-24s quota:", "");
     for (size_t i = 0; i < sizeof measures / sizeof *measures; i++) {
-        long long used = json_integer_value(json_object_get(bucket, measures[i][0]));
-        long long most = json_integer_value(json_object_get(bucket, measures[i][1]));
+        long long used = number_of(bucket, measures[i][0]);
+        long long most = number_of(bucket, measures[i][1]);
         if (most != 0) printf(" %lld of %lld %s,", used, most, measures[i][0]);
     }
     printf(" %s\n", text_of(bucket, "eviction"));
@@ -72,9 +72,8 @@ static void print_bucket(const json_t *bucket, bool with_layout)
 }
 
 /* Prints a list of buckets, or one. The last column is there only if some bucket is together. */
-static void print_buckets(const json_t *answer, const char *node)
+static void print_buckets(const json_t *answer)
 {
-    (void)node;
     size_t index;
     const json_t *each, *buckets = json_object_get(answer, "buckets");
     bool with_layout = number_of(answer, "range") != 0;

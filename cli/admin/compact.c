@@ -21,7 +21,7 @@ static bool fetch_store(struct operator_input *input, struct store_state *state_
     operator_pin(input); /* the store is this node's own: no other stands in */
     const json_t *store = json_object_get(status, "store");
     state_out->disk = (double)number_of(store, "disk_bytes");
-    state_out->compacting = json_is_true(json_object_get(store, "compacting"));
+    state_out->compacting = is_true(store, "compacting");
     snprintf(state_out->error, sizeof state_out->error, "%s", text_of(store, "compaction_error"));
     json_decref(status);
     return true;
@@ -57,10 +57,8 @@ static int run_compact(const struct command_line *line)
     return CLI_DONE;
 }
 
-static const struct option_spec compact_options[] = {NODE_OPTIONS, {0}};
-
 const struct subcommand cli_compact = {"compact",
     "give a node's unused disk space back to the file system", run_compact,
-    OPERATOR(compact_options),
+    OPERATOR(operator_options),
     .doc = "Gives the disk space of deleted keys, and of ranges that have moved away, back to the "
            "file system while the node runs. An idle node does this by itself."};

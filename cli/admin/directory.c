@@ -28,16 +28,16 @@ static void colour(const struct tree *tree, const char *code)
 static void print_vertex(const struct tree *tree, const json_t *vertex, int depth)
 {
     enum { WIDTH = 32, DEEPEST = 10 };
-    bool owns = strcmp(text_of(vertex, "role"), "owner") == 0;
+    bool owns = text_is(vertex, "role", "owner");
     json_int_t waiting = number_of(vertex, "waiting");
     char label[WIDTH + 1];
     int indent = 2 * (depth < DEEPEST ? depth : DEEPEST);
     snprintf(label, sizeof label, "%*s%s", indent, "", cell_of(vertex, "machine"));
     colour(tree, owns ? "32" : waiting > 0 ? "33" : "0");
     printf("%-*s %-6" JSON_INTEGER_FORMAT " ", WIDTH, label, number_of(vertex, "group"));
-    if (!json_is_true(json_object_get(vertex, "answered")))
+    if (!is_true(vertex, "answered"))
         fputs("does not answer", stdout);
-    else if (json_is_true(json_object_get(vertex, "held")))
+    else if (is_true(vertex, "held"))
         printf("has it, %.1f s left", (double)number_of(tree->view, "ttl_ms") / 1000);
     else if (owns)
         fputs("has it, free", stdout);
@@ -174,16 +174,15 @@ static void print_queue(const json_t *queue)
     puts(count > SHOWN ? ", ..." : "");
 }
 
-static void print_directory(const json_t *view, const char *node)
+static void print_directory(const json_t *view)
 {
-    (void)node;
     const char *state = text_of(view, "state");
     bool held = strcmp(state, "held") == 0;
     printf("key         %s in %s\n", text_of(view, "key"), text_of(view, "bucket"));
     printf("protocol    %s, policy %s, tree %s\n", text_of(view, "protocol"),
         text_of(view, "policy"), text_of(view, "tree"));
     printf("right       %s", state);
-    if (strcmp(text_of(view, "owner"), "-") != 0)
+    if (!text_is(view, "owner", "-"))
         printf("%s%s", held ? " by a client of " : " at ", text_of(view, "owner"));
     if (held)
         printf(", epoch %" JSON_INTEGER_FORMAT ", %.1f s left", number_of(view, "epoch"),
@@ -197,7 +196,7 @@ static void print_directory(const json_t *view, const char *node)
         puts(": without them nobody knows where the right is");
     }
     printf("repairs     %" JSON_INTEGER_FORMAT "%s\n", number_of(view, "repairs"),
-        json_is_true(json_object_get(view, "repairing")) ? ", and one is under way" : "");
+        is_true(view, "repairing") ? ", and one is under way" : "");
     print_tree(view);
     print_events(view);
 }

@@ -1,8 +1,7 @@
-#include "cli/admin/member.h"
-
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/admin/status.h"
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
@@ -41,13 +40,12 @@ static bool describe_member(const void *members, size_t index, struct layout_row
     return true;
 }
 
-void member_print_table(const json_t *status, const char *node)
+void member_print_table(const json_t *status)
 {
     static const struct layout_column columns[] = {{"MEMBER", .least = 19}, {"STATE", .least = 7},
         {"RESP", .least = 21}, {"HTTP", .least = 21}, {"PEER", .least = 21}, {"ZONE", .least = 11},
         {.title = "VERSION"}};
     const json_t *members = json_object_get(status, "members");
-    (void)node;
     putchar('\n');
     layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
         2 * json_array_size(members), describe_member, .ctx = members});
@@ -84,10 +82,8 @@ static int run_member(const struct command_line *line)
     return code;
 }
 
-static const struct option_spec node_options[] = {NODE_OPTIONS, {0}};
-
 const struct subcommand cli_member = {"member", "list, remove or replace members of the cluster",
-    run_member, OPERATOR(node_options), "list\nremove NAME\nreplace NAME", 1, 2,
+    run_member, OPERATOR(operator_options), "list\nremove NAME\nreplace NAME", 1, 2,
     .actions = "list|remove|replace",
     .missing = "write member list, member remove NAME or member replace NAME (a node is added with "
                "`duramen serve --join`)",

@@ -13,28 +13,22 @@
 
 /* ---- list ---- */
 
-static double number_in(const json_t *object, const char *name)
-{
-    return json_number_value(json_object_get(object, name));
-}
-
 static bool describe_move(const void *moves, size_t index, struct layout_row *row)
 {
     enum { RANGE, FROM, TO, DONE, LEFT, RATE, ETA, WHY };
     const json_t *move = json_array_get(moves, index);
-    double seconds = number_in(move, "eta_seconds");
-    LAYOUT_CELL(row, RANGE, "%.0f", number_in(move, "range"));
+    double seconds = real_of(move, "eta_seconds");
+    LAYOUT_CELL(row, RANGE, "%.0f", real_of(move, "range"));
     LAYOUT_CELL(row, FROM, "%s", text_of(move, "from"));
     LAYOUT_CELL(row, TO, "%s", text_of(move, "to"));
-    LAYOUT_CELL(row, DONE, "%s", cli_bytes(number_in(move, "bytes_done")).text);
-    LAYOUT_CELL(row, LEFT, "%s", cli_bytes(number_in(move, "bytes_left")).text);
-    LAYOUT_CELL(row, RATE, "%s", cli_bytes(number_in(move, "rate")).text);
-    if (json_is_true(json_object_get(move, "paused"))) LAYOUT_CELL(row, RATE, "paused");
+    LAYOUT_CELL(row, DONE, "%s", cli_bytes(real_of(move, "bytes_done")).text);
+    LAYOUT_CELL(row, LEFT, "%s", cli_bytes(real_of(move, "bytes_left")).text);
+    LAYOUT_CELL(row, RATE, "%s", cli_bytes(real_of(move, "rate")).text);
+    if (is_true(move, "paused")) LAYOUT_CELL(row, RATE, "paused");
     if (json_is_number(json_object_get(move, "eta_seconds")))
         LAYOUT_CELL(row, ETA, seconds < 600 ? "%.0f s" : "%.0f min",
             seconds < 600 ? seconds : seconds / 60);
-    LAYOUT_CELL(
-        row, WHY, "%s", json_is_true(json_object_get(move, "repair")) ? "lacks a copy" : "moves");
+    LAYOUT_CELL(row, WHY, "%s", is_true(move, "repair") ? "lacks a copy" : "moves");
     return true;
 }
 
@@ -43,13 +37,13 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
 {
     size_t index;
     const json_t *move;
-    double rate = number_in(settings, "limit");
+    double rate = real_of(settings, "limit");
     printf("moves are %s; each node may send %s%s, %.0f snapshot%s at once\n",
-        !json_is_true(json_object_get(settings, "paused"))          ? "on"
-            : json_is_true(json_object_get(settings, "paused_all")) ? "paused, all of them"
-                                                                    : "paused",
+        !is_true(settings, "paused")          ? "on"
+            : is_true(settings, "paused_all") ? "paused, all of them"
+                                              : "paused",
         rate > 0 ? cli_bytes(rate).text : "as much as it can", rate > 0 ? " a second" : "",
-        number_in(settings, "at_once"), number_in(settings, "at_once") == 1 ? "" : "s");
+        real_of(settings, "at_once"), real_of(settings, "at_once") == 1 ? "" : "s");
     if (json_array_size(moves) == 0) {
         puts("nothing is being moved");
         return;
@@ -63,11 +57,11 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
     double left = 0, sent = 0;
     json_array_foreach(moves, index, move)
     {
-        left += number_in(move, "bytes_left");
-        sent += number_in(move, "rate");
+        left += real_of(move, "bytes_left");
+        sent += real_of(move, "rate");
     }
-    double seconds = all != NULL ? number_in(all, "eta_seconds") : sent > 0 ? left / sent : 0;
-    if (all != NULL) left = number_in(all, "bytes_left");
+    double seconds = all != NULL ? real_of(all, "eta_seconds") : sent > 0 ? left / sent : 0;
+    if (all != NULL) left = real_of(all, "bytes_left");
     printf("\n%zu in all, %s left, %s a second", json_array_size(moves), cli_bytes(left).text,
         cli_bytes(sent).text);
     if (sent > 0) printf(": about %.0f s", seconds);

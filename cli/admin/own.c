@@ -49,8 +49,6 @@ static uint64_t ms_until(uint64_t ns)
 /* Finds a node that answers, and hears from it of the others. False: none does, and it has complained. */
 static bool find_nodes(struct operator_input *input)
 {
-    size_t index;
-    const json_t *member;
     struct client_request request = {.path = "/status", .within_ms = ANSWER_MS};
     if (!operator_send(input, &request)) return false;
     json_t *status = operator_json(&request);
@@ -64,8 +62,7 @@ static bool find_nodes(struct operator_input *input)
             (void)operator_add_node(input, bytes_of_text(named.nodes[i]));
         client_resp_close(&resp);
     }
-    json_array_foreach(json_object_get(status, "members"), index, member)
-        operator_add_member(input, member);
+    operator_add_members(input, status);
     json_decref(status);
     return true;
 }

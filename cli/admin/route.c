@@ -22,9 +22,8 @@ static void print_way(const char *title, const json_t *route, const char *hops, 
     putchar('\n');
 }
 
-static void print_route(const json_t *route, const char *node)
+static void print_route(const json_t *route)
 {
-    (void)node;
     size_t index;
     const json_t *name;
     printf("identifier  %s\nslot        %" JSON_INTEGER_FORMAT "\nrange       %" JSON_INTEGER_FORMAT
@@ -50,9 +49,8 @@ static int run_route(const struct command_line *line)
     return operator_show(line->values, path, print_route);
 }
 
-static const struct option_spec options[] = {NODE_OPTIONS, {0}};
-
 const struct subcommand cli_route = {"route", "show where a key is, and how its requests get there",
-    run_route, OPERATOR(options), "KEY", 1, 1, .missing = "the key is missing; write route KEY",
+    run_route, OPERATOR(operator_options), "KEY", 1, 1,
+    .missing = "the key is missing; write route KEY",
     .doc = "Shows where a key is and which way its requests take from a node: by the map of all "
            "leaders, and by asking from node to node (serve --routing)."};

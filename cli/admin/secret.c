@@ -89,16 +89,10 @@ static int combine(const struct secret_input *input, const char *path, struct se
 
 /* ---- a running cluster ---- */
 
-static bool is_true(const json_t *member, const char *name)
-{
-    return json_is_true(json_object_get(member, name));
-}
-
-static void print_members(const json_t *answer, const char *node)
+static void print_members(const json_t *answer)
 {
     size_t index;
     const json_t *member;
-    (void)node;
     printf("%-20s %-17s %-17s %-17s %s\n", "MEMBER", "USES", "NEW", "OLD", "STATE");
     json_array_foreach(json_object_get(answer, "members"), index, member)
     {
@@ -152,7 +146,7 @@ static int take_steps(struct secret_input *input, struct bytes body)
         }
         bool stuck = cli_now_s() - since_s > STEP_WITHIN_S;
         if (stuck) {
-            print_members(answer, NULL);
+            print_members(answer);
             cli_complain("the rotation is stuck, and both secrets stay valid; see `duramen secret "
                          "status` for the members that are not ready, fix them, and rotate again");
         }

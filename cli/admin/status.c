@@ -100,7 +100,7 @@ static void look_anew(struct operator_input *input, struct look *look)
 
 static bool is_ok(const struct look *look)
 {
-    return strcmp(text_of(json_object_get(look->status, "verdict"), "state"), "OK") == 0;
+    return text_is(json_object_get(look->status, "verdict"), "state", "OK");
 }
 
 /* ---- showing ---- */
@@ -268,7 +268,7 @@ static int run_status(const struct command_line *line)
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
-    JSON_OPTION("print the node's answer as it is"),
+    {"json", NULL, OPTION_SWITCH, INPUT(json), "", "print the node's answer as it is"},
     {"watch", "TIME", OPTION_SWITCH, .fallback = "",
         "show it again every second, or every TIME, until Ctrl-C", .implied = "1s",
         .take = take_watch},

@@ -24,4 +24,7 @@ void status_print_between(const json_t *status, const char *before);
 /* cli/admin/status_details.c: all figures of the node, as versions before 0.7 printed them. */
 void status_print_details(const json_t *status, const char *node);
 
+/* cli/admin/member.c: prints the members of an answer of /status, with their addresses. */
+void member_print_table(const json_t *status);
+
 #endif

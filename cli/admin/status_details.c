@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/admin/member.h"
 #include "cli/admin/status.h"
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
@@ -18,7 +17,7 @@ static bool describe_leader(const void *ranges, size_t first, struct layout_row 
     const json_t *range, *replica;
     json_array_foreach(ranges, index, range)
     {
-        if (strcmp(text_of(range, "leader"), leader) != 0) continue;
+        if (!text_is(range, "leader", leader)) continue;
         if (index < first) return false;
         led++;
         json_int_t committed = number_of(range, "committed");
@@ -106,8 +105,8 @@ static void print_trouble(const json_t *ranges)
         }
         json_array_foreach(json_object_get(range, "replicas"), place, replica)
         {
-            if (strcmp(text_of(replica, "role"), "learner") == 0) learners++;
-            if (json_is_true(json_object_get(replica, "faulty"))) faulty++;
+            if (text_is(replica, "role", "learner")) learners++;
+            if (is_true(replica, "faulty")) faulty++;
         }
     }
     if (leaderless > 0) printf("\n%zu ranges have no leader that this node knows of\n", leaderless);
@@ -125,7 +124,7 @@ static void print_full(const json_t *members)
     const json_t *member;
     json_array_foreach(members, index, member)
     {
-        if (json_is_true(json_object_get(json_object_get(member, "load"), "disk_full")))
+        if (is_true(json_object_get(member, "load"), "disk_full"))
             printf("\n%s refuses writes: its disk is full\n", text_of(member, "name"));
     }
 }
@@ -141,7 +140,7 @@ void status_print_details(const json_t *status, const char *node)
         number_of(wal, "last"), number_of(wal, "durable"), number_of(wal, "checkpoint"),
         cli_bytes((double)number_of(wal, "bytes")).text, text_of(status, "io"));
     print_details(status);
-    member_print_table(status, node);
+    member_print_table(status);
     print_ranges(json_object_get(status, "ranges"));
     print_trouble(json_object_get(status, "ranges"));
     print_full(json_object_get(status, "members"));

@@ -21,7 +21,7 @@ static uint16_t index_of(const json_t *members, const char *name)
     /* who has taken another's place has its name, and comes later */
     json_array_foreach(members, index, member)
     {
-        if (strcmp(text_of(member, "name"), name) == 0) found = index;
+        if (text_is(member, "name", name)) found = index;
     }
     return (uint16_t)found;
 }
@@ -35,7 +35,7 @@ static struct diagnosis_member member_of(const json_t *member)
             : strcmp(state, "suspect") == 0     ? PRESENCE_SUSPECT
                                                 : PRESENCE_DEAD,
         .leaving = strcmp(state, "left") == 0,
-        .full = json_is_true(json_object_get(load, "disk_full")),
+        .full = is_true(load, "disk_full"),
         .disk_free = (uint64_t)number_of(load, "disk_free"),
         .disk_total = (uint64_t)number_of(load, "disk_total"),
         .store_bytes = (uint64_t)number_of(load, "store_bytes")};
@@ -43,7 +43,7 @@ static struct diagnosis_member member_of(const json_t *member)
 
 static bool votes(const json_t *replica)
 {
-    return strcmp(text_of(replica, "role"), "voter") == 0;
+    return text_is(replica, "role", "voter");
 }
 
 /* As many as the poorest range has voters; more if that is few, and ranges seem to be getting others. */
@@ -57,8 +57,8 @@ static uint32_t copies_wanted(const json_t *ranges)
         const json_t *replicas = json_object_get(range, "replicas");
         uint32_t voters = 0;
         json_array_foreach(replicas, place, replica) voters += votes(replica);
-        bool growing = voters == 0 || voters < json_array_size(replicas) ||
-            json_is_true(json_object_get(range, "changing"));
+        bool growing =
+            voters == 0 || voters < json_array_size(replicas) || is_true(range, "changing");
         if (growing && voters < USUAL_COPIES) return USUAL_COPIES;
         if (voters < fewest) fewest = voters;
         if (voters > most) most = voters;
@@ -84,11 +84,11 @@ static void add_range(struct diagnosis *diagnosis, const json_t *members, const 
     {
         if (facts.copy_count == DIAGNOSIS_COPIES_MAX || (facts.meta && !votes(replica))) continue;
         json_int_t match = number_of(replica, "match");
-        facts.copies[facts.copy_count++] = (struct diagnosis_copy){
-            .member = index_of(members, text_of(replica, "name")),
-            .voter = votes(replica),
-            .whole = facts.leader != DIAGNOSIS_NOBODY && match > 0 && foremost - match <= LAG_MAX &&
-                !json_is_true(json_object_get(replica, "faulty"))};
+        facts.copies[facts.copy_count++] =
+            (struct diagnosis_copy){.member = index_of(members, text_of(replica, "name")),
+                .voter = votes(replica),
+                .whole = facts.leader != DIAGNOSIS_NOBODY && match > 0 &&
+                    foremost - match <= LAG_MAX && !is_true(replica, "faulty")};
     }
     diagnosis_add(diagnosis, &facts, &memory);
 }
@@ -137,14 +137,13 @@ bool status_complete(json_t *status)
         .self = index_of(members, text_of(status, "node")),
         .replicas = copies_wanted(ranges),
         .moves = (uint32_t)json_array_size(json_object_get(status, "moves")),
-        .moves_paused =
-            json_is_true(json_object_get(json_object_get(status, "move_settings"), "paused"))};
+        .moves_paused = is_true(json_object_get(status, "move_settings"), "paused")};
     if (diagnosis.self == DIAGNOSIS_NOBODY) return false;
     diagnosis.members = calloc(count, sizeof *diagnosis.members);
     if (diagnosis.members == NULL) return false;
     json_array_foreach(members, index, item) diagnosis.members[index] = member_of(item);
     struct diagnosis_member *self = &diagnosis.members[diagnosis.self];
-    self->full = json_is_true(json_object_get(json_object_get(status, "disk"), "full"));
+    self->full = is_true(json_object_get(status, "disk"), "full");
     self->damaged = number_of(json_object_get(status, "health"), "damaged") > 0;
     add_range(&diagnosis, members, json_object_get(status, "meta"));
     json_array_foreach(ranges, index, item) add_range(&diagnosis, members, item);

@@ -127,7 +127,7 @@ static struct figure size_of(double bytes, bool compact)
 
 static void describe_repair(const json_t *status, const json_t *member, struct layout_row *row)
 {
-    bool dead = strcmp(text_of(member, "state"), "dead") == 0;
+    bool dead = text_is(member, "state", "dead");
     json_int_t repair_s = number_of(member, "repair_in_seconds");
     if (json_object_get(status, "moves_total") == NULL) return; /* an older node does not say */
     if (repair_s > 0) {
@@ -145,7 +145,7 @@ static void describe_load(const json_t *load, bool compact, struct layout_row *r
 {
     double free = (double)number_of(load, "disk_free"),
            total = (double)number_of(load, "disk_total");
-    if (json_is_true(json_object_get(load, "disk_full"))) {
+    if (is_true(load, "disk_full")) {
         CELL(row, DISK, "full");
         row->tints[DISK] = RED;
     } else if (total > 0) {
@@ -168,19 +168,19 @@ static bool describe_member(const void *ctx, size_t index, struct layout_row *ro
     CELL(row, MISSING, "%" JSON_INTEGER_FORMAT, number_of(copies, "missing"));
     CELL(row, VERSION, "%s", version[0] == '\0' ? "older" : version);
     if (number_of(copies, "missing") > 0) row->tints[MISSING] = YELLOW;
-    if (!json_is_true(json_object_get(member, "reachable"))) {
+    if (!is_true(member, "reachable")) {
         absence_of(member, table->compact, row->cells[STATE], LAYOUT_CELL_SIZE);
         row->tints[STATE] = RED;
         describe_repair(status, member, row);
         return true;
     }
     const char *leaving = table->compact ? "leaving" : "up, leaving";
-    CELL(row, STATE, "%s", json_is_true(json_object_get(member, "leaving")) ? leaving : "up");
+    CELL(row, STATE, "%s", is_true(member, "leaving") ? leaving : "up");
     describe_load(json_object_get(member, "load"), table->compact, row);
     /* an older node says this of itself only */
     json_int_t own = number_of(json_object_get(status, "memory"), "rss");
     if (row->cells[MEMORY][0] == '\0' && own > 0 &&
-        strcmp(text_of(member, "name"), text_of(status, "node")) == 0)
+        text_is(member, "name", text_of(status, "node")))
         CELL(row, MEMORY, "%s", size_of((double)own, table->compact).text);
     return true;
 }
@@ -207,7 +207,7 @@ static void print_members(const json_t *status, bool colour)
     json_array_foreach(members, index, member)
     {
         char absence[LAYOUT_CELL_SIZE];
-        if (!rows.compact || json_is_true(json_object_get(member, "reachable"))) continue;
+        if (!rows.compact || is_true(member, "reachable")) continue;
         printf("down    %s is %s\n", text_of(member, "name"),
             absence_of(member, false, absence, sizeof absence));
     }

@@ -249,19 +249,15 @@ static void choose_node(struct series *series)
     for (size_t i = 0; i < nodes->node_count && !series->denied_status; i++) {
         char node[OPTION_ADDRESS_SIZE];
         memcpy(node, nodes->nodes[(nodes->current + i) % nodes->node_count], sizeof node);
-        json_t *status = ask_status(series, node), *member;
-        bool same = series->cluster_id[0] == '\0' ||
-            strcmp(text_of(status, "cluster_id"), series->cluster_id) == 0;
+        json_t *status = ask_status(series, node);
+        bool same =
+            series->cluster_id[0] == '\0' || text_is(status, "cluster_id", series->cluster_id);
         bool suits = status != NULL && same;
-        size_t index;
         if (suits) {
             nodes->node_count = nodes->current = 0;
             (void)operator_add_node(nodes, bytes_of_text(node));
-            json_array_foreach(json_object_get(status, "members"), index, member)
-            {
-                operator_add_member(nodes, member);
-            }
-            for (index = 0; index < series->named.node_count; index++)
+            operator_add_members(nodes, status);
+            for (size_t index = 0; index < series->named.node_count; index++)
                 (void)operator_add_node(nodes, bytes_of_text(series->named.nodes[index]));
         }
         json_decref(status);

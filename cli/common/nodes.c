@@ -116,7 +116,7 @@ static enum client_outcome identify_by_http(
     size_t index;
     json_array_foreach(json_object_get(status, "members"), index, member)
     {
-        if (strcmp(text_of(member, "name"), identity->name) != 0) continue;
+        if (!text_is(member, "name", identity->name)) continue;
         snprintf(identity->resp, sizeof identity->resp, "%s",
             text_of(member, tls ? "tls_resp" : "resp"));
         snprintf(identity->http, sizeof identity->http, "%s",
@@ -281,10 +281,10 @@ void operator_learn_from(struct operator_input *input, const json_t *status)
     const json_t *member;
     json_array_foreach(json_object_get(status, "members"), index, member)
     {
-        if (strcmp(text_of(member, "name"), text_of(status, "node")) == 0) {
+        if (text_is(member, "name", text_of(status, "node"))) {
             direct = strcmp(port_of(text_of(member, tls ? "tls_http" : "http")), port) == 0 ||
                 strcmp(port_of(text_of(member, tls ? "tls_resp" : "resp")), port) == 0;
-        } else if (strcmp(text_of(member, "state"), "left") != 0) {
+        } else if (!text_is(member, "state", "left")) {
             operator_add_member(&more, member);
         }
     }

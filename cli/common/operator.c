@@ -12,6 +12,8 @@
 
 /* The nodes that a command may ask, and requests to them. */
 
+const struct option_spec operator_options[] = {NODE_OPTIONS, {0}};
+
 bool operator_is_loopback(const char *address)
 {
     return strncmp(address, "127.", 4) == 0 || strncmp(address, "[::1]:", 6) == 0 ||
@@ -98,6 +100,13 @@ void operator_add_member(struct operator_input *input, const json_t *member)
         (void)operator_add_node(input, bytes_of_text(http));
 }
 
+void operator_add_members(struct operator_input *input, const json_t *status)
+{
+    const json_t *members = json_object_get(status, "members");
+    for (size_t i = 0; i < json_array_size(members); i++)
+        operator_add_member(input, json_array_get(members, i));
+}
+
 const struct client_login *operator_login(struct operator_input *input)
 {
     char *password = input->login.password;
@@ -132,8 +141,8 @@ json_t *operator_fetch(struct operator_input *input, const char *path)
     return answer;
 }
 
-int operator_show(struct operator_input *input, const char *path,
-    void (*print)(const json_t *answer, const char *node))
+int operator_show(
+    struct operator_input *input, const char *path, void (*print)(const json_t *answer))
 {
     if (output_json()) {
         struct client_request request = {.path = path};
@@ -145,7 +154,7 @@ int operator_show(struct operator_input *input, const char *path,
     }
     json_t *answer = operator_fetch(input, path);
     if (answer == NULL) return CLI_FAILED;
-    print(answer, operator_node(input));
+    print(answer);
     json_decref(answer);
     return CLI_DONE;
 }

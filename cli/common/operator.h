@@ -51,15 +51,14 @@ struct operator_input {
     {"bucket", "NAME", .letter = 'b', .fallback = "", "the bucket, by name or number (default 0)",  \
         .take = operator_take_bucket}
 /* clang-format on */
-#define JSON_OPTION(what)                                                                          \
-    {                                                                                              \
-        "json", NULL, OPTION_SWITCH, INPUT(json), "", what                                         \
-    }
 #define BUCKET_OPTION                                                                              \
     {                                                                                              \
         "bucket", "NAME", OPTION_TEXT, 'b', INPUT(bucket), "",                                     \
             "the key's bucket; not needed if there is only one directory"                          \
     }
+
+/* The table of a command that has no other flags. */
+extern const struct option_spec operator_options[];
 
 /* A host without a port gets the default one of HTTP, or of RESP. */
 const char *operator_take_nodes(void *values, const char *text);
@@ -73,6 +72,8 @@ bool operator_add_node(struct operator_input *input, struct bytes address);
 /* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. One that is only
  * for the member's own machine does not count from another: somebody else would get the password. */
 void operator_add_member(struct operator_input *input, const json_t *member);
+/* The same for all members of that status. */
+void operator_add_members(struct operator_input *input, const json_t *status);
 /* What the flags say, with the environment's password if they have none. */
 const struct client_login *operator_login(struct operator_input *input);
 
@@ -115,8 +116,8 @@ json_t *operator_json(struct client_request *request);
 /* Returns the JSON at the path; NULL after complaining. */
 json_t *operator_fetch(struct operator_input *input, const char *path);
 /* Shows what is at the path: with --json as it is, else by print(). Returns the exit code. */
-int operator_show(struct operator_input *input, const char *path,
-    void (*print)(const json_t *answer, const char *node));
+int operator_show(
+    struct operator_input *input, const char *path, void (*print)(const json_t *answer));
 /* Sends a change to the node, says what came of it, and returns the exit code. */
 int operator_change(struct operator_input *input, const char *path);
 
@@ -142,6 +143,22 @@ static inline const char *cell_of(const json_t *object, const char *name)
 static inline json_int_t number_of(const json_t *object, const char *name)
 {
     return json_integer_value(json_object_get(object, name));
+}
+
+static inline double real_of(const json_t *object, const char *name)
+{
+    return json_number_value(json_object_get(object, name));
+}
+
+/* Whether the member is true; whether it is this text. */
+static inline bool is_true(const json_t *object, const char *name)
+{
+    return json_is_true(json_object_get(object, name));
+}
+
+static inline bool text_is(const json_t *object, const char *name, const char *text)
+{
+    return strcmp(text_of(object, name), text) == 0;
 }
 
 #endif

@@ -18,9 +18,4 @@ struct top_look {
 /* cli/top/top_draw.c: appends lines of printable ASCII that fit, with codes for colors if those are wanted. */
 void top_draw(const json_t *frame, struct top_look look, struct buffer *out);
 
-static inline double real_of(const json_t *object, const char *name)
-{
-    return json_number_value(json_object_get(object, name));
-}
-
 #endif

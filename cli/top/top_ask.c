@@ -141,7 +141,7 @@ bool top_line_to_member(struct top_line *line, const struct top_line *teller, co
     input->current = 0;
     input->node_count = 1;
     line->by_resp = teller->by_resp;
-    if (strcmp(text_of(member, "name"), text_of(status, "node")) == 0) return true;
+    if (text_is(member, "name", text_of(status, "node"))) return true;
     line->by_resp = !add_door(input, member, false);
     if (line->by_resp && !add_door(input, member, true)) {
         input->node_count = 0;

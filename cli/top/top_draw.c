@@ -5,9 +5,8 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "base/base64.h"
 #include "base/escape.h"
-#include "base/text.h"
+#include "cli/common/key_text.h"
 
 /* A frame as lines: the verdict, the sums, and tables that share the rows which are left.
  *
@@ -148,29 +147,15 @@ static void put_start(struct drawing *drawing, const char *text, int width)
     }
 }
 
-static void put_escaped(struct drawing *drawing, struct bytes bytes, int width)
-{
-    struct buffer word = {0};
-    escape_word(&word, bytes);
-    put_cell(drawing, buffer_view(&word), width);
-    buffer_deinit(&word);
-}
-
-static struct bytes bytes_in(const json_t *object, const char *name)
-{
-    const json_t *text = json_object_get(object, name);
-    return json_is_string(text) ? bytes_of(json_string_value(text), json_string_length(text))
-                                : bytes_of_text("");
-}
-
+/* The cell NODE; without a row, its heading. */
 static void put_nodes(struct drawing *drawing, const json_t *row)
 {
     const json_t *nodes = json_object_get(row, "nodes");
     const char *first = json_string_value(json_array_get(nodes, 0));
     char several[32];
     snprintf(several, sizeof several, "%zu nodes", json_array_size(nodes));
-    put_text(drawing, json_array_size(nodes) == 1 && first != NULL ? first : several,
-        drawing->name_width);
+    const char *text = json_array_size(nodes) == 1 && first != NULL ? first : several;
+    put_text(drawing, row == NULL ? "NODE" : text, drawing->name_width);
 }
 
 /* The width of a cell that gets what `others` leave, up to `most`. */
@@ -224,7 +209,7 @@ static const char *put_move(struct drawing *drawing, size_t index)
 {
     static const char format[] = "%8s %8s %8s %7s  %s";
     const json_t *move = json_array_get(list_in(drawing, "moves"), index);
-    bool head = index == HEAD, paused = json_is_true(json_object_get(move, "paused"));
+    bool head = index == HEAD, paused = is_true(move, "paused");
     const char *standing = paused ? "paused" : number_of(move, "bytes_done") == 0 ? "waits" : NULL;
     buffer_printf(&drawing->line, "%-5s %-5s  ", head ? "MOVES" : "range",
         head ? "" : rate_text(move, "range").text);
@@ -236,8 +221,7 @@ static const char *put_move(struct drawing *drawing, size_t index)
         buffer_printf(&drawing->line, format, bytes_text(move, "bytes_done").text,
             bytes_text(move, "bytes_left").text,
             standing != NULL ? standing : bytes_text(move, "rate").text,
-            seconds_text(move, "eta_seconds").text,
-            json_is_true(json_object_get(move, "repair")) ? "repair" : "balance");
+            seconds_text(move, "eta_seconds").text, is_true(move, "repair") ? "repair" : "balance");
     }
     return NULL;
 }
@@ -246,17 +230,13 @@ static const char *put_slow(struct drawing *drawing, size_t index)
 {
     enum { ADDRESS_WIDTH = 21 };
     const json_t *slow = json_array_get(list_in(drawing, "slow"), index);
-    bool head = index == HEAD, named = bytes_in(slow, "name").size > 0;
+    bool head = index == HEAD, named = json_string_length(json_object_get(slow, "name")) > 0;
     put_start(drawing, head ? "SLOW LOG" : text_of(slow, "command"),
         width_left(drawing, 21 + drawing->name_width + ADDRESS_WIDTH, 80));
     buffer_printf(&drawing->line, "%7s %7s  ",
         head ? "TOOK" : micros_text(slow, "duration_us").text,
         head ? "AGO" : seconds_text(slow, "age_seconds").text);
-    if (head) {
-        put_text(drawing, "NODE", drawing->name_width);
-    } else {
-        put_nodes(drawing, slow);
-    }
+    put_nodes(drawing, slow);
     put_text(drawing, head ? "CLIENT" : text_of(slow, named ? "name" : "address"), ADDRESS_WIDTH);
     return NULL;
 }
@@ -278,12 +258,12 @@ static const char *put_command(struct drawing *drawing, size_t index)
 
 static void put_key_name(struct drawing *drawing, const json_t *key, int width)
 {
-    uint8_t decoded[KEY_SIZE_MAX];
-    struct bytes name = bytes_in(key, "key");
-    if (json_object_get(key, "key_base64") != NULL &&
-        base64_decode(bytes_in(key, "key_base64"), decoded, sizeof decoded, &name.size) == OK)
-        name.at = decoded;
-    put_escaped(drawing, name, width);
+    struct buffer name = {0}, word = {0};
+    (void)key_text_get_member(key, "key", &name); /* a missing name is shown as empty */
+    escape_word(&word, buffer_view(&name));
+    put_cell(drawing, buffer_view(&word), width);
+    buffer_deinit(&name);
+    buffer_deinit(&word);
 }
 
 /* Keys, and beside them ranges. */
@@ -322,18 +302,14 @@ static const char *put_client(struct drawing *drawing, size_t index)
 {
     enum { USER_WIDTH = 8, FIGURES = 19 };
     const json_t *client = json_array_get(list_in(drawing, "clients"), index);
-    bool head = index == HEAD, http = strcmp(text_of(client, "protocol"), "http") == 0;
+    bool head = index == HEAD, http = text_is(client, "protocol", "http");
     int address_width = drawing->look.columns < 120 ? 21 : 32;
     int width =
         width_left(drawing, address_width + USER_WIDTH + drawing->name_width + 8 + FIGURES, 40);
     put_text(drawing, head ? "BUSIEST CLIENTS" : text_of(client, "address"), address_width);
     put_text(drawing, head ? "NAME" : http ? "(HTTP)" : text_of(client, "name"), width);
     put_text(drawing, head ? "USER" : text_of(client, "user"), USER_WIDTH);
-    if (head) {
-        put_text(drawing, "NODE", drawing->name_width);
-    } else {
-        put_nodes(drawing, client);
-    }
+    put_nodes(drawing, client);
     buffer_printf(&drawing->line, "%10s %8s",
         head ? "COMMANDS/S" : rate_text(client, "per_second").text,
         head ? "WRITES/S" : rate_text(client, "writes_per_second").text);

@@ -178,7 +178,7 @@ void top_poll_ask_others(struct top_poll *poll)
 static void take_activity(struct probe *probe)
 {
     struct question *question = &probe->question;
-    bool own = strcmp(text_of(question->activity, "node"), probe->name) == 0;
+    bool own = text_is(question->activity, "node", probe->name);
     json_decref(probe->activity);
     probe->activity = own ? question->activity : NULL;
     if (!own) json_decref(question->activity);
@@ -206,8 +206,7 @@ static void finish(struct top_poll *poll, struct probe *probe)
     }
     if (question->wants_activity) take_activity(probe);
     bool wanted = top_poll_status(poll) == NULL || probe == poll->source;
-    bool ours =
-        strcmp(text_of(question->status, "cluster_id"), text_of(poll->status, "cluster_id")) == 0;
+    bool ours = text_is(question->status, "cluster_id", text_of(poll->status, "cluster_id"));
     if (question->status != NULL && (ours || question->in_turn) && wanted) {
         take_status(poll, question->status, &question->line);
     } else {
