@@ -145,8 +145,7 @@ static int recall(struct config *config, const struct memory *memory, const char
             memory->port != NULL ? memory->port : colon + 1);
         text = address;
     }
-    enum err err =
-        config_set(config, memory->index, CONFIG_FOLDER, place, text, cli_complain_setting, NULL);
+    enum err err = config_set(config, memory->index, CONFIG_FOLDER, place, text);
     if (err != OK) return err == ERR_NOMEM ? CLI_FAILED : CLI_USAGE;
     config->values[memory->index].picked = text == address && memory->port != NULL;
     config->values[memory->index].was_in_file = memory->from_file;

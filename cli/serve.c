@@ -31,7 +31,7 @@ static enum err settle_paths(struct config *config)
     enum err result = OK;
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         if (config_settings[i].kind != OPTION_PATH) continue;
-        enum err err = path_settle(config, i, cli_complain_setting, NULL);
+        enum err err = path_settle(config, i);
         if (err != OK) result = err;
     }
     return result;
@@ -42,7 +42,7 @@ static enum err fit_memory(struct config *config)
 {
     uint64_t most = machine_memory("") / 4 * 3;
     if (most > ENGINE_MEMORY_MAX) most = ENGINE_MEMORY_MAX;
-    return config_fit_memory(config, most, cli_complain_setting, NULL);
+    return config_fit_memory(config, most);
 }
 
 static enum err read_config_file(struct config *config)
@@ -50,8 +50,7 @@ static enum err read_config_file(struct config *config)
     struct input file;
     enum err err = input_read(config->file, CONFIG_FILE_MAX, 0, &file);
     if (err == OK || err == ERR_TOO_LARGE) {
-        err = config_read(
-            config, config->file, buffer_view(&file.content), cli_complain_setting, NULL);
+        err = config_read(config, config->file, buffer_view(&file.content));
     } else {
         cli_complain("--config %s %s", config->file, file.why);
         err = ERR_IO;
@@ -64,12 +63,10 @@ static enum err read_config_file(struct config *config)
 static int complete_config(struct config *config)
 {
     if (config_init(config) != OK) return CLI_FAILED;
-    enum err err =
-        config_environment(config, (const char *const *)environ, cli_complain_setting, NULL);
+    enum err err = config_environment(config, (const char *const *)environ);
     if (err == ERR_NOMEM) return CLI_FAILED;
     int code = err == OK ? CLI_DONE : CLI_USAGE;
-    if (path_settle(config, config_find("config"), cli_complain_setting, NULL) != OK)
-        return CLI_USAGE;
+    if (path_settle(config, config_find("config")) != OK) return CLI_USAGE;
     if (config->file != NULL) {
         err = read_config_file(config);
         if (err == ERR_IO) return CLI_USAGE;
@@ -78,7 +75,7 @@ static int complete_config(struct config *config)
     }
     if (code == CLI_DONE && settle_paths(config) != OK) code = CLI_USAGE;
     if (code == CLI_DONE) code = last_start_recall(config);
-    if (config_finish(config, cli_complain_setting, NULL) != OK) code = CLI_USAGE;
+    if (config_finish(config) != OK) code = CLI_USAGE;
     if (code == CLI_DONE && fit_memory(config) != OK) code = CLI_FAILED;
     return code;
 }
@@ -91,8 +88,7 @@ static void take_setting(const struct command_line *line, int index, char *argum
     snprintf(place, sizeof place, "--%s", setting->name);
     if (text[0] == '\0')
         subcommand_refuse(line, "%s needs a value; write %s %s", place, place, setting->argument);
-    enum err err =
-        config_set(line->values, index, CONFIG_FLAG, place, text, cli_complain_setting, NULL);
+    enum err err = config_set(line->values, index, CONFIG_FLAG, place, text);
     if (err == ERR_NOMEM) cli_complain("%s", err_text(err));
     if (err != OK) exit(err == ERR_NOMEM ? CLI_FAILED : CLI_USAGE);
     /* the process list shows argv to every user of the machine */
@@ -197,7 +193,7 @@ static int run_server(struct config *config)
 {
     int code = complete_config(config);
     if (code != CLI_DONE) return code;
-    if (config_check_tls(config, cli_complain_setting, NULL) != OK) return CLI_USAGE;
+    if (config_check_tls(config) != OK) return CLI_USAGE;
     if (config->server.data == NULL) {
         cli_complain(
             "the data folder is missing; give --data DIR, which is created if it does not exist");
@@ -358,8 +354,7 @@ static int run_config(const struct command_line *line)
     enum { CHECK, SHOW, LIST, RELOAD };
     if (line->action == RELOAD) subcommand_refuse(line, "write reload before its flags");
     int code = line->action == LIST ? CLI_DONE : complete_config(line->values);
-    if (code == CLI_DONE && line->action == CHECK &&
-        config_check_tls(line->values, cli_complain_setting, NULL) != OK)
+    if (code == CLI_DONE && line->action == CHECK && config_check_tls(line->values) != OK)
         code = CLI_USAGE;
     if (code == CLI_DONE && line->action == CHECK) code = check_files(line->values);
     if (code == CLI_DONE && line->action == CHECK) {

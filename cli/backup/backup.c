@@ -180,7 +180,7 @@ static int make_key(const struct command_line *line)
         subcommand_refuse(line, "--make-key only makes a key; back up with --key-file after that");
     if (path[0] == '\0' || strcmp(path, "-") == 0)
         subcommand_refuse(line, "--make-key needs the name of a new file");
-    if (path_check("--make-key", "file", path, cli_complain_setting, NULL) != OK) return CLI_USAGE;
+    if (path_check("--make-key", "file", path) != OK) return CLI_USAGE;
     if (!backup_key_make(path)) return CLI_FAILED;
     if (output_json()) return result_print(json_pack("{s:o}", "key_file", result_text(path)));
     printf("%s: a new key; keep a copy elsewhere, for without it no backup can be read\n", path);
@@ -217,7 +217,7 @@ static int run_backup(const struct command_line *line)
     check_flags(line);
     bool folder = input->dir != NULL;
     if (path_check(folder ? "--dir" : "--out", folder ? "folder" : "file",
-            folder ? input->dir : input->operator.out, cli_complain_setting, NULL) != OK)
+            folder ? input->dir : input->operator.out) != OK)
         return CLI_USAGE;
     input->key = backup_key_read(input->operator.key_file, &key);
     signal(SIGPIPE, SIG_IGN); /* a reader that ends is an error to be told */

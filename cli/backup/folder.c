@@ -88,9 +88,7 @@ static int run_restore(const struct command_line *line)
         subcommand_refuse(line,
             "a backup goes into a folder or into a cluster, not both; give only --data DIR or only "
             "--node");
-    if (input->data != NULL &&
-        path_check("--data", "folder", input->data, cli_complain_setting, NULL) != OK)
-        return CLI_USAGE;
+    if (input->data != NULL && path_check("--data", "folder", input->data) != OK) return CLI_USAGE;
     struct encryption_key room;
     const struct encryption_key *key = backup_key_read(input->key_file, &room);
     if (running && !input->dry_run) return cli_fill(input, key);

@@ -23,12 +23,6 @@ void cli_fail(const char *code, const char *format, ...)
     va_end(arguments);
 }
 
-void cli_complain_setting(void *ctx, const char *sentence)
-{
-    (void)ctx;
-    cli_complain("%s", sentence);
-}
-
 struct figure cli_bytes(double bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};

@@ -24,8 +24,6 @@ extern const struct subcommand *const cli_commands[];
 void cli_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Likewise, with a code that says more: "unreachable", or the one that a node has given. */
 void cli_fail(const char *code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* A config_complain. */
-void cli_complain_setting(void *ctx, const char *sentence);
 
 /* `--password-file`: its first line. Ends the process if there is none. cli/common/password.c. */
 enum { CLI_PASSWORD_SIZE = 1024, CLI_HASH_SIZE = 128 };

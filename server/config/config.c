@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/input.h"
+#include "base/output.h"
 #include "base/suggest.h"
 #include "base/text.h"
 #include "cluster/map/map.h"
@@ -174,7 +175,7 @@ void config_variable(const struct option_spec *setting, char *target, size_t cap
         *target = *target == '-' ? '_' : (char)toupper((unsigned char)*target);
 }
 
-void config_say(config_complain complain, void *ctx, const char *format, ...)
+void config_say(const struct config *config, const char *format, ...)
 {
     char sentence[1024];
     va_list arguments;
@@ -185,7 +186,11 @@ void config_say(config_complain complain, void *ctx, const char *format, ...)
     for (char *at = sentence; *at != '\0'; at++) {
         if (iscntrl((unsigned char)*at)) *at = '?';
     }
-    complain(ctx, sentence);
+    if (config != NULL && config->complain != NULL) {
+        config->complain(config->ctx, sentence);
+    } else {
+        output_complain(NULL, NULL, "%s", sentence);
+    }
 }
 
 /* What releases up to 0.2 made of it. */
@@ -205,8 +210,8 @@ static struct bytes meant_by(
 }
 
 /* Says what has become of a password that is not simply what stands there. */
-static void explain_password(const struct config_value *value, struct bytes typed,
-    const char *place, config_complain complain, void *ctx)
+static void explain_password(const struct config *config, const struct config_value *value,
+    struct bytes typed, const char *place)
 {
     const char *text = value->text != NULL ? value->text : "";
     const char *what = NULL;
@@ -219,8 +224,8 @@ static void explain_password(const struct config_value *value, struct bytes type
                                : "is only a remark, so there is no password";
     }
     if (what != NULL)
-        config_say(complain, ctx,
-            "%s: requirepass %s. In a password-file the whole first line counts", place, what);
+        config_say(config, "%s: requirepass %s. In a password-file the whole first line counts",
+            place, what);
 }
 
 static void forget_older(struct config_value *value)
@@ -247,7 +252,7 @@ static bool keep_older(const struct option_spec *setting, enum config_origin ori
 }
 
 enum err config_set(struct config *config, int index, enum config_origin origin, const char *place,
-    const char *typed, config_complain complain, void *ctx)
+    const char *typed)
 {
     ASSERT(index >= 0 && index < CONFIG_SETTINGS);
     const struct option_spec *setting = &config_settings[index];
@@ -261,7 +266,7 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     bool unset = wanted[0] == '\0';
     if (meant.size >= sizeof text || (!unset && !option_parse(setting, wanted, &parsed))) {
         bool named = strncmp(place, "--", 2) == 0; /* by its flag */
-        config_say(complain, ctx, "%s: '%.120s' is not valid%s%s; %s", place,
+        config_say(config, "%s: '%.120s' is not valid%s%s; %s", place,
             setting->kind == OPTION_SECRET ? "(hidden)" : input_quote(text).text,
             named ? "" : " for ", named ? "" : setting->name, parsed.advice);
         return ERR_INVALID;
@@ -276,7 +281,7 @@ enum err config_set(struct config *config, int index, enum config_origin origin,
     snprintf(value->place, sizeof value->place, "%s", value->origin == CONFIG_DEFAULT ? "" : place);
     if (!keep_older(setting, origin, typed, value)) return ERR_NOMEM;
     if (setting->kind == OPTION_SECRET && origin != CONFIG_FLAG)
-        explain_password(value, bytes_of_text(typed), place, complain, ctx);
+        explain_password(config, value, bytes_of_text(typed), place);
     return OK;
 }
 
@@ -294,7 +299,7 @@ enum err config_init(struct config *config)
 {
     /* no default is wrong, so there is nothing to complain of */
     for (int i = 0; i < CONFIG_SETTINGS; i++)
-        TRY(config_set(config, i, CONFIG_DEFAULT, "", "", NULL, NULL));
+        TRY(config_set(config, i, CONFIG_DEFAULT, "", ""));
     return OK;
 }
 
@@ -319,7 +324,7 @@ bool config_given(const struct config *config, const char *name)
 }
 
 /* A variable of that prefix that no setting has: only a likely slip of the keyboard is worth a word. */
-static void complain_variable(const char *name, config_complain complain, void *ctx)
+static void complain_variable(const struct config *config, const char *name)
 {
     char variables[CONFIG_SETTINGS][64];
     struct suggest suggest;
@@ -330,12 +335,21 @@ static void complain_variable(const char *name, config_complain complain, void *
         suggest_offer(&suggest, variables[i] + prefix);
     }
     const char *meant = suggest_best(&suggest);
-    if (meant != NULL)
-        config_say(complain, ctx, "%s: is unknown; did you mean DURAMEN_%s?", name, meant);
+    if (meant != NULL) config_say(config, "%s: is unknown; did you mean DURAMEN_%s?", name, meant);
 }
 
-enum err config_environment(
-    struct config *config, const char *const *variables, config_complain complain, void *ctx)
+/* Returns the index of the setting that the environment variable sets, or -1. */
+static int find_variable(const char *name)
+{
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        char variable[64];
+        config_variable(&config_settings[i], variable, sizeof variable);
+        if (strcmp(variable, name) == 0) return i;
+    }
+    return -1;
+}
+
+enum err config_environment(struct config *config, const char *const *variables)
 {
     enum err result = OK;
     for (; *variables != NULL; variables++) {
@@ -346,21 +360,16 @@ enum err config_environment(
         struct bytes seen = text_trim(bytes_of(*variables, (size_t)(text - *variables)));
         snprintf(name, sizeof name, "%.*s", (int)seen.size, (const char *)seen.at);
         if (strncmp(name, "DURAMEN_", 8) != 0) continue;
-        bool known = false;
-        for (int i = 0; i < CONFIG_SETTINGS && !known; i++) {
-            char variable[64];
-            config_variable(&config_settings[i], variable, sizeof variable);
-            known = strcmp(variable, name) == 0;
-            if (!known) continue;
-            if (config_settings[i].only_flag && text[1] != '\0')
-                config_say(complain, ctx,
-                    "%s: is ignored; --%s is taken from the command line only", name,
-                    config_settings[i].name);
-            if (config_settings[i].only_flag) continue;
-            enum err err = config_set(config, i, CONFIG_ENVIRONMENT, name, text + 1, complain, ctx);
+        int index = find_variable(name);
+        if (index < 0) {
+            complain_variable(config, name);
+        } else if (!config_settings[index].only_flag) {
+            enum err err = config_set(config, index, CONFIG_ENVIRONMENT, name, text + 1);
             if (err != OK) result = err;
+        } else if (text[1] != '\0') {
+            config_say(config, "%s: is ignored; --%s is taken from the command line only", name,
+                config_settings[index].name);
         }
-        if (!known) complain_variable(name, complain, ctx);
     }
     return result;
 }
@@ -378,7 +387,7 @@ static void yield_port(const struct config *config, const char *name, char **pla
         *plain = NULL;
 }
 
-enum err config_check_tls(const struct config *config, config_complain complain, void *ctx)
+enum err config_check_tls(const struct config *config)
 {
     const struct server_config *server = &config->server;
     const char *name = NULL, *lack = NULL;
@@ -395,33 +404,30 @@ enum err config_check_tls(const struct config *config, config_complain complain,
         name = "tls-cert";
         lack = "tls-listen or tls-http, else nothing is encrypted";
     }
-    config_say(
-        complain, ctx, "%s: %s needs %s", config->values[config_find(name)].place, name, lack);
+    config_say(config, "%s: %s needs %s", config->values[config_find(name)].place, name, lack);
     return ERR_INVALID;
 }
 
-enum err config_finish(struct config *config, config_complain complain, void *ctx)
+enum err config_finish(struct config *config)
 {
     struct server_config *server = &config->server;
     enum err result = OK;
     yield_port(config, "listen", &server->listen, server->tls_listen);
     yield_port(config, "http", &server->http, server->tls_http);
     if (!map_ranges_valid(server->ranges)) {
-        config_say(complain, ctx, "%s: ranges must be a power of two, up to %d",
+        config_say(config, "%s: ranges must be a power of two, up to %d",
             config->values[config_find("ranges")].place, MAP_RANGES_MAX);
         result = ERR_INVALID;
     }
     if (config->password != NULL && config->password_file != NULL) {
-        config_say(complain, ctx,
-            "%s: requirepass and password-file are both set; remove one of them",
+        config_say(config, "%s: requirepass and password-file are both set; remove one of them",
             config->values[config_find("requirepass")].place);
         result = ERR_INVALID;
     }
     return result;
 }
 
-enum err config_fit_memory(
-    struct config *config, uint64_t most, config_complain complain, void *ctx)
+enum err config_fit_memory(struct config *config, uint64_t most)
 {
     struct config_value *value = &config->values[config_find("memory")];
     uint64_t mib = (most > CONFIG_MEMORY_LEAST ? most : CONFIG_MEMORY_LEAST) >> 20;
@@ -430,7 +436,7 @@ enum err config_fit_memory(
     snprintf(text, sizeof text, "%lluMiB", (unsigned long long)mib);
     char *copy = strdup(text);
     if (copy == NULL) return ERR_NOMEM;
-    config_say(complain, ctx, "%s: memory is %s, of which this node can use no more than %s here",
+    config_say(config, "%s: memory is %s, of which this node can use no more than %s here",
         value->place[0] != '\0' ? value->place : "default", value->text, text);
     free(value->asked);
     value->asked = value->text;

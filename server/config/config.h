@@ -32,14 +32,14 @@ struct config {
     char *password;
     char *password_file;
     struct config_value values[CONFIG_SETTINGS];
+    /* Gets each sentence that says what is wrong and what to write instead. NULL: standard error does. */
+    void (*complain)(void *ctx, const char *sentence);
+    void *ctx;
 };
 
-/* Gets each sentence that says what is wrong and what to write instead. */
-typedef void (*config_complain)(void *ctx, const char *sentence);
-
-/* One sentence, without control characters. */
-void config_say(config_complain complain, void *ctx, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+/* Reports one sentence, without control characters. Without a `config` it goes to standard error. */
+void config_say(const struct config *config, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 
 extern const struct option_spec config_settings[CONFIG_SETTINGS + 1];
 /* Index of the setting, or -1. */
@@ -54,24 +54,20 @@ void config_deinit(struct config *config);
  * taken off by the shell; else it is read as docs/operations/setup.md says. ERR_INVALID after complaining, ERR_NOMEM.
  * `place` is for messages and `config show`. */
 enum err config_set(struct config *config, int index, enum config_origin origin, const char *place,
-    const char *typed, config_complain complain, void *ctx) MUST_CHECK;
+    const char *typed) MUST_CHECK;
 /* Takes the older reading of a path, which has one. */
 void config_take_older(struct config *config, int index);
 /* Reads a whole configuration file; every wrong line is complained about. */
-enum err config_read(struct config *config, const char *file_name, struct bytes content,
-    config_complain complain, void *ctx) MUST_CHECK;
+enum err config_read(struct config *config, const char *file_name, struct bytes content) MUST_CHECK;
 /* Reads the variables DURAMEN_*, as environ has them. Unknown ones that look mistyped are
  * complained about without failing. */
-enum err config_environment(struct config *config, const char *const *variables,
-    config_complain complain, void *ctx) MUST_CHECK;
+enum err config_environment(struct config *config, const char *const *variables) MUST_CHECK;
 /* Checks what concerns several settings, and completes config->server (but for password_hash). */
-enum err config_finish(struct config *config, config_complain complain, void *ctx) MUST_CHECK;
+enum err config_finish(struct config *config) MUST_CHECK;
 /* Half a set-up of TLS must not pass for a whole one: ERR_INVALID after complaining. */
-enum err config_check_tls(
-    const struct config *config, config_complain complain, void *ctx) MUST_CHECK;
+enum err config_check_tls(const struct config *config) MUST_CHECK;
 /* Lowers `memory` to what there is, and says so. */
-enum err config_fit_memory(
-    struct config *config, uint64_t most, config_complain complain, void *ctx) MUST_CHECK;
+enum err config_fit_memory(struct config *config, uint64_t most) MUST_CHECK;
 /* True if it was set anywhere. */
 bool config_given(const struct config *config, const char *name);
 

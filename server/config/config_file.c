@@ -17,22 +17,17 @@ struct file_reader {
     unsigned settings; /* lines of the whole file that begin with the name of a setting */
     unsigned errors;
     bool no_memory;
-    config_complain complain;
-    void *ctx;
 };
 
-static void complain_line(struct file_reader *reader, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static void complain_line(struct file_reader *reader, const char *format, ...)
+__attribute__((format(printf, 2, 3))) static void complain_line(
+    struct file_reader *reader, const char *format, ...)
 {
     char sentence[700];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(sentence, sizeof sentence, format, arguments);
     va_end(arguments);
-    config_say(
-        reader->complain, reader->ctx, "%s:%u: %s", reader->file_name, reader->line, sentence);
+    config_say(reader->config, "%s:%u: %s", reader->file_name, reader->line, sentence);
     reader->errors++;
 }
 
@@ -76,8 +71,7 @@ static void take_pair(struct file_reader *reader, const char *name, const char *
     reader->seen[index] = reader->line;
     char place[280];
     snprintf(place, sizeof place, "%s:%u", reader->file_name, reader->line);
-    enum err err =
-        config_set(reader->config, index, CONFIG_FILE, place, typed, reader->complain, reader->ctx);
+    enum err err = config_set(reader->config, index, CONFIG_FILE, place, typed);
     if (err == ERR_NOMEM) reader->no_memory = true;
     if (err != OK) reader->errors++;
 }
@@ -147,21 +141,19 @@ static void take_line(struct file_reader *reader, struct bytes line)
     }
 }
 
-enum err config_read(struct config *config, const char *file_name, struct bytes content,
-    config_complain complain, void *ctx)
+enum err config_read(struct config *config, const char *file_name, struct bytes content)
 {
     struct bytes rest, line;
     const char *wrong = content.size > CONFIG_FILE_MAX
         ? "is larger than 1 MiB; name a configuration file with --config"
         : text_open(content, &rest);
     if (wrong != NULL) {
-        config_say(complain, ctx, "%s: %s", file_name, wrong);
+        config_say(config, "%s: %s", file_name, wrong);
         return ERR_INVALID;
     }
-    struct file_reader reader = {
-        .config = config, .file_name = file_name, .complain = complain, .ctx = ctx};
+    struct file_reader reader = {.config = config, .file_name = file_name};
     if (survey(&reader, rest)) {
-        config_say(complain, ctx,
+        config_say(config,
             "%s: is a configuration file of Redis (redis.conf), which Duramen does not read; write "
             "`name = value` lines into a new file, with the settings that `duramen config list` "
             "shows (docs/FROM-REDIS.md compares them)",

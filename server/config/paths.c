@@ -81,41 +81,40 @@ static const char *shown(const char *name, const char *path)
     return secret ? input_secret_path(path) : path;
 }
 
-enum err path_check(
-    const char *place, const char *name, const char *path, config_complain complain, void *ctx)
+enum err path_check(const char *place, const char *name, const char *path)
 {
     const char *flaw = exists(path) ? NULL : flaw_of(path);
     if (flaw == NULL) return OK;
-    config_say(complain, ctx, "%s: %s '%s' does not exist, and %s%s", place, name,
-        shown(name, path), flaw, strchr(flaw, ';') != NULL ? "" : "; correct the path");
+    config_say(NULL, "%s: %s '%s' does not exist, and %s%s", place, name, shown(name, path), flaw,
+        strchr(flaw, ';') != NULL ? "" : "; correct the path");
     return ERR_INVALID;
 }
 
-enum err path_settle(struct config *config, int index, config_complain complain, void *ctx)
+enum err path_settle(struct config *config, int index)
 {
     const struct config_value *value = &config->values[index];
     const char *name = config_settings[index].name;
     if (value->text == NULL) return OK;
     if (value->older != NULL && exists(value->older)) {
         if (exists(value->text)) {
-            config_say(complain, ctx,
+            config_say(config,
                 "%s: %s may be '%s' or '%s', as an older release read it, and both are there; "
                 "rename the one that is not meant",
                 value->place, name, value->text, value->older);
             return ERR_INVALID;
         }
-        config_say(complain, ctx,
+        config_say(config,
             "%s: %s is '%s', as an older release read it, because that is there; rename it to '%s'",
             value->place, name, value->older, value->text);
         config_take_older(config, index);
         return OK;
     }
     if (value->older != NULL && text_is_unclear(bytes_of_text(value->older))) {
-        config_say(complain, ctx,
+        config_say(config,
             "%s: %s '%s' has a remark, or a name with a #; write a blank behind the # of a remark, "
             "or the path in quotes",
             value->place, name, shown(name, value->older));
         return ERR_INVALID;
     }
-    return path_check(value->place, name, value->text, complain, ctx);
+    return path_check(value->place, name, value->text);
 }

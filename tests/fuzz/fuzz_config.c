@@ -22,8 +22,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct config *config = calloc(1, sizeof *config);
     if (config == NULL || config_init(config) != OK) return 0;
     unsigned complaints = 0;
-    enum err err =
-        config_read(config, "fuzz.conf", bytes_of(data, size), count_complaint, &complaints);
+    config->complain = count_complaint;
+    config->ctx = &complaints;
+    enum err err = config_read(config, "fuzz.conf", bytes_of(data, size));
     ASSERT(err == OK || err == ERR_INVALID);
     /* of a file that is taken only one thing is said: how its password was read */
     ASSERT(err == OK ? complaints <= 1 : complaints > 0);
@@ -33,8 +34,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (value->text == NULL) continue;
         char *copy = strdup(value->text);
         if (copy == NULL) break;
-        enum err again =
-            config_set(config, i, CONFIG_FLAG, "--again", copy, count_complaint, &complaints);
+        enum err again = config_set(config, i, CONFIG_FLAG, "--again", copy);
         ASSERT(again == OK && strcmp(value->text, copy) == 0);
         free(copy);
     }

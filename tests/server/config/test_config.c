@@ -23,6 +23,14 @@ static void note(void *ctx, const char *sentence)
     snprintf(complaints->last, sizeof complaints->last, "%s", sentence);
 }
 
+/* Directs the config's complaints to `complaints`, and returns the config. */
+static struct config *noting(struct config *config, struct complaints *complaints)
+{
+    config->complain = note;
+    config->ctx = complaints;
+    return config;
+}
+
 static struct config *fresh(void)
 {
     struct config *config = calloc(1, sizeof *config);
@@ -40,19 +48,19 @@ static void drop(struct config *config)
 static enum err set(struct config *config, const char *name, enum config_origin origin,
     const char *text, struct complaints *complaints)
 {
-    return config_set(config, config_find(name), origin, "here", text, note, complaints);
+    return config_set(noting(config, complaints), config_find(name), origin, "here", text);
 }
 
 static enum err read_text(struct config *config, const char *text, struct complaints *complaints)
 {
-    return config_read(config, "x.conf", bytes_of_text(text), note, complaints);
+    return config_read(noting(config, complaints), "x.conf", bytes_of_text(text));
 }
 
 Test(config, defaults_are_those_of_the_manual)
 {
     struct complaints complaints = {0};
     struct config *config = fresh();
-    cr_assert_eq(config_finish(config, note, &complaints), OK);
+    cr_assert_eq(config_finish(noting(config, &complaints)), OK);
     cr_assert_str_eq(config->server.listen, "127.0.0.1:7379");
     cr_assert_str_eq(config->server.http, "127.0.0.1:7380");
     cr_assert_str_eq(config->server.peer, "127.0.0.1:7381");
@@ -76,7 +84,7 @@ Test(config, the_log_io_words_are_in_the_order_of_the_enum)
         struct complaints complaints = {0};
         struct config *config = fresh();
         cr_assert_eq(set(config, "log-io", CONFIG_FLAG, words[i], &complaints), OK);
-        cr_assert_eq(config_finish(config, note, &complaints), OK);
+        cr_assert_eq(config_finish(noting(config, &complaints)), OK);
         cr_assert_eq(config->server.log_io, modes[i]);
         drop(config);
     }
@@ -164,11 +172,10 @@ Test(config, a_file_means_what_its_writer_sees)
     }
     struct complaints complaints = {0};
     struct config *config = fresh();
-    cr_assert_eq(config_read(config, "x.conf",
+    cr_assert_eq(config_read(noting(config, &complaints), "x.conf",
                      bytes_of("\xff\xfe"
                               "a\0",
-                         4),
-                     note, &complaints),
+                         4)),
         ERR_INVALID);
     cr_assert(strstr(complaints.last, "UTF-16") != NULL, "%s", complaints.last);
     drop(config);
@@ -219,7 +226,7 @@ Test(config, a_password_is_what_it_was_and_what_it_looks_like)
     cr_assert_eq(set(config, "requirepass", CONFIG_ENVIRONMENT, "#secret\n", &complaints), OK);
     cr_assert_str_eq(config->password, "#secret");
     const char *const marked[] = {"\ufeffDURAMEN_REQUIREPASS=first", NULL};
-    cr_assert_eq(config_environment(config, marked, note, &complaints), OK);
+    cr_assert_eq(config_environment(noting(config, &complaints), marked), OK);
     cr_assert_str_eq(config->password, "first");
     cr_assert_eq(set(config, "requirepass", CONFIG_FLAG, " a #b ", &complaints), OK);
     cr_assert_str_eq(config->password, " a #b ");
@@ -232,7 +239,7 @@ Test(config, variables_are_read_as_the_file_is)
     struct config *config = fresh();
     const char *const variables[] = {"DURAMEN_DATA=/d\r", "DURAMEN_ZONE=\"z\"",
         "DURAMEN_LISTEN=7000 # clients\n", "DURAMEN_JOIN=a:1, b:2", "DURAMEN_NAME= ", NULL};
-    cr_assert_eq(config_environment(config, variables, note, &complaints), OK);
+    cr_assert_eq(config_environment(noting(config, &complaints), variables), OK);
     cr_assert_eq(complaints.count, 0, "%s", complaints.last);
     cr_assert_str_eq(config->server.data, "/d");
     cr_assert_str_eq(config->values[config_find("data")].older, "/d\r");
@@ -248,14 +255,14 @@ Test(config, memory_is_lowered_to_what_there_is)
     struct complaints complaints = {0};
     struct config *config = fresh();
     cr_assert_eq(set(config, "memory", CONFIG_FLAG, "64GiB", &complaints), OK);
-    cr_assert_eq(config_fit_memory(config, (uint64_t)64 << 30, note, &complaints), OK);
+    cr_assert_eq(config_fit_memory(noting(config, &complaints), (uint64_t)64 << 30), OK);
     cr_assert_eq(complaints.count, 0);
-    cr_assert_eq(config_fit_memory(config, ((uint64_t)3 << 30) + 5, note, &complaints), OK);
+    cr_assert_eq(config_fit_memory(noting(config, &complaints), ((uint64_t)3 << 30) + 5), OK);
     cr_assert_eq(complaints.count, 1);
     cr_assert(strstr(complaints.last, "here: memory is 64GiB") == complaints.last);
     cr_assert_eq(config->server.memory, (uint64_t)3 << 30);
     cr_assert_str_eq(config->values[config_find("memory")].text, "3072MiB");
-    cr_assert_eq(config_fit_memory(config, 1, note, &complaints), OK);
+    cr_assert_eq(config_fit_memory(noting(config, &complaints), 1), OK);
     cr_assert_eq(config->server.memory, 16 << 20, "a node needs so much");
     drop(config);
 }
@@ -288,15 +295,15 @@ Test(config, variables_are_named_after_settings)
     struct config *config = fresh();
     const char *const variables[] = {"PATH=/bin", "DURAMEN=/bin/duramen", "DURAMEN_LOG_BYTES=1GiB",
         "DURAMEN_NAME=", "DURAMEN_LONG=1", NULL};
-    cr_assert_eq(config_environment(config, variables, note, &complaints), OK);
+    cr_assert_eq(config_environment(noting(config, &complaints), variables), OK);
     cr_assert_eq(config->server.log_bytes, (uint64_t)1 << 30);
     cr_assert(!config_given(config, "name"));
     cr_assert_eq(complaints.count, 0, "%s", complaints.last);
     const char *const mistyped[] = {"DURAMEN_LISTN=1", NULL};
-    cr_assert_eq(config_environment(config, mistyped, note, &complaints), OK);
+    cr_assert_eq(config_environment(noting(config, &complaints), mistyped), OK);
     cr_assert(strstr(complaints.last, "did you mean DURAMEN_LISTEN?") != NULL);
     const char *const wrong[] = {"DURAMEN_RANGES=many", NULL};
-    cr_assert_eq(config_environment(config, wrong, note, &complaints), ERR_INVALID);
+    cr_assert_eq(config_environment(noting(config, &complaints), wrong), ERR_INVALID);
     drop(config);
 }
 
@@ -305,12 +312,12 @@ Test(config, what_contradicts_itself_is_refused)
     struct complaints complaints = {0};
     struct config *config = fresh();
     cr_assert_eq(set(config, "ranges", CONFIG_FLAG, "63", &complaints), OK);
-    cr_assert_eq(config_finish(config, note, &complaints), ERR_INVALID);
+    cr_assert_eq(config_finish(noting(config, &complaints)), ERR_INVALID);
     cr_assert_eq(set(config, "ranges", CONFIG_FLAG, "128", &complaints), OK);
-    cr_assert_eq(config_finish(config, note, &complaints), OK);
+    cr_assert_eq(config_finish(noting(config, &complaints)), OK);
     cr_assert_eq(set(config, "requirepass", CONFIG_FLAG, "x", &complaints), OK);
     cr_assert_eq(set(config, "password-file", CONFIG_FILE, "y", &complaints), OK);
-    cr_assert_eq(config_finish(config, note, &complaints), ERR_INVALID);
+    cr_assert_eq(config_finish(noting(config, &complaints)), ERR_INVALID);
     drop(config);
 }
 
