@@ -1,4 +1,5 @@
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "exec/call/collections.h"
 
 /* Strings as rows of bits. Bit 0 is the highest of the first byte, and behind its end a string has zeros. A change
@@ -21,8 +22,7 @@ static bool offset_argument(
         *offset_out = (uint64_t)(number * unit);
         return true;
     }
-    answer_error(&call->answer, ANSWER_WRONG, "bit offset is not an integer or out of range");
-    return false;
+    return refuse(call, "bit offset is not an integer or out of range");
 }
 
 /* As call_get(); a key that is absent has no bytes. */
@@ -101,8 +101,7 @@ static bool parse_span(struct call *call, uint32_t from, struct span *span_out)
     if (count >= 1 && count <= 3 && !integer_argument(call, argv[0], &span_out->start))
         return false;
     if (count > 3 || (count == 3 && !span_out->in_bits && !argument_is(argv[2], "byte"))) {
-        reply_syntax_error(call);
-        return false;
+        return refuse_syntax(call);
     }
     return count < 2 || integer_argument(call, argv[1], &span_out->end);
 }
@@ -196,8 +195,7 @@ static bool parse_bitop(struct call *call, enum bitop *bitop_out)
             compares ? "at least two source keys" : "a single source key");
         return false;
     }
-    reply_syntax_error(call);
-    return false;
+    return refuse_syntax(call);
 }
 
 /* For the three that compare the first source with all others, `result` is the OR of those. */
@@ -333,8 +331,7 @@ static bool overflow_argument(struct call *call, struct bytes argument, enum ove
         *overflow_out = overflow;
         if (argument_is(argument, names[overflow])) return true;
     }
-    answer_error(&call->answer, ANSWER_WRONG, "Invalid OVERFLOW type specified");
-    return false;
+    return refuse(call, "Invalid OVERFLOW type specified");
 }
 
 static bool type_argument(struct call *call, struct bytes argument, struct field *field)
@@ -347,10 +344,9 @@ static bool type_argument(struct call *call, struct bytes argument, struct field
         field->width = (uint32_t)width;
         return true;
     }
-    answer_error(&call->answer, ANSWER_WRONG,
+    return refuse(call,
         "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 "
         "is.");
-    return false;
 }
 
 /* Returns how many of the `count` arguments it has taken; 0: an error is answered. */

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "exec/call/collections.h"
 #include "exec/call/score.h"
 #include "resp/glob.h"
@@ -55,8 +56,7 @@ static bool parse_option(struct call *call, uint8_t type, uint32_t *at, struct s
         if (!integer_argument(call, call->argv[++*at], &scan->count)) return false;
         if (scan->count > 0) return true;
     }
-    reply_syntax_error(call);
-    return false;
+    return refuse_syntax(call);
 }
 
 /* These cursors are kept under the bucket of the parts, so that none is taken for one of SCAN. */
@@ -126,8 +126,9 @@ static void reply_page(struct call *call, uint8_t type, bool members_only, struc
     }
 }
 
-static void scan_collection(struct call *call, uint8_t type)
+static void run_collection_scan(struct call *call)
 {
+    uint8_t type = (uint8_t)call->command->variant;
     struct scan scan = {bytes_of_text("*"), .count = 10, .members_only = type == TYPE_SET};
     struct scan_page page = {0};
     struct node_position position;
@@ -150,32 +151,19 @@ static void scan_collection(struct call *call, uint8_t type)
     if (fill_page(call, collection, &scan, &page)) reply_page(call, type, scan.members_only, page);
 }
 
-static void run_hscan(struct call *call)
-{
-    scan_collection(call, TYPE_HASH);
-}
-
-static void run_sscan(struct call *call)
-{
-    scan_collection(call, TYPE_SET);
-}
-
-static void run_zscan(struct call *call)
-{
-    scan_collection(call, TYPE_ZSET);
-}
-
 #define PAGE "O(log N + COUNT) for each call"
 
 const struct command commands_collection_scan[] = {
-    {"hscan", -3, COMMAND_READ, ONE_KEY(READ), run_hscan,
+    {"hscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
         "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "hash", "2.8.0", PAGE,
-        "Incrementally iterate the fields and values of a hash", .kind = KIND_SCAN},
-    {"sscan", -3, COMMAND_READ, ONE_KEY(READ), run_sscan,
+        "Incrementally iterate the fields and values of a hash", .kind = KIND_SCAN,
+        .variant = TYPE_HASH},
+    {"sscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
         "key cursor [MATCH pattern] [COUNT count]", "set", "2.8.0", PAGE,
-        "Incrementally iterate the members of a set", .kind = KIND_SCAN},
-    {"zscan", -3, COMMAND_READ, ONE_KEY(READ), run_zscan,
+        "Incrementally iterate the members of a set", .kind = KIND_SCAN, .variant = TYPE_SET},
+    {"zscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
         "key cursor [MATCH pattern] [COUNT count]", "sorted-set", "2.8.0", PAGE,
-        "Incrementally iterate the members and scores of a sorted set", .kind = KIND_SCAN},
+        "Incrementally iterate the members and scores of a sorted set", .kind = KIND_SCAN,
+        .variant = TYPE_ZSET},
     {.name = NULL},
 };

@@ -1,10 +1,12 @@
 #include "commands/elements.h"
 
 #include <math.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "commands/increment.h"
+#include "commands/refuse.h"
 #include "exec/call/score.h"
 #include "exec/call/wait.h"
 
@@ -85,11 +87,6 @@ bool reply_field(
 
 /* ---- at random ---- */
 
-bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out)
-{
-    return bounded_argument(call, argument, -INT64_MAX, INT64_MAX, NULL, count_out);
-}
-
 static void show_repeating(
     struct call *call, struct collection *collection, uint64_t count, uint32_t shown)
 {
@@ -130,7 +127,9 @@ static void show_drawn(
     }
 }
 
-void reply_random(struct call *call, struct collection *collection, int64_t count, uint32_t shown)
+/* Replies with `count` different elements, or with all. A negative count allows repetitions. */
+static void reply_random(
+    struct call *call, struct collection *collection, int64_t count, uint32_t shown)
 {
     uint64_t size = collection_count(collection);
     uint64_t wanted = count < 0 ? -(uint64_t)count : (uint64_t)count;
@@ -147,26 +146,50 @@ void reply_random(struct call *call, struct collection *collection, int64_t coun
 
 /* ---- whole commands ---- */
 
-void reply_count(struct call *call, uint8_t type)
+void run_length(struct call *call)
 {
-    struct collection *collection = call_open(call, call->argv[1], type);
+    struct collection *collection = call_open(call, call->argv[1], (uint8_t)call->command->variant);
     if (collection != NULL) answer_integer(&call->answer, (int64_t)collection_count(collection));
 }
 
-void reply_random_member(struct call *call, uint8_t type)
+/* Parses count [WITHVALUES|WITHSCORES]. */
+static bool parse_random(struct call *call, uint8_t type, int64_t *count_out, uint32_t *shown_out)
 {
+    *shown_out = SHOW_MEMBER;
+    if (type == TYPE_SET && call->argc > 3) return refuse_syntax(call);
+    if (!bounded_argument(call, call->argv[2], -INT64_MAX, INT64_MAX, NULL, count_out))
+        return false;
+    if (call->argc == 3) return true;
+    if (call->argc > 4 ||
+        !argument_is(call->argv[3], type == TYPE_HASH ? "withvalues" : "withscores")) {
+        return refuse_syntax(call);
+    }
+    *shown_out |= SHOW_PAIR | (type == TYPE_HASH ? SHOW_VALUE : SHOW_SCORE);
+    return llabs(*count_out) <= INT64_MAX / 2 || refuse(call, "value is out of range");
+}
+
+void run_random_members(struct call *call)
+{
+    uint8_t type = (uint8_t)call->command->variant;
     struct element element;
+    int64_t count = 0;
+    uint32_t shown = 0;
+    if (call->argc > 2 && !parse_random(call, type, &count, &shown)) return;
     struct collection *collection = call_open(call, call->argv[1], type);
     if (collection == NULL) return;
-    if (collection_random(collection, &element)) {
+    if (call->argc > 2) {
+        reply_random(call, collection, count, shown);
+    } else if (collection_random(collection, &element)) {
         answer_bytes(&call->answer, element.member);
     } else {
         answer_null(&call->answer);
     }
 }
 
-void remove_members(struct call *call, uint8_t type, enum notify_class class)
+void run_remove_members(struct call *call)
 {
+    uint8_t type = (uint8_t)call->command->variant;
+    uint32_t class = type == TYPE_HASH ? NOTIFY_HASH : type == TYPE_SET ? NOTIFY_SET : NOTIFY_ZSET;
     struct collection *collection = call_open(call, call->argv[1], type);
     int64_t removed = 0;
     if (collection == NULL) return;
@@ -182,19 +205,14 @@ void remove_members(struct call *call, uint8_t type, enum notify_class class)
 static bool timeout_argument(struct call *call, struct bytes argument, int64_t *timeout_ms_out)
 {
     long double seconds;
-    const char *complaint = NULL;
-    if (!float_of(argument, &seconds)) {
-        complaint = "timeout is not a float or out of range";
-    } else if (seconds * 1000 > (long double)(INT64_MAX - node_now_ms(call->node))) {
-        complaint = "timeout is out of range";
-    } else if (ceill(seconds * 1000) < 0) {
-        complaint = "timeout is negative";
-    } else {
-        *timeout_ms_out = (int64_t)ceill(seconds * 1000);
-        return true;
+    if (!float_of(argument, &seconds))
+        return refuse(call, "timeout is not a float or out of range");
+    if (seconds * 1000 > (long double)(INT64_MAX - node_now_ms(call->node))) {
+        return refuse(call, "timeout is out of range");
     }
-    answer_error(&call->answer, ANSWER_WRONG, "%s", complaint);
-    return false;
+    if (ceill(seconds * 1000) < 0) return refuse(call, "timeout is negative");
+    *timeout_ms_out = (int64_t)ceill(seconds * 1000);
+    return true;
 }
 
 /* Who waits already goes on waiting while a key is of another type. */
@@ -205,11 +223,11 @@ static bool is_passed_over(struct call *call, struct bytes key, uint8_t type)
         value_type(value.flags) != type;
 }
 
-bool multi_pop_arguments(struct call *call, uint8_t type, uint32_t timeout,
-    const char *const ends[2], struct multi_pop *pop_out)
+bool multi_pop_arguments(
+    struct call *call, uint8_t type, const char *const ends[2], struct multi_pop *pop_out)
 {
     int64_t key_count, count = 1;
-    uint32_t first = timeout + 2;
+    uint32_t first = command_has(call->command, COMMAND_BLOCKS) ? 3 : 2;
     if (!bounded_argument(call, call->argv[first - 1], 1, INT64_MAX,
             "numkeys should be greater than 0", &key_count))
         return false;
@@ -222,11 +240,8 @@ bool multi_pop_arguments(struct call *call, uint8_t type, uint32_t timeout,
             return false;
         next += 2;
     }
-    if (!sound || next != call->argc) {
-        reply_syntax_error(call);
-        return false;
-    }
-    *pop_out = (struct multi_pop){{type, first, end, timeout}, last, (uint64_t)count};
+    if (!sound || next != call->argc) return refuse_syntax(call);
+    *pop_out = (struct multi_pop){{type, first, end, .timeout = 1}, last, (uint64_t)count};
     return true;
 }
 
@@ -235,8 +250,9 @@ struct collection *seek_first_filled(
 {
     struct wait_terms terms = {
         .first = keys->first, .count = keys->end - keys->first, .type = keys->type};
+    bool blocks = command_has(call->command, COMMAND_BLOCKS);
     *none_out = false;
-    if (keys->timeout != 0 && !timeout_argument(call, call->argv[keys->timeout], &terms.timeout_ms))
+    if (blocks && !timeout_argument(call, call->argv[keys->timeout], &terms.timeout_ms))
         return NULL;
     for (uint32_t i = keys->first; i < keys->end; i++) {
         if (is_passed_over(call, call->argv[i], keys->type)) continue;
@@ -244,15 +260,18 @@ struct collection *seek_first_filled(
         *found_out = i;
         if (collection == NULL || collection_count(collection) > 0) return collection;
     }
-    *none_out = keys->timeout == 0 || !call_wait(call, &terms);
+    *none_out = !blocks || !call_wait(call, &terms);
     return NULL;
 }
 
-struct collection *open_first_filled(
-    struct call *call, const struct pop_keys *keys, uint32_t *found_out)
+struct collection *begin_pop(struct call *call, const struct pop_keys *keys, uint64_t length)
 {
+    uint32_t found;
     bool none;
-    struct collection *collection = seek_first_filled(call, keys, found_out, &none);
+    struct collection *collection = seek_first_filled(call, keys, &found, &none);
     if (none) answer_null_array(&call->answer);
+    if (collection == NULL) return NULL;
+    answer_array(&call->answer, length);
+    answer_bytes(&call->answer, call->argv[found]);
     return collection;
 }

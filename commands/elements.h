@@ -13,6 +13,9 @@ enum shown {
     SHOW_SCORE = 8,
 };
 
+/* The variant of SUNION, ZINTER and the other commands that combine sets. */
+enum set_operation { UNION, INTERSECTION, DIFFERENCE };
+
 /* Begins an array of `count` elements. */
 void reply_elements(struct call *call, uint64_t count, uint32_t shown);
 /* False: the answer, which begins at `mark`, is too long. The dispatcher says so. */
@@ -22,15 +25,15 @@ void reply_walk(struct call *call, struct collection *collection, uint64_t most,
 /* Answers the value of a hash's field, or null. True: it is there. */
 bool reply_field(
     struct call *call, struct collection *hash, struct bytes name, struct element *field_out);
-/* The count of a command that picks at random. */
-bool random_count_argument(struct call *call, struct bytes argument, int64_t *count_out);
-/* Answers an array of `count` different elements, or of all; if it is negative, of as many that may repeat. */
-void reply_random(struct call *call, struct collection *collection, int64_t count, uint32_t shown);
 
-/* Whole commands, on the key in argument 1: its count; one member at random; removes the members that follow it. */
-void reply_count(struct call *call, uint8_t type);
-void reply_random_member(struct call *call, uint8_t type);
-void remove_members(struct call *call, uint8_t type, enum notify_class class);
+/* ---- whole commands; the row's variant is the type of the key ---- */
+
+/* HLEN, LLEN, SCARD, ZCARD and XLEN. */
+void run_length(struct call *call);
+/* HRANDFIELD, SRANDMEMBER and ZRANDMEMBER. */
+void run_random_members(struct call *call);
+/* HDEL, SREM and ZREM. */
+void run_remove_members(struct call *call);
 
 /* ---- pops, which may wait ---- */
 
@@ -38,7 +41,7 @@ void remove_members(struct call *call, uint8_t type, enum notify_class class);
 struct pop_keys {
     uint8_t type;
     uint32_t first, end; /* among the arguments */
-    uint32_t timeout; /* the argument that has it; 0: the command never waits */
+    uint32_t timeout; /* the argument that has it, if the command has COMMAND_BLOCKS */
 };
 
 /* What LMPOP, ZMPOP and their forms that wait are given: numkeys key... END [COUNT count]. */
@@ -49,15 +52,15 @@ struct multi_pop {
 };
 
 /* Reads these, which follow the time-out if there is one. */
-bool multi_pop_arguments(struct call *call, uint8_t type, uint32_t timeout,
-    const char *const ends[2], struct multi_pop *pop_out);
-/* Opens the first of them that is not empty, and says which argument that is. NULL: the command returns, for it is
- * answered, with a null array if need be, or it waits. */
-struct collection *open_first_filled(
-    struct call *call, const struct pop_keys *keys, uint32_t *found_out);
-/* The same, but *none_out says that there is nothing, and that the answer to this is left to the command. */
+bool multi_pop_arguments(
+    struct call *call, uint8_t type, const char *const ends[2], struct multi_pop *pop_out);
+/* Opens the first key that is not empty, and sets *found_out to its position among the arguments. NULL: the command
+ * has failed or blocks, or (*none_out) all keys are empty and the caller must reply. */
 struct collection *seek_first_filled(
     struct call *call, const struct pop_keys *keys, uint32_t *found_out, bool *none_out);
+/* As seek_first_filled(), and begins the reply: an array of `length` values, the first of which is the key. If all keys
+ * are empty, the reply is a null array. NULL: the command returns. */
+struct collection *begin_pop(struct call *call, const struct pop_keys *keys, uint64_t length);
 
 /* Members, each once, in the memory of the call's work. Their bytes are borrowed. */
 struct distinct {

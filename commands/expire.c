@@ -6,8 +6,9 @@
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
  * is evaluated; setting it stores the value again, since what the log holds are whole values. */
 
-static void expire(struct call *call, uint32_t unit)
+static void run_expire(struct call *call)
 {
+    uint32_t unit = call->command->variant;
     struct value value;
     uint32_t options = 0;
     int64_t when;
@@ -41,29 +42,10 @@ static void expire(struct call *call, uint32_t unit)
     answer_integer(&call->answer, 1);
 }
 
-static void run_expire(struct call *call)
-{
-    expire(call, EXPIRY_SECONDS);
-}
-
-static void run_pexpire(struct call *call)
-{
-    expire(call, 0);
-}
-
-static void run_expireat(struct call *call)
-{
-    expire(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
-}
-
-static void run_pexpireat(struct call *call)
-{
-    expire(call, EXPIRY_ABSOLUTE);
-}
-
 /* -2: no such key, -1: no expiry. Seconds are rounded to the nearest. */
-static void remaining(struct call *call, uint32_t unit)
+static void run_ttl(struct call *call)
 {
+    uint32_t unit = call->command->variant;
     struct value value;
     enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
@@ -77,26 +59,6 @@ static void remaining(struct call *call, uint32_t unit)
         if ((unit & EXPIRY_SECONDS) != 0) answer = answer / 1000 + (answer % 1000 >= 500);
     }
     answer_integer(&call->answer, answer);
-}
-
-static void run_ttl(struct call *call)
-{
-    remaining(call, EXPIRY_SECONDS);
-}
-
-static void run_pttl(struct call *call)
-{
-    remaining(call, 0);
-}
-
-static void run_expiretime(struct call *call)
-{
-    remaining(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
-}
-
-static void run_pexpiretime(struct call *call)
-{
-    remaining(call, EXPIRY_ABSOLUTE);
 }
 
 static void run_persist(struct call *call)
@@ -127,27 +89,31 @@ static void run_time(struct call *call)
 const struct command commands_expire[] = {
     {"expire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
         "key seconds [NX|XX|GT|LT]", "generic", "1.0.0", "O(size of the value)",
-        "Set a key's time to live in seconds"},
-    {"expireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expireat,
+        "Set a key's time to live in seconds", .variant = EXPIRY_SECONDS},
+    {"expireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
         "key time [NX|XX|GT|LT]", "generic", "1.2.0", "O(size of the value)",
-        "Set the expiration for a key as a UNIX timestamp"},
-    {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_expiretime, "key", "generic",
-        "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key"},
+        "Set the expiration for a key as a UNIX timestamp",
+        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
+    {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic",
+        "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key",
+        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
     {"persist", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_persist, "key", "generic",
         "2.2.0", "O(size of the value)", "Remove the expiration from a key"},
-    {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpire,
+    {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
         "key ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
         "Set a key's time to live in milliseconds"},
-    {"pexpireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_pexpireat,
+    {"pexpireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
         "key time-ms [NX|XX|GT|LT]", "generic", "2.6.0", "O(size of the value)",
-        "Set the expiration for a key as a UNIX timestamp specified in milliseconds"},
-    {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pexpiretime, "key",
-        "generic", "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key in milliseconds"},
-    {"pttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_pttl, "key", "generic", "2.6.0",
+        "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
+        .variant = EXPIRY_ABSOLUTE},
+    {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic",
+        "7.0.0", "O(1)", "Get the expiration Unix timestamp for a key in milliseconds",
+        .variant = EXPIRY_ABSOLUTE},
+    {"pttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic", "2.6.0",
         "O(1)", "Get the time to live for a key in milliseconds"},
     {"time", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_time, "", "server",
         "2.6.0", "O(1)", "Return the current server time"},
     {"ttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "generic", "1.0.0",
-        "O(1)", "Get the time to live for a key in seconds"},
+        "O(1)", "Get the time to live for a key in seconds", .variant = EXPIRY_SECONDS},
     {.name = NULL},
 };

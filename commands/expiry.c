@@ -1,5 +1,7 @@
 #include "commands/expiry.h"
 
+#include "commands/refuse.h"
+
 /* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. */
 bool parse_set_options(
     struct call *call, uint32_t from, uint32_t end, uint32_t allowed, struct set_request *request)
@@ -29,8 +31,7 @@ bool parse_set_options(
         bool amount = (known->option & SET_EXPIRES) != 0;
         if ((known->option & allowed) == 0 || (amount && i + 1 == end) ||
             (request->options & known->kind & ~known->option) != 0) {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
         if (amount) request->expiry = call->argv[++i];
         request->options |= known->option;
@@ -66,14 +67,10 @@ bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32
         }
     }
     if ((options & EXPIRE_NX) != 0 && (options & (EXPIRE_XX | EXPIRE_GT | EXPIRE_LT)) != 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "NX and XX, GT or LT options at the same time are not compatible");
-        return false;
+        return refuse(call, "NX and XX, GT or LT options at the same time are not compatible");
     }
     if ((options & EXPIRE_GT) != 0 && (options & EXPIRE_LT) != 0) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "GT and LT options at the same time are not compatible");
-        return false;
+        return refuse(call, "GT and LT options at the same time are not compatible");
     }
     *so_far = options;
     return true;

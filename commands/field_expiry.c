@@ -1,6 +1,7 @@
 #include "commands/elements.h"
 #include "commands/expiry.h"
 #include "commands/families.h"
+#include "commands/refuse.h"
 
 /* The commands of hashes that name their fields as FIELDS numfields field...: those about expiry, and HGETDEL.
  *
@@ -22,9 +23,8 @@ struct fields {
 
 static bool refuse_number(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG,
-        "numfields should be greater than 0 and match the provided number of fields");
-    return false;
+    return refuse(
+        call, "numfields should be greater than 0 and match the provided number of fields");
 }
 
 /* `allowed` are set_options; 0: the options are those of EXPIRE. */
@@ -122,8 +122,9 @@ static void notify_until(struct call *call, const struct collection *hash, int64
                         : "hexpire");
 }
 
-static void expire(struct call *call, uint32_t unit)
+static void run_hexpire(struct call *call)
 {
+    uint32_t unit = call->command->variant;
     struct fields fields;
     struct element field;
     int64_t when;
@@ -142,26 +143,6 @@ static void expire(struct call *call, uint32_t unit)
         }
     }
     notify_until(call, hash, when);
-}
-
-static void run_hexpire(struct call *call)
-{
-    expire(call, EXPIRY_SECONDS);
-}
-
-static void run_hpexpire(struct call *call)
-{
-    expire(call, 0);
-}
-
-static void run_hexpireat(struct call *call)
-{
-    expire(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
-}
-
-static void run_hpexpireat(struct call *call)
-{
-    expire(call, EXPIRY_ABSOLUTE);
 }
 
 static void run_hpersist(struct call *call)
@@ -249,8 +230,9 @@ static void run_hgetdel(struct call *call)
 }
 
 /* Seconds are rounded to the nearest. */
-static void remaining(struct call *call, uint32_t unit)
+static void run_httl(struct call *call)
 {
+    uint32_t unit = call->command->variant;
     struct element field;
     int64_t base = (unit & EXPIRY_ABSOLUTE) != 0 ? 0 : node_now_ms(call->node);
     struct collection *hash = open_plain(call);
@@ -267,38 +249,20 @@ static void remaining(struct call *call, uint32_t unit)
     }
 }
 
-static void run_httl(struct call *call)
-{
-    remaining(call, EXPIRY_SECONDS);
-}
-
-static void run_hpttl(struct call *call)
-{
-    remaining(call, 0);
-}
-
-static void run_hexpiretime(struct call *call)
-{
-    remaining(call, EXPIRY_SECONDS | EXPIRY_ABSOLUTE);
-}
-
-static void run_hpexpiretime(struct call *call)
-{
-    remaining(call, EXPIRY_ABSOLUTE);
-}
-
 #define EACH "O(log N) for each field"
 
 const struct command commands_field_expiry[] = {
     {"hexpire", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hexpire,
         "key seconds [NX|XX|GT|LT] FIELDS count field...", "hash", "7.4.0", EACH,
-        "Set the time to live of fields in seconds"},
-    {"hexpireat", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hexpireat,
+        "Set the time to live of fields in seconds", .variant = EXPIRY_SECONDS},
+    {"hexpireat", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hexpire,
         "key time [NX|XX|GT|LT] FIELDS count field...", "hash", "7.4.0", EACH,
-        "Set the expiration of fields as a UNIX timestamp"},
-    {"hexpiretime", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_hexpiretime,
+        "Set the expiration of fields as a UNIX timestamp",
+        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
+    {"hexpiretime", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
         "key FIELDS count field...", "hash", "7.4.0", EACH,
-        "Get the expiration of fields as a UNIX timestamp"},
+        "Get the expiration of fields as a UNIX timestamp",
+        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
     {"hgetdel", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES,
         ONE_KEY(READ_WRITE), run_hgetdel, "key FIELDS count field...", "hash", "8.0.0", EACH,
         "Get the values of fields and delete them"},
@@ -307,16 +271,18 @@ const struct command commands_field_expiry[] = {
         "8.0.0", EACH, "Get the values of fields and optionally set their expiration"},
     {"hpersist", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hpersist,
         "key FIELDS count field...", "hash", "7.4.0", EACH, "Remove the expiration of fields"},
-    {"hpexpire", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hpexpire,
+    {"hpexpire", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hexpire,
         "key ms [NX|XX|GT|LT] FIELDS count field...", "hash", "7.4.0", EACH,
         "Set the time to live of fields in milliseconds"},
-    {"hpexpireat", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hpexpireat,
+    {"hpexpireat", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hexpire,
         "key time-ms [NX|XX|GT|LT] FIELDS count field...", "hash", "7.4.0", EACH,
-        "Set the expiration of fields as a UNIX timestamp in milliseconds"},
-    {"hpexpiretime", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ),
-        run_hpexpiretime, "key FIELDS count field...", "hash", "7.4.0", EACH,
-        "Get the expiration of fields as a UNIX timestamp in milliseconds"},
-    {"hpttl", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_hpttl,
+        "Set the expiration of fields as a UNIX timestamp in milliseconds",
+        .variant = EXPIRY_ABSOLUTE},
+    {"hpexpiretime", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
+        "key FIELDS count field...", "hash", "7.4.0", EACH,
+        "Get the expiration of fields as a UNIX timestamp in milliseconds",
+        .variant = EXPIRY_ABSOLUTE},
+    {"hpttl", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
         "key FIELDS count field...", "hash", "7.4.0", EACH,
         "Get the time to live of fields in milliseconds"},
     {"hsetex", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hsetex,
@@ -325,6 +291,6 @@ const struct command commands_field_expiry[] = {
         "hash", "8.0.0", EACH, "Set the values of fields and optionally their expiration"},
     {"httl", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
         "key FIELDS count field...", "hash", "7.4.0", EACH,
-        "Get the time to live of fields in seconds"},
+        "Get the time to live of fields in seconds", .variant = EXPIRY_SECONDS},
     {.name = NULL},
 };

@@ -4,18 +4,13 @@
 
 #include "commands/families.h"
 #include "commands/increment.h"
+#include "commands/refuse.h"
 #include "commands/zset.h"
 #include "types/geohash.h"
 
 /* Places. They are the members of a sorted set, whose scores say where they are: types/geohash.h. */
 
 /* ---- arguments; false: an error is answered ---- */
-
-static bool refuse(struct call *call, const char *text)
-{
-    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-    return false;
-}
 
 static bool place_arguments(struct call *call, const struct bytes *two, struct place *place_out)
 {
@@ -306,7 +301,7 @@ static bool read_options(struct search *search, uint32_t next)
 {
     while (next < search->call->argc) {
         const struct search_word *word = search_word_at(search, next++);
-        if (word == NULL) return refuse(search->call, "syntax error");
+        if (word == NULL) return refuse_syntax(search->call);
         if (word->read != NULL && !word->read(search, &search->call->argv[next])) return false;
         search->options = (search->options & ~word->replaces) | word->option;
         next += word->option == BY_POLYGON ? 1 + 2 * (uint32_t)search->shape.corner_count
@@ -453,8 +448,9 @@ static void answer_hits(const struct search *search, const struct hits *hits)
     }
 }
 
-static void run_search(struct call *call, uint32_t form)
+static void run_search(struct call *call)
 {
+    uint32_t form = call->command->variant;
     struct hits hits = {0};
     struct search search = {.call = call, .form = form, .unit_m = 1, .count = INT64_MAX};
     search.zset = call_open(call, call->argv[(form & SEARCH_STORE) != 0 ? 2 : 1], TYPE_ZSET);
@@ -468,36 +464,6 @@ static void run_search(struct call *call, uint32_t form)
         return;
     if (hits.count > (size_t)search.count) hits.count = (size_t)search.count;
     ((search.options & STORE) != 0 ? store_hits : answer_hits)(&search, &hits);
-}
-
-static void run_georadius(struct call *call)
-{
-    run_search(call, RADIUS_OF_PLACE | MAY_STORE);
-}
-
-static void run_georadius_ro(struct call *call)
-{
-    run_search(call, RADIUS_OF_PLACE);
-}
-
-static void run_georadiusbymember(struct call *call)
-{
-    run_search(call, RADIUS_OF_MEMBER | MAY_STORE);
-}
-
-static void run_georadiusbymember_ro(struct call *call)
-{
-    run_search(call, RADIUS_OF_MEMBER);
-}
-
-static void run_geosearch(struct call *call)
-{
-    run_search(call, SEARCH);
-}
-
-static void run_geosearchstore(struct call *call)
-{
-    run_search(call, SEARCH | SEARCH_STORE);
 }
 
 #define OF_EACH "O(log(N)) for each member"
@@ -516,29 +482,31 @@ const struct command commands_geo[] = {
     {"georadius", -6, COMMAND_WRITE,
         SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 6, OVERWRITE, .last = 0),
             KEY_OPTION("STOREDIST", 6, OVERWRITE, .last = 0)),
-        run_georadius, "key longitude latitude radius (M|KM|FT|MI) [option]...", "geo", "3.2.0",
+        run_search, "key longitude latitude radius (M|KM|FT|MI) [option]...", "geo", "3.2.0",
         OF_AREA, "Get or store the places within a distance of a point",
-        .find_keys = find_store_key},
-    {"georadius_ro", -6, COMMAND_READ, ONE_KEY(READ), run_georadius_ro,
+        .find_keys = find_store_key, .variant = RADIUS_OF_PLACE | MAY_STORE},
+    {"georadius_ro", -6, COMMAND_READ, ONE_KEY(READ), run_search,
         "key longitude latitude radius (M|KM|FT|MI) [option]...", "geo", "3.2.10", OF_AREA,
-        "Get the places within a distance of a point"},
+        "Get the places within a distance of a point", .variant = RADIUS_OF_PLACE},
     {"georadiusbymember", -5, COMMAND_WRITE,
         SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 5, OVERWRITE, .last = 0),
             KEY_OPTION("STOREDIST", 5, OVERWRITE, .last = 0)),
-        run_georadiusbymember, "key member radius (M|KM|FT|MI) [option]...", "geo", "3.2.0",
-        OF_AREA, "Get or store the places within a distance of a member",
-        .find_keys = find_store_key},
-    {"georadiusbymember_ro", -5, COMMAND_READ, ONE_KEY(READ), run_georadiusbymember_ro,
+        run_search, "key member radius (M|KM|FT|MI) [option]...", "geo", "3.2.0", OF_AREA,
+        "Get or store the places within a distance of a member", .find_keys = find_store_key,
+        .variant = RADIUS_OF_MEMBER | MAY_STORE},
+    {"georadiusbymember_ro", -5, COMMAND_READ, ONE_KEY(READ), run_search,
         "key member radius (M|KM|FT|MI) [option]...", "geo", "3.2.10", OF_AREA,
-        "Get the places within a distance of a member"},
-    {"geosearch", -7, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geosearch,
+        "Get the places within a distance of a member", .variant = RADIUS_OF_MEMBER},
+    {"geosearch", -7, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_search,
         "key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width "
         "height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
-        "geo", "6.2.0", OF_AREA, "Get the places within a circle, a box or a polygon"},
+        "geo", "6.2.0", OF_AREA, "Get the places within a circle, a box or a polygon",
+        .variant = SEARCH},
     {"geosearchstore", -8, COMMAND_WRITE | COMMAND_MANY,
-        SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_geosearchstore,
+        SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_search,
         "target source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius "
         "unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]",
-        "geo", "6.2.0", OF_AREA, "Store the places within a circle, a box or a polygon"},
+        "geo", "6.2.0", OF_AREA, "Store the places within a circle, a box or a polygon",
+        .variant = SEARCH | SEARCH_STORE},
     {.name = NULL},
 };

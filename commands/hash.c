@@ -46,13 +46,9 @@ static void run_hstrlen(struct call *call)
     answer_integer(&call->answer, found ? (int64_t)field.value.size : 0);
 }
 
-static void run_hlen(struct call *call)
+static void run_get_all(struct call *call)
 {
-    reply_count(call, TYPE_HASH);
-}
-
-static void reply_all(struct call *call, uint32_t shown)
-{
+    uint32_t shown = call->command->variant;
     struct collection *hash = open_hash(call);
     if (hash == NULL) return;
     uint64_t count = collection_count(hash);
@@ -61,72 +57,29 @@ static void reply_all(struct call *call, uint32_t shown)
     reply_walk(call, hash, count, shown);
 }
 
-static void run_hgetall(struct call *call)
-{
-    reply_all(call, SHOW_MEMBER | SHOW_VALUE);
-}
-
-static void run_hkeys(struct call *call)
-{
-    reply_all(call, SHOW_MEMBER);
-}
-
-static void run_hvals(struct call *call)
-{
-    reply_all(call, SHOW_VALUE);
-}
-
-static void run_hrandfield(struct call *call)
-{
-    int64_t count;
-    bool values = call->argc == 4;
-    if (call->argc == 2) {
-        reply_random_member(call, TYPE_HASH);
-        return;
-    }
-    if (!random_count_argument(call, call->argv[2], &count)) return;
-    if (call->argc > 4 || (values && !argument_is(call->argv[3], "withvalues"))) {
-        reply_syntax_error(call);
-        return;
-    }
-    if (values && (count < -INT64_MAX / 2 || count > INT64_MAX / 2)) {
-        answer_error(&call->answer, ANSWER_WRONG, "value is out of range");
-        return;
-    }
-    struct collection *hash = open_hash(call);
-    if (hash != NULL)
-        reply_random(call, hash, count, SHOW_MEMBER | (values ? SHOW_VALUE | SHOW_PAIR : 0));
-}
-
 /* ---- writing ---- */
 
-/* Returns how many fields are new; -1: an error is answered. */
-static int64_t put_fields(struct call *call)
+enum { REPLIES_OK = 1 }; /* the variant of HMSET; HSET replies with the number of new fields */
+
+static void run_hset(struct call *call)
 {
     int64_t added = 0;
     if (call->argc % 2 != 0) {
         reply_wrong_arity(call);
-        return -1;
+        return;
     }
     struct collection *hash = open_hash(call);
-    if (hash == NULL) return -1;
+    if (hash == NULL) return;
     for (uint32_t i = 2; i < call->argc; i += 2) {
         struct element field = {.member = call->argv[i], .value = call->argv[i + 1]};
         added += collection_put(hash, &field);
     }
     call_notify(call, NOTIFY_HASH, "hset", call->argv[1]);
-    return added;
-}
-
-static void run_hset(struct call *call)
-{
-    int64_t added = put_fields(call);
-    if (added >= 0) answer_integer(&call->answer, added);
-}
-
-static void run_hmset(struct call *call)
-{
-    if (put_fields(call) >= 0) reply_ok(call);
+    if (call->command->variant == REPLIES_OK) {
+        reply_ok(call);
+    } else {
+        answer_integer(&call->answer, added);
+    }
 }
 
 static void run_hsetnx(struct call *call)
@@ -137,11 +90,6 @@ static void run_hsetnx(struct call *call)
     answer_integer(
         &call->answer, !collection_find(hash, field.member, NULL) && collection_put(hash, &field));
     call_notify_changed(call, hash, NOTIFY_HASH, "hset");
-}
-
-static void run_hdel(struct call *call)
-{
-    remove_members(call, TYPE_HASH, NOTIFY_HASH);
 }
 
 static void run_hincrby(struct call *call)
@@ -192,36 +140,38 @@ static void run_hincrbyfloat(struct call *call)
 
 const struct command commands_hash[] = {
     {"hdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
-        run_hdel, "key field...", "hash", "2.0.0", EACH, "Delete fields of a hash"},
+        run_remove_members, "key field...", "hash", "2.0.0", EACH, "Delete fields of a hash",
+        .variant = TYPE_HASH},
     {"hexists", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hexists, "key field", "hash",
         "2.0.0", ONE, "Determine whether a hash has a field"},
     {"hget", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_hget, "key field", "hash", "2.0.0",
         ONE, "Get the value of a field"},
-    {"hgetall", 2, COMMAND_READ, ONE_KEY(READ), run_hgetall, "key", "hash", "2.0.0", ALL,
-        "Get all fields and values of a hash"},
+    {"hgetall", 2, COMMAND_READ, ONE_KEY(READ), run_get_all, "key", "hash", "2.0.0", ALL,
+        "Get all fields and values of a hash", .variant = SHOW_MEMBER | SHOW_VALUE},
     {"hincrby", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_hincrby,
         "key field amount", "hash", "2.0.0", ONE,
         "Increment the integer value of a field by the given amount"},
     {"hincrbyfloat", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_hincrbyfloat,
         "key field amount", "hash", "2.6.0", ONE,
         "Increment the float value of a field by the given amount"},
-    {"hkeys", 2, COMMAND_READ, ONE_KEY(READ), run_hkeys, "key", "hash", "2.0.0", ALL,
-        "Get all fields of a hash"},
-    {"hlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hlen, "key", "hash", "2.0.0",
-        "O(1)", "Get the number of fields of a hash"},
+    {"hkeys", 2, COMMAND_READ, ONE_KEY(READ), run_get_all, "key", "hash", "2.0.0", ALL,
+        "Get all fields of a hash", .variant = SHOW_MEMBER},
+    {"hlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_length, "key", "hash", "2.0.0",
+        "O(1)", "Get the number of fields of a hash", .variant = TYPE_HASH},
     {"hmget", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_hmget,
         "key field...", "hash", "2.0.0", EACH, "Get the values of the given fields"},
-    {"hmset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hmset,
-        "key field value [field value]...", "hash", "2.0.0", EACH, "Set the values of fields"},
-    {"hrandfield", -2, COMMAND_READ, ONE_KEY(READ), run_hrandfield, "key [count [WITHVALUES]]",
-        "hash", "6.2.0", EACH, "Get fields of a hash at random"},
+    {"hmset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hset,
+        "key field value [field value]...", "hash", "2.0.0", EACH, "Set the values of fields",
+        .variant = REPLIES_OK},
+    {"hrandfield", -2, COMMAND_READ, ONE_KEY(READ), run_random_members, "key [count [WITHVALUES]]",
+        "hash", "6.2.0", EACH, "Get fields of a hash at random", .variant = TYPE_HASH},
     {"hset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hset,
         "key field value [field value]...", "hash", "2.0.0", EACH, "Set the values of fields"},
     {"hsetnx", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_hsetnx, "key field value",
         "hash", "2.0.0", ONE, "Set the value of a field, only if the field does not exist"},
     {"hstrlen", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hstrlen, "key field", "hash",
         "3.2.0", ONE, "Get the length of the value of a field"},
-    {"hvals", 2, COMMAND_READ, ONE_KEY(READ), run_hvals, "key", "hash", "2.0.0", ALL,
-        "Get all values of a hash"},
+    {"hvals", 2, COMMAND_READ, ONE_KEY(READ), run_get_all, "key", "hash", "2.0.0", ALL,
+        "Get all values of a hash", .variant = SHOW_VALUE},
     {.name = NULL},
 };

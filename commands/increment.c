@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "commands/refuse.h"
 
 bool float_of(struct bytes text, long double *number_out)
 {
@@ -25,9 +26,7 @@ bool float_of(struct bytes text, long double *number_out)
 
 bool float_argument(struct call *call, struct bytes argument, long double *number_out)
 {
-    if (float_of(argument, number_out)) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "value is not a valid float");
-    return false;
+    return float_of(argument, number_out) || refuse(call, "value is not a valid float");
 }
 
 struct bytes increment_integer(

@@ -43,8 +43,11 @@ static void run_type(struct call *call)
     answer_status(&call->answer, found == OK ? type_name(value.flags) : "none");
 }
 
-static void rename_key(struct call *call, bool only_new)
+enum { ONLY_NEW = 1 }; /* the variant of RENAMENX */
+
+static void run_rename(struct call *call)
 {
+    bool only_new = call->command->variant == ONLY_NEW;
     struct value value, other;
     struct bytes from = call->argv[1], to = call->argv[2];
     enum err found = call_get_any(call, from, &value);
@@ -69,16 +72,6 @@ static void rename_key(struct call *call, bool only_new)
     } else {
         reply_ok(call);
     }
-}
-
-static void run_rename(struct call *call)
-{
-    rename_key(call, false);
-}
-
-static void run_renamenx(struct call *call)
-{
-    rename_key(call, true);
 }
 
 static void run_copy(struct call *call)
@@ -126,18 +119,6 @@ static void run_copy(struct call *call)
 
 /* OBJECT. Encodings are Redis's names for what the value looks like, not for how it is stored. */
 
-static void object_value(struct call *call, void (*show)(struct call *, const struct value *))
-{
-    struct value value;
-    enum err found = call_get_any(call, call->argv[2], &value);
-    if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) {
-        answer_null(&call->answer);
-    } else {
-        show(call, &value);
-    }
-}
-
 static void show_encoding(struct call *call, const struct value *value)
 {
     enum { EMBEDDED_MAX = 44 };
@@ -155,10 +136,9 @@ static void show_encoding(struct call *call, const struct value *value)
     }
 }
 
-static void show_frequency(struct call *call, const struct value *value)
+static void show_frequency(struct call *call)
 {
     struct heat_use use;
-    (void)value;
     if (quota_key_use(call, call->argv[2], &use)) {
         answer_integer(&call->answer, use.frequency);
         return;
@@ -170,38 +150,26 @@ static void show_frequency(struct call *call, const struct value *value)
 }
 
 /* Only in a bucket that evicts do reads leave a trace. */
-static void show_idle(struct call *call, const struct value *value)
+static void show_idle(struct call *call)
 {
     struct heat_use use = {0};
-    (void)value;
     (void)quota_key_use(call, call->argv[2], &use);
     answer_integer(&call->answer, (int64_t)(use.idle_ns / 1000000000));
 }
 
-static void show_references(struct call *call, const struct value *value)
-{
-    (void)value;
-    answer_integer(&call->answer, 1);
-}
+enum { OBJECT_ENCODING, OBJECT_FREQ, OBJECT_IDLETIME, OBJECT_REFCOUNT };
 
-static void run_object_encoding(struct call *call)
+static void run_object(struct call *call)
 {
-    object_value(call, show_encoding);
-}
-
-static void run_object_freq(struct call *call)
-{
-    object_value(call, show_frequency);
-}
-
-static void run_object_idletime(struct call *call)
-{
-    object_value(call, show_idle);
-}
-
-static void run_object_refcount(struct call *call)
-{
-    object_value(call, show_references);
+    struct value value;
+    uint32_t subcommand = call->command->variant;
+    enum err found = call_get_any(call, call->argv[2], &value);
+    if (found == ERR_NOT_FOUND) answer_null(&call->answer);
+    if (found != OK) return;
+    if (subcommand == OBJECT_ENCODING) show_encoding(call, &value);
+    if (subcommand == OBJECT_FREQ) show_frequency(call);
+    if (subcommand == OBJECT_IDLETIME) show_idle(call);
+    if (subcommand == OBJECT_REFCOUNT) answer_integer(&call->answer, 1);
 }
 
 static void run_object_help(struct call *call)
@@ -244,23 +212,26 @@ const struct command commands_key[] = {
         run_exists, "key...", "generic", "1.0.0", PER_KEY, "Determine if a key exists"},
     {"object", -2, 0, NO_KEYS, NULL, "", "generic", "2.2.3", "Depends on subcommand.",
         "A container for object introspection commands"},
-    {"object|encoding", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_encoding, "key",
-        "generic", "2.2.3", "O(1)", "Inspect the internal encoding of an object"},
-    {"object|freq", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_freq, "key", "generic",
-        "4.0.0", "O(1)", "Get the logarithmic access frequency counter of an object"},
+    {"object|encoding", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "generic",
+        "2.2.3", "O(1)", "Inspect the internal encoding of an object", .variant = OBJECT_ENCODING},
+    {"object|freq", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "generic",
+        "4.0.0", "O(1)", "Get the logarithmic access frequency counter of an object",
+        .variant = OBJECT_FREQ},
     {"object|help", 2, COMMAND_LOADING, NO_KEYS, run_object_help, "", "generic", "6.2.0", "O(1)",
         "Show helpful text about the different subcommands"},
-    {"object|idletime", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_idletime, "key",
-        "generic", "2.2.3", "O(1)", "Get the time since an object was last accessed"},
-    {"object|refcount", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object_refcount, "key",
-        "generic", "2.2.3", "O(1)", "Get the number of references to the value of the key"},
+    {"object|idletime", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "generic",
+        "2.2.3", "O(1)", "Get the time since an object was last accessed",
+        .variant = OBJECT_IDLETIME},
+    {"object|refcount", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "generic",
+        "2.2.3", "O(1)", "Get the number of references to the value of the key",
+        .variant = OBJECT_REFCOUNT},
     {"rename", 3, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, OVERWRITE)), run_rename,
         "source target", "generic", "1.0.0", "O(size of the value)", "Rename a key",
         .kind = KIND_RENAME},
     {"renamenx", 3, COMMAND_WRITE | COMMAND_FAST,
-        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, OVERWRITE)), run_renamenx, "source target",
-        "generic", "1.0.0", "O(size of the value)",
-        "Rename a key, only if the new key does not exist", .kind = KIND_RENAME},
+        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, OVERWRITE)), run_rename, "source target", "generic",
+        "1.0.0", "O(size of the value)", "Rename a key, only if the new key does not exist",
+        .kind = KIND_RENAME, .variant = ONLY_NEW},
     {"touch", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
         run_exists, "key...", "generic", "3.2.1", PER_KEY,
         "Return the number of those of the given keys that exist"},

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/keyspace.h"
 #include "modules/acl/sight.h"
@@ -132,21 +133,14 @@ static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
 {
     *scan_out = (struct scan_arguments){.count = 10, .pattern = bytes_of_text("*")};
     if (!bytes_decimal(call->argv[1], UINT64_MAX, &scan_out->cursor)) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
-        return false;
+        return refuse(call, "invalid cursor");
     }
     for (uint32_t i = 2; i < call->argc; i += 2) {
-        if (i + 1 >= call->argc) {
-            reply_syntax_error(call);
-            return false;
-        }
+        if (i + 1 >= call->argc) return refuse_syntax(call);
         struct bytes option = call->argv[i], argument = call->argv[i + 1];
         if (argument_is(option, "count")) {
             if (!integer_argument(call, argument, &scan_out->count)) return false;
-            if (scan_out->count < 1) {
-                reply_syntax_error(call);
-                return false;
-            }
+            if (scan_out->count < 1) return refuse_syntax(call);
             if (scan_out->count > SCAN_COUNT_MAX) scan_out->count = SCAN_COUNT_MAX;
         } else if (argument_is(option, "match")) {
             scan_out->pattern = argument;
@@ -154,8 +148,7 @@ static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
             scan_out->type = type_named(argument);
             scan_out->typed = true;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;
@@ -288,8 +281,7 @@ static bool flushes_here(struct call *call)
     if (call->argc > 2 ||
         (call->argc == 2 && !argument_is(call->argv[1], "sync") &&
             !argument_is(call->argv[1], "async"))) {
-        reply_syntax_error(call);
-        return false;
+        return refuse_syntax(call);
     }
     if (call->scatters) keyspace_clear(call);
     return !call->scatters;

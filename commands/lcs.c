@@ -1,4 +1,5 @@
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "exec/call/collections.h"
 
 /* The longest common subsequence of two strings.
@@ -40,14 +41,11 @@ static bool parse_request(struct call *call, struct lcs_request *request)
         } else if (argument_is(call->argv[i], "minmatchlen") && i + 1 < call->argc) {
             if (!integer_argument(call, call->argv[++i], &request->match_min)) return false;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     if (!request->only_length || !request->indexes) return true;
-    answer_error(&call->answer, ANSWER_WRONG,
-        "If you want both the length and indexes, please just use IDX.");
-    return false;
+    return refuse(call, "If you want both the length and indexes, please just use IDX.");
 }
 
 static bool get_string(struct call *call, struct bytes key, struct bytes *string_out)
@@ -55,8 +53,7 @@ static bool get_string(struct call *call, struct bytes key, struct bytes *string
     struct value value;
     enum err found = call_get_any(call, key, &value);
     if (found == OK && value.flags != TYPE_STRING) {
-        answer_error(&call->answer, ANSWER_WRONG, "The specified keys must contain string values");
-        return false;
+        return refuse(call, "The specified keys must contain string values");
     }
     *string_out = found == OK ? value.bytes : bytes_of("", 0);
     return found != ERR_CORRUPT;

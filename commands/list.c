@@ -1,9 +1,11 @@
 #include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/refuse.h"
 
 /* Lists. */
 
 enum side { LEFT, RIGHT };
+enum { IF_EXISTS = 2 }; /* in the variant of a push, beside its side */
 
 static struct collection *open_list(struct call *call)
 {
@@ -14,8 +16,7 @@ static bool side_argument(struct call *call, struct bytes argument, enum side *s
 {
     *side_out = argument_is(argument, "left") ? LEFT : RIGHT;
     if (*side_out == LEFT || argument_is(argument, "right")) return true;
-    reply_syntax_error(call);
-    return false;
+    return refuse_syntax(call);
 }
 
 /* Begins a walk at one end, towards the other. */
@@ -72,11 +73,12 @@ static void pop_many(struct call *call, struct collection *list, enum side side,
     cut_end(list, side, count);
 }
 
-static void run_push(struct call *call, enum side side, bool creates)
+static void run_push(struct call *call)
 {
+    enum side side = (call->command->variant & RIGHT) != 0 ? RIGHT : LEFT;
     struct collection *list = open_list(call);
     if (list == NULL) return;
-    if (creates || collection_count(list) > 0) {
+    if ((call->command->variant & IF_EXISTS) == 0 || collection_count(list) > 0) {
         for (uint32_t i = 2; i < call->argc; i++)
             push(list, side, call->argv[i]);
     }
@@ -84,28 +86,9 @@ static void run_push(struct call *call, enum side side, bool creates)
     answer_integer(&call->answer, (int64_t)collection_count(list));
 }
 
-static void run_lpush(struct call *call)
+static void run_pop(struct call *call)
 {
-    run_push(call, LEFT, true);
-}
-
-static void run_rpush(struct call *call)
-{
-    run_push(call, RIGHT, true);
-}
-
-static void run_lpushx(struct call *call)
-{
-    run_push(call, LEFT, false);
-}
-
-static void run_rpushx(struct call *call)
-{
-    run_push(call, RIGHT, false);
-}
-
-static void run_pop(struct call *call, enum side side)
-{
+    enum side side = call->command->variant;
     int64_t count = 0;
     struct bytes value;
     if (call->argc > 3) {
@@ -125,70 +108,33 @@ static void run_pop(struct call *call, enum side side)
     notify_pop(call, list, side);
 }
 
-static void run_lpop(struct call *call)
+static void run_blocking_pop(struct call *call)
 {
-    run_pop(call, LEFT);
-}
-
-static void run_rpop(struct call *call)
-{
-    run_pop(call, RIGHT);
-}
-
-static void run_blocking_pop(struct call *call, enum side side)
-{
+    enum side side = call->command->variant;
     struct pop_keys keys = {
         TYPE_LIST, .first = 1, .end = call->argc - 1, .timeout = call->argc - 1};
     struct bytes value;
-    uint32_t found;
-    struct collection *list = open_first_filled(call, &keys, &found);
+    struct collection *list = begin_pop(call, &keys, 2);
     if (list == NULL) return;
-    answer_array(&call->answer, 2);
-    answer_bytes(&call->answer, call->argv[found]);
     (void)pop(call, list, side, &value);
     notify_pop(call, list, side);
 }
 
-static void run_blpop(struct call *call)
-{
-    run_blocking_pop(call, LEFT);
-}
-
-static void run_brpop(struct call *call)
-{
-    run_blocking_pop(call, RIGHT);
-}
-
-/* `timeout`: as struct pop_keys has it. The number of keys follows that. */
-static void pop_of_keys(struct call *call, uint32_t timeout)
+static void run_multi_pop(struct call *call)
 {
     static const char *const ends[] = {"left", "right"};
     struct multi_pop given;
-    uint32_t found;
-    if (!multi_pop_arguments(call, TYPE_LIST, timeout, ends, &given)) return;
+    if (!multi_pop_arguments(call, TYPE_LIST, ends, &given)) return;
     enum side side = given.last ? RIGHT : LEFT;
-    struct collection *list = open_first_filled(call, &given.keys, &found);
+    struct collection *list = begin_pop(call, &given.keys, 2);
     if (list == NULL) return;
-    answer_array(&call->answer, 2);
-    answer_bytes(&call->answer, call->argv[found]);
     pop_many(call, list, side, given.count);
     notify_pop(call, list, side);
 }
 
-static void run_lmpop(struct call *call)
+static void move_element(struct call *call, enum side from, enum side to)
 {
-    pop_of_keys(call, 0);
-}
-
-static void run_blmpop(struct call *call)
-{
-    pop_of_keys(call, 1);
-}
-
-/* `timeout`: as struct pop_keys has it. */
-static void move_element(struct call *call, enum side from, enum side to, uint32_t timeout)
-{
-    struct pop_keys keys = {TYPE_LIST, .first = 1, .end = 2, .timeout = timeout};
+    struct pop_keys keys = {TYPE_LIST, .first = 1, .end = 2, .timeout = call->argc - 1};
     struct bytes value;
     uint32_t found;
     bool none;
@@ -203,39 +149,19 @@ static void move_element(struct call *call, enum side from, enum side to, uint32
     notify_pop(call, source, from);
 }
 
-static void move_by_sides(struct call *call, uint32_t timeout)
+static void run_lmove(struct call *call)
 {
     enum side from, to;
     if (side_argument(call, call->argv[3], &from) && side_argument(call, call->argv[4], &to))
-        move_element(call, from, to, timeout);
-}
-
-static void run_lmove(struct call *call)
-{
-    move_by_sides(call, 0);
-}
-
-static void run_blmove(struct call *call)
-{
-    move_by_sides(call, 5);
+        move_element(call, from, to);
 }
 
 static void run_rpoplpush(struct call *call)
 {
-    move_element(call, RIGHT, LEFT, 0);
-}
-
-static void run_brpoplpush(struct call *call)
-{
-    move_element(call, RIGHT, LEFT, 3);
+    move_element(call, RIGHT, LEFT);
 }
 
 /* ---- by index, which counts from the end if it is negative ---- */
-
-static void run_llen(struct call *call)
-{
-    reply_count(call, TYPE_LIST);
-}
 
 /* A position that is not below the list's count means that there is no such element. */
 static bool index_argument(struct call *call, struct collection *list, uint64_t *position_out)
@@ -418,17 +344,13 @@ static bool lpos_option(struct call *call, uint32_t at, struct lpos_options *opt
         return bounded_argument(
             call, call->argv[at + 1], 0, INT64_MAX, "MAXLEN can't be negative", &options->seen_max);
     }
-    if (!argument_is(name, "rank")) {
-        reply_syntax_error(call);
-        return false;
-    }
+    if (!argument_is(name, "rank")) return refuse_syntax(call);
     if (!bounded_argument(call, call->argv[at + 1], -INT64_MAX, INT64_MAX, NULL, &options->rank))
         return false;
     if (options->rank != 0) return true;
-    answer_error(&call->answer, ANSWER_WRONG,
+    return refuse(call,
         "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use "
         "negative to start from the end of the list");
-    return false;
 }
 
 static void run_lpos(struct call *call)
@@ -464,45 +386,48 @@ static void run_lpos(struct call *call)
 
 const struct command commands_list[] = {
     {"blmove", 6, COMMAND_WRITE | COMMAND_BLOCKS, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)),
-        run_blmove, "source target (LEFT|RIGHT) (LEFT|RIGHT) seconds", "list", "6.2.0", "O(1)",
+        run_lmove, "source target (LEFT|RIGHT) (LEFT|RIGHT) seconds", "list", "6.2.0", "O(1)",
         "Pop an element from a list and push it to another, or wait for one"},
     {"blmpop", -5, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEYS_COUNTED(2, READ_WRITE)), run_blmpop,
+        SPECS(KEYS_COUNTED(2, READ_WRITE)), run_multi_pop,
         "seconds key-count key... (LEFT|RIGHT) [COUNT count]", "list", "7.0.0",
         "O(1) for each key and element",
         "Pop elements from the first list that has some, or wait for them"},
     {"blpop", -3, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blpop, "key... seconds", "list", "2.0.0",
-        "O(1) for each key", "Remove and get the first element of a list, or wait for one"},
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blocking_pop, "key... seconds", "list", "2.0.0",
+        "O(1) for each key", "Remove and get the first element of a list, or wait for one",
+        .variant = LEFT},
     {"brpop", -3, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_brpop, "key... seconds", "list", "2.0.0",
-        "O(1) for each key", "Remove and get the last element of a list, or wait for one"},
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blocking_pop, "key... seconds", "list", "2.0.0",
+        "O(1) for each key", "Remove and get the last element of a list, or wait for one",
+        .variant = RIGHT},
     {"brpoplpush", 4, COMMAND_WRITE | COMMAND_BLOCKS,
-        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_brpoplpush, "source target seconds",
+        SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_rpoplpush, "source target seconds",
         "list", "2.2.0", "O(1)",
         "Remove the last element of a list and prepend it to another, or wait for one"},
     {"lindex", 3, COMMAND_READ, ONE_KEY(READ), run_lindex, "key index", "list", "1.0.0", BY_INDEX,
         "Get an element of a list by its index"},
     {"linsert", 5, COMMAND_WRITE, ONE_KEY(WRITE), run_linsert, "key (BEFORE|AFTER) pivot element",
         "list", "2.2.0", BY_VALUE, "Insert an element before or after another one"},
-    {"llen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_llen, "key", "list", "1.0.0",
-        "O(1)", "Get the length of a list"},
+    {"llen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_length, "key", "list", "1.0.0",
+        "O(1)", "Get the length of a list", .variant = TYPE_LIST},
     {"lmove", 5, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_lmove,
         "source target (LEFT|RIGHT) (LEFT|RIGHT)", "list", "6.2.0", "O(1)",
         "Pop an element from a list and push it to another"},
-    {"lmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_WRITE)), run_lmpop,
-        "key-count key... (LEFT|RIGHT) [COUNT count]", "list", "7.0.0",
+    {"lmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_WRITE)),
+        run_multi_pop, "key-count key... (LEFT|RIGHT) [COUNT count]", "list", "7.0.0",
         "O(1) for each key and element", "Pop elements from the first list that has some"},
-    {"lpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_lpop,
-        "key [count]", "list", "1.0.0", AT_END, "Remove and get the first elements of a list"},
+    {"lpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_pop,
+        "key [count]", "list", "1.0.0", AT_END, "Remove and get the first elements of a list",
+        .variant = LEFT},
     {"lpos", -3, COMMAND_READ, ONE_KEY(READ), run_lpos,
         "key element [RANK rank] [COUNT count] [MAXLEN length]", "list", "6.0.6", BY_VALUE,
         "Get the indexes of matching elements"},
-    {"lpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_lpush,
-        "key element...", "list", "1.0.0", AT_END, "Prepend elements to a list"},
-    {"lpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_lpushx,
+    {"lpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_push,
+        "key element...", "list", "1.0.0", AT_END, "Prepend elements to a list", .variant = LEFT},
+    {"lpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_push,
         "key element...", "list", "2.2.0", AT_END,
-        "Prepend elements to a list, only if the list exists"},
+        "Prepend elements to a list, only if the list exists", .variant = LEFT | IF_EXISTS},
     {"lrange", 4, COMMAND_READ, ONE_KEY(READ), run_lrange, "key first last", "list", "1.0.0",
         "O(log N + M) for M of N elements", "Get a range of elements of a list"},
     {"lrem", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_lrem, "key count element",
@@ -511,15 +436,16 @@ const struct command commands_list[] = {
         BY_INDEX, "Set an element of a list by its index"},
     {"ltrim", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_ltrim, "key first last",
         "list", "1.0.0", BY_INDEX, "Trim a list to the given range"},
-    {"rpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_rpop,
-        "key [count]", "list", "1.0.0", AT_END, "Remove and get the last elements of a list"},
+    {"rpop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_pop,
+        "key [count]", "list", "1.0.0", AT_END, "Remove and get the last elements of a list",
+        .variant = RIGHT},
     {"rpoplpush", 3, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)), run_rpoplpush,
         "source target", "list", "1.2.0", "O(1)",
         "Remove the last element of a list and prepend it to another"},
-    {"rpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_rpush,
-        "key element...", "list", "1.0.0", AT_END, "Append elements to a list"},
-    {"rpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_rpushx,
+    {"rpush", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_push,
+        "key element...", "list", "1.0.0", AT_END, "Append elements to a list", .variant = RIGHT},
+    {"rpushx", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_push,
         "key element...", "list", "2.2.0", AT_END,
-        "Append elements to a list, only if the list exists"},
+        "Append elements to a list, only if the list exists", .variant = RIGHT | IF_EXISTS},
     {.name = NULL},
 };

@@ -138,20 +138,20 @@ static struct members difference_of(struct call *call, struct sets sets)
     return (struct members){all.members + others, all.count - others};
 }
 
-static struct members intersection_of(struct call *call, struct sets sets)
+static struct members combine(struct call *call, struct sets sets)
 {
-    return common(call, sets, UINT64_MAX);
+    enum set_operation operation = call->command->variant;
+    if (operation == INTERSECTION) return common(call, sets, UINT64_MAX);
+    return operation == UNION ? union_of(call, sets) : difference_of(call, sets);
 }
 
-typedef struct members combine_fn(struct call *call, struct sets sets);
-
-static void reply_combined(struct call *call, combine_fn *combine)
+static void run_combine(struct call *call)
 {
     struct sets sets;
     if (open_sets(call, 1, call->argc - 1, &sets)) reply_members(call, combine(call, sets));
 }
 
-static void store_combined(struct call *call, combine_fn *combine)
+static void run_combine_store(struct call *call)
 {
     struct sets sets;
     if (!open_sets(call, 2, call->argc - 2, &sets)) return;
@@ -162,36 +162,6 @@ static void store_combined(struct call *call, combine_fn *combine)
         (void)add(target, members.at[i]);
     call_notify_changed(call, target, NOTIFY_SET, call->command->name);
     answer_integer(&call->answer, (int64_t)members.count);
-}
-
-static void run_sinter(struct call *call)
-{
-    reply_combined(call, intersection_of);
-}
-
-static void run_sunion(struct call *call)
-{
-    reply_combined(call, union_of);
-}
-
-static void run_sdiff(struct call *call)
-{
-    reply_combined(call, difference_of);
-}
-
-static void run_sinterstore(struct call *call)
-{
-    store_combined(call, intersection_of);
-}
-
-static void run_sunionstore(struct call *call)
-{
-    store_combined(call, union_of);
-}
-
-static void run_sdiffstore(struct call *call)
-{
-    store_combined(call, difference_of);
 }
 
 static void run_sintercard(struct call *call)
@@ -253,12 +223,12 @@ static void run_sadd(struct call *call)
 
 static void run_srem(struct call *call)
 {
-    if (!gossip_srem(call)) remove_members(call, TYPE_SET, NOTIFY_SET);
+    if (!gossip_srem(call)) run_remove_members(call);
 }
 
 static void run_scard(struct call *call)
 {
-    if (!gossip_scard(call)) reply_count(call, TYPE_SET);
+    if (!gossip_scard(call)) run_length(call);
 }
 
 static void run_sismember(struct call *call)
@@ -280,7 +250,7 @@ static void reply_all(struct call *call, struct collection *set)
 {
     uint64_t count = collection_count(set);
     if (!collection_is_small(set) && count <= SORTED_INTEGERS_MAX) {
-        reply_members(call, intersection_of(call, (struct sets){&set, 1}));
+        reply_members(call, common(call, (struct sets){&set, 1}, UINT64_MAX));
         return;
     }
     answer_set(&call->answer, count);
@@ -292,19 +262,6 @@ static void run_smembers(struct call *call)
 {
     struct collection *set = gossip_smembers(call) ? NULL : open_set(call);
     if (set != NULL) reply_all(call, set);
-}
-
-static void run_srandmember(struct call *call)
-{
-    int64_t count;
-    if (call->argc == 2) {
-        reply_random_member(call, TYPE_SET);
-    } else if (call->argc > 3) {
-        reply_syntax_error(call);
-    } else if (random_count_argument(call, call->argv[2], &count)) {
-        struct collection *set = open_set(call);
-        if (set != NULL) reply_random(call, set, count, SHOW_MEMBER);
-    }
 }
 
 static void run_spop(struct call *call)
@@ -344,20 +301,20 @@ const struct command commands_set[] = {
     {"sadd", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_sadd,
         "key member...", "set", "1.0.0", EACH, "Add members to a set"},
     {"scard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_scard, "key", "set", "1.0.0",
-        "O(1)", "Get the number of members of a set"},
-    {"sdiff", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sdiff, "key...", "set", "1.0.0",
-        ALL, "Subtract sets from the first"},
+        "O(1)", "Get the number of members of a set", .variant = TYPE_SET},
+    {"sdiff", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_combine, "key...", "set",
+        "1.0.0", ALL, "Subtract sets from the first", .variant = DIFFERENCE},
     {"sdiffstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
-        run_sdiffstore, "target key...", "set", "1.0.0", ALL,
-        "Subtract sets from the first and store the result"},
-    {"sinter", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sinter, "key...", "set",
-        "1.0.0", SMALLEST, "Intersect sets"},
+        run_combine_store, "target key...", "set", "1.0.0", ALL,
+        "Subtract sets from the first and store the result", .variant = DIFFERENCE},
+    {"sinter", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_combine, "key...", "set",
+        "1.0.0", SMALLEST, "Intersect sets", .variant = INTERSECTION},
     {"sintercard", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_sintercard,
         "key-count key... [LIMIT count]", "set", "7.0.0", SMALLEST,
         "Count the members of the intersection of sets"},
     {"sinterstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
-        run_sinterstore, "target key...", "set", "1.0.0", SMALLEST,
-        "Intersect sets and store the result"},
+        run_combine_store, "target key...", "set", "1.0.0", SMALLEST,
+        "Intersect sets and store the result", .variant = INTERSECTION},
     {"sismember", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_sismember, "key member",
         "set", "1.0.0", ONE, "Determine whether a set has a member"},
     {"smembers", 2, COMMAND_READ, ONE_KEY(READ), run_smembers, "key", "set", "1.0.0",
@@ -369,13 +326,15 @@ const struct command commands_set[] = {
         "Move a member from one set to another"},
     {"spop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_spop,
         "key [count]", "set", "1.0.0", EACH, "Remove and get members of a set at random"},
-    {"srandmember", -2, COMMAND_READ, ONE_KEY(READ), run_srandmember, "key [count]", "set", "1.0.0",
-        EACH, "Get members of a set at random"},
+    {"srandmember", -2, COMMAND_READ, ONE_KEY(READ), run_random_members, "key [count]", "set",
+        "1.0.0", EACH, "Get members of a set at random", .variant = TYPE_SET},
     {"srem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
-        run_srem, "key member...", "set", "1.0.0", EACH, "Remove members from a set"},
-    {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_sunion, "key...", "set",
-        "1.0.0", ALL, "Unite sets"},
+        run_srem, "key member...", "set", "1.0.0", EACH, "Remove members from a set",
+        .variant = TYPE_SET},
+    {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_combine, "key...", "set",
+        "1.0.0", ALL, "Unite sets", .variant = UNION},
     {"sunionstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
-        run_sunionstore, "target key...", "set", "1.0.0", ALL, "Unite sets and store the result"},
+        run_combine_store, "target key...", "set", "1.0.0", ALL, "Unite sets and store the result",
+        .variant = UNION},
     {.name = NULL},
 };

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/refuse.h"
 
 /* What the commands on streams share, and those that read entries by their ids. */
 
@@ -41,9 +42,7 @@ static bool id_or_error(
     struct call *call, struct bytes argument, uint64_t sequence, struct stream_id *id_out)
 {
     if (id_of(argument, sequence, id_out)) return true;
-    answer_error(
-        &call->answer, ANSWER_WRONG, "Invalid stream ID specified as stream command argument");
-    return false;
+    return refuse(call, "Invalid stream ID specified as stream command argument");
 }
 
 bool id_argument(struct call *call, struct bytes argument, struct stream_id *id_out)
@@ -185,13 +184,9 @@ void consumer_leaves(struct call *call, struct collection *stream, uint64_t grou
 
 /* ---- commands ---- */
 
-static void run_xlen(struct call *call)
+static void run_xrange(struct call *call)
 {
-    reply_count(call, TYPE_STREAM);
-}
-
-static void range(struct call *call, uint32_t flags)
-{
+    uint32_t flags = call->command->variant;
     bool back = flags == WALK_BACK;
     struct stream_span span;
     int64_t most = INT64_MAX;
@@ -213,24 +208,14 @@ static void range(struct call *call, uint32_t flags)
     }
 }
 
-static void run_xrange(struct call *call)
-{
-    range(call, 0);
-}
-
-static void run_xrevrange(struct call *call)
-{
-    range(call, WALK_BACK);
-}
-
 const struct command commands_stream[] = {
-    {"xlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_xlen, "key", "stream", "5.0.0",
-        "O(1)", "Get the number of entries of a stream"},
+    {"xlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_length, "key", "stream",
+        "5.0.0", "O(1)", "Get the number of entries of a stream", .variant = TYPE_STREAM},
     {"xrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key first last [COUNT count]",
         "stream", "5.0.0", "O(log N + entries returned)",
         "Get the entries of a stream between two ids"},
-    {"xrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrevrange, "key last first [COUNT count]",
+    {"xrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key last first [COUNT count]",
         "stream", "5.0.0", "O(log N + entries returned)",
-        "Get the entries of a stream between two ids, newest first"},
+        "Get the entries of a stream between two ids, newest first", .variant = WALK_BACK},
     {.name = NULL},
 };

@@ -36,13 +36,6 @@ void reply_to_front(struct call *call, size_t mark, size_t end);
 /* For options of a subcommand that make no sense. */
 void reply_subcommand_syntax_error(struct call *call);
 
-/* Answers an error, and returns false. */
-static inline bool complain(struct call *call, const char *text)
-{
-    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-    return false;
-}
-
 /* ---- groups ---- */
 
 /* Opens a stream that has to be there. */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "commands/stream.h"
 
 /* The pending entries of a group: acknowledged, listed, and claimed. The key is argument 1, the group's name 2. */
@@ -82,10 +83,7 @@ static bool parse_listing(struct call *call, struct listing *listing)
     bool idle = call->argc >= 6 && call->argc <= 9 && argument_is(call->argv[3], "idle");
     uint32_t at = idle ? 5 : 3;
     if (idle && !integer_argument(call, call->argv[4], &listing->idle_min_ms)) return false;
-    if (call->argc < at + 3 || call->argc > 9) {
-        reply_syntax_error(call);
-        return false;
-    }
+    if (call->argc < at + 3 || call->argc > 9) return refuse_syntax(call);
     if (at + 3 < call->argc) listing->consumer = &call->argv[at + 3];
     return integer_argument(call, call->argv[at + 2], &listing->most) &&
         span_first_argument(call, call->argv[at], &listing->span.first) &&
@@ -269,8 +267,7 @@ static bool parse_autoclaim(
         } else if (argument_is(call->argv[i], "justid")) {
             claim->just_ids = true;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;

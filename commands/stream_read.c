@@ -1,5 +1,6 @@
 #include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "commands/stream.h"
 #include "exec/call/wait.h"
 
@@ -36,10 +37,10 @@ static bool parse_block(struct reading *reading, struct bytes argument)
         return false;
     }
     if (!bytes_integer(argument, &reading->timeout_ms))
-        return complain(call, "timeout is not an integer or out of range");
-    if (reading->timeout_ms < 0) return complain(call, "timeout is negative");
+        return refuse(call, "timeout is not an integer or out of range");
+    if (reading->timeout_ms < 0) return refuse(call, "timeout is negative");
     return reading->timeout_ms <= INT64_MAX - node_now_ms(call->node) ||
-        complain(call, "timeout is out of range");
+        refuse(call, "timeout is out of range");
 }
 
 static bool allows_option(const struct reading *reading, const char *option)
@@ -57,7 +58,7 @@ static bool parse_streams(struct reading *reading, uint32_t first)
     reading->count = (call->argc - first) / 2;
     if ((call->argc - first) % 2 == 0) {
         return !reading->grouped || reading->has_names ||
-            complain(call, "Missing GROUP option for XREADGROUP");
+            refuse(call, "Missing GROUP option for XREADGROUP");
     }
     answer_error(&call->answer, ANSWER_WRONG,
         "Unbalanced '%s' list of streams: for each stream key an ID or '%c' must be specified.",
@@ -89,8 +90,7 @@ static bool parse(struct reading *reading)
             break;
         }
     }
-    reply_syntax_error(call);
-    return false;
+    return refuse_syntax(call);
 }
 
 /* ---- the streams ---- */
@@ -111,7 +111,7 @@ static bool parse_id(const struct reading *reading, struct bytes argument, struc
     bool newest = argument_is(argument, "+");
     if (argument_is(argument, ">")) {
         return reading->grouped ||
-            complain(call,
+            refuse(call,
                 "The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
                 "<consumer> option.");
     }
@@ -320,24 +320,15 @@ static bool wait_for_entries(const struct reading *reading)
             .timeout_ms = reading->timeout_ms});
 }
 
-static void read_streams(struct call *call, bool grouped)
+static void run_xread(struct call *call)
 {
+    bool grouped = command_has(call->command, COMMAND_WRITE); /* XREADGROUP */
     struct reading reading = {
         .call = call, .grouped = grouped, .most = UINT64_MAX, .mark = answer_size(&call->answer)};
     if (!parse(&reading) || !open_sources(&reading) || serve_all(&reading)) return;
     /* what cannot be read is no reason to wait */
     if (work_error(call_work(call)) != OK) return;
     if (!reading.blocks || !wait_for_entries(&reading)) answer_null_array(&call->answer);
-}
-
-static void run_xread(struct call *call)
-{
-    read_streams(call, false);
-}
-
-static void run_xreadgroup(struct call *call)
-{
-    read_streams(call, true);
 }
 
 /* The keys are the first half of what follows STREAMS. */
@@ -369,7 +360,7 @@ const struct command commands_stream_read[] = {
         "Get the entries of streams after the given ids, or wait for some",
         .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
     {"xreadgroup", -7, COMMAND_WRITE | COMMAND_BLOCKS,
-        SPECS(KEY_OPTION("STREAMS", 4, READ_WRITE, .last = -1, .limit = 2)), run_xreadgroup,
+        SPECS(KEY_OPTION("STREAMS", 4, READ_WRITE, .last = -1, .limit = 2)), run_xread,
         "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key... id...", "stream",
         "5.0.0", "O(log N) for each entry",
         "Get new or pending entries of streams for a consumer of a group, or wait for some",

@@ -1,4 +1,5 @@
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "commands/stream.h"
 
 /* Adding entries to a stream, and removing them. */
@@ -55,7 +56,7 @@ struct trim {
 static bool parse_threshold(struct call *call, uint32_t *index, struct trim *trim)
 {
     if (trim->by != TRIM_NOT) {
-        return complain(
+        return refuse(
             call, "syntax error, MAXLEN and MINID options at the same time are not compatible");
     }
     trim->by = argument_is(call->argv[*index], "maxlen") ? TRIM_BY_LENGTH : TRIM_BY_ID;
@@ -66,7 +67,7 @@ static bool parse_threshold(struct call *call, uint32_t *index, struct trim *tri
     }
     if (trim->by == TRIM_BY_ID) return id_argument(call, next, &trim->id_min);
     return integer_argument(call, next, &trim->length_max) &&
-        (trim->length_max >= 0 || complain(call, "The MAXLEN argument must be >= 0."));
+        (trim->length_max >= 0 || refuse(call, "The MAXLEN argument must be >= 0."));
 }
 
 /* Takes options from argument 2 on; *index_out: the first that is none. `no_create_out` is NULL for XTRIM. */
@@ -81,7 +82,7 @@ static bool parse_options(
             if (!parse_threshold(call, &i, trim)) return false;
         } else if (more && argument_is(option, "limit")) {
             if (!integer_argument(call, call->argv[++i], &trim->limit)) return false;
-            if (trim->limit < 0) return complain(call, "The LIMIT argument must be >= 0.");
+            if (trim->limit < 0) return refuse(call, "The LIMIT argument must be >= 0.");
             trim->limited = true;
         } else if (no_create_out != NULL && argument_is(option, "nomkstream")) {
             *no_create_out = true;
@@ -96,13 +97,13 @@ static bool parse_options(
 static bool is_sound(struct call *call, const struct trim *trim, bool needed)
 {
     if (trim->limit != 0 && trim->by == TRIM_NOT) {
-        return complain(
+        return refuse(
             call, "syntax error, LIMIT cannot be used without specifying a trimming strategy");
     }
     if (needed && trim->by == TRIM_NOT)
-        return complain(call, "syntax error, XTRIM must be called with a trimming strategy");
+        return refuse(call, "syntax error, XTRIM must be called with a trimming strategy");
     if (trim->limited && !trim->about)
-        return complain(call, "syntax error, LIMIT cannot be used without the special ~ option");
+        return refuse(call, "syntax error, LIMIT cannot be used without the special ~ option");
     return true;
 }
 
@@ -254,7 +255,7 @@ static bool choose_id(struct call *call, struct stream_id last, struct new_id *n
 {
     struct stream_id next = last;
     if (!stream_id_increment(&next)) {
-        return complain(
+        return refuse(
             call, "The stream has exhausted the last possible ID, unable to add more items");
     }
     if (new->kind == ID_ANY) new->id.ms = (uint64_t)node_now_ms(call->node);
@@ -264,7 +265,7 @@ static bool choose_id(struct call *call, struct stream_id last, struct new_id *n
         new->id = next;
         return true;
     }
-    return complain(
+    return refuse(
         call, "The ID specified in XADD is equal or smaller than the target stream top item");
 }
 
@@ -283,7 +284,8 @@ static void run_xadd(struct call *call)
         return;
     }
     if (new.kind == ID_GIVEN && stream_id_is_zero(new.id)) {
-        (void)complain(call, "The ID specified in XADD must be greater than 0-0");
+        answer_error(
+            &call->answer, ANSWER_WRONG, "The ID specified in XADD must be greater than 0-0");
         return;
     }
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
@@ -311,14 +313,13 @@ static bool parse_setid(struct call *call, struct stream_state *wish, int64_t *a
         bool more = i + 1 < call->argc;
         if (more && argument_is(call->argv[i], "entriesadded")) {
             if (!integer_argument(call, call->argv[i + 1], added_out)) return false;
-            if (*added_out < 0) return complain(call, "entries_added must be positive");
+            if (*added_out < 0) return refuse(call, "entries_added must be positive");
         } else if (more && argument_is(call->argv[i], "maxdeletedid")) {
             if (!id_argument(call, call->argv[i + 1], &wish->deleted)) return false;
             if (stream_id_compare(wish->last, wish->deleted) < 0)
-                return complain(call, SMALLER_THAN "the provided max_deleted_entry_id");
+                return refuse(call, SMALLER_THAN "the provided max_deleted_entry_id");
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;
@@ -330,11 +331,11 @@ static bool may_set(
     struct stream_span behind = stream_span_behind(last);
     struct stream_entry entry;
     if (stream_id_compare(last, stream_state(stream)->deleted) < 0)
-        return complain(call, SMALLER_THAN "current max_deleted_entry_id");
+        return refuse(call, SMALLER_THAN "current max_deleted_entry_id");
     if (stream_take(stream, &behind, WALK_NO_VALUES, &entry))
-        return complain(call, SMALLER_THAN "the target stream top item");
+        return refuse(call, SMALLER_THAN "the target stream top item");
     if (added >= 0 && (uint64_t)added < collection_count(stream)) {
-        return complain(
+        return refuse(
             call, "The entries_added specified in XSETID is smaller than the target stream length");
     }
     return true;
@@ -381,42 +382,43 @@ static bool parse_deletion(struct call *call, uint32_t from, struct deletion *de
     for (uint32_t i = from; i < call->argc; i++) {
         int64_t count;
         if (references_option(call->argv[i], &deletion->references)) continue;
-        if (!argument_is(call->argv[i], "ids") || i + 1 == call->argc) {
-            reply_syntax_error(call);
-            return false;
-        }
+        if (!argument_is(call->argv[i], "ids") || i + 1 == call->argc) return refuse_syntax(call);
         if (!bounded_argument(call, call->argv[++i], 1, INT64_MAX,
                 "Number of IDs must be a positive integer", &count))
             return false;
         if (count >= call->argc - i)
-            return complain(call, "The `numids` parameter must match the number of arguments");
+            return refuse(call, "The `numids` parameter must match the number of arguments");
         deletion->first = i + 1;
         deletion->count = (uint32_t)count;
         i += deletion->count;
     }
-    return deletion->count > 0 || complain(call, "IDS option is required");
+    return deletion->count > 0 || refuse(call, "IDS option is required");
 }
 
-/* XDELEX; with a `group_name` XACKDEL, to which only entries that are pending there count. */
-static void delete_entries(struct call *call, const struct bytes *group_name)
+enum {
+    ACKNOWLEDGES = 1
+}; /* the variant of XACKDEL, which deletes only entries that are pending in its group */
+
+static void run_xdelex(struct call *call)
 {
     enum { NOT_THERE = -1, DELETED = 1, REFERENCED = 2 };
+    bool acknowledges = call->command->variant == ACKNOWLEDGES;
     struct deletion deletion = {0};
     struct stream_group group = {0};
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
-    if (stream == NULL || !parse_deletion(call, group_name == NULL ? 2 : 3, &deletion)) return;
-    bool there = group_name == NULL ? collection_exists(stream)
-                                    : stream_group_find(stream, *group_name, &group);
+    if (stream == NULL || !parse_deletion(call, acknowledges ? 3 : 2, &deletion)) return;
+    bool there =
+        acknowledges ? stream_group_find(stream, call->argv[2], &group) : collection_exists(stream);
     const struct stream_id *ids = there ? id_arguments(call, deletion.first, deletion.count) : NULL;
     if (there && ids == NULL) return;
     uint64_t before = collection_count(stream);
     answer_array(&call->answer, deletion.count);
     for (uint32_t i = 0; i < deletion.count; i++) {
         int64_t outcome = NOT_THERE;
-        if (there && (group_name == NULL || stream_pending_remove(stream, group.number, ids[i]))) {
+        if (there && (!acknowledges || stream_pending_remove(stream, group.number, ids[i]))) {
             if (!release(stream, ids[i], deletion.references)) {
                 outcome = REFERENCED;
-            } else if (stream_remove(stream, ids[i], true) || group_name != NULL) {
+            } else if (stream_remove(stream, ids[i], true) || acknowledges) {
                 outcome = DELETED;
             }
         }
@@ -425,20 +427,11 @@ static void delete_entries(struct call *call, const struct bytes *group_name)
     if (collection_count(stream) < before) call_notify(call, NOTIFY_STREAM, "xdel", call->argv[1]);
 }
 
-static void run_xdelex(struct call *call)
-{
-    delete_entries(call, NULL);
-}
-
-static void run_xackdel(struct call *call)
-{
-    delete_entries(call, &call->argv[2]);
-}
-
 const struct command commands_stream_write[] = {
     {"xackdel", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
-        run_xackdel, "key group [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
-        "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream"},
+        run_xdelex, "key group [KEEPREF|DELREF|ACKED] IDS count id...", "stream", "8.2.0",
+        "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
+        .variant = ACKNOWLEDGES},
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
         "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field "
         "value]...",

@@ -81,23 +81,13 @@ static void run_setnx(struct call *call)
     answer_integer(&call->answer, found == ERR_NOT_FOUND);
 }
 
-static void set_with_expiry(struct call *call, uint32_t unit)
+static void run_setex(struct call *call)
 {
     int64_t expires_ms;
-    if (!expiry_argument(call, call->argv[2], unit, &expires_ms)) return;
+    if (!expiry_argument(call, call->argv[2], call->command->variant, &expires_ms)) return;
     if (!put(call, "set", call->argv[1], call->argv[3], expires_ms)) return;
     call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
     reply_ok(call);
-}
-
-static void run_setex(struct call *call)
-{
-    set_with_expiry(call, EXPIRY_SECONDS);
-}
-
-static void run_psetex(struct call *call)
-{
-    set_with_expiry(call, 0);
 }
 
 static void run_getset(struct call *call)
@@ -169,39 +159,29 @@ static void run_mget(struct call *call)
     }
 }
 
-static bool put_pairs(struct call *call)
-{
-    for (uint32_t i = 1; i < call->argc; i += 2) {
-        if (!put(call, "set", call->argv[i], call->argv[i + 1], 0)) return false;
-    }
-    return true;
-}
+enum { ONLY_NEW = 1 }; /* the variant of MSETNX */
 
 static void run_mset(struct call *call)
 {
+    bool only_new = call->command->variant == ONLY_NEW;
     if (call->argc % 2 == 0) {
         reply_wrong_arity(call);
         return;
     }
-    if (put_pairs(call)) reply_ok(call);
-}
-
-static void run_msetnx(struct call *call)
-{
-    if (call->argc % 2 == 0) {
-        reply_wrong_arity(call);
-        return;
-    }
-    for (uint32_t i = 1; i < call->argc; i += 2) {
+    for (uint32_t i = 1; only_new && i < call->argc; i += 2) {
         struct value value;
         enum err found = call_get_any(call, call->argv[i], &value);
-        if (found == ERR_CORRUPT) return;
-        if (found == OK) {
-            answer_integer(&call->answer, 0);
-            return;
-        }
+        if (found == OK) answer_integer(&call->answer, 0);
+        if (found != ERR_NOT_FOUND) return;
     }
-    if (put_pairs(call)) answer_integer(&call->answer, 1);
+    for (uint32_t i = 1; i < call->argc; i += 2) {
+        if (!put(call, "set", call->argv[i], call->argv[i + 1], 0)) return;
+    }
+    if (only_new) {
+        answer_integer(&call->answer, 1);
+    } else {
+        reply_ok(call);
+    }
 }
 
 static void run_append(struct call *call)
@@ -293,32 +273,18 @@ static void add_integer(struct call *call, int64_t amount)
     answer_integer(&call->answer, number);
 }
 
+enum { DECREMENT = 1 }; /* the variant of DECR and DECRBY */
+
 static void run_incr(struct call *call)
 {
-    add_integer(call, 1);
-}
-
-static void run_decr(struct call *call)
-{
-    add_integer(call, -1);
-}
-
-static void run_incrby(struct call *call)
-{
-    int64_t amount;
-    if (!integer_argument(call, call->argv[2], &amount)) return;
-    add_integer(call, amount);
-}
-
-static void run_decrby(struct call *call)
-{
-    int64_t amount;
-    if (!integer_argument(call, call->argv[2], &amount)) return;
-    if (amount == INT64_MIN) {
+    int64_t amount = 1;
+    bool decrements = call->command->variant == DECREMENT;
+    if (call->argc == 3 && !integer_argument(call, call->argv[2], &amount)) return;
+    if (decrements && amount == INT64_MIN) {
         answer_error(&call->answer, ANSWER_WRONG, "decrement would overflow");
         return;
     }
-    add_integer(call, -amount);
+    add_integer(call, decrements ? -amount : amount);
 }
 
 static void run_incrbyfloat(struct call *call)
@@ -347,10 +313,11 @@ static bool find_set_key(const struct command *command, struct key_list *keys)
 const struct command commands_string[] = {
     {"append", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_append, "key value", "string",
         "2.0.0", "O(size of the new value)", "Append a value to a key"},
-    {"decr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_decr, "key", "string",
-        "1.0.0", "O(1)", "Decrement the integer value of a key by one"},
-    {"decrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_decrby, "key amount",
-        "string", "1.0.0", "O(1)", "Decrement the integer value of a key by the given number"},
+    {"decr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key", "string",
+        "1.0.0", "O(1)", "Decrement the integer value of a key by one", .variant = DECREMENT},
+    {"decrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key amount",
+        "string", "1.0.0", "O(1)", "Decrement the integer value of a key by the given number",
+        .variant = DECREMENT},
     {"get", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_get, "key", "string", "1.0.0",
         "O(1)", "Get the value of a key"},
     {"getdel", 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_getdel,
@@ -364,7 +331,7 @@ const struct command commands_string[] = {
         "string", "1.0.0", "O(1)", "Set the string value of a key and return its old value"},
     {"incr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key", "string",
         "1.0.0", "O(1)", "Increment the integer value of a key by one"},
-    {"incrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incrby, "key amount",
+    {"incrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key amount",
         "string", "1.0.0", "O(1)", "Increment the integer value of a key by the given amount"},
     {"incrbyfloat", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incrbyfloat,
         "key amount", "string", "2.6.0", "O(1)",
@@ -375,16 +342,17 @@ const struct command commands_string[] = {
     {"mset", -3, COMMAND_WRITE | COMMAND_SPREADS, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
         "key value [key value]...", "string", "1.0.1", "O(N) where N is the number of keys",
         "Set multiple keys to multiple values"},
-    {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, OVERWRITE)), run_msetnx,
+    {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
         "key value [key value]...", "string", "1.0.1", "O(N) where N is the number of keys",
-        "Set multiple keys to multiple values, only if none of the keys exist"},
-    {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_psetex, "key ms value", "string", "2.6.0",
+        "Set multiple keys to multiple values, only if none of the keys exist",
+        .variant = ONLY_NEW},
+    {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key ms value", "string", "2.6.0",
         "O(1)", "Set the value and expiration in milliseconds of a key"},
     {"set", -3, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_set,
         "key value [NX|XX] [GET] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]", "string",
         "1.0.0", "O(1)", "Set the string value of a key", .find_keys = find_set_key},
     {"setex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key seconds value", "string",
-        "2.0.0", "O(1)", "Set the value and expiration of a key"},
+        "2.0.0", "O(1)", "Set the value and expiration of a key", .variant = EXPIRY_SECONDS},
     {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(OVERWRITE), run_setnx, "key value", "string",
         "1.0.0", "O(1)", "Set the value of a key, only if the key does not exist"},
     {"setrange", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_setrange, "key offset value", "string",

@@ -9,6 +9,9 @@
  *
  * Arguments are checked in the order in which Valkey does, since that decides which of two errors is answered. */
 
+/* The variant of a rank or a pop: the end from which the command counts. */
+enum { FROM_LOWEST, FROM_HIGHEST };
+
 /* ---- sorting and storing ---- */
 
 bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
@@ -137,10 +140,10 @@ static const char *zadd_objection(uint32_t options, uint32_t arguments)
     return NULL;
 }
 
-static void add_arguments(struct call *call, uint32_t options)
+static void run_zadd(struct call *call)
 {
     uint32_t next = 2;
-    options |= zadd_options(call, UINT32_MAX, &next);
+    uint32_t options = call->command->variant | zadd_options(call, UINT32_MAX, &next);
     const char *objection = zadd_objection(options, call->argc - next);
     if (objection != NULL) {
         answer_error(&call->answer, ANSWER_WRONG, "%s", objection);
@@ -157,27 +160,7 @@ static void add_arguments(struct call *call, uint32_t options)
     zadd(call, options, members, count);
 }
 
-static void run_zadd(struct call *call)
-{
-    add_arguments(call, 0);
-}
-
-static void run_zincrby(struct call *call)
-{
-    add_arguments(call, ZADD_INCR);
-}
-
 /* ---- by member ---- */
-
-static void run_zrem(struct call *call)
-{
-    remove_members(call, TYPE_ZSET, NOTIFY_ZSET);
-}
-
-static void run_zcard(struct call *call)
-{
-    reply_count(call, TYPE_ZSET);
-}
 
 static void answer_score_of(struct call *call, struct collection *zset, struct bytes member)
 {
@@ -204,8 +187,9 @@ static void run_zmscore(struct call *call)
         answer_score_of(call, zset, call->argv[i]);
 }
 
-static void answer_rank(struct call *call, bool reverse)
+static void run_rank(struct call *call)
 {
+    bool reverse = call->command->variant == FROM_HIGHEST;
     struct element element;
     bool with_score = call->argc == 4;
     if (call->argc > 4) {
@@ -226,16 +210,6 @@ static void answer_rank(struct call *call, bool reverse)
     if (with_score) answer_array(&call->answer, 2);
     answer_integer(&call->answer, (int64_t)(reverse ? collection_count(zset) - 1 - rank : rank));
     if (with_score) answer_score(call, element.score);
-}
-
-static void run_zrank(struct call *call)
-{
-    answer_rank(call, false);
-}
-
-static void run_zrevrank(struct call *call)
-{
-    answer_rank(call, true);
 }
 
 /* ---- popping ---- */
@@ -265,8 +239,9 @@ static void pop(
     call_notify_changed(call, zset, NOTIFY_ZSET, highest ? "zpopmax" : "zpopmin");
 }
 
-static void pop_of_key(struct call *call, bool highest)
+static void run_pop(struct call *call)
 {
+    bool highest = call->command->variant == FROM_HIGHEST;
     int64_t count = 1;
     if (call->argc > 3) {
         reply_syntax_error(call);
@@ -278,127 +253,72 @@ static void pop_of_key(struct call *call, bool highest)
         pop(call, zset, highest, (uint64_t)count, call->argc == 3 ? POP_PAIRS : POP_FLAT);
 }
 
-static void run_zpopmin(struct call *call)
-{
-    pop_of_key(call, false);
-}
-
-static void run_zpopmax(struct call *call)
-{
-    pop_of_key(call, true);
-}
-
-static void run_blocking_pop(struct call *call, bool highest)
+static void run_blocking_pop(struct call *call)
 {
     struct pop_keys keys = {
         TYPE_ZSET, .first = 1, .end = call->argc - 1, .timeout = call->argc - 1};
-    uint32_t found;
-    struct collection *zset = open_first_filled(call, &keys, &found);
-    if (zset == NULL) return;
-    answer_array(&call->answer, 3);
-    answer_bytes(&call->answer, call->argv[found]);
-    pop(call, zset, highest, 1, POP_BARE);
+    struct collection *zset = begin_pop(call, &keys, 3);
+    if (zset != NULL) pop(call, zset, call->command->variant == FROM_HIGHEST, 1, POP_BARE);
 }
 
-static void run_bzpopmin(struct call *call)
-{
-    run_blocking_pop(call, false);
-}
-
-static void run_bzpopmax(struct call *call)
-{
-    run_blocking_pop(call, true);
-}
-
-/* `timeout`: as struct pop_keys has it. The number of keys follows that. */
-static void pop_of_keys(struct call *call, uint32_t timeout)
+static void run_multi_pop(struct call *call)
 {
     static const char *const ends[] = {"min", "max"};
     struct multi_pop given;
-    uint32_t found;
-    if (!multi_pop_arguments(call, TYPE_ZSET, timeout, ends, &given)) return;
-    struct collection *zset = open_first_filled(call, &given.keys, &found);
-    if (zset == NULL) return;
-    answer_array(&call->answer, 2);
-    answer_bytes(&call->answer, call->argv[found]);
-    pop(call, zset, given.last, given.count, POP_NESTED);
-}
-
-static void run_zmpop(struct call *call)
-{
-    pop_of_keys(call, 0);
-}
-
-static void run_bzmpop(struct call *call)
-{
-    pop_of_keys(call, 1);
-}
-
-/* ---- at random ---- */
-
-static void run_zrandmember(struct call *call)
-{
-    int64_t count;
-    bool with_scores = call->argc == 4;
-    if (call->argc == 2) {
-        reply_random_member(call, TYPE_ZSET);
-        return;
-    }
-    if (!random_count_argument(call, call->argv[2], &count)) return;
-    if (call->argc > 4 || (with_scores && !argument_is(call->argv[3], "withscores"))) {
-        reply_syntax_error(call);
-    } else if (with_scores && llabs(count) > INT64_MAX / 2) {
-        answer_error(&call->answer, ANSWER_WRONG, "value is out of range");
-    } else {
-        struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
-        if (zset != NULL) reply_random(call, zset, count, with_scores ? SHOW_SCORED : SHOW_MEMBER);
-    }
+    if (!multi_pop_arguments(call, TYPE_ZSET, ends, &given)) return;
+    struct collection *zset = begin_pop(call, &given.keys, 2);
+    if (zset != NULL) pop(call, zset, given.last, given.count, POP_NESTED);
 }
 
 const struct command commands_zset[] = {
     {"bzmpop", -5, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEYS_COUNTED(2, READ_WRITE)), run_bzmpop,
+        SPECS(KEYS_COUNTED(2, READ_WRITE)), run_multi_pop,
         "seconds key-count key... (MIN|MAX) [COUNT count]", "sorted-set", "7.0.0",
         "O(number of keys), and O(log(N)) for each member",
         "Pop members from the first sorted set that has any, or wait for them"},
     {"bzpopmax", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_bzpopmax, "key... seconds", "sorted-set", "5.0.0",
-        "O(log(N))", "Remove and return the highest member of a sorted set, or wait for one"},
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blocking_pop, "key... seconds", "sorted-set",
+        "5.0.0", "O(log(N))",
+        "Remove and return the highest member of a sorted set, or wait for one",
+        .variant = FROM_HIGHEST},
     {"bzpopmin", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES | COMMAND_BLOCKS,
-        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_bzpopmin, "key... seconds", "sorted-set", "5.0.0",
-        "O(log(N))", "Remove and return the lowest member of a sorted set, or wait for one"},
+        SPECS(KEY_RANGE(1, -2, READ_WRITE)), run_blocking_pop, "key... seconds", "sorted-set",
+        "5.0.0", "O(log(N))",
+        "Remove and return the lowest member of a sorted set, or wait for one",
+        .variant = FROM_LOWEST},
     {"zadd", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_zadd,
         "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member]...", "sorted-set", "1.2.0",
         "O(log(N)) for each member", "Add members to a sorted set, or update their scores"},
-    {"zcard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_zcard, "key", "sorted-set",
-        "1.2.0", "O(1)", "Get the number of members of a sorted set"},
-    {"zincrby", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_zincrby,
-        "key amount member", "sorted-set", "1.2.0", "O(log(N))",
-        "Increment the score of a member of a sorted set"},
-    {"zmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_WRITE)), run_zmpop,
-        "key-count key... (MIN|MAX) [COUNT count]", "sorted-set", "7.0.0",
+    {"zcard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_length, "key", "sorted-set",
+        "1.2.0", "O(1)", "Get the number of members of a sorted set", .variant = TYPE_ZSET},
+    {"zincrby", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_zadd, "key amount member",
+        "sorted-set", "1.2.0", "O(log(N))", "Increment the score of a member of a sorted set",
+        .variant = ZADD_INCR},
+    {"zmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_WRITE)),
+        run_multi_pop, "key-count key... (MIN|MAX) [COUNT count]", "sorted-set", "7.0.0",
         "O(number of keys), and O(log(N)) for each member",
         "Remove and return the lowest or highest members of the first sorted set that has any"},
     {"zmscore", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_zmscore,
         "key member...", "sorted-set", "6.2.0", "O(log(N)) for each member",
         "Get the scores of members of a sorted set"},
-    {"zpopmax", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE),
-        run_zpopmax, "key [count]", "sorted-set", "5.0.0", "O(log(N)) for each member",
-        "Remove and return the highest members of a sorted set"},
-    {"zpopmin", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE),
-        run_zpopmin, "key [count]", "sorted-set", "5.0.0", "O(log(N)) for each member",
-        "Remove and return the lowest members of a sorted set"},
-    {"zrandmember", -2, COMMAND_READ, ONE_KEY(READ), run_zrandmember, "key [count [WITHSCORES]]",
-        "sorted-set", "6.2.0", "O(log(N)) for each member", "Get random members of a sorted set"},
-    {"zrank", -3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_zrank, "key member [WITHSCORE]",
+    {"zpopmax", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_pop,
+        "key [count]", "sorted-set", "5.0.0", "O(log(N)) for each member",
+        "Remove and return the highest members of a sorted set", .variant = FROM_HIGHEST},
+    {"zpopmin", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_pop,
+        "key [count]", "sorted-set", "5.0.0", "O(log(N)) for each member",
+        "Remove and return the lowest members of a sorted set", .variant = FROM_LOWEST},
+    {"zrandmember", -2, COMMAND_READ, ONE_KEY(READ), run_random_members, "key [count [WITHSCORES]]",
+        "sorted-set", "6.2.0", "O(log(N)) for each member", "Get random members of a sorted set",
+        .variant = TYPE_ZSET},
+    {"zrank", -3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_rank, "key member [WITHSCORE]",
         "sorted-set", "2.0.0", "O(log(N))",
-        "Get the position of a member in a sorted set, from the lowest"},
+        "Get the position of a member in a sorted set, from the lowest", .variant = FROM_LOWEST},
     {"zrem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
-        run_zrem, "key member...", "sorted-set", "1.2.0", "O(log(N)) for each member",
-        "Remove members from a sorted set"},
-    {"zrevrank", -3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_zrevrank,
-        "key member [WITHSCORE]", "sorted-set", "2.0.0", "O(log(N))",
-        "Get the position of a member in a sorted set, from the highest"},
+        run_remove_members, "key member...", "sorted-set", "1.2.0", "O(log(N)) for each member",
+        "Remove members from a sorted set", .variant = TYPE_ZSET},
+    {"zrevrank", -3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_rank, "key member [WITHSCORE]",
+        "sorted-set", "2.0.0", "O(log(N))",
+        "Get the position of a member in a sorted set, from the highest", .variant = FROM_HIGHEST},
     {"zscore", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_zscore, "key member",
         "sorted-set", "1.2.0", "O(log(N))", "Get the score of a member of a sorted set"},
     {.name = NULL},

@@ -1,6 +1,7 @@
 #include <math.h>
 
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "commands/zset.h"
 
 /* Unions, intersections and differences of sorted sets, and of sets, whose members count as having the score 1. The
@@ -8,7 +9,6 @@
  * intersection then walks over the fewest members, and scores are added in the order, and so with the rounding, of
  * Redis. */
 
-enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum outcome { ANSWERED, STORED, COUNTED };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT, AGGREGATES };
 
@@ -21,7 +21,7 @@ struct input {
 
 struct combination {
     struct work *work;
-    enum operation operation;
+    enum set_operation operation;
     enum outcome outcome;
     enum aggregate aggregate;
     bool with_scores;
@@ -44,10 +44,7 @@ static bool open_inputs(struct call *call, struct combination *all, uint32_t *ne
             call->command->name);
         return false;
     }
-    if (count > call->argc - *next) {
-        reply_syntax_error(call);
-        return false;
-    }
+    if (count > call->argc - *next) return refuse_syntax(call);
     all->input_count = (uint32_t)count;
     all->work = call_work(call);
     if (all->work != NULL) all->inputs = work_take(all->work, (size_t)count * sizeof *all->inputs);
@@ -65,8 +62,7 @@ static bool weight_arguments(struct call *call, struct combination *all, const s
 {
     for (uint32_t i = 0; i < all->input_count; i++) {
         if (score_parse(given[i], &all->inputs[i].weight)) continue;
-        answer_error(&call->answer, ANSWER_WRONG, "weight value is not a float");
-        return false;
+        return refuse(call, "weight value is not a float");
     }
     return true;
 }
@@ -77,8 +73,7 @@ static bool aggregate_argument(struct call *call, struct combination *all, struc
     for (all->aggregate = 0; all->aggregate < AGGREGATES; all->aggregate++) {
         if (argument_is(word, words[all->aggregate])) return true;
     }
-    reply_syntax_error(call);
-    return false;
+    return refuse_syntax(call);
 }
 
 static bool read_options(struct call *call, struct combination *all, uint32_t next)
@@ -99,8 +94,7 @@ static bool read_options(struct call *call, struct combination *all, uint32_t ne
                     call, call->argv[next++], 0, INT64_MAX, "LIMIT can't be negative", &all->limit))
                 return false;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;
@@ -206,8 +200,9 @@ static void answer_result(struct call *call, const struct combination *all)
     }
 }
 
-static void combine(struct call *call, enum operation operation, enum outcome outcome)
+static void combine(struct call *call, enum outcome outcome)
 {
+    enum set_operation operation = call->command->variant;
     struct combination all = {.operation = operation, .outcome = outcome};
     uint32_t next = outcome == STORED ? 2 : 1;
     if (!open_inputs(call, &all, &next) || !read_options(call, &all, next)) return;
@@ -230,39 +225,14 @@ static void combine(struct call *call, enum operation operation, enum outcome ou
     }
 }
 
-static void run_zunion(struct call *call)
+static void run_combine(struct call *call)
 {
-    combine(call, UNION, ANSWERED);
-}
-
-static void run_zunionstore(struct call *call)
-{
-    combine(call, UNION, STORED);
-}
-
-static void run_zinter(struct call *call)
-{
-    combine(call, INTERSECTION, ANSWERED);
-}
-
-static void run_zinterstore(struct call *call)
-{
-    combine(call, INTERSECTION, STORED);
+    combine(call, command_has(call->command, COMMAND_WRITE) ? STORED : ANSWERED);
 }
 
 static void run_zintercard(struct call *call)
 {
-    combine(call, INTERSECTION, COUNTED);
-}
-
-static void run_zdiff(struct call *call)
-{
-    combine(call, DIFFERENCE, ANSWERED);
-}
-
-static void run_zdiffstore(struct call *call)
-{
-    combine(call, DIFFERENCE, STORED);
+    combine(call, COUNTED);
 }
 
 #define OF_ALL "O(N*log(N)) where N is the number of members of all inputs"
@@ -270,26 +240,27 @@ static void run_zdiffstore(struct call *call)
 #define OF_FIRST "O(N*K*log(M)) for K inputs, the first of N members and the largest of M"
 
 const struct command commands_zset_combine[] = {
-    {"zdiff", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zdiff,
+    {"zdiff", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_combine,
         "key-count key... [WITHSCORES]", "sorted-set", "6.2.0", OF_FIRST,
-        "Get the members of a sorted set that others do not have"},
+        "Get the members of a sorted set that others do not have", .variant = DIFFERENCE},
     {"zdiffstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
-        run_zdiffstore, "target key-count key...", "sorted-set", "6.2.0", OF_FIRST,
-        "Store the members of a sorted set that others do not have"},
-    {"zinter", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zinter,
+        run_combine, "target key-count key...", "sorted-set", "6.2.0", OF_FIRST,
+        "Store the members of a sorted set that others do not have", .variant = DIFFERENCE},
+    {"zinter", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_combine,
         "key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", "sorted-set",
-        "6.2.0", OF_SMALLEST, "Get the intersection of sorted sets"},
+        "6.2.0", OF_SMALLEST, "Get the intersection of sorted sets", .variant = INTERSECTION},
     {"zintercard", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zintercard,
         "key-count key... [LIMIT count]", "sorted-set", "7.0.0", OF_SMALLEST,
-        "Count the members of the intersection of sorted sets"},
+        "Count the members of the intersection of sorted sets", .variant = INTERSECTION},
     {"zinterstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
-        run_zinterstore, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
-        "sorted-set", "2.0.0", OF_SMALLEST, "Store the intersection of sorted sets"},
-    {"zunion", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_zunion,
+        run_combine, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
+        "sorted-set", "2.0.0", OF_SMALLEST, "Store the intersection of sorted sets",
+        .variant = INTERSECTION},
+    {"zunion", -3, COMMAND_READ, SPECS(KEYS_COUNTED(1, READ)), run_combine,
         "key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", "sorted-set",
-        "6.2.0", OF_ALL, "Get the union of sorted sets"},
+        "6.2.0", OF_ALL, "Get the union of sorted sets", .variant = UNION},
     {"zunionstore", -4, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEYS_COUNTED(2, READ)),
-        run_zunionstore, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
-        "sorted-set", "2.0.0", OF_ALL, "Store the union of sorted sets"},
+        run_combine, "target key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]",
+        "sorted-set", "2.0.0", OF_ALL, "Store the union of sorted sets", .variant = UNION},
     {.name = NULL},
 };

@@ -1,4 +1,5 @@
 #include "commands/families.h"
+#include "commands/refuse.h"
 #include "commands/zset.h"
 
 /* Ranges of sorted sets. However a range is given, it first becomes a span of positions. So counting it, and skipping
@@ -149,44 +150,22 @@ static struct span span_of(struct collection *zset, const struct interval *inter
 
 /* ---- counting and removing ---- */
 
-static void count_span(struct call *call, enum interval_kind kind, bool removes)
+static void run_count_or_remove(struct call *call)
 {
-    struct interval interval = {.kind = kind};
+    struct interval interval = {.kind = call->command->variant};
     if (!bounds_arguments(call, &call->argv[2], &interval)) return;
     struct collection *zset = call_open(call, call->argv[1], TYPE_ZSET);
     if (zset == NULL) return;
     struct span span = span_of(zset, &interval);
-    if (removes) collection_cut(zset, span.first, span.count);
+    if (command_has(call->command, COMMAND_WRITE)) collection_cut(zset, span.first, span.count);
     call_notify_changed(call, zset, NOTIFY_ZSET, call->command->name);
     answer_integer(&call->answer, (int64_t)span.count);
 }
 
-static void run_zcount(struct call *call)
-{
-    count_span(call, BY_SCORE, false);
-}
-
-static void run_zlexcount(struct call *call)
-{
-    count_span(call, BY_MEMBER, false);
-}
-
-static void run_zremrangebyrank(struct call *call)
-{
-    count_span(call, BY_POSITION, true);
-}
-
-static void run_zremrangebyscore(struct call *call)
-{
-    count_span(call, BY_SCORE, true);
-}
-
-static void run_zremrangebylex(struct call *call)
-{
-    count_span(call, BY_MEMBER, true);
-}
-
 /* ---- ZRANGE and its kin ---- */
+
+/* The variant of a query is an interval_kind with these flags. */
+enum { REVERSED = 4, BY_OPTIONS = 8 };
 
 struct query {
     struct interval interval;
@@ -217,8 +196,7 @@ static bool query_options(struct call *call, uint32_t next, struct query *query)
         } else if (open && argument_is(word, "bylex")) {
             interval->kind = BY_MEMBER;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     if (query->limit != -1 && interval->kind == BY_POSITION) {
@@ -251,8 +229,13 @@ static void store_span(struct call *call, struct collection *zset, struct span s
         zset_put(result, element.member, element.score);
 }
 
-static void run_query(struct call *call, struct query query)
+static void run_query(struct call *call)
 {
+    uint32_t variant = call->command->variant;
+    struct query query = {.interval.kind = variant & ~(uint32_t)(REVERSED | BY_OPTIONS),
+        .interval.reverse = (variant & REVERSED) != 0,
+        .chooses = (variant & BY_OPTIONS) != 0,
+        .stores = command_has(call->command, COMMAND_WRITE)};
     uint32_t key = query.stores ? 2 : 1;
     if (!query_options(call, key + 3, &query) ||
         !bounds_arguments(call, &call->argv[key + 1], &query.interval))
@@ -272,80 +255,48 @@ static void run_query(struct call *call, struct query query)
     reply_walk(call, zset, span.count, shown);
 }
 
-static void run_zrange(struct call *call)
-{
-    run_query(call, (struct query){.chooses = true});
-}
-
-static void run_zrangestore(struct call *call)
-{
-    run_query(call, (struct query){.chooses = true, .stores = true});
-}
-
-static void run_zrevrange(struct call *call)
-{
-    run_query(call, (struct query){.interval = {.kind = BY_POSITION, .reverse = true}});
-}
-
-static void run_zrangebyscore(struct call *call)
-{
-    run_query(call, (struct query){.interval = {.kind = BY_SCORE}});
-}
-
-static void run_zrevrangebyscore(struct call *call)
-{
-    run_query(call, (struct query){.interval = {.kind = BY_SCORE, .reverse = true}});
-}
-
-static void run_zrangebylex(struct call *call)
-{
-    run_query(call, (struct query){.interval = {.kind = BY_MEMBER}});
-}
-
-static void run_zrevrangebylex(struct call *call)
-{
-    run_query(call, (struct query){.interval = {.kind = BY_MEMBER, .reverse = true}});
-}
-
 #define TO_READ "O(log(N)+M) where M is the number of members returned"
 #define TO_WRITE "O(log(N)) for each member"
 
 const struct command commands_zset_range[] = {
-    {"zcount", 4, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_zcount, "key min max",
+    {"zcount", 4, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_count_or_remove, "key min max",
         "sorted-set", "2.0.0", "O(log(N))",
-        "Count the members of a sorted set within a range of scores"},
-    {"zlexcount", 4, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_zlexcount, "key min max",
+        "Count the members of a sorted set within a range of scores", .variant = BY_SCORE},
+    {"zlexcount", 4, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_count_or_remove, "key min max",
         "sorted-set", "2.8.9", "O(log(N))",
-        "Count the members of a sorted set within a range of members"},
-    {"zrange", -4, COMMAND_READ, ONE_KEY(READ), run_zrange,
+        "Count the members of a sorted set within a range of members", .variant = BY_MEMBER},
+    {"zrange", -4, COMMAND_READ, ONE_KEY(READ), run_query,
         "key first last [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "sorted-set",
-        "1.2.0", TO_READ, "Get a range of a sorted set"},
-    {"zrangebylex", -4, COMMAND_READ, ONE_KEY(READ), run_zrangebylex,
-        "key min max [LIMIT offset count]", "sorted-set", "2.8.9", TO_READ,
-        "Get a range of members of a sorted set"},
-    {"zrangebyscore", -4, COMMAND_READ, ONE_KEY(READ), run_zrangebyscore,
+        "1.2.0", TO_READ, "Get a range of a sorted set", .variant = BY_OPTIONS},
+    {"zrangebylex", -4, COMMAND_READ, ONE_KEY(READ), run_query, "key min max [LIMIT offset count]",
+        "sorted-set", "2.8.9", TO_READ, "Get a range of members of a sorted set",
+        .variant = BY_MEMBER},
+    {"zrangebyscore", -4, COMMAND_READ, ONE_KEY(READ), run_query,
         "key min max [WITHSCORES] [LIMIT offset count]", "sorted-set", "1.0.5", TO_READ,
-        "Get the members of a sorted set within a range of scores"},
-    {"zrangestore", -5, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)),
-        run_zrangestore, "target source first last [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
-        "sorted-set", "6.2.0", TO_WRITE, "Store a range of a sorted set in a key"},
-    {"zremrangebylex", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_zremrangebylex,
+        "Get the members of a sorted set within a range of scores", .variant = BY_SCORE},
+    {"zrangestore", -5, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_query,
+        "target source first last [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "sorted-set",
+        "6.2.0", TO_WRITE, "Store a range of a sorted set in a key", .variant = BY_OPTIONS},
+    {"zremrangebylex", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_count_or_remove,
         "key min max", "sorted-set", "2.8.9", TO_WRITE,
-        "Remove a range of members from a sorted set"},
-    {"zremrangebyrank", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_zremrangebyrank,
+        "Remove a range of members from a sorted set", .variant = BY_MEMBER},
+    {"zremrangebyrank", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_count_or_remove,
         "key first last", "sorted-set", "2.0.0", TO_WRITE,
-        "Remove the members of a sorted set within a range of positions"},
-    {"zremrangebyscore", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_zremrangebyscore,
+        "Remove the members of a sorted set within a range of positions", .variant = BY_POSITION},
+    {"zremrangebyscore", 4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(WRITE), run_count_or_remove,
         "key min max", "sorted-set", "1.2.0", TO_WRITE,
-        "Remove the members of a sorted set within a range of scores"},
-    {"zrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_zrevrange, "key first last [WITHSCORES]",
+        "Remove the members of a sorted set within a range of scores", .variant = BY_SCORE},
+    {"zrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_query, "key first last [WITHSCORES]",
         "sorted-set", "1.2.0", TO_READ,
-        "Get a range of positions of a sorted set, from the highest"},
-    {"zrevrangebylex", -4, COMMAND_READ, ONE_KEY(READ), run_zrevrangebylex,
+        "Get a range of positions of a sorted set, from the highest",
+        .variant = BY_POSITION | REVERSED},
+    {"zrevrangebylex", -4, COMMAND_READ, ONE_KEY(READ), run_query,
         "key max min [LIMIT offset count]", "sorted-set", "2.8.9", TO_READ,
-        "Get a range of members of a sorted set, from the highest"},
-    {"zrevrangebyscore", -4, COMMAND_READ, ONE_KEY(READ), run_zrevrangebyscore,
+        "Get a range of members of a sorted set, from the highest",
+        .variant = BY_MEMBER | REVERSED},
+    {"zrevrangebyscore", -4, COMMAND_READ, ONE_KEY(READ), run_query,
         "key max min [WITHSCORES] [LIMIT offset count]", "sorted-set", "2.2.0", TO_READ,
-        "Get the members of a sorted set within a range of scores, from the highest"},
+        "Get the members of a sorted set within a range of scores, from the highest",
+        .variant = BY_SCORE | REVERSED},
     {.name = NULL},
 };

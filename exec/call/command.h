@@ -93,6 +93,7 @@ struct command {
 
     /* The following fields are optional; a row sets them by name. */
     enum command_kind kind;
+    uint32_t variant; /* tells a `run` that several rows share which command it runs, such as LEFT for LPOP */
     uint32_t inner_at; /* see COMMAND_WRAPS */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
     const char *categories;
