@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "base/io.h"
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
 #include "tls/certificate.h"
@@ -263,8 +262,7 @@ static int run_cert(const struct command_line *line)
             "the CA (ca), the node and each client need a name of their own; change --name or "
             "--client");
     }
-    struct clock clock = clock_real();
-    struct folder folder = {input, -1, .now_s = clock.wall_ms(clock.ctx) / 1000};
+    struct folder folder = {input, -1, .now_s = cli_wall_ms() / 1000};
     if (mkdir(input->dir, 0755) == 0 || errno == EEXIST)
         folder.fd = file_open_folder(AT_FDCWD, input->dir);
     if (folder.fd < 0) {

@@ -5,7 +5,6 @@
 #include <time.h>
 
 #include "base/escape.h"
-#include "base/io.h"
 #include "cli/admin/status.h"
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
@@ -42,12 +41,6 @@ void status_make_printable(json_t *status)
     buffer_deinit(&text);
 }
 
-static int64_t now_s(void)
-{
-    struct clock clock = clock_real();
-    return clock_wall_ns(&clock) / 1000000000;
-}
-
 /* "45 s", "12 min", "5 h", "3 days". */
 static struct figure duration_of(json_int_t seconds)
 {
@@ -64,7 +57,7 @@ static struct figure duration_of(json_int_t seconds)
 /* The local time of day, or the day if that is long ago. */
 static struct figure moment_of(json_int_t ago_s)
 {
-    time_t then = (time_t)(now_s() - (ago_s < 0 ? 0 : ago_s));
+    time_t then = (time_t)(cli_wall_ms() / 1000 - (ago_s < 0 ? 0 : ago_s));
     struct tm local;
     struct figure figure;
     if (localtime_r(&then, &local) == NULL ||
@@ -263,7 +256,7 @@ static void print_moves(const json_t *all)
 
 static void print_backup(const json_t *at_ms)
 {
-    json_int_t ago_s = now_s() - json_integer_value(at_ms) / 1000;
+    json_int_t ago_s = cli_wall_ms() / 1000 - json_integer_value(at_ms) / 1000;
     if (json_is_integer(at_ms)) {
         printf("backup  the last one %s ago\n", duration_of(ago_s < 0 ? 0 : ago_s).text);
     } else if (at_ms != NULL) {

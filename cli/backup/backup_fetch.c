@@ -32,13 +32,6 @@ struct download {
     double started_s, shown_s;
 };
 
-static void download_deinit(struct download *download)
-{
-    backup_check_deinit(&download->check);
-    encryption_close(download->encryption);
-    buffer_deinit(&download->encrypted);
-}
-
 /* True: the file was written past the memory, and is not any more. */
 static bool write_through_memory(int fd)
 {
@@ -56,7 +49,7 @@ static bool write_all(struct download *download, struct bytes bytes)
             download->error = errno;
             return false;
         }
-        bytes = bytes_of(bytes.at + wrote, bytes.size - (size_t)wrote);
+        bytes = bytes_skip(bytes, (size_t)wrote);
     }
     return true;
 }
@@ -68,7 +61,7 @@ static bool write_pieces(struct download *download, struct bytes bytes)
         size_t room = PIECE - download->piece_size, size = bytes.size < room ? bytes.size : room;
         memcpy(download->piece + download->piece_size, bytes.at, size);
         download->piece_size += size;
-        bytes = bytes_of(bytes.at + size, bytes.size - size);
+        bytes = bytes_skip(bytes, size);
         if (download->piece_size < PIECE) continue;
         if (!write_all(download, bytes_of(download->piece, PIECE))) return false;
         download->piece_size = 0;
@@ -132,7 +125,7 @@ static enum fetched complain_of_write(const char *name, int number)
     return FETCH_FAILED;
 }
 
-static enum fetched fetch(struct operator_input *input, struct download *download)
+static enum fetched transfer(struct operator_input *input, struct download *download)
 {
     enum { PATIENCE_S = 300 }; /* it begins with a checkpoint */
     const char *why = download->check.detail;
@@ -162,13 +155,22 @@ static enum fetched fetch(struct operator_input *input, struct download *downloa
     return request.status == 200 ? FETCH_BROKE_OFF : FETCH_FAILED;
 }
 
+/* Runs the download, and frees its memory. */
+static enum fetched fetch(struct operator_input *input, struct download *download)
+{
+    enum fetched fetched = transfer(input, download);
+    backup_check_deinit(&download->check);
+    encryption_close(download->encryption);
+    buffer_deinit(&download->encrypted);
+    free(download->piece);
+    return fetched;
+}
+
 enum fetched backup_fetch_stream(
     struct operator_input *input, const struct encryption_key *key, int fd, const char *name)
 {
     struct download download = {.fd = fd, .name = name, .key = key};
-    enum fetched fetched = fetch(input, &download);
-    download_deinit(&download);
-    return fetched;
+    return fetch(input, &download);
 }
 
 /* ---- files ---- */
@@ -223,8 +225,6 @@ static enum fetched fetch_file(const struct partial *partial, struct operator_in
     if (download.piece != NULL) (void)fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_DIRECT);
     enum fetched fetched = fetch(input, &download);
     *given_up_out = download.wrong == ERR_CLOSED;
-    download_deinit(&download);
-    free(download.piece);
     return fetched;
 }
 

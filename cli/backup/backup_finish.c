@@ -127,13 +127,12 @@ static void print_text(const char *name, const struct backup_info *info, const j
 static int print_json(
     const char *name, const struct backup_info *info, json_t *removed, json_t *kept, bool recorded)
 {
-    json_t *result = json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b,s:o}", "file",
+    return result_print(json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b,s:o}", "file",
         result_text(name), "cluster_id", info->cluster_id, "started_ms", (json_int_t)info->wall_ms,
         "keys", (json_int_t)info->keys, "entries", (json_int_t)info->entries, "lsn",
         (json_int_t)info->end_lsn, "bytes", (json_int_t)info->bytes, "encrypted", info->encrypted,
         "removed", removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded,
-        "kept", kept != NULL ? json_incref(kept) : json_array());
-    return result_print(result);
+        "kept", kept != NULL ? json_incref(kept) : json_array()));
 }
 
 int backup_finish(struct backup_input *input, const char *path, const char *name,

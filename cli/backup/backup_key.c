@@ -65,9 +65,3 @@ bool backup_key_make(const char *path)
     explicit_bzero(line, sizeof line);
     return done;
 }
-
-void backup_key_note_unused(const struct encryption_key *key, const struct backup_info *info)
-{
-    if (key != NULL && !info->encrypted)
-        fputs("this backup is not encrypted, so the key was not used\n", stderr);
-}

@@ -17,7 +17,5 @@
 const struct encryption_key *backup_key_read(const char *path, struct encryption_key *room);
 /* Writes a new key file, durably, and never over another. False after complaining. */
 bool backup_key_make(const char *path);
-/* Says so if a key was given for a backup that is not encrypted, and so not vouched for by it. */
-void backup_key_note_unused(const struct encryption_key *key, const struct backup_info *info);
 
 #endif

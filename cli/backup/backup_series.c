@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "base/io.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/backup_folder.h"
 #include "cli/common/guard.h"
@@ -139,8 +138,7 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
 static bool make_backup(struct round *round)
 {
     struct partial partial;
-    struct clock clock = clock_real();
-    int64_t began_ms = clock.wall_ms(clock.ctx);
+    int64_t began_ms = cli_wall_ms();
     char *path = path_in(round->dir, PARTIAL_NAME);
     bool made = path != NULL && partial_open(&partial, path);
     if (made) {

@@ -58,9 +58,10 @@ enum err backup_structure_add(void *structure, struct bytes entries)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-void backup_structure_end(struct backup_structure *structure, bool whole)
+bool backup_structure_end(struct backup_structure *structure, enum err err, const char *detail,
+    const struct encryption_key *key, const struct backup_info *info)
 {
-    bool checked = true;
+    bool whole = err == OK, checked = true;
     for (size_t id = 0; structure->ranges != NULL && id < RANGE_IDS; id++) {
         struct backup_structure_range *range = structure->ranges[id];
         if (range != NULL && !structure_checker.end(&range->check, whole)) checked = false;
@@ -68,7 +69,15 @@ void backup_structure_end(struct backup_structure *structure, bool whole)
     }
     free(structure->ranges);
     structure->ranges = NULL;
-    if (whole && !checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
+    if (!whole) {
+        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
+        return false;
+    }
+    if (!checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
+    /* the key does not vouch for such a backup */
+    if (key != NULL && !info->encrypted)
+        fputs("this backup is not encrypted, so the key was not used\n", stderr);
+    return true;
 }
 
 int backup_structure_complain(const struct backup_structure *structure, bool restored)

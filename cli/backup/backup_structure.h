@@ -1,6 +1,7 @@
 #ifndef CLI_BACKUP_BACKUP_STRUCTURE_H
 #define CLI_BACKUP_BACKUP_STRUCTURE_H
 
+#include "storage/archive/backup.h"
 #include "storage/range_check.h"
 
 /* Checks the collections of a backup while the file is read. Each finding is a line on standard error. */
@@ -17,8 +18,10 @@ struct backup_structure {
 
 /* For backup_read(): `structure` is a struct backup_structure. ERR_NOMEM, ERR_CORRUPT. */
 enum err backup_structure_add(void *structure, struct bytes entries) MUST_CHECK;
-/* Completes the counts if the `whole` file was added, and frees all memory. */
-void backup_structure_end(struct backup_structure *structure, bool whole);
+/* Ends a read of the backup that returned `err` and `detail`: completes the counts, frees all memory, and warns if
+ * `key` was not needed. False after complaining of `err`. */
+bool backup_structure_end(struct backup_structure *structure, enum err err, const char *detail,
+    const struct encryption_key *key, const struct backup_info *info);
 /* Sums up the findings of a backup that was `restored` or only read, and returns the exit code. */
 int backup_structure_complain(const struct backup_structure *structure, bool restored);
 

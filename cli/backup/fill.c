@@ -47,12 +47,15 @@ enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
 struct fill_run {
     const char *node;
     const struct client_login *login;
+    const char *file;
     const struct encryption_key *key;
+    struct backup_info info; /* of the file, as the first pass has checked it */
     char id[64];
     struct source source;
     struct source_room room;
     struct backup_structure structure;
-    uint64_t entries, bytes; /* of the whole file */
+    uint64_t bytes; /* of the whole file */
+    char detail[CLIENT_DETAIL_SIZE]; /* why a step of the main thread has failed */
     enum pass pass;
     uint64_t read; /* entries read in this pass */
     uint64_t from; /* entries that were there before this pass */
@@ -72,7 +75,7 @@ struct fill_run {
     bool told; /* that it waits */
     bool reached; /* some request has got to the node */
     char code[sizeof((struct client_request *)0)->code]; /* of the last refusal */
-    char detail[512];
+    char lane_detail[CLIENT_DETAIL_SIZE]; /* why the first lane has given up */
 };
 
 static enum source_part part_of(enum pass pass)
@@ -89,9 +92,9 @@ static bool worth_another_try(enum err err, long status)
 }
 
 /* Asks until there is an answer, and returns its status; `detail` says why it is not 200. *number_out: the one
- * number of the answer. */
+ * number of the answer; may be NULL. */
 static long ask_patiently(struct fill_run *run, const char *parameters, struct bytes body,
-    uint64_t *number_out, char *detail, size_t detail_size)
+    uint64_t *number_out, char detail[CLIENT_DETAIL_SIZE])
 {
     char path[PATH_SIZE];
     snprintf(path, sizeof path, "/restore/%s?%s", run->id, parameters);
@@ -106,14 +109,15 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
         enum err err = client_send(&request);
         long status = request.status;
         json_t *answer = operator_json(&request);
-        *number_out =
-            (uint64_t)json_integer_value(json_object_iter_value(json_object_iter(answer)));
+        if (number_out != NULL)
+            *number_out =
+                (uint64_t)json_integer_value(json_object_iter_value(json_object_iter(answer)));
         json_decref(answer);
         thread_lock(run->lanes);
         run->reached = run->reached || request.sent;
         thread_unlock(run->lanes);
         if (err == OK) return 200;
-        snprintf(detail, detail_size, "%s", request.detail);
+        memcpy(detail, request.detail, sizeof request.detail);
         thread_lock(run->lanes);
         double since = run->progressed > began ? run->progressed : began;
         double waited = cli_now_s() - since;
@@ -128,6 +132,18 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
         if (tells) cli_complain("%s; trying again for %d s", detail, PATIENCE_S);
         usleep(200000);
     }
+}
+
+/* Sends a request without a body from the main thread. `number_out` may be NULL. False: run->detail says why. */
+__attribute__((format(printf, 3, 4))) static bool ask_step(
+    struct fill_run *run, uint64_t *number_out, const char *format, ...)
+{
+    char parameters[200];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(parameters, sizeof parameters, format, arguments);
+    va_end(arguments);
+    return ask_patiently(run, parameters, (struct bytes){0}, number_out, run->detail) == 200;
 }
 
 /* ---- lanes ---- */
@@ -158,34 +174,32 @@ static void take_progress(struct fill_run *run)
 /* What the cluster is told to be there. */
 static uint64_t done_in_all(const struct fill_run *run)
 {
-    return run->pass == PASS_CHECK ? run->entries : part_of(run->pass) * run->entries + run->done;
+    return run->pass == PASS_CHECK ? run->info.entries
+                                   : part_of(run->pass) * run->info.entries + run->done;
 }
 
 /* Sends a batch, or has it compared; large values both. What is not there as it was put is put once more. */
-static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t done, char *detail,
-    size_t detail_size, uint64_t *keys_out)
+static bool deliver(struct fill_run *run, const struct batch *batch, uint64_t done,
+    char detail[CLIENT_DETAIL_SIZE], uint64_t *keys_out)
 {
     char put[PATH_SIZE - 100], check[PATH_SIZE - 80];
     struct bytes body = buffer_view(&batch->body);
-    uint64_t number;
     *keys_out = 0;
     snprintf(put, sizeof put, "done=%llu&ranges=%u%s", (unsigned long long)done, run->source.ranges,
         batch->more);
-    if (run->pass != PASS_CHECK &&
-        ask_patiently(run, put, body, &number, detail, detail_size) != 200)
-        return false;
+    if (run->pass != PASS_CHECK && ask_patiently(run, put, body, NULL, detail) != 200) return false;
     if (run->pass != PASS_CHECK && run->pass != PASS_LARGE) return true;
     snprintf(check, sizeof check, "%s&check=yes", put);
-    long status = ask_patiently(run, check, body, keys_out, detail, detail_size);
-    if (status == 409 && ask_patiently(run, put, body, &number, detail, detail_size) == 200)
-        status = ask_patiently(run, check, body, keys_out, detail, detail_size);
+    long status = ask_patiently(run, check, body, keys_out, detail);
+    if (status == 409 && ask_patiently(run, put, body, NULL, detail) == 200)
+        status = ask_patiently(run, check, body, keys_out, detail);
     return status == 200;
 }
 
 static void lane(void *argument)
 {
     struct fill_run *run = argument;
-    char detail[512];
+    char detail[CLIENT_DETAIL_SIZE];
     thread_lock(run->lanes);
     while (!run->failed && (run->unsent != NULL || !run->ended)) {
         struct batch *batch = run->unsent;
@@ -196,14 +210,14 @@ static void lane(void *argument)
         run->unsent = batch->next;
         uint64_t keys, done = done_in_all(run);
         thread_unlock(run->lanes);
-        bool sent = deliver(run, batch, done, detail, sizeof detail, &keys);
+        bool sent = deliver(run, batch, done, detail, &keys);
         thread_lock(run->lanes);
         batch->done = sent;
         run->keys += keys;
         if (sent) take_progress(run);
         if (!sent && !run->failed) {
             run->failed = true;
-            snprintf(run->detail, sizeof run->detail, "%s", detail);
+            memcpy(run->lane_detail, detail, sizeof detail);
         }
         thread_wake(run->lanes);
     }
@@ -213,10 +227,10 @@ static void lane(void *argument)
 /* under the lock */
 static void show(struct fill_run *run)
 {
-    if (!run->terminal || run->entries == 0 || !cli_progress_due(&run->shown)) return;
-    double part = (double)run->done / (double)run->entries;
+    if (!run->terminal || run->info.entries == 0 || !cli_progress_due(&run->shown)) return;
+    double part = (double)run->done / (double)run->info.entries;
     double seconds = run->shown - run->began;
-    double fresh = (double)(run->done - run->from) / (double)run->entries;
+    double fresh = (double)(run->done - run->from) / (double)run->info.entries;
     cli_bar(part, (double)run->done_bytes, seconds, fresh > 0 ? seconds * (1 - part) / fresh : 0);
 }
 
@@ -327,23 +341,21 @@ static enum err send_entries(void *ctx, struct bytes raw)
 
 /* Numbered buckets are the same everywhere; the others are found by name, and made if wanted. One that is there with
  * another mode is refused. What was together becomes so; what is together here stays so. */
-static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t detail_size)
+static bool find_buckets(struct fill_run *run, bool make)
 {
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_settings *settings = &bucket->settings;
-        char parameters[140];
         uint64_t there;
         if (bucket->name[0] == '\0') continue;
-        snprintf(parameters, sizeof parameters, "bucket=%s&kind=%u%s", bucket->name,
-            settings->mode | (uint32_t)settings->policy << 8 | (uint32_t)settings->tree << 16,
-            make ? "" : "&make=no");
-        if (ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
+        uint32_t kind =
+            settings->mode | (uint32_t)settings->policy << 8 | (uint32_t)settings->tree << 16;
+        if (!ask_step(
+                run, &there, "bucket=%s&kind=%u%s", bucket->name, kind, make ? "" : "&make=no"))
             return false;
         bucket->there = (uint16_t)there;
-        snprintf(parameters, sizeof parameters, "step=together&bucket=%s", bucket->name);
         if (make && settings->together &&
-            ask_patiently(run, parameters, (struct bytes){0}, &there, detail, detail_size) != 200)
+            !ask_step(run, NULL, "step=together&bucket=%s", bucket->name))
             return false;
     }
     return true;
@@ -351,59 +363,53 @@ static bool find_buckets(struct fill_run *run, bool make, char *detail, size_t d
 
 /* The backup's quotas are set last, so that they evict nothing before all is compared. The quotas that they will
  * replace are lifted first, for the same reason. */
-static bool set_quotas(struct fill_run *run, bool lift, char *detail, size_t detail_size)
+static bool set_quotas(struct fill_run *run, bool lift)
 {
     static const struct bucket_quota none = {.policy = QUOTA_NOEVICTION};
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         const struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_quota *quota = &bucket->quota;
-        char number[12], parameters[200];
-        uint64_t done;
+        char number[12];
         if (!quota_is_set(quota)) continue;
         if (lift) quota = &none;
         snprintf(number, sizeof number, "%u", id);
-        snprintf(parameters, sizeof parameters,
-            "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
-            id < NODE_BUCKETS_NUMBERED ? number : bucket->name,
-            (long long)quota->most.of[QUOTA_KEYS], (long long)quota->most.of[QUOTA_BYTES],
-            quota_policy_name(quota->policy));
-        if (ask_patiently(run, parameters, (struct bytes){0}, &done, detail, detail_size) != 200)
+        if (!ask_step(run, NULL, "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
+                id < NODE_BUCKETS_NUMBERED ? number : bucket->name,
+                (long long)quota->most.of[QUOTA_KEYS], (long long)quota->most.of[QUOTA_BYTES],
+                quota_policy_name(quota->policy)))
             return false;
     }
     return true;
 }
 
 /* All buckets can be as they were, and all ranges join. */
-static bool begin(struct fill_run *run, char *detail, size_t detail_size)
+static bool begin(struct fill_run *run)
 {
-    char parameters[120];
-    snprintf(parameters, sizeof parameters, "step=begin&time_ms=%lld&epoch=%llu%s%s",
-        (long long)run->source.time_ms, (unsigned long long)source_epoch(&run->source),
-        run->source.collections ? "&collections=yes" : "",
-        run->source.users.size > 0 ? "&users=yes" : "");
-    if (find_buckets(run, false, detail, detail_size) &&
-        ask_patiently(run, parameters, (struct bytes){0}, &run->from, detail, detail_size) == 200)
-        return find_buckets(run, true, detail, detail_size) &&
-            set_quotas(run, true, detail, detail_size);
+    const struct source *source = &run->source;
+    if (find_buckets(run, false) &&
+        ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s",
+            (long long)source->time_ms, (unsigned long long)source_epoch(source),
+            source->collections ? "&collections=yes" : "",
+            source->users.size > 0 ? "&users=yes" : ""))
+        return find_buckets(run, true) && set_quotas(run, true);
     /* what older versions say of parameters that they do not know */
-    if (strstr(detail, "a restore takes ?step=") != NULL)
-        snprintf(detail, detail_size, "%s runs an older version, which cannot %s: upgrade it first",
-            run->node,
-            run->source.collections || run->source.users.size > 0 ? "store all that the backup has"
-                                                                  : "compare what it is given");
+    if (strstr(run->detail, "a restore takes ?step=") != NULL)
+        snprintf(run->detail, sizeof run->detail,
+            "%s runs an older version, which cannot %s: upgrade it first", run->node,
+            source->collections || source->users.size > 0 ? "store all that the backup has"
+                                                          : "compare what it is given");
     return false;
 }
 
-static enum err send_all(
-    struct fill_run *run, const char *file, struct backup_info *info, char *detail, size_t size)
+static enum err send_all(struct fill_run *run, struct backup_info *info)
 {
     struct thread_config config = {.name = "restore", .run = lane, .ctx = run};
     int started = 0;
     while (started < LANES && thread_start(&run->lanes[started], config) == OK)
         started++;
-    enum err err = started == 0
-        ? ERR_NOMEM
-        : backup_read(file, run->key, send_entries, run, info, detail, size);
+    enum err err = started == 0 ? ERR_NOMEM
+                                : backup_read(run->file, run->key, send_entries, run, info,
+                                      run->detail, sizeof run->detail);
     if (err == OK) err = push(run);
     thread_lock(run->lanes);
     run->ended = true;
@@ -420,14 +426,13 @@ static enum err send_all(
         run->first = next;
     }
     free_batch(run->open);
-    if (run->detail[0] == '\0') return run->failed && err == OK ? ERR_CLOSED : err;
-    snprintf(detail, size, "%s", run->detail);
+    if (run->lane_detail[0] == '\0') return run->failed && err == OK ? ERR_CLOSED : err;
+    memcpy(run->detail, run->lane_detail, sizeof run->detail);
     return ERR_CLOSED;
 }
 
 /* One pass over the file, from an entry on. */
-static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, const char *file,
-    const struct backup_info *checked, char *detail, size_t size)
+static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from)
 {
     struct backup_info info = {0};
     run->pass = pass;
@@ -435,20 +440,21 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from, c
     run->read = run->done_bytes = 0;
     run->ended = false;
     run->began = run->progressed = cli_now_s();
-    enum err err = send_all(run, file, &info, detail, size);
+    enum err err = send_all(run, &info);
     if (run->terminal) fputs("\r\033[K", stderr);
-    if (err != OK || info.checksum == checked->checksum) return err;
-    snprintf(detail, size, "%s was changed while it was read; let nothing write to it", file);
-    return ERR_MISMATCH;
+    if (err != OK || info.checksum == run->info.checksum) return err;
+    return err_explain(ERR_MISMATCH, run->detail, sizeof run->detail,
+        "%s was changed while it was read; let nothing write to it", run->file);
 }
 
 /* All of the file is sound. */
-static int fill(struct fill_run *run, const char *file, const struct backup_info *checked)
+static int fill(struct fill_run *run)
 {
-    char detail[512] = "", parameters[64];
-    uint64_t number, entries = run->entries;
-    if (!begin(run, detail, sizeof detail)) {
-        cli_fail(run->code, "%s", detail);
+    const struct backup_info *checked = &run->info;
+    char parameters[64];
+    uint64_t entries = checked->entries;
+    if (!begin(run)) {
+        cli_fail(run->code, "%s", run->detail);
         return CLI_FAILED;
     }
     uint64_t from = run->from;
@@ -456,23 +462,22 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
         fprintf(stderr, "going on after %llu of %llu entries\n",
             (unsigned long long)(from < entries ? from : entries), (unsigned long long)entries);
     enum err err = OK;
-    if (from < entries) err = send_pass(run, PASS_DATA, from, file, checked, detail, sizeof detail);
+    if (from < entries) err = send_pass(run, PASS_DATA, from);
     /* expiry of large values, jobs and chores change it: once they are there, it was compared */
-    if (err == OK && from <= entries)
-        err = send_pass(run, PASS_CHECK, 0, file, checked, detail, sizeof detail);
+    if (err == OK && from <= entries) err = send_pass(run, PASS_CHECK, 0);
     for (enum pass pass = PASS_LARGE; pass <= PASS_JOBS && err == OK; pass++) {
         uint64_t before = part_of(pass) * entries, begun = from > before ? from - before : 0;
         if (run->source.parts[part_of(pass)] > 0 && begun < entries)
-            err = send_pass(run, pass, begun, file, checked, detail, sizeof detail);
+            err = send_pass(run, pass, begun);
     }
-    if (err == OK && !set_quotas(run, false, detail, sizeof detail)) err = ERR_CLOSED;
+    if (err == OK && !set_quotas(run, false)) err = ERR_CLOSED;
     snprintf(parameters, sizeof parameters, "step=end&done=%llu",
         SOURCE_PARTS * (unsigned long long)entries);
     /* with the last request, for they may not allow another */
     struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
-    if (err != OK || ask_patiently(run, parameters, users, &number, detail, sizeof detail) != 200) {
+    if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200) {
         cli_complain("the restore is not complete: %s; run the same command again to go on",
-            detail[0] != '\0' ? detail : err_text(err));
+            run->detail[0] != '\0' ? run->detail : err_text(err));
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     }
     cli_note_time(checked->time_ms);
@@ -498,46 +503,40 @@ static int fill(struct fill_run *run, const char *file, const struct backup_info
     return CLI_DONE;
 }
 
-/* One node is stayed with, as the steps of a restore build on each other. False after complaining. */
-static bool find_node(struct fill_run *run, struct operator_input *input)
+/* One node is stayed with, as the steps of a restore build on each other. */
+static int fill_through_node(struct fill_run *run, struct operator_input *input)
 {
+    const struct backup_info *info = &run->info;
     struct client_request request = {.path = "/health/live"};
-    if (!operator_send(input, &request)) return false;
+    if (!operator_send(input, &request)) return CLI_FAILED;
     buffer_deinit(&request.answer);
     run->node = operator_node(input);
     run->login = operator_login(input);
-    return true;
+    run->source.ranges = info->ranges;
+    run->source.time_ms = info->time_ms;
+    snprintf(run->id, sizeof run->id, "%s%08x%08llx", info->cluster_id, info->checksum,
+        (unsigned long long)info->end_lsn);
+    return fill(run);
 }
 
 int cli_fill(struct operator_input *input, const struct encryption_key *key)
 {
-    const char *file = input->in;
     char detail[512] = "";
-    struct backup_info info = {0};
-    if (strcmp(file, "-") == 0) {
+    if (strcmp(input->in, "-") == 0) {
         cli_complain("a cluster cannot be filled from standard input, as the backup is read "
                      "several times; save it, and give --in FILE");
         return CLI_USAGE;
     }
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;
+    run->file = input->in;
     run->key = key;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    enum err err = backup_read(file, key, look, run, &info, detail, sizeof detail);
+    enum err err = backup_read(run->file, key, look, run, &run->info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
-    backup_structure_end(&run->structure, err == OK);
-    if (err == OK) {
-        backup_key_note_unused(key, &info);
-        run->entries = info.entries;
-        run->source.ranges = info.ranges;
-        run->source.time_ms = info.time_ms;
-        snprintf(run->id, sizeof run->id, "%s%08x%08llx", info.cluster_id, info.checksum,
-            (unsigned long long)info.end_lsn);
-        if (find_node(run, input)) code = fill(run, file, &info);
-    } else {
-        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
-    }
+    if (backup_structure_end(&run->structure, err, detail, key, &run->info))
+        code = fill_through_node(run, input);
     source_deinit(&run->source);
     buffer_deinit(&run->room.value);
     free(run);

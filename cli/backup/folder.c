@@ -59,9 +59,7 @@ static int print_backup(const char *path, const struct backup_info *info, const 
 void cli_note_time(int64_t time_ms)
 {
     enum { NOTED_S = 60 };
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    int64_t ahead_s = time_ms / 1000 - now.tv_sec;
+    int64_t ahead_s = time_ms / 1000 - cli_wall_ms() / 1000;
     if (ahead_s > NOTED_S)
         fprintf(stderr,
             "the cluster of the backup was %lld s ahead of this machine's clock, and the restored "
@@ -102,12 +100,8 @@ static int run_restore(const struct command_line *line)
     enum err err = backup_restore(
         input->in, key, input->data, input->dry_run, &observer, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
-    backup_structure_end(&restoring.structure, err == OK);
-    if (err != OK) {
-        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
+    if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
-    }
-    backup_key_note_unused(key, &info);
     cli_note_time(info.time_ms);
     if (restoring.structure.broken > 0)
         return backup_structure_complain(&restoring.structure, !input->dry_run);
@@ -190,12 +184,7 @@ static int run_verify(const struct command_line *line)
     struct backup_structure structure = {0};
     enum err err =
         backup_read(path, key, backup_structure_add, &structure, &info, detail, sizeof detail);
-    backup_structure_end(&structure, err == OK);
-    if (err != OK) {
-        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
-        return exit_code_of(err);
-    }
-    backup_key_note_unused(key, &info);
+    if (!backup_structure_end(&structure, err, detail, key, &info)) return exit_code_of(err);
     if (structure.broken > 0 || structure.orphans > 0)
         return backup_structure_complain(&structure, false);
     return print_backup(path, &info, "sound");

@@ -43,6 +43,12 @@ double cli_now_s(void)
     return (double)clock.monotonic_ns(clock.ctx) / 1e9;
 }
 
+int64_t cli_wall_ms(void)
+{
+    struct clock clock = clock_real();
+    return clock.wall_ms(clock.ctx);
+}
+
 bool cli_progress_due(double *shown_s)
 {
     bool due = cli_now_s() - *shown_s >= 0.1;

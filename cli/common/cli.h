@@ -41,6 +41,8 @@ struct figure {
 struct figure cli_bytes(double bytes);
 /* Seconds of the monotonic clock. */
 double cli_now_s(void);
+/* Milliseconds since 1970. */
+int64_t cli_wall_ms(void);
 /* Returns whether progress is to be shown again, ten times a second, and notes the time if so. */
 bool cli_progress_due(double *shown_s);
 /* Shows on standard error's last line how far something is: `part`, from 0 to 1, and `bytes` in so many seconds.

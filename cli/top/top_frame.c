@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/io.h"
 #include "cli/common/result.h"
 
 /* From one /status and each member's /activity to the frame of the cluster. */
@@ -175,8 +174,7 @@ static void add_nodes(json_t *frame, const struct top_poll *poll, const json_t *
 
 json_t *top_frame(const struct top_poll *poll)
 {
-    struct clock clock = clock_real();
-    json_int_t now_ms = clock.wall_ms(clock.ctx);
+    json_int_t now_ms = cli_wall_ms();
     const json_t *status = top_poll_status(poll);
     if (status == NULL) {
         return json_pack("{sI s{sI so}}", "at_ms", now_ms, "no_answer", "seconds",
