@@ -50,7 +50,7 @@ static bool has_collections(struct call *call)
     return false;
 }
 
-bool call_allows_expiring_fields(struct call *call)
+static bool allows_expiring_fields(struct call *call)
 {
     if (!has_collections(call)) return false;
     if (call_has(call, MODE_PAGES)) return true;
@@ -254,7 +254,7 @@ static bool store(struct call *call, struct opened *opened)
     struct value value = {.expires_ms = opened->expires_ms};
     if (call->host->notifies != 0 && !opened->moved) report_expired_fields(call, opened);
     int64_t due_ms = collection_next_expiry(opened->collection);
-    if (due_ms != 0 && !call_allows_expiring_fields(call)) return false;
+    if (due_ms != 0 && !allows_expiring_fields(call)) return false;
     if (!opened->moved) {
         if (!collection_save(opened->collection, &value))
             return work_error(call->collections->work) == OK && remove_key(call, parts->key);

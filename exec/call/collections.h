@@ -31,8 +31,6 @@ void call_notify_changed(
     struct call *call, const struct collection *collection, uint32_t class, const char *event);
 /* The call's work, for memory and steps of the command's own. */
 struct work *call_work(struct call *call);
-/* Fields may expire in the call's bucket. */
-bool call_allows_expiring_fields(struct call *call);
 
 /* Stores a value of any type that call_get_any() has found under `from`, in the bucket `from_bucket`, under `to`. */
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,

@@ -176,8 +176,7 @@ static bool names_key(
 
 static bool may_write(const struct call *call, struct bytes key)
 {
-    for (const struct queued_command *queued = call->client->queue; queued != NULL;
-         queued = queued->next) {
+    QUEUE_EACH (call->client, queued) {
         if (command_has(queued->command, COMMAND_WRITE) &&
             names_key(queued->command, queued->argc, queued->argv, key))
             return true;

@@ -20,10 +20,10 @@ struct origin {
     size_t bytes; /* that the WAL needs room for beside call->size */
 
     /* FROM_PEER */
-    bool
-        only_new; /* FORWARD_NEW_KEY: the plan is PLAN_FORWARD if the key's lease was granted before */
-    const struct mode *
-        leased; /* set by dispatch() if the RPC needs `lease`; the caller releases it after the run */
+    /* FORWARD_NEW_KEY: the plan is PLAN_FORWARD if the key's lease was granted before. */
+    bool only_new;
+    /* Set by dispatch() if the RPC needs `lease`; the caller releases the lease after the run. */
+    const struct mode *leased;
     struct key_lease lease;
 
     /* FROM_SCRIPT */

@@ -209,8 +209,7 @@ static void run_unwatch(struct call *call)
 
 bool transaction_has(const struct op_client *client, uint32_t flags)
 {
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
+    QUEUE_EACH (client, queued) {
         if ((queued->command->flags & flags) != 0) return true;
     }
     return false;

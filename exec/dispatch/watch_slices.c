@@ -65,7 +65,6 @@ static void on_wake(struct waiter *waiter)
     if (waiter->client->closing) return;
     if (watching->failed && watching->watched == 0) {
         struct answer_failure failure = answer_failure_of(ANSWER_NO_ROOM, OVER_BUDGET);
-        transaction_note_refusal(waiter->client, waiter->client->last_command, failure.error);
         waiter_fail(waiter, &failure);
     } else if (watching->failed) {
         uint32_t count = watching->watched < SLICE_ARGUMENTS ? watching->watched : SLICE_ARGUMENTS;
@@ -101,7 +100,6 @@ void watch_in_slices(struct call *call)
     if (watching != NULL && !slices_init(&watching->keys, call)) {
         waiter_end(&watching->waiter);
         answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
-        transaction_note_refusal(call->client, call->command, ANSWER_NO_ROOM);
         return;
     }
     waiter_block(call, watching, watching != NULL);

@@ -204,8 +204,7 @@ static bool judge_transaction(const struct op_client *client, struct refusal *re
         refusal_out->command = command_find(bytes_of_text("watch"));
         return lacks(refusal_out, LACKS_KEY, name, 0);
     }
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
+    QUEUE_EACH (client, queued) {
         attempt.command = queued->command;
         attempt.argc = queued->argc;
         attempt.argv = queued->argv;

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "exec/dispatch/transaction.h"
 
 /* Which right a command needs, and whether it may run. */
 
@@ -149,7 +148,6 @@ static enum answer_error lease_find(
 static enum answer_error lease_find_for_exec(
     const struct op_client *client, struct key_lease *lease_out, const char **text_out)
 {
-    uint16_t bucket = client->bucket;
     ASSERT(client->in_multi && client->queue != NULL);
     *lease_out = (struct key_lease){0};
     if (client->watched != NULL) {
@@ -157,15 +155,11 @@ static enum answer_error lease_find_for_exec(
             "NOTINMODE WATCH is not for directory buckets, whose keys nobody else can change";
         return ANSWER_DISCARDED;
     }
-    for (const struct queued_command *queued = client->queue; queued != NULL;
-         queued = queued->next) {
-        const struct command *command = queued->command;
-        if (command_is_of_keys(command)) {
-            enum answer_error error =
-                use_keys(command, queued->argc, queued->argv, bucket, lease_out, text_out);
-            if (error != ANSWER_SOUND) return error;
-        }
-        bucket = transaction_bucket_behind(client->host->node, queued, bucket);
+    QUEUE_EACH (client, queued) {
+        if (!command_is_of_keys(queued->command)) continue;
+        enum answer_error error = use_keys(
+            queued->command, queued->argc, queued->argv, queued->bucket, lease_out, text_out);
+        if (error != ANSWER_SOUND) return error;
     }
     return ANSWER_SOUND;
 }

@@ -29,7 +29,6 @@ static void try_user(const struct acl_user *user, struct bytes name)
     for (size_t i = 0; i < user->selectors.count; i++) {
         const struct acl_selector *selector = &user->selectors.at[i];
         bool key = acl_may_use_key(selector, name, ACL_READ);
-        ASSERT(key || !acl_may_use_prefix(selector, name, ACL_READ));
         ASSERT(key || !acl_has_all_keys(selector, ACL_READ));
         (void)acl_may_use_channel(selector, name, false);
         (void)acl_may_use_bucket(selector, name);

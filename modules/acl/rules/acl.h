@@ -129,9 +129,6 @@ bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, str
 bool acl_may_use_channel(const struct acl_selector *selector, struct bytes channel, bool pattern);
 /* The name of a numbered bucket is its number in decimal. */
 bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name);
-/* All keys that begin with `prefix`. No may also mean that only several patterns together cover them. */
-bool acl_may_use_prefix(
-    const struct acl_selector *selector, struct bytes prefix, enum acl_access access);
 /* False: it may use no key behind this one, in the order of bytes. Else none of those is before *start_out, which is
  * `key` or borrowed from the selector. */
 bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,

@@ -113,18 +113,6 @@ bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, str
     return *hint < keys->list.count;
 }
 
-bool acl_may_use_prefix(
-    const struct acl_selector *selector, struct bytes prefix, enum acl_access access)
-{
-    for (size_t i = 0; i < selector->keys.list.count; i++) {
-        const struct acl_pattern *pattern = &selector->keys.list.at[i];
-        if (pattern->form == ACL_PREFIX && (pattern->access & access) == access &&
-            bytes_have_prefix(prefix, bytes_of(pattern->text.at, pattern->literal_size)))
-            return true;
-    }
-    return false;
-}
-
 bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,
     struct bytes *start_out)
 {

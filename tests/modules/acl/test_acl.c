@@ -191,11 +191,6 @@ Test(acl, one_pattern_gives_all_of_an_access)
     cr_assert(uses("r1", ACL_ANY) && uses("w1", ACL_ANY));
     cr_assert_not(uses("r1", ACL_WRITE) || uses("w1", ACL_READ) || uses("both1", ACL_ANY));
     cr_assert_not(uses("r1", ACL_READ_WRITE) || uses("xy", ACL_READ_WRITE));
-    const struct acl_selector *selector = &user->selectors.at[0];
-    cr_assert(acl_may_use_prefix(selector, bytes_of_text("r:"), ACL_READ));
-    cr_assert_not(acl_may_use_prefix(selector, bytes_of_text("w:"), ACL_READ));
-    cr_assert_not(acl_may_use_prefix(selector, bytes_of_text("both"), ACL_READ));
-    cr_assert_not(acl_may_use_prefix(selector, bytes_of_text(""), ACL_READ));
 }
 
 Test(acl, patterns_match_as_globs_do)
