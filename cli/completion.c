@@ -9,14 +9,21 @@
 /* Completions of bash, zsh and fish, written from the subcommands' own tables.
  * scripts/completion/ has the results, for packages; a test compares. */
 
-/* Calls each() for every flag of a command. */
-static void each_flag(FILE *out, const struct subcommand *command,
-    void (*each)(FILE *out, const struct subcommand *command, const char *name, const char *help))
+/* Returns the command's next flag from row *index on, and advances *index; NULL after the last. */
+static const struct option_spec *next_flag(const struct subcommand *command, int *index)
 {
     const struct option_spec *spec;
-    for (int i = 0; (spec = subcommand_row(command, i)) != NULL; i++) {
-        if (spec->name != NULL && strcmp(spec->name, "usage") != 0)
-            each(out, command, spec->name, spec->help);
+    while ((spec = subcommand_row(command, (*index)++)) != NULL) {
+        if (spec->name != NULL && strcmp(spec->name, "usage") != 0) break;
+    }
+    return spec;
+}
+
+/* Prints a flag's help without the characters in `special`, which the shell would interpret. */
+static void print_help(FILE *out, const char *help, const char *special)
+{
+    for (; *help != '\0'; help++) {
+        if (strchr(special, *help) == NULL) fputc(*help, out);
     }
 }
 
@@ -29,14 +36,6 @@ static void print_actions(
     for (const char *at = command->actions; *at != '\0'; at++)
         fputc(*at == '|' ? ' ' : *at, out);
     fputs(after, out);
-}
-
-static void print_word(
-    FILE *out, const struct subcommand *command, const char *name, const char *help)
-{
-    (void)command;
-    (void)help;
-    fprintf(out, " --%s", name);
 }
 
 static void print_bash(FILE *out)
@@ -59,7 +58,9 @@ static void print_bash(FILE *out)
         const struct subcommand *command = cli_commands[i];
         fprintf(out, "        %s) words='", command->name);
         print_actions(out, command, "", "");
-        each_flag(out, command, print_word);
+        const struct option_spec *flag;
+        for (int row = 0; (flag = next_flag(command, &row)) != NULL;)
+            fprintf(out, " --%s", flag->name);
         fputs("' ;;\n", out);
     }
     fputs("        esac\n"
@@ -68,22 +69,6 @@ static void print_bash(FILE *out)
           "}\n"
           "complete -o default -F _duramen duramen\n",
         out);
-}
-
-/* Single quotes and brackets mean something in zsh's descriptions. */
-static void print_described(
-    FILE *out, const struct subcommand *command, const char *name, const char *help)
-{
-    (void)command;
-    fprintf(out, " '--%s", name);
-    if (help != NULL) {
-        fputc('[', out);
-        for (; *help != '\0'; help++) {
-            if (strchr("'[]:`\\", *help) == NULL) fputc(*help, out);
-        }
-        fputc(']', out);
-    }
-    fputc('\'', out);
 }
 
 static void print_zsh(FILE *out)
@@ -109,7 +94,12 @@ static void print_zsh(FILE *out)
     for (size_t i = 0; cli_commands[i] != NULL; i++) {
         const struct subcommand *command = cli_commands[i];
         fprintf(out, "    %s) _arguments", command->name);
-        each_flag(out, command, print_described);
+        const struct option_spec *flag;
+        for (int row = 0; (flag = next_flag(command, &row)) != NULL;) {
+            fprintf(out, " '--%s[", flag->name);
+            print_help(out, flag->help, "'[]:`\\");
+            fputs("]'", out);
+        }
         print_actions(out, command, " '1:action:(", ")'");
         fputs(" '*:file:_files' ;;\n", out);
     }
@@ -117,21 +107,6 @@ static void print_zsh(FILE *out)
           "}\n"
           "_duramen \"$@\"\n",
         out);
-}
-
-static void print_fish_flag(
-    FILE *out, const struct subcommand *command, const char *name, const char *help)
-{
-    fprintf(
-        out, "complete -c duramen -n '__fish_seen_subcommand_from %s' -l %s", command->name, name);
-    if (help != NULL) {
-        fprintf(out, " -d '");
-        for (; *help != '\0'; help++) {
-            if (*help != '\'' && *help != '\\') fputc(*help, out);
-        }
-        fputc('\'', out);
-    }
-    fputc('\n', out);
 }
 
 static void print_fish(FILE *out)
@@ -144,7 +119,13 @@ static void print_fish(FILE *out)
         if (command->actions != NULL)
             fprintf(out, "complete -c duramen -n '__fish_seen_subcommand_from %s'", command->name);
         print_actions(out, command, " -f -a '", "'\n");
-        each_flag(out, command, print_fish_flag);
+        const struct option_spec *flag;
+        for (int row = 0; (flag = next_flag(command, &row)) != NULL;) {
+            fprintf(out, "complete -c duramen -n '__fish_seen_subcommand_from %s' -l %s -d '",
+                command->name, flag->name);
+            print_help(out, flag->help, "'\\");
+            fputs("'\n", out);
+        }
     }
 }
 

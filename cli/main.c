@@ -110,13 +110,14 @@ static bool is_flag(const char *text, const char *letter, const char *flag)
         (strlen(text) > 2 && strncmp(text, flag, strlen(text)) == 0);
 }
 
-/* Returns the index of the first word from `first` on that is not plainly the value of a flag, or that is `known`. */
+/* Returns the index of the first word from `first` on that is not plainly the value of a flag, or that is `known`
+ * (may be NULL). */
 static int find_word(char **argv, int first, bool (*known)(const char *word))
 {
     int i = first;
     for (bool value = false; argv[i] != NULL; i++) {
         bool flag = argv[i][0] == '-';
-        if (!flag && (!value || known(argv[i]))) break;
+        if (!flag && (!value || (known != NULL && known(argv[i])))) break;
         value = flag && strchr(argv[i], '=') == NULL && strcmp(argv[i], "--json") != 0;
     }
     return i;
@@ -144,12 +145,6 @@ static int find_command(char **argv)
         if (follows_its_flags(argv, i)) return i;
     }
     return find_word(argv, 1, is_command);
-}
-
-static bool is_nothing(const char *word)
-{
-    (void)word;
-    return false;
 }
 
 /* Takes argv[index] out. Returns the arguments that are left, which begin one place later. */
@@ -202,7 +197,7 @@ static int run(int argc, char **argv)
     argc--;
     const struct subcommand *command = command_named(name);
     if (command == NULL) return run_help(argv);
-    index = find_word(argv, 1, is_nothing);
+    index = find_word(argv, 1, NULL);
     if (command == &cli_config && argv[index] != NULL && strcmp(argv[index], "reload") == 0)
         return subcommand_run(&cli_config_reload, argc - 1, without(argv, index));
     struct subcommand chosen = *command;

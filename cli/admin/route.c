@@ -5,36 +5,34 @@
 
 /* `duramen route`: where a key is, and which way its requests take. */
 
+/* Prints the names in a list, and ends the line. */
+static void print_names(const json_t *names, const char *separator)
+{
+    for (size_t i = 0; i < json_array_size(names); i++)
+        printf("%s%s", i == 0 ? "" : separator, json_string_value(json_array_get(names, i)));
+    putchar('\n');
+}
+
 static void print_way(const char *title, const json_t *route, const char *hops, const char *path)
 {
-    size_t index;
-    const json_t *name, *count = json_object_get(route, hops);
+    const json_t *count = json_object_get(route, hops);
     printf("%-11s ", title);
     if (json_is_integer(count))
         printf("%" JSON_INTEGER_FORMAT " hop%s: ", json_integer_value(count),
             json_integer_value(count) == 1 ? "" : "s");
     else
         printf("incomplete: ");
-    json_array_foreach(json_object_get(route, path), index, name)
-    {
-        printf("%s%s", index == 0 ? "" : " > ", json_string_value(name));
-    }
-    putchar('\n');
+    print_names(json_object_get(route, path), " > ");
 }
 
 static void print_route(const json_t *route)
 {
-    size_t index;
-    const json_t *name;
     printf("identifier  %s\nslot        %" JSON_INTEGER_FORMAT "\nrange       %" JSON_INTEGER_FORMAT
            "\nleader      %s\nreplicas    ",
         text_of(route, "identifier"), number_of(route, "slot"), number_of(route, "range"),
         text_of(route, "leader"));
-    json_array_foreach(json_object_get(route, "replicas"), index, name)
-    {
-        printf("%s%s", index == 0 ? "" : ", ", json_string_value(name));
-    }
-    printf("\nrouting     %s\n", text_of(route, "routing"));
+    print_names(json_object_get(route, "replicas"), ", ");
+    printf("routing     %s\n", text_of(route, "routing"));
     print_way("by map", route, "map_hops", "map_path");
     print_way("by chord", route, "chord_hops", "chord_path");
 }

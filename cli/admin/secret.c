@@ -34,14 +34,6 @@ static bool read_one(const char *path, struct secrets *out)
     return out->stage == SECRETS_ONE;
 }
 
-static bool write_file(const char *path, const struct secrets *secrets, bool replace)
-{
-    char why[SECRET_WHY_SIZE];
-    bool written = secret_file_write(path, secrets, replace, why);
-    if (!written) cli_complain("%s %s", path, why);
-    return written;
-}
-
 static int print_file(const char *path, const struct secrets *secrets)
 {
     char name[SECRET_NAME_SIZE], other[SECRET_NAME_SIZE];
@@ -61,10 +53,13 @@ static int print_file(const char *path, const struct secrets *secrets)
     return CLI_DONE;
 }
 
-static int make_new(const char *path, struct secrets *secrets)
+/* Writes the file, and prints its fingerprints. */
+static int save_file(const char *path, const struct secrets *secrets, bool replace)
 {
-    secret_draw(&secrets->used);
-    return write_file(path, secrets, false) ? print_file(path, secrets) : CLI_FAILED;
+    char why[SECRET_WHY_SIZE];
+    if (secret_file_write(path, secrets, replace, why)) return print_file(path, secrets);
+    cli_complain("%s %s", path, why);
+    return CLI_FAILED;
 }
 
 static int combine(const struct secret_input *input, const char *path, struct secrets *secrets)
@@ -84,7 +79,7 @@ static int combine(const struct secret_input *input, const char *path, struct se
             input->use, other_path);
         return CLI_FAILED;
     }
-    return write_file(path, secrets, true) ? print_file(path, secrets) : CLI_FAILED;
+    return save_file(path, secrets, true);
 }
 
 /* ---- a running cluster ---- */
@@ -204,7 +199,8 @@ static int act(const struct command_line *line, struct secrets *secrets)
     const char *path = line->words[1];
     switch ((enum action)line->action) {
     case NEW:
-        return make_new(path, secrets);
+        secret_draw(&secrets->used);
+        return save_file(path, secrets, false);
     case SHOW:
         return read_file(path, secrets) ? print_file(path, secrets) : CLI_FAILED;
     case COMBINE:
@@ -230,17 +226,15 @@ static int run_secret(const struct command_line *line)
     return code;
 }
 
-#define FILE_OPTION(name, member, what)                                                            \
-    {                                                                                              \
-        name, "FILE", OPTION_TEXT, OPTION_FIELD(struct secret_input, member), "", what             \
-    }
+#define FIELD(member) OPTION_FIELD(struct secret_input, member)
 
 static const struct option_spec options[] = {NODE_OPTIONS,
-    {"until", "STEP", OPTION_TEXT, OPTION_FIELD(struct secret_input, until), "",
+    {"until", "STEP", OPTION_TEXT, FIELD(until), "",
         "rotate: stop after this step: accept, use or drop"},
-    FILE_OPTION("use", use, "combine: the secret to use"),
-    FILE_OPTION("new", fresh, "combine, rotate: the secret that will be used next"),
-    FILE_OPTION("old", old, "combine: the secret that was used before"), {0}};
+    {"use", "FILE", OPTION_TEXT, FIELD(use), "", "combine: the secret to use"},
+    {"new", "FILE", OPTION_TEXT, FIELD(fresh), "",
+        "combine, rotate: the secret that will be used next"},
+    {"old", "FILE", OPTION_TEXT, FIELD(old), "", "combine: the secret that was used before"}, {0}};
 
 const struct subcommand cli_secret = {"secret",
     "make the secret that the nodes share, or change it while they run", run_secret, options,

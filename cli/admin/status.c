@@ -10,6 +10,7 @@
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
+#include "cli/common/screen.h"
 
 /* duramen status: once, until the cluster is well, or again and again. */
 
@@ -105,18 +106,6 @@ static bool is_ok(const struct look *look)
 
 /* ---- showing ---- */
 
-static bool on_screen(void)
-{
-    const char *terminal = secure_getenv("TERM");
-    return isatty(STDOUT_FILENO) && (terminal == NULL || strcmp(terminal, "dumb") != 0);
-}
-
-static bool in_colour(void)
-{
-    const char *none = secure_getenv("NO_COLOR");
-    return on_screen() && (none == NULL || none[0] == '\0');
-}
-
 static void show(const struct status_input *input, struct look *look)
 {
     struct bytes text = text_without_end(buffer_view(&look->text));
@@ -135,9 +124,9 @@ static void show(const struct status_input *input, struct look *look)
     if (input->details) {
         status_print_details(look->status, operator_node(&input->nodes));
         putchar('\n');
-        status_print_verdict(look->status, in_colour());
+        status_print_verdict(look->status, screen_has_colours());
     } else {
-        status_print(look->status, operator_node(&input->nodes), in_colour());
+        status_print(look->status, operator_node(&input->nodes), screen_has_colours());
     }
     layout_wrap_end(&wrap);
 }
@@ -173,7 +162,7 @@ static void sleep_ms(uint64_t ms)
 
 static int watch(struct status_input *input)
 {
-    bool redraws = on_screen() && !output_json(), answered = false;
+    bool redraws = screen_is_there() && !output_json(), answered = false;
     struct look look = {0};
     setvbuf(stdout, NULL, _IOFBF, 1 << 16); /* a picture at once */
     output_begin_stream();

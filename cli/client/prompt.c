@@ -47,7 +47,7 @@ static void on_interrupt(int number)
 static const struct catalog *catalog_of(struct prompt *prompt)
 {
     struct prompt_session *session = &prompt->session;
-    if (prompt->catalog.entries.size == 0)
+    if (prompt->catalog.entries.count == 0)
         catalog_fill(&prompt->catalog, prompt_session_docs(session));
     return &prompt->catalog;
 }

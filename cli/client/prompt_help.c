@@ -11,30 +11,20 @@
 
 enum { ENTRIES_MAX = 4096, NAME_SIZE = 64 };
 
-struct entry {
+struct catalog_entry {
     char name[NAME_SIZE]; /* "client|list" */
     char group[32];
     char summary[256];
 };
 
-static const struct entry own_entries[] = {{"clear", "prompt", "Clear the screen"},
+static const struct catalog_entry own_entries[] = {{"clear", "prompt", "Clear the screen"},
     {"exit", "prompt", "Leave the prompt"},
     {"help", "prompt", "Explain a command, or list those of a @group"}};
 
-static size_t count_of(const struct catalog *catalog)
+static void add(struct catalog *catalog, const struct catalog_entry *entry)
 {
-    return catalog->entries.size / sizeof(struct entry);
-}
-
-static const struct entry *entry_at(const struct catalog *catalog, size_t index)
-{
-    return (const struct entry *)(const void *)catalog->entries.at + index;
-}
-
-static void add(struct catalog *catalog, const struct entry *entry)
-{
-    if (count_of(catalog) < ENTRIES_MAX)
-        (void)!buffer_append(&catalog->entries, entry, sizeof *entry); /* then it is not offered */
+    if (catalog->entries.count < ENTRIES_MAX && ARRAY_ROOM(&catalog->entries, 1))
+        catalog->entries.at[catalog->entries.count++] = *entry;
 }
 
 static void copy_printable(char *target, size_t capacity, struct bytes text)
@@ -70,7 +60,7 @@ static struct bytes take_text(struct bytes *rest)
 static void take_docs(struct catalog *catalog, struct bytes *rest, bool top)
 {
     for (int64_t commands = take_pairs(rest); commands > 0 && rest->size > 0; commands--) {
-        struct entry entry = {0};
+        struct catalog_entry entry = {0};
         copy_printable(entry.name, sizeof entry.name, take_text(rest));
         for (int64_t fields = take_pairs(rest); fields > 0 && rest->size > 0; fields--) {
             struct bytes field = take_text(rest);
@@ -93,7 +83,7 @@ static void take_own_table(struct catalog *catalog)
     uint32_t count;
     const struct command *table = command_table(&count);
     for (uint32_t i = 0; i < count; i++) {
-        struct entry entry;
+        struct catalog_entry entry;
         if (command_has(&table[i], COMMAND_VERSIONED)) continue;
         copy_printable(entry.name, sizeof entry.name, bytes_of_text(table[i].name));
         copy_printable(entry.group, sizeof entry.group, bytes_of_text(table[i].group));
@@ -104,23 +94,24 @@ static void take_own_table(struct catalog *catalog)
 
 static int by_name(const void *one, const void *other)
 {
-    return strcmp(((const struct entry *)one)->name, ((const struct entry *)other)->name);
+    return strcmp(
+        ((const struct catalog_entry *)one)->name, ((const struct catalog_entry *)other)->name);
 }
 
 void catalog_fill(struct catalog *catalog, struct bytes docs)
 {
-    buffer_reset(&catalog->entries, 0);
+    catalog->entries.count = 0;
     take_docs(catalog, &docs, true);
-    if (count_of(catalog) == 0) take_own_table(catalog);
+    if (catalog->entries.count == 0) take_own_table(catalog);
     for (size_t i = 0; i < sizeof own_entries / sizeof *own_entries; i++)
         add(catalog, &own_entries[i]);
-    if (count_of(catalog) > 0)
-        qsort(catalog->entries.at, count_of(catalog), sizeof(struct entry), by_name);
+    if (catalog->entries.count > 0)
+        qsort(catalog->entries.at, catalog->entries.count, sizeof(struct catalog_entry), by_name);
 }
 
 void catalog_deinit(struct catalog *catalog)
 {
-    buffer_deinit(&catalog->entries);
+    free(catalog->entries.at);
 }
 
 /* Words as the table names them: "CLIENT li" is "client|li". False: there is no room. */
@@ -163,8 +154,8 @@ void catalog_complete(
     const struct bytes words[] = {command, word};
     if (!(command.size > 0 ? name_of(words, 2, start) : name_of(&word, 1, start))) return;
     bool lower = has_lower_case(word.size > 0 ? word : before);
-    for (size_t i = 0; i < count_of(catalog); i++) {
-        const char *name = entry_at(catalog, i)->name,
+    for (size_t i = 0; i < catalog->entries.count; i++) {
+        const char *name = catalog->entries.at[i].name,
                    *own = name + (command.size > 0 ? command.size + 1 : 0);
         if (strncmp(name, start, strlen(start)) != 0 || strchr(own, '|') != NULL) continue;
         put_name(out, own, lower);
@@ -172,7 +163,7 @@ void catalog_complete(
     }
 }
 
-static void put_entry(struct buffer *out, const struct entry *entry)
+static void put_entry(struct buffer *out, const struct catalog_entry *entry)
 {
     const struct command *command = command_find(bytes_of_text(entry->name));
     const char *syntax = command != NULL ? command->syntax : "";
@@ -193,10 +184,10 @@ static void put_overview(const struct catalog *catalog, struct buffer *out)
         "Tab completes a command, the arrow keys and Ctrl-R bring back earlier ones.\n"
         "Ctrl-C ends a command that waits; Ctrl-D or quit leaves.\n"
         "`help COMMAND` explains a command, `help @GROUP` all of one of these groups:");
-    for (size_t i = 0, shown = 0; i < count_of(catalog); i++) {
-        const char *group = entry_at(catalog, i)->group;
+    for (size_t i = 0, shown = 0; i < catalog->entries.count; i++) {
+        const char *group = catalog->entries.at[i].group;
         size_t first = 0;
-        while (strcmp(entry_at(catalog, first)->group, group) != 0)
+        while (strcmp(catalog->entries.at[first].group, group) != 0)
             first++;
         if (first == i) buffer_printf(out, "%s @%s", shown++ % A_LINE == 0 ? "\n   " : "", group);
     }
@@ -211,8 +202,8 @@ bool catalog_help(
     if (count == 0 || !name_of(words, count, name)) return count == 0;
     size_t size = strlen(name);
     bool found = false;
-    for (size_t i = 0; i < count_of(catalog); i++) {
-        const struct entry *entry = entry_at(catalog, i);
+    for (size_t i = 0; i < catalog->entries.count; i++) {
+        const struct catalog_entry *entry = &catalog->entries.at[i];
         bool named = strncmp(entry->name, name, size) == 0 &&
             (entry->name[size] == '\0' || entry->name[size] == '|');
         if (!named && (name[0] != '@' || strcmp(entry->group, name + 1) != 0)) continue;

@@ -1,13 +1,14 @@
 #ifndef CLI_CLIENT_PROMPT_HELP_H
 #define CLI_CLIENT_PROMPT_HELP_H
 
+#include "base/array.h"
 #include "base/buffer.h"
 
 /* What `duramen cli` knows of commands, for `help` and Tab. Pure. */
 
 /* Zero-initialised is empty. */
 struct catalog {
-    struct buffer entries;
+    ARRAY(struct catalog_entry) entries;
 };
 
 /* Fills it from a node's reply to COMMAND DOCS; if that is none, from this program's own table. Of the node's texts

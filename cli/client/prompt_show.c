@@ -4,6 +4,7 @@
 
 #include "base/escape.h"
 #include "base/text.h"
+#include "cli/common/key_text.h"
 #include "resp/resp_answer.h"
 #include "server/http/json_answer.h"
 
@@ -112,14 +113,6 @@ static bool put_typed(struct buffer *out, struct bytes *rest, int indent, int de
     return true;
 }
 
-static void put_hex(struct buffer *out, struct bytes bytes)
-{
-    char *at = buffer_reserve(out, 2 * bytes.size + 1);
-    if (at == NULL) return; /* out->failed */
-    bytes_hex(bytes, at);
-    buffer_wrote(out, 2 * bytes.size);
-}
-
 static bool put_lines(struct buffer *out, struct bytes reply, bool hex)
 {
     for (struct answer_piece piece; reply.size > 0;) {
@@ -127,13 +120,11 @@ static bool put_lines(struct buffer *out, struct bytes reply, bool hex)
         if (parts_of(&piece) > 0) continue;
         if (piece.type == ANSWER_INTEGER) {
             buffer_printf(out, "%lld", (long long)piece.number);
-        } else if (piece.type == ANSWER_BYTES && hex) {
-            put_hex(out, piece.text);
-        } else if (piece.type != ANSWER_BYTES && hex && !is_aggregate(&piece) &&
-            piece.type != ANSWER_NOTHING) {
-            put_unquoted(out, piece.text);
+        } else if (piece.type == ANSWER_BYTES) {
+            key_text_put(out, piece.text, hex ? FORM_HEX : FORM_BYTES);
         } else if (piece.type != ANSWER_NOTHING && !is_aggregate(&piece)) {
-            (void)!buffer_append(out, piece.text.at, piece.text.size); /* out->failed */
+            if (hex) put_unquoted(out, piece.text);
+            if (!hex) key_text_put(out, piece.text, FORM_BYTES);
         }
         buffer_printf(out, "\n");
     }

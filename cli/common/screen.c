@@ -22,6 +22,12 @@ bool screen_is_there(void)
     return isatty(STDOUT_FILENO) && (kind == NULL || strcmp(kind, "dumb") != 0);
 }
 
+bool screen_has_colours(void)
+{
+    const char *none = secure_getenv("NO_COLOR");
+    return screen_is_there() && (none == NULL || none[0] == '\0');
+}
+
 bool screen_size(unsigned *columns_out, unsigned *rows_out)
 {
     struct winsize size;

@@ -26,6 +26,8 @@ enum screen_event {
 
 /* Standard output is a terminal that can move its cursor. */
 bool screen_is_there(void);
+/* The same, and NO_COLOR does not forbid colours. */
+bool screen_has_colours(void);
 /* False: standard output has no size; then both stay as they are. */
 bool screen_size(unsigned *columns_out, unsigned *rows_out);
 

@@ -38,11 +38,10 @@ struct top {
 
 static void show(struct top *top)
 {
-    const char *no_color = secure_getenv("NO_COLOR");
     struct top_look look = {.columns = top->on_screen ? 80 : PLAIN_COLUMNS, .rows = 24};
     struct buffer lines = {0};
     (void)screen_size(&look.columns, &look.rows);
-    look.colors = top->on_screen && (no_color == NULL || no_color[0] == '\0');
+    look.colors = top->on_screen && screen_has_colours();
     if (!top->on_screen) look.rows = 0;
     top_draw(top->frame, look, &lines);
     if (top->attended) {
