@@ -101,10 +101,10 @@ static bool settle_ranges(struct config *config, const struct folder_identity *i
     uint32_t wanted = config->server.ranges;
     config->server.ranges = identity->ranges;
     if (!config_given(config, "ranges") || wanted == identity->ranges) return true;
-    cli_complain("%s: ranges is %u, but %s was created with %u, which cannot be changed; leave the "
-                 "setting out, or restore a backup into a new folder",
+    return cli_complain(
+        "%s: ranges is %u, but %s was created with %u, which cannot be changed; leave the "
+        "setting out, or restore a backup into a new folder",
         config->values[config_find("ranges")].place, wanted, config->server.data, identity->ranges);
-    return false;
 }
 
 /* So is the name, but for a folder that is no member yet: one just restored, or cut off while it joined. */
@@ -144,10 +144,7 @@ static int settle_folder(struct config *config)
     }
     free(folder);
     /* before the ports that it remembers are found in use, or others are picked */
-    if (err == ERR_BUSY && is_any_remembered(config)) {
-        cli_complain("%s", detail);
-        return CLI_FAILED;
-    }
+    if (err == ERR_BUSY && is_any_remembered(config)) return cli_error(CLI_FAILED, "%s", detail);
     return settled ? CLI_DONE : CLI_USAGE;
 }
 
@@ -195,9 +192,8 @@ static int run_server(struct config *config)
     if (code != CLI_DONE) return code;
     if (config_check_tls(config) != OK) return CLI_USAGE;
     if (config->server.data == NULL) {
-        cli_complain(
+        return cli_error(CLI_USAGE,
             "the data folder is missing; give --data DIR, which is created if it does not exist");
-        return CLI_USAGE;
     }
     char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
     struct process process;
@@ -310,8 +306,7 @@ static bool can_check(const char *path)
     if (path == NULL) return false;
     if (secret_file_is_pipe(path)) return false; /* it can be read only once */
     if (access(path, R_OK) == 0 || errno != EACCES) return true;
-    cli_complain("%s is not checked: this user may not read it", input_secret_path(path));
-    return false;
+    return cli_complain("%s is not checked: this user may not read it", input_secret_path(path));
 }
 
 /* Reads the files that the settings name, as a start does. Returns an exit code. */
@@ -337,10 +332,8 @@ static int check_files(const struct config *config)
         can_check(server->tls_ca) ? server->tls_ca : NULL, {TLS_CLIENTS_UNASKED}};
     if (files.ca != NULL) files.rules.clients = TLS_CLIENTS_OPTIONAL;
     struct tls_context *context;
-    if (tls_context_open(&files, &context, detail, sizeof detail) != OK) {
-        cli_complain("%s", detail);
-        return CLI_USAGE;
-    }
+    if (tls_context_open(&files, &context, detail, sizeof detail) != OK)
+        return cli_error(CLI_USAGE, "%s", detail);
     /* only a warning: no date stops a start */
     struct clock clock = clock_real();
     if (server_tls_untimely(server, &clock, context, TLS_ALL_PARTS, detail) != 0)

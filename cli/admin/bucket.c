@@ -40,9 +40,9 @@ int operator_directory_path(
         client_path_add(path, size, bytes_of_text(input->bucket));
     snprintf(path + strlen(path), size - strlen(path), "%s", between);
     if (fits && client_path_add(path, size, bytes_of_text(key))) return CLI_DONE;
-    cli_complain("the key or the bucket's name is too long; use at most 400 bytes for a key of a "
-                 "directory, and 64 for its bucket");
-    return CLI_USAGE;
+    return cli_error(CLI_USAGE,
+        "the key or the bucket's name is too long; use at most 400 bytes for a key of a "
+        "directory, and 64 for its bucket");
 }
 
 static void print_quota(const json_t *bucket)

@@ -152,10 +152,9 @@ static bool provide_ca(struct folder *folder, bool *made_out)
         return false;
     const char *wrong = found ? certificate_check(&order, NULL, &folder->ca) : NULL;
     if (wrong != NULL) {
-        cli_complain(
+        return cli_complain(
             "%s/ca.crt %s; a CA is never replaced: fix that, or name a new folder with --dir",
             folder->input->dir, wrong);
-        return false;
     }
     if (!found && !make(folder, "ca", &order, &folder->ca)) return false;
     tell(folder, !found, "ca", ROLE_CA, "");
@@ -266,9 +265,8 @@ static int run_cert(const struct command_line *line)
     if (mkdir(input->dir, 0755) == 0 || errno == EEXIST)
         folder.fd = file_open_folder(AT_FDCWD, input->dir);
     if (folder.fd < 0) {
-        cli_complain(
-            "the folder '%s' cannot be made or opened: %m; %s", input->dir, output_advice(errno));
-        return CLI_FAILED;
+        return cli_error(CLI_FAILED, "the folder '%s' cannot be made or opened: %m; %s", input->dir,
+            output_advice(errno));
     }
     (void)flock(folder.fd, LOCK_EX); /* two at once would make two CAs; not all file systems can */
     folder.told = json_array();

@@ -40,11 +40,11 @@ static int run_compact(const struct command_line *line)
         if (!fetch_store(input, &after)) return CLI_FAILED;
     } while (after.compacting);
     if (strcmp(after.error, "-") != 0) {
-        cli_complain("%s could not free disk space: %s; %s", operator_node(input), after.error,
+        return cli_error(CLI_FAILED, "%s could not free disk space: %s; %s", operator_node(input),
+            after.error,
             strcmp(after.error, err_text(ERR_UNSUPPORTED)) == 0
                 ? "its data folder needs a file system that can punch holes, such as ext4 or XFS"
                 : "see its log");
-        return CLI_FAILED;
     }
     double freed = before.disk > after.disk ? before.disk - after.disk : 0;
     if (output_json()) {

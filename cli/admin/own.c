@@ -182,10 +182,8 @@ static bool set_environment(const struct right *right)
 static int run(struct right *right, char **command)
 {
     int status = 0;
-    if (!set_environment(right) || !guard_start(right->guard, command)) {
-        cli_complain("the command cannot be started: %m");
-        return CLI_FAILED;
-    }
+    if (!set_environment(right) || !guard_start(right->guard, command))
+        return cli_error(CLI_FAILED, "the command cannot be started: %m");
     snprintf(right->detail, sizeof right->detail, "it could not be renewed");
     /* without the thread the right runs out, and the guard stops the command */
     (void)!thread_start(
@@ -193,11 +191,10 @@ static int run(struct right *right, char **command)
     bool stopped = !guard_wait(right->guard, &status);
     thread_stop(&right->keeper);
     if (stopped) {
-        cli_fail("fenced",
+        return cli_fail("fenced",
             "the right to '%.80s' was lost, so the command was stopped: %s; check `duramen "
             "status`, and run it again",
             right->key, right->detail);
-        return CLI_FAILED;
     }
     int code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
     if (output_json() &&

@@ -58,8 +58,7 @@ static int save_file(const char *path, const struct secrets *secrets, bool repla
 {
     char why[SECRET_WHY_SIZE];
     if (secret_file_write(path, secrets, replace, why)) return print_file(path, secrets);
-    cli_complain("%s %s", path, why);
-    return CLI_FAILED;
+    return cli_error(CLI_FAILED, "%s %s", path, why);
 }
 
 static int combine(const struct secret_input *input, const char *path, struct secrets *secrets)
@@ -75,9 +74,9 @@ static int combine(const struct secret_input *input, const char *path, struct se
         secrets->stage = input->fresh != NULL ? SECRETS_NEW : SECRETS_OLD;
     }
     if (secrets->used.fingerprint == secrets->other.fingerprint) {
-        cli_complain("%s and %s have the same secret; make another with `duramen secret new FILE`",
+        return cli_error(CLI_FAILED,
+            "%s and %s have the same secret; make another with `duramen secret new FILE`",
             input->use, other_path);
-        return CLI_FAILED;
     }
     return save_file(path, secrets, true);
 }
@@ -217,10 +216,7 @@ static int run_secret(const struct command_line *line)
 {
     check_line(line);
     struct secrets *secrets = secrets_new();
-    if (secrets == NULL) {
-        cli_complain("out of memory");
-        return CLI_FAILED;
-    }
+    if (secrets == NULL) return cli_error(CLI_FAILED, "out of memory");
     int code = act(line, secrets);
     secrets_free(secrets);
     return code;

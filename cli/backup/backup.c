@@ -25,16 +25,13 @@ enum target {
 static bool replaceable(const char *path)
 {
     struct statx status;
-    if (access(path, W_OK) != 0) {
-        cli_complain("%s cannot be replaced: %m", path);
-        return false;
-    }
+    if (access(path, W_OK) != 0) return cli_complain("%s cannot be replaced: %m", path);
     if (statx(AT_FDCWD, path, 0, 0, &status) == 0 &&
         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
-        cli_complain("%s is a mount of its own and cannot be replaced; name a file in a folder, or "
-                     "write --out - > %s",
+        return cli_complain(
+            "%s is a mount of its own and cannot be replaced; name a file in a folder, or "
+            "write --out - > %s",
             path, path);
-        return false;
     }
     return true;
 }
@@ -89,20 +86,15 @@ static int open_stream(const char *out)
 static int backup_to_stream(struct backup_input *input, int fd, const char *name)
 {
     if (isatty(fd)) {
-        cli_complain(
+        return cli_error(CLI_USAGE,
             "a backup is binary and would garble the terminal; redirect it or give --out FILE");
-        return CLI_USAGE;
     }
     /* of no bytes: says whether it is open for writing at all, before anything is copied */
-    if (write(fd, "", 0) != 0) {
-        cli_complain("%s cannot be written: %m", name);
-        return CLI_FAILED;
-    }
+    if (write(fd, "", 0) != 0) return cli_error(CLI_FAILED, "%s cannot be written: %m", name);
     if (backup_fetch_stream(&input->operator, input->key, fd, name) != FETCHED) return CLI_FAILED;
     /* pipes and most devices know no sync */
     if (fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP) return CLI_DONE;
-    cli_complain("%s cannot be synced: %m", name);
-    return CLI_FAILED;
+    return cli_error(CLI_FAILED, "%s cannot be synced: %m", name);
 }
 
 static int backup_to_device(struct backup_input *input, const char *out)
@@ -110,10 +102,8 @@ static int backup_to_device(struct backup_input *input, const char *out)
     int fd = open_stream(out);
     if (fd < 0) return CLI_FAILED;
     int code = backup_to_stream(input, fd, out);
-    if (close(fd) != 0 && code == CLI_DONE) {
-        cli_complain("%s cannot be written: %m", out);
-        return CLI_FAILED;
-    }
+    if (close(fd) != 0 && code == CLI_DONE)
+        return cli_error(CLI_FAILED, "%s cannot be written: %m", out);
     if (code == CLI_DONE && output_json())
         return result_print(json_pack("{s:o}", "stream", result_text(out)));
     return code;

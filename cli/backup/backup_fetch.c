@@ -258,8 +258,7 @@ bool partial_rename(struct partial *partial, const char *path)
     backup_stop_hold(false);
     if (!partial->named) return false;
     if (file_sync_folder_of(path) == OK) return true;
-    cli_complain("the folder of %s cannot be synced: %m; check the disk", path);
-    return false;
+    return cli_complain("the folder of %s cannot be synced: %m; check the disk", path);
 }
 
 void partial_close(struct partial *partial)

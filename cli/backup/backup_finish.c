@@ -142,10 +142,9 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     if (!output_json()) print_text(name, info, removed);
     fflush(stdout);
     if (input->after != NULL && !run_command(input, path, how, sizeof how)) {
-        cli_fail("after_failed",
+        return cli_fail("after_failed",
             "%s is a good backup, but the --after command %s; fix that, and run it on this file",
             name, how);
-        return CLI_FAILED;
     }
     /* what one node has by itself may be old */
     bool recorded = !input->operator.local && record_success(&input->operator, info);

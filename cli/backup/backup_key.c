@@ -21,10 +21,8 @@ const struct encryption_key *backup_key_read(const char *path, struct encryption
     if (path == NULL) return NULL;
     struct input file;
     enum err err = input_read(path, KEY_FILE_MAX, 0, &file);
-    if (err != OK && err != ERR_TOO_LARGE) {
-        cli_complain("--key-file %s %s", input_secret_path(path), file.why);
-        exit(CLI_FAILED);
-    }
+    if (err != OK && err != ERR_TOO_LARGE)
+        exit(cli_error(CLI_FAILED, "--key-file %s %s", input_secret_path(path), file.why));
     if (err == OK) err = encryption_key_of(buffer_view(&file.content), room);
     input_deinit(&file);
     if (err == OK) return room;
@@ -43,11 +41,10 @@ bool backup_key_make(const char *path)
     char line[2 * sizeof secret + 1];
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) {
-        cli_complain(errno == EEXIST
+        return cli_complain(errno == EEXIST
                 ? "%s exists, and backups may need the key in it; name a new file"
                 : "%s cannot be created (%m); name a file in a folder that you can write to",
             path);
-        return false;
     }
     bool done = encryption_new_secret(secret) == OK;
     if (done) {

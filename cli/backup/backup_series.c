@@ -110,10 +110,8 @@ static bool fill(struct round *round, struct partial *partial)
 static bool give_name(struct round *round, struct partial *partial, int64_t began_ms)
 {
     enum { NOTED_MS = 1000 };
-    if (backup_folder_init(&round->older, round->dir) != OK) {
-        cli_complain("%s cannot be read: %m", round->dir);
-        return false;
-    }
+    if (backup_folder_init(&round->older, round->dir) != OK)
+        return cli_complain("%s cannot be read: %m", round->dir);
     struct backup_name name = backup_folder_next(&round->older, began_ms, round->info.cluster_id);
     char *path = path_in(round->dir, name.text);
     if (path == NULL || !partial_rename(partial, path)) {
@@ -169,10 +167,8 @@ static bool remove_if_due(struct round *round, const char *path, bool due)
     if (backup_drops_judge(round->drops, path, due)) {
         json_array_append_new(round->kept, result_text(path));
     } else if (due) {
-        if (unlink(path) != 0 && errno != ENOENT) {
-            cli_complain("the old backup %s cannot be removed: %m", path);
-            return false;
-        }
+        if (unlink(path) != 0 && errno != ENOENT)
+            return cli_complain("the old backup %s cannot be removed: %m", path);
         backup_drops_forget(path);
         json_array_append_new(round->removed, result_text(path));
     }

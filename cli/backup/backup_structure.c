@@ -69,10 +69,7 @@ bool backup_structure_end(struct backup_structure *structure, enum err err, cons
     }
     free(structure->ranges);
     structure->ranges = NULL;
-    if (!whole) {
-        cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
-        return false;
-    }
+    if (!whole) return cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
     if (!checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
     /* the key does not vouch for such a backup */
     if (key != NULL && !info->encrypted)

@@ -453,10 +453,7 @@ static int fill(struct fill_run *run)
     const struct backup_info *checked = &run->info;
     char parameters[64];
     uint64_t entries = checked->entries;
-    if (!begin(run)) {
-        cli_fail(run->code, "%s", run->detail);
-        return CLI_FAILED;
-    }
+    if (!begin(run)) return cli_fail(run->code, "%s", run->detail);
     uint64_t from = run->from;
     if (from > 0)
         fprintf(stderr, "going on after %llu of %llu entries\n",
@@ -523,9 +520,9 @@ int cli_fill(struct operator_input *input, const struct encryption_key *key)
 {
     char detail[512] = "";
     if (strcmp(input->in, "-") == 0) {
-        cli_complain("a cluster cannot be filled from standard input, as the backup is read "
-                     "several times; save it, and give --in FILE");
-        return CLI_USAGE;
+        return cli_error(CLI_USAGE,
+            "a cluster cannot be filled from standard input, as the backup is read "
+            "several times; save it, and give --in FILE");
     }
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;

@@ -170,10 +170,8 @@ static int run_verify(const struct command_line *line)
     const char *path = line->words[0];
     struct stat status;
     bool standard_input = strcmp(path, "-") == 0;
-    if (!standard_input && stat(path, &status) != 0) {
-        cli_complain("%s cannot be opened: %m; %s", path, output_advice(errno));
-        return CLI_FAILED;
-    }
+    if (!standard_input && stat(path, &status) != 0)
+        return cli_error(CLI_FAILED, "%s cannot be opened: %m; %s", path, output_advice(errno));
     if (!standard_input && S_ISDIR(status.st_mode)) return verify_folder(path);
 
     struct backup_info info = {0};

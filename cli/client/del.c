@@ -96,8 +96,8 @@ static int run_del(const struct command_line *line)
     }
     int code = keys_end(job, outcome);
     if (!absent || code != CLI_DONE) return code;
-    cli_complain(del.count == 1 ? "there is no such key" : "none of these keys exists");
-    return CLI_ABSENT;
+    return cli_error(
+        CLI_ABSENT, del.count == 1 ? "there is no such key" : "none of these keys exists");
 }
 
 static const struct option_spec options[] = {CLIENT_OPTIONS, HEX_KEY_OPTION("each KEY"), {0}};

@@ -12,10 +12,8 @@ void keys_take_key(const struct command_line *line, const char *word, struct buf
 {
     const struct keys_input *input = line->values;
     size_t before = out->size;
-    if (buffer_reserve(out, strlen(word) + 1) == NULL) {
-        cli_complain("%s", err_text(ERR_NOMEM));
-        exit(CLI_FAILED);
-    }
+    if (buffer_reserve(out, strlen(word) + 1) == NULL)
+        exit(cli_error(CLI_FAILED, "%s", err_text(ERR_NOMEM)));
     if (!input->hex_key) {
         key_text_put(out, bytes_of_text(word), FORM_BYTES);
     } else if (!key_text_from_hex(out, bytes_of_text(word))) {

@@ -168,10 +168,7 @@ static int converse(struct prompt *prompt, const char *history)
     }
     prompt->editor = editor_open(
         history != NULL && strcmp(history, "off") == 0 ? NULL : history, complete, prompt);
-    if (prompt->editor == NULL) {
-        cli_complain("the terminal cannot be used: %m");
-        return CLI_FAILED;
-    }
+    if (prompt->editor == NULL) return cli_error(CLI_FAILED, "the terminal cannot be used: %m");
     for (struct bytes line; !prompt->left && !ferror(stdout);) {
         describe(&prompt->session, text, sizeof text);
         interrupted = 0;

@@ -115,10 +115,8 @@ static void take_value(const struct command_line *line, struct buffer *value)
             VALUE_SIZE_MAX >> 20);
     }
     /* an empty one has an address, too */
-    if (value->failed || buffer_reserve(value, 1) == NULL) {
-        cli_complain("%s", err_text(ERR_NOMEM));
-        exit(CLI_FAILED);
-    }
+    if (value->failed || buffer_reserve(value, 1) == NULL)
+        exit(cli_error(CLI_FAILED, "%s", err_text(ERR_NOMEM)));
 }
 
 static int run_set(const struct command_line *line)

@@ -7,20 +7,31 @@
 
 /* Complaints, sizes and progress, as all subcommands show them. */
 
-void cli_complain(const char *format, ...)
+bool cli_complain(const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
     output_vcomplain(NULL, NULL, format, arguments);
     va_end(arguments);
+    return false;
 }
 
-void cli_fail(const char *code, const char *format, ...)
+int cli_error(int exit_code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    output_vcomplain(NULL, NULL, format, arguments);
+    va_end(arguments);
+    return exit_code;
+}
+
+int cli_fail(const char *code, const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
     output_vcomplain(NULL, code, format, arguments);
     va_end(arguments);
+    return CLI_FAILED;
 }
 
 struct figure cli_bytes(double bytes)

@@ -20,10 +20,12 @@ extern const struct subcommand cli_serve, cli_get, cli_set, cli_put, cli_del, cl
 extern const struct subcommand *const cli_commands[];
 
 /* One sentence to stderr, with the program's name before it. If the command then fails, it is the message of --json's
- * error (base/output.h), whose code is the name of the exit code. */
-void cli_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Likewise, with a code that says more: "unreachable", or the one that a node has given. */
-void cli_fail(const char *code, const char *format, ...) __attribute__((format(printf, 2, 3)));
+ * error (base/output.h), whose code is the name of the exit code. Returns false. */
+bool cli_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Likewise, and returns `exit_code`. */
+int cli_error(int exit_code, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Likewise, with a code that says more: "unreachable", or the one that a node has given. Returns CLI_FAILED. */
+int cli_fail(const char *code, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* `--password-file`: its first line. Ends the process if there is none. cli/common/password.c. */
 enum { CLI_PASSWORD_SIZE = 1024, CLI_HASH_SIZE = 128 };

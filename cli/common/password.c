@@ -66,10 +66,10 @@ void cli_password_flag(const char *path, char target[CLI_PASSWORD_SIZE])
 {
     if (!read_password(path, true, target)) exit(CLI_FAILED);
     if (!is_hashed(target)) return;
-    cli_complain("%s has the hash of a password, which is for nodes; give commands a file with the "
-                 "password itself",
-        path);
-    exit(CLI_FAILED);
+    exit(cli_error(CLI_FAILED,
+        "%s has the hash of a password, which is for nodes; give commands a file with the "
+        "password itself",
+        path));
 }
 
 /* The password that a node was given; "" for none. False after complaining. */
@@ -78,10 +78,8 @@ static bool find_password(const struct config *config, char target[CLI_PASSWORD_
     target[0] = '\0';
     if (config->password_file != NULL) return read_password(config->password_file, false, target);
     if (config->password == NULL) return true;
-    if (strlen(config->password) >= CLI_PASSWORD_SIZE) {
-        cli_complain("requirepass is too long; use less than %d bytes", CLI_PASSWORD_SIZE);
-        return false;
-    }
+    if (strlen(config->password) >= CLI_PASSWORD_SIZE)
+        return cli_complain("requirepass is too long; use less than %d bytes", CLI_PASSWORD_SIZE);
     memcpy(target, config->password, strlen(config->password) + 1);
     return true;
 }
@@ -93,8 +91,8 @@ int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE])
     target[0] = '\0';
     if (!find_password(config, secret)) return CLI_USAGE;
     if (is_hashed(secret) && strlen(secret) >= CLI_HASH_SIZE) {
-        cli_complain("%s is not a valid password hash; make one with `duramen passwd`", origin);
-        return CLI_USAGE;
+        return cli_error(
+            CLI_USAGE, "%s is not a valid password hash; make one with `duramen passwd`", origin);
     }
     if (!text_is_utf8(bytes_of_text(secret))) {
         cli_complain(
@@ -109,8 +107,7 @@ int cli_hash_password(const struct config *config, char target[CLI_HASH_SIZE])
     }
     explicit_bzero(secret, sizeof secret);
     if (err == OK) return CLI_DONE;
-    cli_complain("the password cannot be hashed: %s", err_text(err));
-    return CLI_FAILED;
+    return cli_error(CLI_FAILED, "the password cannot be hashed: %s", err_text(err));
 }
 
 bool cli_hash_older_password(const struct config *config, char target[CLI_HASH_SIZE])

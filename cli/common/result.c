@@ -44,8 +44,8 @@ void result_dump(const json_t *value, int digits, FILE *out)
 int result_print(json_t *value)
 {
     if (value == NULL) {
-        cli_fail("no_memory", "the command is done, but there is no memory to print its result");
-        return CLI_FAILED;
+        return cli_fail(
+            "no_memory", "the command is done, but there is no memory to print its result");
     }
     FILE *out = output_results();
     /* main() tells of a failed write */

@@ -125,8 +125,8 @@ static int watch(struct top *top, json_t *status)
 {
     if (!top_poll_open(&top->poll, &top->first, status) ||
         (top->attended && !screen_open(&top->screen))) {
-        cli_complain("there is no memory or no file descriptor left; try again with more");
-        return CLI_FAILED;
+        return cli_error(
+            CLI_FAILED, "there is no memory or no file descriptor left; try again with more");
     }
     bool written = run_rounds(top);
     int why = errno;
@@ -156,10 +156,7 @@ static int run_top(const struct command_line *line)
         .attended = input->count == 0 && !output_json() && isatty(STDOUT_FILENO)};
     top.on_screen = top.attended && screen_is_there();
     json_t *status = top_ask_status(&top.first, true);
-    if (status == NULL) {
-        cli_fail(top.first.resp.code, "%s", top.first.detail);
-        return CLI_FAILED;
-    }
+    if (status == NULL) return cli_fail(top.first.resp.code, "%s", top.first.detail);
     int code = watch(&top, status);
     json_decref(top.frame);
     if (!top_poll_close(&top.poll)) output_exit_now(code);
