@@ -84,9 +84,8 @@ static bool read_file(const struct folder *folder, const char *name, const char 
     enum err err = pem_read(path, INPUT_REGULAR, &pem);
     *text = pem.content;
     if (err == ERR_NOT_FOUND) return true;
-    if (err != OK) cli_complain("%s %s", path, pem.why);
     *found = true;
-    return err == OK;
+    return err == OK || cli_complain("%s %s", path, pem.why);
 }
 
 /* Whole or not at all, since a node may read it at any time. False after complaining. */

@@ -22,16 +22,14 @@ struct secret_input {
 static bool read_file(const char *path, struct secrets *out)
 {
     char why[SECRET_WHY_SIZE];
-    bool read = secret_file_read(path, out, why);
-    if (!read) cli_complain("%s %s", input_secret_path(path), why);
-    return read;
+    return secret_file_read(path, out, why) || cli_complain("%s %s", input_secret_path(path), why);
 }
 
 static bool read_one(const char *path, struct secrets *out)
 {
     if (!read_file(path, out)) return false;
-    if (out->stage != SECRETS_ONE) cli_complain("%s has two secrets; name a file with one", path);
-    return out->stage == SECRETS_ONE;
+    return out->stage == SECRETS_ONE ||
+        cli_complain("%s has two secrets; name a file with one", path);
 }
 
 static int print_file(const char *path, const struct secrets *secrets)

@@ -8,7 +8,7 @@
 struct del {
     struct keys_job job;
     struct bytes *words; /* a place for "DEL", then the keys */
-    size_t count, done; /* of keys */
+    size_t count; /* of keys */
     uint64_t deleted;
     bool singly;
 };
@@ -16,12 +16,12 @@ struct del {
 static enum client_outcome over_resp(struct keys_job *job)
 {
     struct del *del = (struct del *)job;
-    while (del->done < del->count) {
+    while (job->done < del->count) {
         struct answer_piece piece;
-        size_t count = del->singly ? 1 : del->count - del->done;
-        del->words[del->done] = bytes_of_text("DEL"); /* over a key that is done with */
+        size_t count = del->singly ? 1 : del->count - job->done;
+        del->words[job->done] = bytes_of_text("DEL"); /* over a key that is done with */
         enum client_outcome outcome =
-            client_resp_call(&job->resp, del->words + del->done, 1 + count);
+            client_resp_call(&job->resp, del->words + job->done, 1 + count);
         if (count > 1 && client_resp_said(&job->resp, "CROSSSLOT ")) {
             del->singly = true;
             continue;
@@ -30,7 +30,7 @@ static enum client_outcome over_resp(struct keys_job *job)
         struct bytes rest = job->resp.reply;
         if (!keys_take(&rest, ANSWER_INTEGER, &piece) || piece.number < 0) return keys_strange(job);
         del->deleted += (uint64_t)piece.number;
-        del->done += count;
+        job->done += count;
     }
     return CLIENT_DONE;
 }
@@ -38,10 +38,10 @@ static enum client_outcome over_resp(struct keys_job *job)
 static enum client_outcome over_http(struct keys_job *job)
 {
     struct del *del = (struct del *)job;
-    for (; del->done < del->count; del->done++) {
+    for (; job->done < del->count; job->done++) {
         struct client_request request = {.remove = true};
         enum client_outcome outcome =
-            keys_http(job, &request, "/kv/", del->words[1 + del->done], "");
+            keys_http(job, &request, "/kv/", del->words[1 + job->done], "");
         buffer_deinit(&request.answer);
         if (outcome == CLIENT_DONE) del->deleted++;
         if (outcome != CLIENT_DONE && strcmp(request.code, "not_found") != 0) return outcome;
@@ -75,12 +75,7 @@ static int run_del(const struct command_line *line)
         return keys_end(job, CLIENT_DONE);
     }
     take_keys(&del, line);
-    enum client_outcome outcome;
-    size_t before;
-    do { /* each key may have another leader */
-        before = del.done;
-        outcome = keys_try(job);
-    } while (outcome == CLIENT_UNAVAILABLE && del.done > before);
+    enum client_outcome outcome = keys_try(job);
     free(del.words);
     bool absent = outcome == CLIENT_DONE && del.deleted == 0;
     if (outcome == CLIENT_DONE && !output_json()) {
@@ -89,10 +84,10 @@ static int run_del(const struct command_line *line)
         struct json_writer json = json_begin_document(&job->out);
         json_put_uint(&json, "deleted", del.deleted);
         json_end_document(&json);
-    } else if (outcome != CLIENT_DONE && del.done > 0) {
+    } else if (outcome != CLIENT_DONE && job->done > 0) {
         char *detail = job->resp.detail;
         snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),
-            "; the first %zu of the %zu keys are gone", del.done, del.count);
+            "; the first %zu of the %zu keys are gone", (size_t)job->done, del.count);
     }
     int code = keys_end(job, outcome);
     if (!absent || code != CLI_DONE) return code;

@@ -63,7 +63,12 @@ static enum client_outcome attempt(
 
 enum client_outcome keys_try(struct keys_job *job)
 {
-    return operator_in_turn(&job->input->nodes, &job->resp, attempt, job);
+    for (;;) {
+        uint64_t before = job->done;
+        enum client_outcome outcome =
+            operator_in_turn(&job->input->nodes, &job->resp, attempt, job);
+        if (outcome != CLIENT_UNAVAILABLE || job->done == before) return outcome;
+    }
 }
 
 int keys_end(struct keys_job *job, enum client_outcome outcome)

@@ -38,6 +38,7 @@ struct keys_job {
     bool writes; /* else what is not known to be done is tried with the next node */
     bool makes_bucket, made_bucket;
     bool over; /* no further node is to be asked */
+    uint64_t done; /* keys that are deleted or printed so far */
     struct keys_input *input;
     struct client_resp resp; /* has the `detail` of either protocol */
     struct buffer key; /* or prefix */
@@ -49,7 +50,7 @@ struct keys_job {
 void keys_begin(struct keys_job *job, const struct command_line *line);
 /* Appends the key that a word stands for. Likewise. */
 void keys_take_key(const struct command_line *line, const char *word, struct buffer *out);
-/* Tries the nodes in turn. */
+/* Tries the nodes in turn, and again as long as a round advances `done`: each key may have another leader. */
 enum client_outcome keys_try(struct keys_job *job);
 /* Writes what is left, complains unless the outcome is CLIENT_DONE, releases the job, and returns the exit code. */
 int keys_end(struct keys_job *job, enum client_outcome outcome);

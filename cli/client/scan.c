@@ -11,15 +11,14 @@ enum { PAGE_KEYS = 1000 };
 
 struct scan {
     struct keys_job job;
-    uint64_t count; /* of keys printed */
-    struct buffer last; /* of them */
+    struct buffer last; /* key that was printed */
     struct buffer key, value; /* room for those of an entry */
 };
 
 static uint64_t page_keys(const struct scan *scan)
 {
     uint64_t limit = scan->job.input->limit;
-    return limit == 0 || limit - scan->count > PAGE_KEYS ? PAGE_KEYS : limit - scan->count;
+    return limit == 0 || limit - scan->job.done > PAGE_KEYS ? PAGE_KEYS : limit - scan->job.done;
 }
 
 static void show(struct scan *scan, struct bytes key, struct bytes type, struct bytes value)
@@ -37,7 +36,7 @@ static void show(struct scan *scan, struct bytes key, struct bytes type, struct 
         if (job->input->values) keys_put_value(job, NULL, type, value);
     }
     buffer_printf(&job->out, "\n");
-    scan->count++;
+    scan->job.done++;
     buffer_reset(&scan->last, KEY_SIZE_MAX);
     key_text_put(&scan->last, key, FORM_BYTES);
     if (scan->last.failed) job->out.failed = true;
@@ -108,7 +107,7 @@ static enum client_outcome scan_unordered(struct scan *scan)
     do {
         outcome = scan_once(scan, &cursor);
     } while (outcome == CLIENT_DONE && wants_more(scan) && !bytes_is_word(cursor, "0"));
-    return outcome == CLIENT_DONE || scan->count == 0 ? outcome : CLIENT_REFUSED;
+    return outcome == CLIENT_DONE || scan->job.done == 0 ? outcome : CLIENT_REFUSED;
 }
 
 /* ---- pages ---- */
@@ -143,13 +142,13 @@ static enum client_outcome over_resp(struct keys_job *job)
             bytes_of_text("COUNT"), bytes_of_text(keys)};
         size_t count = 4;
         if (!job->input->values) words[count++] = bytes_of_text("NOVALUES");
-        if (cursor > 0 || scan->count > 0) {
+        if (cursor > 0 || scan->job.done > 0) {
             words[count++] = bytes_of_text(cursor > 0 ? "CURSOR" : "AFTER");
             words[count++] = cursor > 0 ? bytes_of_text(place) : buffer_view(&scan->last);
         }
         enum client_outcome outcome = client_resp_call(resp, words, count);
         if (client_resp_said(resp, "ERR unknown command") || client_resp_said(resp, "NOPERM "))
-            return scan->count == 0 ? scan_unordered(scan) : CLIENT_UNAVAILABLE;
+            return scan->job.done == 0 ? scan_unordered(scan) : CLIENT_UNAVAILABLE;
         if (outcome != CLIENT_DONE) return outcome;
         if (!show_reply(scan, resp->reply, &cursor)) return keys_strange(job);
     }
@@ -182,7 +181,7 @@ static enum client_outcome over_http(struct keys_job *job)
         struct buffer query = {0};
         struct client_request request = {0};
         buffer_printf(&query, "&limit=%llu", (unsigned long long)page_keys(scan));
-        if (passed[0] != '\0' || scan->count > 0) {
+        if (passed[0] != '\0' || scan->job.done > 0) {
             buffer_printf(
                 &query, "&cursor=%s", passed[0] == '\0' && scan->last.size == 0 ? "." : passed);
             if (passed[0] == '\0') (void)!base64_append(&query, buffer_view(&scan->last), true);
@@ -211,20 +210,15 @@ static int run_scan(const struct command_line *line)
     struct keys_job *job = &scan.job;
     keys_begin(job, line);
     output_begin_stream();
-    enum client_outcome outcome;
-    uint64_t before;
-    do {
-        before = scan.count;
-        outcome = keys_try(job);
-    } while (outcome == CLIENT_UNAVAILABLE && scan.count > before);
-    if (outcome != CLIENT_DONE && scan.count > 0) {
+    enum client_outcome outcome = keys_try(job);
+    if (outcome != CLIENT_DONE && job->done > 0) {
         char *detail = job->resp.detail;
         snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),
             "; the list is not complete");
     }
     struct bytes prefix = buffer_view(&job->key);
     bool starred = !job->input->hex_key && prefix.size > 0 && prefix.at[prefix.size - 1] == '*';
-    if (outcome == CLIENT_DONE && scan.count == 0 && starred)
+    if (outcome == CLIENT_DONE && job->done == 0 && starred)
         cli_complain("no key begins so; a prefix is not a pattern, so leave the * out");
     buffer_deinit(&scan.last);
     buffer_deinit(&scan.key);
