@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "base/logger.h"
-#include "base/text.h"
 #include "cli/common/cli.h"
 #include "server/address.h"
 #include "storage/folder.h"

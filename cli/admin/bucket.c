@@ -1,7 +1,5 @@
 #define _GNU_SOURCE
-#include <jansson.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "cli/common/operator.h"

@@ -6,7 +6,6 @@
  * from before the last renewal was sent. */
 
 #define _GNU_SOURCE
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,3 @@
-#include <jansson.h>
 #include <stdio.h>
 
 #include "cli/common/operator.h"

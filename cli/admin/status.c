@@ -2,7 +2,6 @@
 #include "cli/admin/status.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 

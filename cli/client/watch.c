@@ -1,11 +1,9 @@
 #define _GNU_SOURCE
-#include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/text.h"
 #include "cli/client/keys.h"
 
 /* `duramen watch`: a changefeed (docs/WATCH.md) as lines.

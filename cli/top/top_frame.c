@@ -1,7 +1,6 @@
 #include "cli/top/top.h"
 
 #include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "cli/common/result.h"

@@ -2,7 +2,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/check.h"
 #include "base/suggest.h"
 #include "base/text.h"
 #include "server/config/config.h"
