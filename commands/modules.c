@@ -19,11 +19,19 @@
 #include "modules/quota/quota.h"
 #include "modules/restore/fill.h"
 
-/* The list of modules, in the order of their turns, each with its rank at closing (0: it closes nothing).
+/* The list of modules, in the order of their turns.
  *
  * Users and quotas have their turns before the timers, which resume clients: a resumed client runs its commands under
- * the newest permissions and quotas. The changefeed's record of a flush is the first of its transaction.
- * A module closes before those that it uses. */
+ * the newest permissions and quotas. The changefeed's record of a flush is the first of its transaction. */
+static struct module *const in_turn_order[] = {&users_module, &quota_module, &timer_module,
+    &block_module, &watch_module, &pubsub_module, &directory_module, &leaderless_module,
+    &clear_module, &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module,
+    &chore_module, &restore_module, &together_module, &quota_request_module};
+
+/* The modules that have a close(). A module closes before those that it uses. */
+static const struct module *const in_closing_order[] = {&quota_module, &block_module,
+    &pubsub_module, &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
+    &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module, NULL};
 
 void modules_register(void)
 {
@@ -53,22 +61,8 @@ void modules_register(void)
         .notify_emptied = outbox_note_emptied,
         .notify_hash = outbox_note_hash,
         .confirm_spread = together_check};
-    module_register(&users_module, 13);
-    module_register(&quota_module, 1);
-    module_register(&timer_module, 0);
-    module_register(&block_module, 2);
-    module_register(&watch_module, 12);
-    module_register(&pubsub_module, 3);
-    module_register(&directory_module, 9);
-    module_register(&leaderless_module, 6);
-    module_register(&clear_module, 5);
-    module_register(&job_module, 7);
-    module_register(&changefeed_module, 4);
-    module_register(&lua_module, 8);
-    module_register(&cursor_module, 10);
-    module_register(&key_counts_module, 11);
-    module_register(&chore_module, 0);
-    module_register(&restore_module, 0);
-    module_register(&together_module, 0);
-    module_register(&quota_request_module, 0);
+    modules_set_closing_order(in_closing_order);
+    for (size_t i = 0; i < sizeof in_turn_order / sizeof *in_turn_order; i++) {
+        module_register(in_turn_order[i]);
+    }
 }

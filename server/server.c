@@ -633,8 +633,8 @@ static int open_node(struct server *server, struct folder *folder)
     server->now_ns = server_clock_ns(server);
     secret_tick(server);
     operations_open(server);
-    module_register(&errand_module, 0);
-    module_register(&secret_module, 0);
+    module_register(&errand_module);
+    module_register(&secret_module);
     if (server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;

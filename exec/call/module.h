@@ -50,9 +50,11 @@ struct module {
     uint8_t slot; /* in op_host.module_states; set by module_register() */
 };
 
-/* Adds a module to the table; a second call does nothing. Modules get their events in the order of registration, and
- * are closed in ascending `close_rank`. No two modules may claim the same request kind, first byte or bucket. */
-void module_register(struct module *module, uint8_t close_rank);
+/* Adds a module to the table; a second call does nothing. Modules get their events in the order of registration. No
+ * two modules may claim the same request kind, first byte or bucket. */
+void module_register(struct module *module);
+/* Sets the order of close(), before any module is registered: a NULL-terminated list of all modules that have one. */
+void modules_set_closing_order(const struct module *const *modules);
 /* Returns the function for a kind of request; NULL: no module has that kind. */
 module_request *module_find_request(enum forward_kind kind);
 /* Call flushing() and flushed() of all modules. False: no room. */

@@ -12,7 +12,7 @@ typedef void module_event(struct op_host *host);
 static struct {
     uint8_t count;
     const struct module *all[MODULES_MAX];
-    uint8_t close_ranks[MODULES_MAX]; /* of `all` */
+    const struct module *const *closing_order;
     /* The events of every turn have NULL-terminated lists of their own, so that a module without them costs nothing. */
     module_event *turn[MODULES_MAX], *tickets[MODULES_MAX], *ending[MODULES_MAX];
     module_request *by_request[FORWARD_KIND_LAST + 1];
@@ -45,16 +45,25 @@ static void claim_numbers(const struct module *module)
     }
 }
 
-void module_register(struct module *module, uint8_t close_rank)
+void modules_set_closing_order(const struct module *const *modules)
+{
+    table.closing_order = modules;
+}
+
+void module_register(struct module *module)
 {
     if (module->slot != 0) return;
-    ASSERT(table.count + 1 < MODULES_MAX && close_rank < MODULES_MAX);
+    ASSERT(table.count + 1 < MODULES_MAX);
+    const struct module *const *closed = table.closing_order;
+    while (*closed != NULL && *closed != module) {
+        closed++;
+    }
+    ASSERT((*closed != NULL) == (module->close != NULL));
     claim_numbers(module);
     add_event(table.turn, module->turn);
     add_event(table.tickets, module->tickets);
     add_event(table.ending, module->ending);
     table.all[table.count] = module;
-    table.close_ranks[table.count] = close_rank;
     module->slot = ++table.count;
 }
 
@@ -179,11 +188,8 @@ void op_configure_node(struct op_host *host, struct node_config *config)
 void op_close(struct op_host *host)
 {
     waiters_close(host);
-    for (int rank = 0; rank < MODULES_MAX; rank++) {
-        for (uint8_t i = 0; i < table.count; i++) {
-            if (table.close_ranks[i] == rank && table.all[i]->close != NULL)
-                table.all[i]->close(host);
-        }
+    for (uint8_t i = 0; i < table.count && table.closing_order[i] != NULL; i++) {
+        table.closing_order[i]->close(host);
     }
     ASSERT(host->waiters.count == 0);
     free(host->spare_work);

@@ -1,6 +1,7 @@
 #ifndef TYPES_RDB_RDB_INTERNAL_H
 #define TYPES_RDB_RDB_INTERNAL_H
 
+#include "base/codec.h"
 #include "types/rdb/rdb.h"
 
 /* The first byte of a payload. Up to 21 Redis and Valkey agree. */
@@ -84,7 +85,6 @@ void rdb_string_of(int64_t number, struct rdb_string *string_out);
 
 /* ---- writing bytes (types/rdb/writer.c); the buffer remembers if there was no memory ---- */
 
-void writer_bytes(struct buffer *out, const void *at, size_t size);
 /* The lowest `size` bytes, little-endian. */
 void writer_number(struct buffer *out, uint64_t number, size_t size);
 void writer_length(struct buffer *out, uint64_t length);

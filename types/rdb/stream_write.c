@@ -27,8 +27,8 @@ static void pack(struct buffer *out, const uint8_t *head, size_t head_size, stru
 {
     uint64_t size = head_size + string.size;
     size_t back = size < 1 << 7 ? 1 : size < 1 << 14 ? 2 : size < 1 << 21 ? 3 : 4;
-    writer_bytes(out, head, head_size);
-    writer_bytes(out, string.at, string.size);
+    codec_put_bytes(out, bytes_of(head, head_size));
+    codec_put_bytes(out, string);
     for (size_t i = 0; i < back; i++)
         writer_number(out, (size >> 7 * (back - 1 - i) & 0x7f) | (i > 0 ? 0x80 : 0), 1);
 }
@@ -118,7 +118,7 @@ static void end_node(struct buffer *out, struct node *node)
     writer_number(out, strings < UINT16_MAX ? strings : UINT16_MAX, 2);
     pack_number(out, node->count);
     pack_number(out, 0);
-    writer_bytes(out, bytes.at, bytes.size);
+    codec_put_bytes(out, bytes);
     writer_number(out, LISTPACK_END, 1);
     out->failed = out->failed || node->bytes.failed;
     buffer_deinit(&node->bytes);

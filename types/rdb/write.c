@@ -48,7 +48,7 @@ bool rdb_write_collection(struct buffer *out, struct collection *collection, uin
     while (!out->failed && collection_next(collection, &element)) {
         if (type != TYPE_LIST) writer_string(out, element.member);
         if (type == TYPE_LIST || type == TYPE_HASH) writer_string(out, element.value);
-        if (type == TYPE_ZSET) writer_bytes(out, &element.score, sizeof element.score);
+        if (type == TYPE_ZSET) codec_put_bytes(out, bytes_of(&element.score, sizeof element.score));
         int64_t when = element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER;
         if (expiring) writer_number(out, (uint64_t)when, 8);
         if (out->size + FOOTER_SIZE > size_max) return false;

@@ -1,13 +1,8 @@
 #include "types/rdb/rdb_internal.h"
 
-void writer_bytes(struct buffer *out, const void *at, size_t size)
-{
-    if (buffer_append(out, at, size) != OK) out->failed = true;
-}
-
 void writer_number(struct buffer *out, uint64_t number, size_t size)
 {
-    writer_bytes(out, &number, size);
+    codec_put_bytes(out, bytes_of(&number, size));
 }
 
 void writer_length(struct buffer *out, uint64_t length)
@@ -27,7 +22,7 @@ void writer_string(struct buffer *out, struct bytes string)
         writer_number(out, (uint64_t)number, (size_t)1 << order);
     } else {
         writer_length(out, string.size);
-        writer_bytes(out, string.at, string.size);
+        codec_put_bytes(out, string);
     }
 }
 
