@@ -136,9 +136,10 @@ static void end_response(struct connection *connection)
 {
     struct http *http = connection->http;
     struct request *request = &connection->request;
-    if (request->http != NULL && request->read == NULL)
-        histogram_record(
-            &http->stats->latency_ns, server_clock_ns(http->server) - request->began_ns);
+    if (request->http != NULL && request->read == NULL) {
+        uint64_t spent_ns = server_clock_ns(http->server) - request->began_ns;
+        histogram_record(&http->stats->latency_ns, spent_ns);
+    }
     request_end(request);
     http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
     buffer_reset(&connection->out, BUFFER_KEEP);

@@ -1,7 +1,7 @@
 /* The rights that a request needs, as its route says: those of the commands that it stands for. */
 
-#include "base/check.h"
 #include "modules/acl/rights.h"
+#include "base/check.h"
 #include "server/http/internal.h"
 
 enum { WORDS_MAX = 3 };
