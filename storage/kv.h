@@ -9,7 +9,7 @@
 #include "storage/memtable.h"
 
 /* The bottom level: an ordered store of checkpointed state, with one writer at a time and snapshot
- * readers. Two implementations: kv_lmdb.c (the only file that sees lmdb.h) and, in the
+ * readers. Two implementations: kv_lmdb*.c (the only files that see lmdb.h) and, in the
  * simulator, sim_kv. One contract suite runs on both.
  *
  * A range is a named database of its own (so it can be dropped and appended to by itself), keyed

@@ -384,9 +384,10 @@ static bool take_script(struct run *run, const struct source *source, struct scr
     bool of_library = call->command->kind == KIND_FUNCTION_CALL;
     bool reads = !command_has(call->command, COMMAND_WRITE);
     enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
-    if (call->command->kind != KIND_SCRIPT_TEXT)
+    if (call->command->kind != KIND_SCRIPT_TEXT) {
         what->script =
             script_find(scripts_of(call->host)->interpreter, kind, sha_bytes(&source->sha));
+    }
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;
     what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;
