@@ -7,7 +7,7 @@
 
 /* As in Redis, only the newest entries are looked at for one that is alike. */
 enum { ALIKE_WITHIN_MS = 60000, ALIKE_AMONG = 10 };
-/* A script may be refused any number of times. Entries beyond this size stay on the node that runs it. */
+/* A script may be refused any number of times. Entries beyond this size are only on the node that runs it. */
 enum { REPLY_ENTRIES_BYTES_MAX = 64 << 10 };
 
 static void drop(struct denial_entry *entry)
@@ -81,38 +81,9 @@ static void describe_client(struct server *server, const struct denial *denial, 
         client->user != NULL ? client->user->name : ACL_DEFAULT_NAME);
 }
 
-static bool send_with_reply(struct op_host *host, const struct denial *denial)
+static void add_entry(struct server *server, const struct denial *denial)
 {
-    bool is_remote = denial->client != NULL && denial->client->door == NULL;
-    if (!is_remote || host->depth == 0 || node_level(host->node) < LEVEL_REPLY_NOTES ||
-        host->denials.size >= REPLY_ENTRIES_BYTES_MAX)
-        return false;
-    codec_put_u8(&host->denials, (uint8_t)denial->reason);
-    codec_put_text(&host->denials, cut(denial->object));
-    if (host->denials.failed) buffer_deinit(&host->denials);
-    return host->denials.size > 0;
-}
-
-void denials_receive(void *server, const struct op_client *client, struct bytes entries)
-{
-    struct codec_reader reader = {.rest = entries};
-    struct denial denial = {.context = "lua",
-        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
-        .client = client};
-    while (reader.rest.size > 0) {
-        uint8_t reason = codec_get_u8(&reader);
-        denial.object = codec_get_text(&reader);
-        if (reader.failed || reason >= DENIAL_REASONS) return;
-        denial.reason = reason;
-        denials_note(server, &denial);
-    }
-}
-
-void denials_note(struct server *server, const struct denial *denial)
-{
-    if (send_with_reply(&server->op, denial)) return;
     struct denials *denials = &server->denials;
-    denials->counts[denial->reason]++;
     int64_t now_ms = node_now_ms(server->node);
     struct denial_entry *entry = find_alike(denials, denial, now_ms);
     if (entry != NULL) {
@@ -129,4 +100,37 @@ void denials_note(struct server *server, const struct denial *denial)
     buffer_reset(&entry->client_info, SIZE_MAX);
     describe_client(server, denial, &entry->client_info);
     denials_trim(denials, (uint64_t)denials->most);
+}
+
+static void send_with_reply(struct op_host *host, const struct denial *denial)
+{
+    bool is_remote = denial->client != NULL && denial->client->door == NULL;
+    if (!is_remote || host->depth == 0 || node_level(host->node) < LEVEL_REPLY_NOTES ||
+        host->denials.size >= REPLY_ENTRIES_BYTES_MAX)
+        return;
+    codec_put_u8(&host->denials, (uint8_t)denial->reason);
+    codec_put_text(&host->denials, cut(denial->object));
+    if (host->denials.failed) buffer_deinit(&host->denials);
+}
+
+void denials_note(struct server *server, const struct denial *denial)
+{
+    server->denials.counts[denial->reason]++;
+    add_entry(server, denial);
+    send_with_reply(&server->op, denial);
+}
+
+void denials_receive(void *server, const struct op_client *client, struct bytes entries)
+{
+    struct codec_reader reader = {.rest = entries};
+    struct denial denial = {.context = "lua",
+        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
+        .client = client};
+    while (reader.rest.size > 0) {
+        uint8_t reason = codec_get_u8(&reader);
+        denial.object = codec_get_text(&reader);
+        if (reader.failed || reason >= DENIAL_REASONS) return;
+        denial.reason = reason;
+        add_entry(server, &denial);
+    }
 }

@@ -27,7 +27,7 @@ struct denial_entry {
     struct buffer client_info; /* of the last one, in the form of CLIENT INFO */
 };
 
-/* Logs a denial on the client's node. If a script runs here for a client of another node, the entry goes there with the
+/* Logs and counts a denial. If a script runs here for a client of another node, a copy of the entry goes there with the
  * script's reply. */
 void denials_note(struct server *server, const struct denial *denial);
 /* Logs the entries that came with a reply: op_host.denied(). */
