@@ -226,7 +226,7 @@ static void print_next(const struct cert_input *input, const char *dir, bool ser
 static bool fill_folder(const struct command_line *line, struct folder *folder)
 {
     struct cert_input *input = line->values;
-    bool server = subcommand_given(line, "host") || subcommand_given(line, "name"), first;
+    bool server = subcommand_given(line, "host") || subcommand_given(line, "name"), first = false;
     if (!provide_ca(folder, &first)) return false;
     if (first || (!server && input->client_count == 0)) {
         server = true;
