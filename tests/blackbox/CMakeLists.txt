@@ -100,7 +100,7 @@ script_test(collection_commands.py NAME collection_commands_large
   test_a_transaction_logs_each_page_once test_a_sweep_does_not_dawdle LABELS long)
 script_test(collection_commands.py NAME collection_commands_cluster
   ARGS test_the_work_of_a_transaction_is_limited LABELS "cluster;long")
-script_test(redis_suite.sh SERIAL LABELS "once;long")
+script_test(redis_suite.sh LABELS "once;long")
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;once;long")
 script_test(clients.sh LABELS long)
 script_test(backup.py LABELS quick)
