@@ -46,7 +46,7 @@ struct answer_failure seat_refusal(struct user *user)
 
 enum rate_verdict rate_take(struct user *user, uint64_t now_ns)
 {
-    uint32_t most = user->acl->rate_max;
+    uint64_t most = user->acl->rate_max;
     if (most == 0) return RATE_WITHIN;
     if (now_ns < user->rests_until_ns) return RATE_FAR_OVER;
     if (rate_allows(&user->requests_paid_ns, SECOND / most, SECOND, now_ns)) return RATE_WITHIN;
