@@ -185,7 +185,7 @@ class Started:
         try:
             with open("/proc/%d/stat" % self.number) as file:
                 state, parent = file.read().rsplit(")", 1)[1].split()[:2]
-        except FileNotFoundError:
+        except (FileNotFoundError, ProcessLookupError):  # the process ended before the open, or before the read
             return None
         return None if state == "Z" else (state, int(parent))
 
