@@ -2,7 +2,7 @@
 """Linters for files that are new: all but those that older_files.txt names. Exit 1 if one finds something.
 
     tests/tidy/lint.py                what is new in the repository
-    tests/tidy/lint.py --analyze      the same with clang's static analyzer, which takes seconds a file: the long run
+    tests/tidy/lint.py --analyze      clang-tidy with the static analyzer, which takes seconds a file: the long run
     tests/tidy/lint.py --analyze K N  of that, the Kth of N slices of the files
     tests/tidy/lint.py --fix          the first, after clang-tidy and clang-format have mended what they can
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
@@ -66,9 +66,10 @@ def lint_all(root, paths):
     """For each file: (name of a linter, its words)."""
     found, runs = {path: [] for path in paths}, []
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        for is_meant, command in LINTERS:
+        for is_meant, command in LINTERS if ANALYZER else LINTERS[1:2]:  # the default run has the other linters
             meant = [path for path in paths if is_meant(root, path)]
-            runs += [(command[0], pool.submit(lint, root, command, meant[i:i + AT_ONCE])) for i in range(0, len(meant), AT_ONCE)]
+            step = AT_ONCE if ANALYZER else 1  # the analyzer takes seconds a file, and a finding would repeat its batch
+            runs += [(command[0], pool.submit(lint, root, command, meant[i:i + step])) for i in range(0, len(meant), step)]
     for name, run in runs:
         for path, words in run.result():
             found[path].append((name, words))
