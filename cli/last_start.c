@@ -86,7 +86,7 @@ static bool is_given_to_tls(const struct config *config, const struct memory *me
     const char *tls = is_among("listen", memory->index) ? config->server.tls_listen
         : is_among("http", memory->index)               ? config->server.tls_http
                                                         : NULL;
-    if (address_is_off(tls) || memory->text == NULL) return false;
+    if (tls == NULL || address_is_off(tls) || memory->text == NULL) return false;
     const char *port = strrchr(tls, ':'), *plain = strrchr(memory->text, ':');
     return plain != NULL && strcmp(port, ":0") != 0 && strcmp(port, plain) == 0;
 }

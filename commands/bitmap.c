@@ -1,3 +1,4 @@
+#include "base/check.h"
 #include "commands/families.h"
 #include "commands/refuse.h"
 #include "exec/call/collections.h"
@@ -396,6 +397,7 @@ static bool parse_fields(struct call *call, struct fields *fields)
 /* The number that the field has if it is given the lowest of these bits. */
 static int64_t wrapped(const struct field *field, uint64_t bits)
 {
+    ASSERT(field->width >= 1 && field->width <= 64);
     uint64_t all = UINT64_MAX >> (64 - field->width);
     bool negative = field->is_signed && (bits & (all ^ all >> 1)) != 0;
     return (int64_t)(negative ? bits | ~all : bits & all);

@@ -221,6 +221,7 @@ static struct bytes *result_values(const struct sort *sort, const struct row *ro
     struct bytes *values = work_spend(sort->work, count * sort->get_count)
         ? work_take(sort->work, count * sort->get_count * sizeof *values)
         : NULL;
+    if (values == NULL) return NULL;
     for (uint64_t i = 0; i < count * sort->get_count && !has_failed(sort); i++) {
         struct bytes value;
         bool found = look_up(

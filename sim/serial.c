@@ -287,6 +287,7 @@ static uint32_t vertex_on_cycle(const struct checker *checker)
     }
     for (uint32_t i = 0; i < queued; i++) {
         for (uint32_t k = checker->first_edge[queue[i]]; k != NONE; k = edges[k].next) {
+            ASSERT(edges != NULL);
             if (--incoming[edges[k].to] == 0) queue[queued++] = edges[k].to;
         }
     }

@@ -76,7 +76,7 @@ static void print_row(const struct layout_table *table, const struct layout_row 
 
 void layout_print(const struct layout_table *table)
 {
-    int widths[LAYOUT_COLUMNS_MAX], most = terminal_width();
+    int widths[LAYOUT_COLUMNS_MAX] = {0}, most = terminal_width();
     struct layout_row head = {0}, row;
     if (measure(table, true, widths) > most) (void)measure(table, false, widths);
     for (int i = 0; i < table->column_count; i++)

@@ -244,6 +244,7 @@ void watch_forget_all(struct op_client *client)
     watch_forget(client, host->watches != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
     struct watch *rest = watch_of(client->watched);
     if (rest == NULL) return;
+    ASSERT(host->watches != NULL);
     rest->next_abandoned = host->watches->abandoned;
     host->watches->abandoned = rest;
     client->watched = NULL;

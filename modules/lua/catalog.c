@@ -224,6 +224,7 @@ void catalog_put_library(struct buffer *libraries, const struct script *library,
     for (uint32_t i = 0; i < library->function_count; i++) {
         const struct script_function *function = &library->functions[i];
         codec_put_text(&functions, function->name);
+        ASSERT_IF(function->description.at == NULL, function->description.size == 0);
         codec_put_u8(&functions, function->description.at != NULL);
         codec_put_text(&functions, function->description);
         codec_put_u8(&functions, (uint8_t)function->flags);

@@ -19,8 +19,10 @@ static void drop(struct denial_entry *entry)
 
 void denials_trim(struct denials *denials, uint64_t most)
 {
-    while (denials->entries.count > most)
+    while (denials->entries.count > most) {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): drop() unlinks the entry before it frees it */
         drop(CONTAINER_OF(denials->entries.last, struct denial_entry, link));
+    }
 }
 
 const char *denial_reason_name(enum denial_reason reason)

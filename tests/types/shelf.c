@@ -14,7 +14,9 @@ static struct bytes copy_of(struct bytes bytes)
 
 static void retire(struct shelf *shelf, struct bytes *bytes)
 {
-    *ARRAY_ADD(&shelf->old) = (void *)bytes->at;
+    void **last = ARRAY_ADD(&shelf->old);
+    ASSERT(last != NULL);
+    *last = (void *)bytes->at;
     *bytes = bytes_of(NULL, 0);
 }
 
@@ -23,8 +25,11 @@ static struct bytes *part_at(struct shelf *shelf, struct bytes key)
     ASSERT(key.size == PART_KEY_SIZE);
     uint64_t place = load_u64(key.at) + load_u64_be(key.at + VALUE_ID_SIZE);
     if (place > 1 << 24) place = 0; /* damage names any */
-    while (shelf->parts.count <= place)
-        *ARRAY_ADD(&shelf->parts) = bytes_of(NULL, 0);
+    while (shelf->parts.count <= place) {
+        struct bytes *last = ARRAY_ADD(&shelf->parts);
+        ASSERT(last != NULL);
+        *last = bytes_of(NULL, 0);
+    }
     return &shelf->parts.at[place];
 }
 

@@ -33,7 +33,7 @@ static bool read_part(struct parts *parts, uint64_t part, struct bytes *bytes_ou
 
 struct page *parts_read_page(struct parts *parts, uint64_t part)
 {
-    struct bytes bytes;
+    struct bytes bytes = {0};
     struct page *page = read_part(parts, part, &bytes) ? page_decode(parts->work, bytes) : NULL;
     if (page == NULL) return NULL;
     page->part = part;
@@ -43,7 +43,7 @@ struct page *parts_read_page(struct parts *parts, uint64_t part)
 
 static bool read_string(struct parts *parts, uint64_t part, struct bytes *string)
 {
-    struct bytes bytes;
+    struct bytes bytes = {0};
     if (!read_part(parts, part, &bytes)) return false;
     if (bytes.size != string->size) return work_fail(parts->work, ERR_CORRUPT);
     string->at = bytes.at;

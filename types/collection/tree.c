@@ -355,6 +355,7 @@ static bool split(struct tree *tree, struct page *page)
 {
     if (page->parent == NULL && !add_root(tree)) return false;
     struct page *parent = page->parent, *right = new_page(tree, page->height);
+    ASSERT(parent != NULL);
     if (right == NULL) return false;
     bool at_back = page->last && page->index + 1 == page->count;
     uint32_t kept = at_back               ? page->count - 1
@@ -519,6 +520,7 @@ void tree_remove(struct tree *tree)
 static void cut_off(struct tree *tree, struct page *branch)
 {
     struct page *parent = branch->parent;
+    ASSERT(parent != NULL);
     tree->leaf = NULL;
     if (!settle(tree)) return;
     tree->count -= page_total(branch);
