@@ -281,7 +281,7 @@ static bool serve(const struct reading *reading, struct bytes key, struct source
 static bool serve_all(const struct reading *reading)
 {
     struct answer *answer = &reading->call->answer;
-    bool map = answer->format->nests_pairs;
+    bool map = answer->format->version >= 3;
     uint64_t served = 0;
     for (uint32_t i = 0; i < reading->count && !call_too_long(reading->call, reading->mark); i++) {
         struct bytes key = reading->call->argv[reading->first + i];

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "resp/reply.h"
 
 enum { ARRAY_HEADER_MAX = 24 };
 
@@ -83,11 +84,10 @@ enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
     return ANSWER_WRONG;
 }
 
-enum answer_error answer_error_in(
-    const struct answer_format *format, struct bytes answer, struct bytes *text_out)
+enum answer_error answer_error_in(struct bytes answer, struct bytes *text_out)
 {
     struct answer_piece piece;
-    bool failed = format->take(&answer, &piece) && piece.type == ANSWER_ERROR;
+    bool failed = reply_take(&answer, &piece) && piece.type == ANSWER_ERROR;
     return failed ? answer_error_of(piece.text, text_out) : ANSWER_SOUND;
 }
 
@@ -176,16 +176,16 @@ void answer_back(struct answer *answer, size_t size)
 void answer_in_dialect(struct answer *answer, struct bytes written)
 {
     struct answer_piece piece;
-    for (struct bytes rest = written; answer->format->take(&rest, &piece); written = rest) {
+    for (struct bytes rest = written; reply_take(&rest, &piece); written = rest) {
         if (piece.type == ANSWER_MAP) {
             answer_map(answer, (uint64_t)piece.number);
         } else if (piece.type == ANSWER_SET) {
             answer_set(answer, (uint64_t)piece.number);
         } else if (piece.type == ANSWER_REAL) {
             answer_real(answer, piece.text);
-        } else if (piece.type == ANSWER_INTEGER && !answer->format->nests_pairs) {
+        } else if (piece.type == ANSWER_INTEGER && answer->format->version < 3) {
             answer_integer(answer, piece.number); /* it may have been a boolean */
-        } else if (piece.type == ANSWER_BYTES && !answer->format->nests_pairs) {
+        } else if (piece.type == ANSWER_BYTES && answer->format->version < 3) {
             answer_bytes(answer, piece.text); /* or a big number, or verbatim */
         } else if (piece.type == ANSWER_NOTHING && piece.number == 0) {
             answer_null(answer); /* the other kinds of nothing are of all dialects */

@@ -86,21 +86,14 @@ struct answer_piece {
     struct bytes text; /* of the others; that of an error begins with its word */
 };
 
-/* A dialect of RESP: how replies are written for a client, and how those that another node has written are read. A
- * failed append is remembered by the buffer. */
+/* A dialect of RESP: how replies are written for a client. The buffer remembers a failed append. */
 struct answer_format {
     int version; /* of RESP: 2 or 3 */
-    bool nests_pairs; /* answer_pairs() */
     const char *(*word)(enum answer_error error); /* that begins the error's text */
-    /* It begins like an answer; cheap. */
-    bool (*begins)(struct bytes answer);
-    /* Takes a piece off the front; false: there is none of these types. */
-    bool (*take)(struct bytes *rest, struct answer_piece *piece_out);
 };
 
 /* Returns the error that a written answer is, and its text; ANSWER_SOUND: it is none. */
-enum answer_error answer_error_in(
-    const struct answer_format *format, struct bytes answer, struct bytes *text_out);
+enum answer_error answer_error_in(struct bytes answer, struct bytes *text_out);
 
 struct answer {
     const struct answer_format *format;
@@ -175,12 +168,12 @@ static inline void answer_verbatim(struct answer *answer, struct bytes text)
 /* An array of pairs, as of members and scores; each is answer_pair() and two values. RESP 2 has them in one row. */
 static inline void answer_pairs(struct answer *answer, uint64_t count)
 {
-    answer_array(answer, answer->format->nests_pairs ? count : 2 * count);
+    answer_array(answer, answer->format->version >= 3 ? count : 2 * count);
 }
 
 static inline void answer_pair(struct answer *answer)
 {
-    if (answer->format->nests_pairs) answer_array(answer, 2);
+    if (answer->format->version >= 3) answer_array(answer, 2);
 }
 
 /* An array whose count is known only at the end: answer_array_begin() returns the place for answer_array_end(). */

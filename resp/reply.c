@@ -79,6 +79,12 @@ static inline __attribute__((always_inline)) bool parse_header(
     return number >= grammar->least;
 }
 
+bool reply_begins(struct bytes bytes)
+{
+    static const char types[] = "+-:$*_#,(!=%~";
+    return bytes.size > 0 && memchr(types, bytes.at[0], sizeof types - 1) != NULL;
+}
+
 bool reply_take(struct bytes *rest, struct answer_piece *piece_out)
 {
     struct header header;

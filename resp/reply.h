@@ -6,6 +6,9 @@
 /* The parser of RESP2 and RESP3 replies. Pure. It has one grammar and two entry points: reply_take() decodes a reply
  * that is in memory whole, and reply_parse() finds the ends of replies in a stream that arrives in any pieces. */
 
+/* Whether the first byte is the type of a reply. Pushes and attributes are no replies. */
+bool reply_begins(struct bytes bytes);
+
 /* Takes one element off the front of *rest; of an aggregate only the header, so its elements are taken next. Verbatim
  * strings, big numbers and booleans are read as their RESP2 equivalents. False, and *rest is unchanged: the element is
  * incomplete or malformed, or is a push, an attribute or a blob error. */

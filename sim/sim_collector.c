@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/map/map.h"
+#include "resp/reply.h"
 #include "sim/shelf.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
@@ -354,7 +355,7 @@ static struct bytes take_whole(struct bytes *rest)
 {
     struct bytes all = *rest;
     struct answer_piece piece;
-    for (int64_t left = 1; left > 0 && resp_format(2)->take(rest, &piece); left--)
+    for (int64_t left = 1; left > 0 && reply_take(rest, &piece); left--)
         left += piece.type == ANSWER_ARRAY ? piece.number : 0;
     return bytes_of(all.at, all.size - rest->size);
 }

@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "modules/lua/catalog.h"
+#include "resp/reply.h"
 #include "resp/resp.h"
-#include "resp/resp_answer.h"
 
 bool operation_writes(const struct operation *operation)
 {
@@ -140,7 +140,7 @@ void command_write_words(struct buffer *out, const char *const *words)
 bool command_take(struct bytes *answer, enum answer_type type, struct answer_piece *piece_out)
 {
     struct bytes rest = *answer;
-    if (!resp_format(2)->take(&rest, piece_out) || piece_out->type != type) return false;
+    if (!reply_take(&rest, piece_out) || piece_out->type != type) return false;
     *answer = rest;
     return true;
 }

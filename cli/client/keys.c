@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "resp/reply.h"
 
 void keys_take_key(const struct command_line *line, const char *word, struct buffer *out)
 {
@@ -109,7 +110,7 @@ enum client_outcome keys_http(struct keys_job *job, struct client_request *reque
 bool keys_take(struct bytes *rest, enum answer_type type, struct answer_piece *piece_out)
 {
     struct bytes behind = *rest;
-    if (!resp_format(3)->take(&behind, piece_out) || piece_out->type != type) return false;
+    if (!reply_take(&behind, piece_out) || piece_out->type != type) return false;
     *rest = behind;
     return true;
 }

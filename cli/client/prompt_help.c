@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "cli/client/prompt_show.h"
 #include "exec/call/command.h"
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 
 enum { ENTRIES_MAX = 4096, NAME_SIZE = 64 };
 
@@ -39,7 +39,7 @@ static void copy_printable(char *target, size_t capacity, struct bytes text)
 static int64_t take_pairs(struct bytes *rest)
 {
     struct answer_piece piece;
-    if (!resp_format(3)->take(rest, &piece)) return 0;
+    if (!reply_take(rest, &piece)) return 0;
     return piece.type == ANSWER_MAP  ? piece.number
         : piece.type == ANSWER_ARRAY ? piece.number / 2
                                      : 0;
@@ -53,8 +53,8 @@ static struct bytes take_text(struct bytes *rest)
     (void)show_skip(rest);
     if (rest->size == front.size)
         *rest = bytes_skip(front, front.size); /* nothing more can be read */
-    return resp_format(3)->take(&front, &piece) && piece.type == ANSWER_BYTES ? piece.text
-                                                                              : bytes_of_text("");
+    return reply_take(&front, &piece) && piece.type == ANSWER_BYTES ? piece.text
+                                                                    : bytes_of_text("");
 }
 
 static void take_docs(struct catalog *catalog, struct bytes *rest, bool top)

@@ -5,6 +5,7 @@
 
 #include "base/json_writer.h"
 #include "base/text.h"
+#include "resp/reply.h"
 #include "resp/resp.h"
 
 enum { SLICE_MS = 100, WAITING_SILENCE_S = 10 };
@@ -299,7 +300,7 @@ static void note_exec(struct prompt_session *session)
 {
     struct bytes rest = session->resp.reply, selects = buffer_view(&session->selects);
     struct answer_piece piece;
-    if (!resp_format(3)->take(&rest, &piece) || piece.type != ANSWER_ARRAY) return;
+    if (!reply_take(&rest, &piece) || piece.type != ANSWER_ARRAY) return;
     while (selects.size > 0 && rest.size > 0) {
         struct bytes bucket = bytes_of_text((const char *)selects.at);
         if (show_skip(&rest).at == NULL && bucket.size > 0)

@@ -5,15 +5,10 @@
 #include "base/escape.h"
 #include "base/text.h"
 #include "cli/common/key_text.h"
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 #include "server/http/json_answer.h"
 
 enum { DEPTH_MAX = 128 };
-
-static bool take(struct bytes *rest, struct answer_piece *piece_out)
-{
-    return resp_format(3)->take(rest, piece_out);
-}
 
 /* How many values follow as its parts. */
 static uint64_t parts_of(const struct answer_piece *piece)
@@ -31,7 +26,7 @@ struct bytes show_skip(struct bytes *rest)
 {
     struct bytes error = {0};
     struct answer_piece piece;
-    for (uint64_t left = 1; left > 0 && take(rest, &piece); left += parts_of(&piece) - 1) {
+    for (uint64_t left = 1; left > 0 && reply_take(rest, &piece); left += parts_of(&piece) - 1) {
         if (piece.type == ANSWER_ERROR && error.at == NULL) error = piece.text;
     }
     return error;
@@ -92,7 +87,7 @@ static bool put_parts(
         if (!map || !good) continue;
         struct bytes ahead = *rest;
         struct answer_piece value;
-        if (take(&ahead, &value) && parts_of(&value) > 0) {
+        if (reply_take(&ahead, &value) && parts_of(&value) > 0) {
             buffer_printf(out, " =>\n%*s", inner, "");
         } else {
             buffer_printf(out, " => ");
@@ -107,7 +102,7 @@ static bool put_typed(struct buffer *out, struct bytes *rest, int indent, int de
 {
     struct answer_piece piece;
     uint8_t mark = rest->size > 0 ? rest->at[0] : 0;
-    if (depth > DEPTH_MAX || !take(rest, &piece)) return false;
+    if (depth > DEPTH_MAX || !reply_take(rest, &piece)) return false;
     if (is_aggregate(&piece)) return put_parts(out, rest, &piece, indent, depth);
     put_scalar(out, &piece, mark);
     return true;
@@ -116,7 +111,7 @@ static bool put_typed(struct buffer *out, struct bytes *rest, int indent, int de
 static bool put_lines(struct buffer *out, struct bytes reply, bool hex)
 {
     for (struct answer_piece piece; reply.size > 0;) {
-        if (!take(&reply, &piece)) return false;
+        if (!reply_take(&reply, &piece)) return false;
         if (parts_of(&piece) > 0) continue;
         if (piece.type == ANSWER_INTEGER) {
             buffer_printf(out, "%lld", (long long)piece.number);
@@ -136,7 +131,7 @@ bool show_reply(struct buffer *out, struct bytes reply, enum show_style style)
     struct bytes rest = reply;
     struct answer_piece piece;
     if (style == SHOW_RAW || style == SHOW_HEX) return put_lines(out, reply, style == SHOW_HEX);
-    if (!take(&rest, &piece)) return false;
+    if (!reply_take(&rest, &piece)) return false;
     /* RESP 3 marks reports as such */
     if (piece.type == ANSWER_BYTES && style != SHOW_JSON &&
         (style == SHOW_TEXT || reply.at[0] == '=')) {

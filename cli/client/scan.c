@@ -2,6 +2,7 @@
 
 #include "base/base64.h"
 #include "cli/client/keys.h"
+#include "resp/reply.h"
 
 /* `duramen scan`: a page at a time, each behind the last key that was printed; so any node can go on, through either
  * door. Where DURAMEN.PAGE is not known or not allowed there is only SCAN, whose order is another one, and whose place
@@ -120,7 +121,7 @@ static bool show_reply(struct scan *scan, struct bytes rest, int64_t *cursor_out
         return false;
     for (int64_t i = 0; i < entries.number; i++) {
         if (!keys_take(&rest, ANSWER_ARRAY, &piece) || !keys_take(&rest, ANSWER_BYTES, &key) ||
-            !keys_take(&rest, ANSWER_BYTES, &type) || !resp_format(3)->take(&rest, &value) ||
+            !keys_take(&rest, ANSWER_BYTES, &type) || !reply_take(&rest, &value) ||
             key.text.size > KEY_SIZE_MAX)
             return false;
         show(scan, key.text, type.text, value.text);

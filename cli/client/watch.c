@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cli/client/keys.h"
+#include "resp/reply.h"
 
 /* `duramen watch`: a changefeed (docs/WATCH.md) as lines.
  *
@@ -146,7 +147,7 @@ static bool read_push(struct bytes rest, struct event *event)
     struct answer_piece head, pieces[7] = {0};
     if (!keys_take(&rest, ANSWER_ARRAY, &head) || head.number < 3) return false;
     for (int64_t i = 0; i < head.number && i < 7; i++) {
-        if (!resp_format(3)->take(&rest, &pieces[i])) return false;
+        if (!reply_take(&rest, &pieces[i])) return false;
     }
     *event = (struct event){.name = pieces[1].text,
         .position = pieces[2].text,

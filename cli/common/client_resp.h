@@ -35,7 +35,7 @@ struct client_resp {
     struct buffer in;
     struct reply_parser parser;
     size_t parsed; /* bytes at the front of `in` that the parser is done with */
-    /* The last reply, whole, for resp_format(3)->take(); valid until the next one is asked for. */
+    /* The last reply, whole, for reply_take(); valid until the next one is asked for. */
     struct bytes reply;
     bool pushed; /* it is a push of RESP 3, and reads as an array */
     char detail[CLIENT_DETAIL_SIZE];

@@ -9,6 +9,7 @@
 #include "exec/call/watch.h"
 #include "exec/dispatch/transaction.h"
 #include "exec/wire/versioned_v1.h"
+#include "resp/reply.h"
 
 /* A command or transaction that another node runs for a blocked client. */
 struct forwarded {
@@ -30,7 +31,7 @@ struct forwarded {
 
 void forward_take_answer(struct answer *answer, struct bytes written)
 {
-    if (answer->format->begins(written)) {
+    if (reply_begins(written)) {
         answer_again(answer, written);
     } else {
         answer_error(answer, ANSWER_WRONG,
@@ -135,7 +136,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
     switch (forwarded->kind) {
     case FORWARD_COMMAND:
     case FORWARD_NEW_KEY:
-        if (forwarded->epoch != 0 && answer_error_in(answer->format, reply, &text) == ANSWER_FENCED)
+        if (forwarded->epoch != 0 && answer_error_in(reply, &text) == ANSWER_FENCED)
             modes_note_fenced(forwarded->waiter.client, forwarded->epoch);
         forward_take_answer(answer, client_unwrap(forwarded->waiter.client, reply));
         break;

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "exec/wire/wire.h"
+#include "resp/reply.h"
 
 enum { NO_PART = UINT16_MAX, END = UINT32_MAX };
 
@@ -104,22 +105,20 @@ void gather_put_arguments(
 
 /* ---- answers ---- */
 
-static bool take(
-    const struct call *call, struct bytes *rest, enum answer_type type, int64_t *number_out)
+static bool take(struct bytes *rest, enum answer_type type, int64_t *number_out)
 {
     struct answer_piece piece;
-    if (!call->answer.format->take(rest, &piece) || piece.type != type) return false;
+    if (!reply_take(rest, &piece) || piece.type != type) return false;
     *number_out = piece.number;
     return true;
 }
 
 /* Takes a value or nothing from the front, as it was written; empty: there is neither. */
-static struct bytes take_value(const struct call *call, struct bytes *rest)
+static struct bytes take_value(struct bytes *rest)
 {
     struct bytes whole = *rest;
     struct answer_piece piece;
-    if (!call->answer.format->take(rest, &piece) ||
-        (piece.type != ANSWER_BYTES && piece.type != ANSWER_NOTHING))
+    if (!reply_take(rest, &piece) || (piece.type != ANSWER_BYTES && piece.type != ANSWER_NOTHING))
         return bytes_of(whole.at, 0);
     return bytes_of(whole.at, whole.size - rest->size);
 }
@@ -137,12 +136,12 @@ static void answer_values(const struct gather *gather, struct bytes *rests, stru
     bool sound = true;
     for (uint32_t i = 0; i < gather->part_count && sound; i++) {
         int64_t count;
-        sound = take(call, &rests[i], ANSWER_ARRAY, &count) && count == gather->parts[i].count;
+        sound = take(&rests[i], ANSWER_ARRAY, &count) && count == gather->parts[i].count;
     }
     answer_array(&call->answer, gather->key_count);
     for (uint32_t i = 0; i < gather->key_count && sound; i++) {
         uint32_t part = gather->keys[i].part;
-        struct bytes value = take_value(call, &rests[part]);
+        struct bytes value = take_value(&rests[part]);
         sound = value.size > 0;
         if (sound) answer_again(&call->answer, value);
         if (call_too_long(call, mark)) {
@@ -159,7 +158,7 @@ static void answer_sum(const struct gather *gather, struct bytes *rests, struct 
 {
     int64_t sum = 0, number;
     for (uint32_t i = 0; i < gather->part_count; i++) {
-        bool sound = take(call, &rests[i], ANSWER_INTEGER, &number);
+        bool sound = take(&rests[i], ANSWER_INTEGER, &number);
         if (!sound || number < 0 || number > gather->parts[i].count) {
             answer_nonsense(gather, call);
             return;
@@ -173,7 +172,7 @@ static void answer_ok_of_all(const struct gather *gather, struct bytes *rests, s
 {
     int64_t number;
     for (uint32_t i = 0; i < gather->part_count; i++) {
-        if (take(call, &rests[i], ANSWER_STATUS, &number)) continue;
+        if (take(&rests[i], ANSWER_STATUS, &number)) continue;
         answer_nonsense(gather, call);
         return;
     }
@@ -189,7 +188,7 @@ static bool answer_failure(
     for (uint32_t i = 0; i < gather->part_count; i++) {
         struct answer_piece piece;
         rest = answers[i];
-        if (!call->answer.format->take(&rest, &piece) || piece.type != ANSWER_ERROR) continue;
+        if (!reply_take(&rest, &piece) || piece.type != ANSWER_ERROR) continue;
         if (failed++ > 0 && answer_error_of(piece.text, &rest) != ANSWER_UNKNOWN) continue;
         worst = piece.text;
         whole = answers[i];
@@ -216,7 +215,7 @@ void gather_answer(const struct gather *gather, const struct bytes *answers, str
         return;
     }
     memcpy(rests, answers, gather->part_count * sizeof *rests);
-    bool sound = call->answer.format->take(&first, &piece);
+    bool sound = reply_take(&first, &piece);
     if (sound && piece.type == ANSWER_ARRAY) {
         answer_values(gather, rests, call);
     } else if (sound && piece.type == ANSWER_INTEGER) {

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 
 static const char *const names[] = {"kv|get", "kv|put", "kv|delete"};
 
@@ -126,11 +126,10 @@ struct versioned_answer versioned_get_answer(struct bytes written)
 {
     static const char *const texts[] = {"", "", "", "", "there is no such key",
         "the key's version is another one", "the key exists", "the condition did not hold"};
-    const struct answer_format *format = resp_format(RESP_VERSIONED);
     struct versioned_answer answer = {0};
     struct answer_piece pieces[4] = {0};
     size_t count = 0;
-    while (count < 4 && format->take(&written, &pieces[count])) {
+    while (count < 4 && reply_take(&written, &pieces[count])) {
         count++;
     }
     if (pieces[0].type == ANSWER_ERROR) {

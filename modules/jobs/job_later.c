@@ -10,6 +10,7 @@
 #include "modules/directory/own.h"
 #include "modules/jobs/job.h"
 #include "modules/quota/quota.h"
+#include "resp/reply.h"
 
 /* Jobs that run after their client was answered.
  *
@@ -148,7 +149,7 @@ static struct bytes error_text(const struct answer *answer)
 {
     struct bytes rest = buffer_view(answer->out);
     struct answer_piece piece = {0};
-    (void)answer->format->take(&rest, &piece);
+    (void)reply_take(&rest, &piece);
     return piece.text;
 }
 

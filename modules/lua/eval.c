@@ -192,7 +192,7 @@ static uint64_t error_bit(const struct answer *answer, size_t mark)
 {
     _Static_assert(ANSWER_ERROR_LAST < 64, "each has a bit");
     struct bytes text, written = bytes_skip(buffer_view(answer->out), mark);
-    return UINT64_C(1) << answer_error_in(answer->format, written, &text);
+    return UINT64_C(1) << answer_error_in(written, &text);
 }
 
 static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "exec/call/rpc.h"
 #include "modules/directory/own.h"
+#include "resp/reply.h"
 
 enum { IN_FLIGHT_MAX = 256, DIALECT = 2 };
 
@@ -137,9 +138,8 @@ static void on_reply(void *ctx, struct rpc_reply *reply)
     struct fill_owned_key *key = ctx;
     struct fill_owned *owned = key->owned;
     struct answer_piece piece = {0};
-    const struct answer_format *format = owned->host->format(DIALECT);
     ASSERT(owned->running > 0);
-    bool sense = reply->outcome == NODE_REPLIED && format->take(&reply->reader.rest, &piece);
+    bool sense = reply->outcome == NODE_REPLIED && reply_take(&reply->reader.rest, &piece);
     if (!sense) {
         note_failure(key, ANSWER_UNAVAILABLE, bytes_of_text("the right to it cannot be had now"));
     } else if (piece.type == ANSWER_ERROR) {

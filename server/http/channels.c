@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "modules/pubsub/messages.h"
+#include "resp/reply.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
 
@@ -19,7 +20,7 @@ void request_publish(struct request *request)
     if (!request_has_reply(request)) return;
     struct bytes reply = buffer_view(&request->commands.reply);
     struct answer_piece piece;
-    if (!resp_format(RESP_EXACT)->take(&reply, &piece)) {
+    if (!reply_take(&reply, &piece)) {
         request->outcome = outcome_err(ERR_NOMEM);
     } else if (piece.type == ANSWER_ERROR) {
         request->outcome = outcome_of_reply(request, piece.text);
@@ -42,8 +43,7 @@ static void on_give_up(struct op_client *client)
 static enum err write_message(struct buffer *out, struct bytes message)
 {
     struct answer_piece array, word;
-    if (!resp_format(2)->take(&message, &array) || !resp_format(2)->take(&message, &word))
-        return ERR_INVALID;
+    if (!reply_take(&message, &array) || !reply_take(&message, &word)) return ERR_INVALID;
     struct json_writer json = json_begin_document(out);
     if (array.number == 4) TRY(json_answer(&json, "pattern", &message));
     TRY(json_answer(&json, "channel", &message));
@@ -102,7 +102,7 @@ static bool has_channels(struct request *request, struct op_client *client)
     struct call call = client_call(client, NULL, 0, NULL);
     struct bytes text;
     if (call_messages(&call) != NULL) return true;
-    enum answer_error error = answer_error_in(call.answer.format, buffer_view(client->out), &text);
+    enum answer_error error = answer_error_in(buffer_view(client->out), &text);
     request->outcome =
         error == ANSWER_SOUND ? outcome_err(ERR_NOMEM) : outcome_of_answer(request, error, text);
     return false;

@@ -1,14 +1,9 @@
 #include "server/http/json_answer.h"
 
 #include "base/text.h"
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 
 static enum err write_value(struct json_writer *json, struct bytes *rest, int depth);
-
-static bool take(struct bytes *rest, struct answer_piece *piece_out)
-{
-    return resp_format(RESP_EXACT)->take(rest, piece_out);
-}
 
 /* Text that is mostly control characters is not meant to be read, and would be six times as long. */
 static bool is_readable(struct bytes bytes)
@@ -53,7 +48,7 @@ static enum err write_object(struct json_writer *json, struct bytes *rest, int64
     json_begin_object(json, NULL);
     for (int64_t i = 0; i < pairs; i++) {
         struct answer_piece name;
-        if (!take(rest, &name)) return ERR_INVALID;
+        if (!reply_take(rest, &name)) return ERR_INVALID;
         if ((name.type != ANSWER_BYTES && name.type != ANSWER_STATUS) || !is_readable(name.text))
             return ERR_MISMATCH;
         json_put_name(json, name.text);
@@ -86,7 +81,7 @@ static enum err write_value(struct json_writer *json, struct bytes *rest, int de
     enum { DEPTH_MAX = 8 };
     struct answer_piece piece;
     if (json->out->failed) return ERR_NOMEM;
-    if (depth > DEPTH_MAX || !take(rest, &piece)) return ERR_INVALID;
+    if (depth > DEPTH_MAX || !reply_take(rest, &piece)) return ERR_INVALID;
     switch (piece.type) {
     case ANSWER_NOTHING:
         json_put_null(json, NULL);

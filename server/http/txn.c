@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "exec/dispatch/transaction.h"
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
 
@@ -364,7 +364,7 @@ static void take_answer(struct txn *txn)
     struct request *request = txn->request;
     struct bytes rest = buffer_view(&request->commands.reply);
     struct answer_piece piece = {0};
-    if (request->commands.reply.failed || !resp_format(RESP_EXACT)->take(&rest, &piece)) {
+    if (request->commands.reply.failed || !reply_take(&rest, &piece)) {
         request->outcome =
             outcome_untold(txn, request->commands.reply.failed ? ERR_NOMEM : ERR_INVALID);
     } else if (piece.type == ANSWER_ERROR) {

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "modules/jobs/job.h"
+#include "resp/reply.h"
 #include "resp/resp_answer.h"
 #include "server/jobs/child.h"
 
@@ -486,10 +487,10 @@ static void take_answer(struct run *run)
 {
     struct bytes rest = buffer_view(&run->out);
     struct answer_piece piece = {.type = ANSWER_ERROR, .text = bytes_of_text("ERR out of memory")};
-    bool taken = !run->out.failed && resp_format(RESP_EXACT)->take(&rest, &piece);
+    bool taken = !run->out.failed && reply_take(&rest, &piece);
     bool executed = run->stage == STAGE_EXEC;
     if (taken && executed && piece.type == ANSWER_ARRAY)
-        taken = resp_format(RESP_EXACT)->take(&rest, &piece); /* the program's own answer */
+        taken = reply_take(&rest, &piece); /* the program's own answer */
     else if (taken && executed && piece.type == ANSWER_NOTHING) {
         fail(run, ANSWER_JOB_FAILED,
             "somebody else has changed a key of the job while it ran; nothing was changed by it");

@@ -4,6 +4,7 @@
 
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/users.h"
+#include "resp/reply.h"
 #include "server/core/redact.h"
 
 enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
@@ -43,9 +44,7 @@ struct change {
     struct change *next;
     struct buffer words;
     size_t size_unless_done;
-    /* in an EXEC: */
-    const struct answer_format *format; /* NULL: it is in none */
-    uint32_t position, commands;
+    uint32_t position, commands; /* within its EXEC, and that EXEC's length; 0 commands: no EXEC */
 };
 
 /* Takes wrappers such as DURAMEN.ONCE off the arguments. NULL: the command within is not audited. */
@@ -142,11 +141,10 @@ static struct bytes result_in_exec(
     if (all.size < 2 || all.at[0] != '*' || all.at[1] == '-') return bytes_of_text("aborted");
     if (answers->rest.at == NULL) {
         answers->rest = all;
-        answers->lost =
-            !change->format->take(&answers->rest, &piece) || piece.number != change->commands;
+        answers->lost = !reply_take(&answers->rest, &piece) || piece.number != change->commands;
     }
     for (int64_t left = change->position - answers->position; left > 0 && !answers->lost; left--) {
-        answers->lost = !change->format->take(&answers->rest, &piece);
+        answers->lost = !reply_take(&answers->rest, &piece);
         if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET) left += piece.number;
         if (piece.type == ANSWER_MAP) left += 2 * piece.number;
     }
@@ -181,7 +179,7 @@ static void conclude(struct server *server, struct change *chain, struct bytes a
     struct answers answers = {0};
     for (const struct change *change = chain; change != NULL; change = change->next) {
         tell(server, change,
-            change->format == NULL ? result_of(answer) : result_in_exec(change, answer, &answers));
+            change->commands == 0 ? result_of(answer) : result_in_exec(change, answer, &answers));
     }
     forget(chain);
 }
@@ -210,7 +208,6 @@ void audit_admitted(void *ctx, const struct call *call)
         *end = change_of(call, bucket, queued->command, queued->argc, queued->argv);
         bucket = transaction_bucket_behind(call->node, queued, bucket);
         if (*end == NULL) continue;
-        (*end)->format = call->answer.format;
         (*end)->position = position;
         (*end)->commands = client->queue_count;
         end = &(*end)->next;

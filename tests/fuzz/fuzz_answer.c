@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "resp/reply.h"
 #include "resp/resp_answer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -53,14 +54,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size > 0) memcpy(copy, data, size);
     struct bytes rest = bytes_of(copy, size);
     const struct answer_format *format = resp_format(3);
-    (void)format->begins(rest);
+    (void)reply_begins(rest);
     for (struct answer_piece piece = {0}; rest.size > 0;) {
         struct bytes before = rest, text;
-        if (!format->take(&rest, &piece)) {
+        if (!reply_take(&rest, &piece)) {
             ASSERT(rest.at == before.at && rest.size == before.size);
             break;
         }
-        ASSERT(format->begins(before) && rest.size < before.size);
+        ASSERT(reply_begins(before) && rest.size < before.size);
         within(rest, before);
         ASSERT_IF(piece.type == ANSWER_ARRAY, piece.number >= 0);
         if (piece.type == ANSWER_BYTES || piece.type == ANSWER_ERROR) within(piece.text, before);
@@ -74,7 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct bytes written = buffer_view(&out);
         struct answer_piece again = {0};
         if (written.size > 0) {
-            ASSERT(format->take(&written, &again) && written.size == 0);
+            ASSERT(reply_take(&written, &again) && written.size == 0);
             ASSERT(again.type == piece.type);
             ASSERT_IF(piece.type != ANSWER_NOTHING, again.number == piece.number);
             ASSERT_IF(piece.type == ANSWER_BYTES, bytes_equal(again.text, piece.text));

@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "modules/lua/sandbox/script.h"
+#include "resp/reply.h"
 #include "resp/resp_answer.h"
 
 /* The first byte says what the others are: a script, a library, or what one of the decoders and the matcher of patterns
@@ -41,7 +42,7 @@ static void check_whole(struct answer *answer)
     struct bytes rest = buffer_view(answer->out);
     struct answer_piece piece;
     for (int64_t missing = 1; missing > 0; missing--) {
-        ASSERT(answer->format->take(&rest, &piece));
+        ASSERT(reply_take(&rest, &piece));
         if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET) missing += piece.number;
         if (piece.type == ANSWER_MAP) missing += 2 * piece.number;
     }

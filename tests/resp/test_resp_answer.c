@@ -1,3 +1,4 @@
+#include "resp/reply.h"
 #include "resp/resp_answer.h"
 
 #include <criterion/criterion.h>
@@ -11,7 +12,7 @@ static bool take(const void *at, size_t size, struct answer_piece *piece, size_t
     uint8_t *copy = malloc(size == 0 ? 1 : size);
     if (size > 0) memcpy(copy, at, size);
     struct bytes rest = bytes_of(copy, size);
-    bool taken = resp_format(3)->take(&rest, piece);
+    bool taken = reply_take(&rest, piece);
     *left = rest.size;
     cr_assert(taken || rest.size == size, "what is not taken stays");
     if (taken && piece->type == ANSWER_BYTES) {

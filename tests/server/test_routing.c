@@ -11,7 +11,7 @@
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/once.h"
 #include "exec/dispatch/pipeline.h"
-#include "resp/resp_answer.h"
+#include "resp/reply.h"
 #include "tests/server/played_server.h"
 
 /* Where commands run and what their replies wait for, on a node that a test controls. A request to
@@ -1241,7 +1241,7 @@ static int add_commands(char *text, size_t size)
 static bool skip_reply(struct bytes *rest)
 {
     struct answer_piece piece;
-    if (!resp_format(2)->take(rest, &piece)) return false;
+    if (!reply_take(rest, &piece)) return false;
     for (int64_t i = 0; piece.type == ANSWER_ARRAY && i < piece.number; i++) {
         if (!skip_reply(rest)) return false;
     }

@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "modules/lua/sandbox/script_internal.h"
+#include "resp/reply.h"
 #include "resp/resp.h"
 #include "resp/resp_answer.h"
 #include "types/score_text.h"
@@ -54,7 +55,7 @@ static void push_reply(lua_State *lua, struct meter *meter, struct bytes *rest)
 {
     struct answer_piece piece;
     const uint8_t *mark = rest->at;
-    bool sound = resp_format(3)->take(rest, &piece);
+    bool sound = reply_take(rest, &piece);
     ASSERT(sound);
     meter_spend(meter, 4);
     luaL_checkstack(lua, PLACES_EACH, "reply");
