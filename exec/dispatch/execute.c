@@ -481,12 +481,14 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     case FORWARD_BUCKET:
         done = op_execute_range(host, kind, &context.reader, execution);
         break;
-    default:
-        if (module_find_request(kind) != NULL) {
-            done = module_find_request(kind)(host, &context.reader, execution);
+    default: {
+        module_request *handler = module_find_request(kind);
+        if (handler != NULL) {
+            done = handler(host, &context.reader, execution);
         } else {
             refuse_kind(&context);
         }
+    }
     }
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
