@@ -22,7 +22,8 @@ SOURCE = os.path.dirname(os.path.dirname(HERE))
 SKIPPED = 77
 AT_ONCE = 25  # files: starting a linter takes longer than most files do
 WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
-ANALYZER = "" if sys.argv[1:2] == ["--analyze"] else ",-clang-analyzer-*"
+ANALYZES = sys.argv[1:2] == ["--analyze"]
+CHECKS = "-bugprone-sizeof-expression" + ("" if ANALYZES else ",-clang-analyzer-*")
 
 
 def is_shell(root, path):
@@ -41,7 +42,7 @@ LINTERS = (
     (lambda root, path: path.endswith((".c", ".h")),
      ["clang-format-14", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
     (lambda root, path: path.endswith(".c") and path not in WITHOUT_HEADERS,
-     ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=-bugprone-sizeof-expression" + ANALYZER,
+     ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=" + CHECKS,
       "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$",
       "--extra-arg=-std=c17", "--extra-arg=-I" + SOURCE, '--extra-arg=-DDURAMEN_VERSION=""']),
     (is_shell, ["shellcheck"]),
@@ -66,9 +67,9 @@ def lint_all(root, paths):
     """For each file: (name of a linter, its words)."""
     found, runs = {path: [] for path in paths}, []
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        for is_meant, command in LINTERS if ANALYZER else LINTERS[1:2]:  # the default run has the other linters
+        for is_meant, command in LINTERS[1:2] if ANALYZES else LINTERS:  # the default run has the other linters
             meant = [path for path in paths if is_meant(root, path)]
-            step = AT_ONCE if ANALYZER else 1  # the analyzer takes seconds a file, and a finding would repeat its batch
+            step = 1 if ANALYZES else AT_ONCE  # the analyzer takes seconds a file, and a finding would repeat its batch
             runs += [(command[0], pool.submit(lint, root, command, meant[i:i + step])) for i in range(0, len(meant), step)]
     for name, run in runs:
         for path, words in run.result():
@@ -119,7 +120,7 @@ def main():
     if sys.argv[1:] == ["--self-test"]:
         return self_test()
     paths = new_files()
-    if not ANALYZER and sys.argv[2:]:
+    if ANALYZES and sys.argv[2:]:
         paths = paths[int(sys.argv[2]) - 1::int(sys.argv[3])]
     if sys.argv[1:] == ["--fix"]:
         for path in paths:
