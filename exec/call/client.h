@@ -61,7 +61,7 @@ struct op_door {
         char text_out[CLIENT_PLACE_MAX]);
     /* NULL: nothing can be said to its clients unasked. As client_push(). */
     void (*push)(struct op_client *client, struct bytes message);
-    /* The command whose answer comes next has read these keys without naming them: texts as in exec/wire/wire.h.
+    /* The command whose answer comes next has read these keys without naming them: texts as in base/codec.h.
      * Empty: too many to list. Only for a client with an `author`; may be NULL. */
     void (*derived)(struct op_client *client, struct bytes keys);
 };

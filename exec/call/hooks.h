@@ -41,10 +41,10 @@ struct exec_hooks {
     bool (*sees_all_keys)(const struct sight *sight);
     bool (*sees_key)(const struct sight *sight, struct bytes key);
     bool (*sees_keys_after)(const struct sight *sight, struct bytes key, struct bytes *start_out);
-    /* These two are for a client with a user. Checks the command of a blocked client again, and logs a refusal.
-     * A NULL command could not be read: only a user without restrictions keeps waiting. */
+    /* Checks the permissions of a blocked client again, and logs a refusal. The client must have a user. If the
+     * command could not be read (NULL), only a user without restrictions keeps waiting. */
     bool (*may_keep_waiting)(const struct call *call, struct answer_failure *failure_out);
-    /* Hashes an id that the client has chosen together with its user. False: the user is `default`. */
+    /* Hashes a client's id together with its user, which must be set. False: the user is `default`. */
     bool (*scope_id)(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
 
     /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */

@@ -29,8 +29,7 @@ static inline struct leaderless *leaderless_of(const struct op_host *host)
 /* The same, but makes the state if there is none. NULL: no memory. */
 struct leaderless *op_leaderless(struct op_host *host);
 
-/* ---- modules/leaderless/clear.c: clear() and cleared() of struct mode_coordinator, and the module that drives them
- * ---- */
+/* ---- clear() and cleared() of struct mode_coordinator, and the module that drives them (clear.c) ---- */
 
 bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
     bool begun, uint16_t first, uint16_t last, bool *done_out);

@@ -57,7 +57,7 @@ static inline void quota_tend(struct op_host *host)
 void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
 bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
 
-/* Any host: for quota_module. */
+/* The turn() and close() of quota_module. The host need not have a quota. */
 void quota_turn(struct op_host *host);
 void quota_close(struct op_host *host);
 

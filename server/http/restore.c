@@ -19,9 +19,8 @@
  *     PUT  /restore/ID?done=N&bucket=N&key=KEY&expires_ms=N&type=N      one entry, whose value is the body
  *     PUT  .. &check=yes                      {"keys":N} of clients that are here, as they were put; 409: some are not
  *     POST /restore/ID?step=end&done=N
- *     PUT  /restore/ID?step=end&done=N        the same, with the users (modules/acl/users_requests.h); &users=yes at
- * the begin
- *                                             asks whether they will be taken
+ *     PUT  /restore/ID?step=end&done=N        the same, with the users (modules/acl/users_requests.h);
+ *                                             &users=yes at the begin asks whether they will be taken
  *
  * ID is of the backup, and `done` counts what the client knows to be there. */
 
