@@ -1,6 +1,7 @@
 /* A response of server-sent events. Whoever feeds it appends whole events; they leave as the client takes them. */
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "server/http/internal.h"
 
 enum { KEEP_ALIVE_MS = 15000, EVENTS_KEEP = 4096 };
@@ -30,16 +31,20 @@ void request_begin_events(struct request *request, events_more_fn *more)
     events->begun = true;
     events->more = more;
     events->sent_ns = request->http->server->now_ns;
-    request_stream(request, EVENTS_FIELDS, "text/event-stream", read_events);
+    /* the second field tells proxies not to buffer the response */
+    request_stream(request, "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n",
+        "text/event-stream", read_events);
     connection_of(request)->ends_with_client = true;
 }
 
 /* A failure is seen when the buffer is read. */
 static void put_line(struct buffer *out, const char *field, struct bytes value)
 {
-    (void)!buffer_append(out, field, strlen(field));
-    (void)!buffer_append(out, value.at, value.size);
-    (void)!buffer_append(out, "\n", 1);
+    /* with the event's blank line, which would else double the buffer of a large event */
+    if (buffer_reserve(out, strlen(field) + value.size + 2) == NULL) return;
+    codec_put_bytes(out, bytes_of_text(field));
+    codec_put_bytes(out, value);
+    codec_put_u8(out, '\n');
 }
 
 void request_put_event(

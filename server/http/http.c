@@ -114,6 +114,7 @@ void http_close(struct server *server)
     if (http == NULL) return;
     ASSERT(http->connections.count == 0 && http->backup == NULL && http->stranger_bytes == 0);
     if (!http->stopping) loop_unlisten(server->loop, server->http_fd);
+    live_close(http);
     server->http = NULL;
     free(http);
 }

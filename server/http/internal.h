@@ -155,7 +155,7 @@ struct request {
     struct ticket_waiter waiter;
     uint64_t began_ns;
     struct node_backup *backup;
-    struct news_reader *reader; /* of the status as it changes */
+    uint64_t news_seen; /* of /status/stream: as in news_next() */
     struct events events;
     struct changefeed *feed; /* server/http/watch.c's */
     stream_read_fn *read; /* of a streamed response; else NULL */
@@ -422,9 +422,6 @@ void response_refusal(struct buffer *out, unsigned status, const char *reason);
 
 /* ---- server/http/events.c ---- */
 
-/* Proxies that collect answers before they pass them on leave such a one alone. */
-#define EVENTS_FIELDS "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n"
-
 /* Answers 200. The response lasts until request_end_events(), the client closes, or the server stops. With `more`
  * NULL, the caller puts events as they come, and checks request_events_waiting() itself. */
 void request_begin_events(struct request *request, events_more_fn *more);
@@ -488,9 +485,10 @@ void request_subscribe(struct request *request);
 
 /* server/http/live.c */
 void request_follow_status(struct request *request);
-void request_unfollow(struct request *request);
 /* Tells the followers what is new, once a second. */
 void live_turn(struct http *http);
+/* Frees the report; there must be no followers. */
+void live_close(struct http *http);
 
 /* server/http/own.c */
 void request_list_buckets(struct request *request);

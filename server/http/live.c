@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "base/logger.h"
 #include "server/http/internal.h"
 #include "server/http/news.h"
@@ -11,7 +10,8 @@
 enum { FOLLOWERS_MAX = 128, TELL_MS = 1000 };
 
 struct live {
-    struct news *news;
+    struct news news;
+    size_t counted; /* of server.client_bytes */
     struct list followers;
     uint64_t told_ns;
     struct histogram syncs, recent; /* of the log: all until then, and those of the last second */
@@ -32,47 +32,34 @@ static uint64_t sync_p99_us(struct http *http)
     return histogram_quantile(recent, 0.99) / 1000;
 }
 
-static enum err tell(struct http *http)
+/* Renders the report and wakes the followers. Without memory the last report stays the newest. */
+static void tell(struct http *http)
 {
+    struct live *live = http->live;
     struct buffer report = {0};
-    http->live->told_ns = http->server->now_ns;
+    live->told_ns = http->server->now_ns;
     struct json_writer json = json_begin_document(&report);
     report_status_members(http->server, &json);
     json_put_uint(&json, "log_sync_p99_us", sync_p99_us(http));
     json_end(&json);
-    enum err err = report.failed ? ERR_NOMEM : news_tell(http->live->news, buffer_view(&report));
-    buffer_deinit(&report);
-    return err;
-}
-
-static enum err read_news(struct request *request, void *at, size_t capacity, size_t *size_out)
-{
-    if (request->http->stopping) return ERR_NOT_FOUND;
-    return news_read(request->reader, at, capacity, size_out);
-}
-
-static void close_live(struct http *http)
-{
-    news_close(http->live->news);
-    free(http->live);
-    http->live = NULL;
-}
-
-/* There is a newest report, of this second. */
-static enum err open_live(struct http *http)
-{
-    if (http->live != NULL) return OK;
-    http->live = calloc(1, sizeof *http->live);
-    if (http->live == NULL) return ERR_NOMEM;
-    enum err err = news_open(&http->server->client_bytes, &http->live->news);
-    if (err != OK) {
-        free(http->live);
-        http->live = NULL;
-        return err;
+    if (report.failed) {
+        log_debug("status not sent", "error=%s", err_name(ERR_NOMEM));
+        buffer_deinit(&report);
+        return;
     }
-    err = tell(http);
-    if (err != OK) close_live(http);
-    return err;
+    news_tell(&live->news, report);
+    http->server->client_bytes -= live->counted;
+    live->counted = live->news.report.capacity + live->news.change.capacity;
+    http->server->client_bytes += live->counted;
+    LIST_EACH (&live->followers, struct request, link, request)
+        connection_wake(connection_of(request));
+}
+
+static void put_news(struct request *request)
+{
+    struct bytes data;
+    const char *name = news_next(&request->http->live->news, &request->news_seen, &data);
+    if (name != NULL) request_put_event(request, name, (struct bytes){0}, data);
 }
 
 void request_follow_status(struct request *request)
@@ -84,31 +71,32 @@ void request_follow_status(struct request *request)
     else if (clients_over_budget(http->server))
         request->outcome = outcome_no_client_memory(5);
     if (request->outcome.status != 0) return;
-    enum err err = open_live(http);
-    if (err == OK) err = news_join(http->live->news, &request->reader);
-    if (err != OK) {
-        if (http->live != NULL && http->live->followers.count == 0) close_live(http);
-        request->outcome = outcome_err(err);
+    if (http->live == NULL) {
+        http->live = calloc(1, sizeof *http->live);
+        if (http->live != NULL) tell(http);
+    }
+    if (http->live == NULL || http->live->news.serial == 0) {
+        request->outcome = outcome_err(ERR_NOMEM);
         return;
     }
     list_append(&http->live->followers, &request->link);
-    request_stream(request, EVENTS_FIELDS, "text/event-stream", read_news);
+    request_begin_events(request, put_news);
+    connection_of(request)->ends_with_client = false; /* a half-closed client is still served */
 }
 
-void request_unfollow(struct request *request)
+void live_close(struct http *http)
 {
-    if (request->reader == NULL) return;
-    list_remove(&request->link);
-    news_leave(request->reader);
-    if (request->http->live->followers.count == 0) close_live(request->http);
+    if (http->live == NULL) return;
+    http->server->client_bytes -= http->live->counted;
+    news_deinit(&http->live->news);
+    free(http->live);
+    http->live = NULL;
 }
 
 void live_turn(struct http *http)
 {
-    if (http->live == NULL || http->server->now_ns - http->live->told_ns < TELL_MS * MILLISECOND)
-        return;
-    enum err err = tell(http);
-    if (err != OK) log_debug("status not sent", "error=%s", err_name(err));
-    LIST_EACH (&http->live->followers, struct request, link, request)
-        connection_wake(connection_of(request));
+    if (http->live == NULL || http->live->followers.count == 0)
+        live_close(http);
+    else if (http->server->now_ns - http->live->told_ns >= TELL_MS * MILLISECOND)
+        tell(http);
 }

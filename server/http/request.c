@@ -175,7 +175,6 @@ void request_end(struct request *request)
         http->stats->backup_running = false;
         node_backup_close(request->backup);
     }
-    request_unfollow(request);
     buffer_deinit(&request->events.out);
     request->events = (struct events){0};
     changefeed_close(request->feed);
