@@ -1,5 +1,7 @@
 #include "modules/lua/catalog.h"
 
+#include <ctype.h>
+
 #include "base/check.h"
 #include "exec/dispatch/execute.h"
 
@@ -82,16 +84,11 @@ static uint64_t new_version(struct op_host *host)
     return (op_random(host, UINT64_MAX) ^ (uint64_t)node_now_ms(host->node) << 16) | 1;
 }
 
-static uint8_t lower(uint8_t byte)
-{
-    return byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte;
-}
-
 bool sha_of_argument(struct bytes argument, struct sha *sha_out)
 {
     if (argument.size != SCRIPT_SHA_SIZE) return false;
     for (size_t i = 0; i < SCRIPT_SHA_SIZE; i++)
-        sha_out->digits[i] = (char)lower(argument.at[i]);
+        sha_out->digits[i] = (char)tolower(argument.at[i]);
     sha_out->digits[SCRIPT_SHA_SIZE] = '\0';
     return true;
 }
@@ -114,21 +111,29 @@ static bool ledger_write(struct node *node, const struct ledger *ledger)
         bytes_of(ledger, sizeof *ledger), bytes_of(NULL, 0));
 }
 
-enum err catalog_find(struct node *node, enum node_view view, const struct sha *sha,
-    struct catalog_script *script_out)
+enum err catalog_find(
+    struct node *node, enum node_view view, struct bytes sha, struct catalog_script *script_out)
 {
     struct bytes record;
-    TRY(get(node, view, SCRIPT_BUCKET, key_of('s', sha_bytes(sha)), sizeof(uint64_t), &record));
+    struct sha lower;
+    if (!sha_of_argument(sha, &lower)) return ERR_NOT_FOUND;
+    TRY(get(node, view, SCRIPT_BUCKET, key_of('s', sha_bytes(&lower)), sizeof(uint64_t), &record));
     *script_out = (struct catalog_script){
         .text = bytes_skip(record, sizeof(uint64_t)), .place = load_u64(record.at)};
     return OK;
+}
+
+static bool is_there(struct node *node, const struct sha *sha, bool loaded)
+{
+    struct catalog_script script;
+    return catalog_find(node, NODE_PENDING, sha_bytes(sha), &script) == OK &&
+        (script.place == 0 || !loaded);
 }
 
 /* The oldest script of EVAL goes, unless it was loaded since. */
 static enum err drop_oldest(struct node *node, struct ledger *ledger)
 {
     struct key key = key_of_place(++ledger->dropped);
-    struct catalog_script script;
     struct bytes record;
     struct sha sha;
     enum err err =
@@ -136,7 +141,7 @@ static enum err drop_oldest(struct node *node, struct ledger *ledger)
     if (err != OK) return ERR_CORRUPT;
     (void)sha_of_argument(bytes_of(record.at, SCRIPT_SHA_SIZE), &sha);
     ledger->seen_bytes -= load_u32(record.at + SCRIPT_SHA_SIZE);
-    bool loaded = catalog_find(node, NODE_PENDING, &sha, &script) == OK && script.place == 0;
+    bool loaded = is_there(node, &sha, true);
     return drop(node, key) && (loaded || drop(node, key_of('s', sha_bytes(&sha)))) ? OK : ERR_NOMEM;
 }
 
@@ -154,12 +159,6 @@ static enum err count_seen(
     return put(node, SCRIPT_BUCKET, key, sha_bytes(sha), bytes_of(number, sizeof number))
         ? OK
         : ERR_NOMEM;
-}
-
-static bool is_there(struct node *node, const struct sha *sha, bool loaded)
-{
-    struct catalog_script script;
-    return catalog_find(node, NODE_PENDING, sha, &script) == OK && (script.place == 0 || !loaded);
 }
 
 enum err catalog_add(struct op_host *host, const struct sha *sha, struct bytes text, bool loaded)
@@ -241,7 +240,7 @@ int catalog_compare_names(struct bytes one, struct bytes other)
 {
     if (one.size != other.size) return one.size < other.size ? -1 : 1;
     for (size_t i = 0; i < one.size; i++) {
-        int difference = lower(one.at[i]) - lower(other.at[i]);
+        int difference = tolower(one.at[i]) - tolower(other.at[i]);
         if (difference != 0) return difference;
     }
     return 0;
@@ -348,7 +347,8 @@ bool catalog_execute(struct op_host *host, struct catalog_leases *leases,
     if (buffer_view(reply).size > 0) return true;
     struct ledger ledger;
     struct catalog_script script = {.text = nothing};
-    enum err found = names ? catalog_find(node, NODE_PENDING, &sha, &script) : ERR_NOT_FOUND;
+    enum err found =
+        names ? catalog_find(node, NODE_PENDING, sha_bytes(&sha), &script) : ERR_NOT_FOUND;
     if ((found != OK && found != ERR_NOT_FOUND) || ledger_read(node, &ledger) != OK ||
         catalog_libraries(node, NODE_PENDING, &libraries, &version) != OK)
         return execution_fail(execution, ANSWER_DAMAGED, damaged);

@@ -45,7 +45,8 @@ struct catalog_script {
     struct bytes text;
     uint64_t place; /* among those of EVAL, from 1; 0: it was loaded */
 };
-enum err catalog_find(struct node *node, enum node_view view, const struct sha *sha,
+/* `sha` is any bytes, in either case. ERR_NOT_FOUND, ERR_CORRUPT. */
+enum err catalog_find(struct node *node, enum node_view view, struct bytes sha,
     struct catalog_script *script_out) MUST_CHECK;
 /* In the open transaction; nothing if it is there. ERR_FULL: too many are loaded. ERR_NOMEM: no room. ERR_CORRUPT. */
 enum err catalog_add(

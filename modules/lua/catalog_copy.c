@@ -5,7 +5,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
-#include "exec/call/waiter.h"
+#include "exec/call/rpc.h"
 
 /* One question at a time is under way for each script, and one for the lease alone. Replies may overtake each other:
  * one to an earlier question than the last is taken only if it says the same. A node alone answers its questions at
@@ -16,8 +16,12 @@ enum { ENTRIES_MAX = 4096, TEXT_BYTES_MAX = 32 << 20 };
 /* A script that could not be added is tried again after so long. */
 #define RETRY_NS UINT64_C(1000000000)
 
-/* How the last question about something went. */
+/* The latest RPC about one script, or about the lease, and its outcome. */
 struct inquiry {
+    struct rpc rpc;
+    struct catalog_copy *copy;
+    struct entry *entry; /* NULL: the RPC renews the lease */
+    uint64_t changes; /* catalog_copy.changes when the RPC began */
     bool open;
     uint64_t asked_ns, answered_ns;
     struct answer_failure failure;
@@ -50,15 +54,6 @@ struct catalog_copy {
     uint32_t unanswered; /* questions */
     bool unreachable; /* the last question had no reply */
     struct copy_figures figures;
-};
-
-struct question {
-    struct waiter waiter;
-    struct rpc rpc;
-    struct catalog_copy *copy;
-    struct entry *entry; /* NULL: it is for the lease */
-    enum catalog_ask what;
-    uint64_t changes;
 };
 
 struct catalog_copy *copy_new(
@@ -94,6 +89,7 @@ static void entry_free(struct catalog_copy *copy, struct entry *entry)
 {
     copy->figures.scripts -= entry->has_text;
     copy->figures.script_bytes -= entry->text.size;
+    rpc_cancel(&entry->inquiry.rpc);
     table_remove(&copy->entries, &entry->link);
     list_remove(&entry->by_use);
     buffer_deinit(&entry->text);
@@ -204,24 +200,19 @@ const struct copy_function *copy_function(const struct catalog_copy *copy, struc
 
 /* ---- questions ---- */
 
-static struct inquiry *inquiry_of(const struct question *question)
-{
-    return question->entry != NULL ? &question->entry->inquiry : &question->copy->renewal;
-}
-
 enum taken { TAKEN, TAKEN_TOO_LATE, TAKEN_NO_MEMORY };
 
 /* What a reply says of the catalog as a whole. */
-static enum taken take_state(const struct question *question, struct codec_reader *reader)
+static enum taken take_state(const struct inquiry *inquiry, struct codec_reader *reader)
 {
-    struct catalog_copy *copy = question->copy;
-    uint64_t asked_ns = inquiry_of(question)->asked_ns;
+    struct catalog_copy *copy = inquiry->copy;
+    uint64_t asked_ns = inquiry->asked_ns;
     bool leased = codec_get_u8(reader) != 0;
     uint64_t epoch = codec_get_u64(reader), oldest_place = codec_get_u64(reader);
     uint64_t version = codec_get_u64(reader);
     struct bytes libraries = codec_get_text(reader);
     bool same_libraries = version == copy->figures.library_version;
-    if (reader->failed || question->changes != copy->changes) return TAKEN_TOO_LATE;
+    if (reader->failed || inquiry->changes != copy->changes) return TAKEN_TOO_LATE;
     if (asked_ns < copy->asked_ns)
         return same_libraries && epoch == copy->epoch ? TAKEN : TAKEN_TOO_LATE;
     /* they were left out because the copy had them then */
@@ -235,90 +226,71 @@ static enum taken take_state(const struct question *question, struct codec_reade
     return copy->known ? TAKEN : TAKEN_NO_MEMORY;
 }
 
-static enum taken take_script(const struct question *question, struct codec_reader *reader)
+static enum taken take_script(const struct inquiry *inquiry, struct codec_reader *reader)
 {
-    struct entry *entry = question->entry;
+    struct entry *entry = inquiry->entry;
     entry->stored = codec_get_u8(reader) != 0;
     entry->place = codec_get_u64(reader);
     struct bytes text = codec_get_text(reader);
     if (reader->failed) return TAKEN_TOO_LATE;
-    return !entry->stored || take_text(question->copy, entry, text) ? TAKEN : TAKEN_NO_MEMORY;
+    return !entry->stored || take_text(inquiry->copy, entry, text) ? TAKEN : TAKEN_NO_MEMORY;
+}
+
+static void end_inquiry(struct inquiry *inquiry, struct answer_failure failure)
+{
+    inquiry->failure = failure;
+    inquiry->open = false;
+    inquiry->answered_ns = op_clock_ns(inquiry->copy->host);
+}
+
+static void fail(struct inquiry *inquiry, enum answer_error error, const char *text)
+{
+    end_inquiry(inquiry, answer_failure_of(error, text));
 }
 
 /* Ends the inquiry. False: the reply has come too late to say anything. */
-static bool take_reply(const struct question *question, struct bytes reply)
+static bool take_reply(struct inquiry *inquiry, struct bytes reply)
 {
-    struct inquiry *inquiry = inquiry_of(question);
     struct codec_reader reader = {.rest = reply};
+    struct answer_failure failure = {0};
     enum taken taken = TAKEN;
     if (codec_get_u8(&reader) != FORWARD_DONE) {
-        (void)forward_get_failure(&reader, &inquiry->failure);
+        (void)forward_get_failure(&reader, &failure);
     } else {
-        taken = take_state(question, &reader);
-        if (taken == TAKEN && question->entry != NULL) taken = take_script(question, &reader);
+        taken = take_state(inquiry, &reader);
+        if (taken == TAKEN && inquiry->entry != NULL) taken = take_script(inquiry, &reader);
     }
-    if (taken == TAKEN_NO_MEMORY)
-        inquiry->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
-    inquiry->open = false;
-    inquiry->answered_ns = op_clock_ns(question->copy->host);
+    if (taken == TAKEN_NO_MEMORY) failure = answer_failure_of(ANSWER_FAILED, "out of memory");
+    end_inquiry(inquiry, failure);
     return taken != TAKEN_TOO_LATE;
-}
-
-static void fail(const struct question *question, enum answer_error error, const char *text)
-{
-    struct inquiry *inquiry = inquiry_of(question);
-    inquiry->failure = answer_failure_of(error, text);
-    inquiry->open = false;
-    inquiry->answered_ns = op_clock_ns(question->copy->host);
 }
 
 static void on_reply(void *ctx, struct rpc_reply *reply)
 {
-    struct question *question = ctx;
-    struct catalog_copy *copy = question->copy;
+    struct inquiry *inquiry = ctx;
+    struct catalog_copy *copy = inquiry->copy;
+    copy->unanswered--;
     copy->unreachable = reply->outcome != NODE_REPLIED;
     if (copy->unreachable) {
-        fail(question, ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
-    } else if (!take_reply(question, reply->reader.rest) && question->entry != NULL) {
-        entry_free(copy, question->entry); /* who needs it asks anew */
+        fail(inquiry, ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
+    } else if (!take_reply(inquiry, reply->reader.rest) && inquiry->entry != NULL) {
+        entry_free(copy, inquiry->entry); /* a command that needs the script asks again */
     }
-    waiter_end(&question->waiter);
     copy->answered(copy->host);
 }
 
-static void question_end(struct waiter *waiter)
-{
-    ((struct question *)waiter)->copy->unanswered--;
-}
-
-/* Opens the inquiry, and writes the request. */
-static void put_question(const struct question *question, struct buffer *body)
-{
-    const struct entry *entry = question->entry;
-    struct bytes nothing = bytes_of("", 0);
-    ASSERT_IF(question->what != CATALOG_LOOK, entry->has_text);
-    *inquiry_of(question) =
-        (struct inquiry){.open = true, .asked_ns = op_clock_ns(question->copy->host)};
-    forward_put_head(body, FORWARD_CATALOG);
-    codec_put_u8(body, (uint8_t)question->what);
-    codec_put_u64(body, question->copy->figures.library_version);
-    codec_put_text(body, entry == NULL ? nothing : sha_bytes(&entry->sha));
-    bool adds = question->what != CATALOG_LOOK && entry->text.size > 0;
-    codec_put_text(body, adds ? buffer_view(&entry->text) : nothing);
-}
-
 /* Asks this node's own data. False: no room now. */
-static bool ask_here(struct question *question, struct bytes body)
+static bool ask_here(struct inquiry *inquiry, struct bytes body)
 {
-    struct catalog_copy *copy = question->copy;
+    struct catalog_copy *copy = inquiry->copy;
     struct buffer reply = {0};
     struct codec_reader reader = {.rest = body};
     (void)forward_get_head(&reader);
     bool done = catalog_execute(
         copy->host, copy->leases, &reader, &(struct node_execution){.reply = &reply});
-    if (done && reply.failed) fail(question, ANSWER_FAILED, "out of memory");
-    if (done && !reply.failed && !take_reply(question, buffer_view(&reply)))
-        fail(question, ANSWER_DAMAGED, "the libraries of functions are damaged");
+    if (done && reply.failed) fail(inquiry, ANSWER_FAILED, "out of memory");
+    if (done && !reply.failed && !take_reply(inquiry, buffer_view(&reply)))
+        fail(inquiry, ANSWER_DAMAGED, "the libraries of functions are damaged");
     buffer_deinit(&reply);
     return done;
 }
@@ -326,105 +298,101 @@ static bool ask_here(struct question *question, struct bytes body)
 /* Afterwards the inquiry is open, or has ended. */
 static void ask(struct catalog_copy *copy, struct entry *entry, enum catalog_ask what)
 {
-    static const struct waiter_kind waits = {.end = question_end};
-    struct question asked = {.copy = copy, .entry = entry, .what = what, .changes = copy->changes};
+    struct inquiry *inquiry = entry != NULL ? &entry->inquiry : &copy->renewal;
+    struct bytes nothing = {0};
     struct buffer body = {0};
-    ASSERT(!inquiry_of(&asked)->open);
-    put_question(&asked, &body);
-    if (node_alone(copy->host->node) && !body.failed && ask_here(&asked, buffer_view(&body))) {
+    ASSERT(!inquiry->open);
+    ASSERT_IF(what != CATALOG_LOOK, entry->has_text);
+    *inquiry = (struct inquiry){.copy = copy,
+        .entry = entry,
+        .changes = copy->changes,
+        .open = true,
+        .asked_ns = op_clock_ns(copy->host)};
+    forward_put_head(&body, FORWARD_CATALOG);
+    codec_put_u8(&body, (uint8_t)what);
+    codec_put_u64(&body, copy->figures.library_version);
+    codec_put_text(&body, entry == NULL ? nothing : sha_bytes(&entry->sha));
+    codec_put_text(
+        &body, what == CATALOG_LOOK || entry->text.size == 0 ? nothing : buffer_view(&entry->text));
+    if (node_alone(copy->host->node) && !body.failed && ask_here(inquiry, buffer_view(&body))) {
         buffer_deinit(&body);
         return;
     }
-    struct question *question = waiter_new(&waits, sizeof *question, copy->host, NULL);
-    if (question != NULL) {
-        asked.waiter = question->waiter;
-        *question = asked;
-        /* adding a script twice does no harm */
-        struct rpc_options options = {.range = CATALOG_RANGE, .done = on_reply};
+    /* adding a script twice does no harm */
+    struct rpc_options options = {.range = CATALOG_RANGE, .done = on_reply, .ctx = inquiry};
+    copy->figures.questions++;
+    if (rpc_start(&inquiry->rpc, copy->host, options, &body) == OK) {
         copy->unanswered++;
-        copy->figures.questions++;
-        if (waiter_rpc(&question->waiter, &question->rpc, options, &body) == OK) return;
-        waiter_end(&question->waiter);
+    } else {
+        fail(inquiry, ANSWER_FAILED, "out of memory");
     }
-    fail(&asked, ANSWER_FAILED, "out of memory");
-    buffer_deinit(&body);
 }
 
 /* ---- what commands need ---- */
 
-static bool has_failed(const struct inquiry *inquiry, const struct copy_need *need)
+static bool has_failed(const struct inquiry *inquiry, struct copy_need need)
 {
     return !inquiry->open && inquiry->failure.error != ANSWER_SOUND &&
-        inquiry->answered_ns >= need->since_ns;
+        inquiry->answered_ns >= need.since_ns;
 }
 
 /* It is, or was, asked in time for the command. */
-static bool serves(const struct inquiry *inquiry, const struct copy_need *need)
+static bool serves(const struct inquiry *inquiry, struct copy_need need)
 {
     return inquiry->open || has_failed(inquiry, need) ||
-        (inquiry->answered_ns != 0 && inquiry->asked_ns >= need->since_ns);
+        (inquiry->answered_ns != 0 && inquiry->asked_ns >= need.since_ns);
 }
 
-static enum copy_state state_of(const struct inquiry *inquiry, struct copy_need *need)
+static struct plan plan_for(const struct inquiry *inquiry, struct copy_need need)
 {
-    if (inquiry->open) return COPY_WAITS;
-    if (!has_failed(inquiry, need)) return COPY_READY;
-    need->failure = inquiry->failure;
-    return COPY_FAILED;
+    if (has_failed(inquiry, need))
+        return plan_refuse(inquiry->failure.error, inquiry->failure.text);
+    return plan_wait_if(inquiry->open);
 }
 
-static enum copy_state no_memory(struct copy_need *need)
-{
-    need->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
-    return COPY_FAILED;
-}
-
-static enum copy_state renew(struct catalog_copy *copy, struct copy_need *need)
+static struct plan renew(struct catalog_copy *copy, struct copy_need need)
 {
     if (!copy->renewal.open && !has_failed(&copy->renewal, need)) ask(copy, NULL, CATALOG_LOOK);
-    return state_of(&copy->renewal, need);
+    return plan_for(&copy->renewal, need);
 }
 
-static enum copy_state need_lease(struct catalog_copy *copy, struct copy_need *need)
+static struct plan need_lease(struct catalog_copy *copy, struct copy_need need)
 {
-    if (!copy->known || copy->lease_end_ns < need->since_ns) return renew(copy, need);
-    if (need->now_ns > copy->asked_ns + CATALOG_LEASE_NS / 2 && !copy->renewal.open)
+    if (!copy->known || copy->lease_end_ns < need.since_ns) return renew(copy, need);
+    if (need.now_ns > copy->asked_ns + CATALOG_LEASE_NS / 2 && !copy->renewal.open)
         ask(copy, NULL, CATALOG_LOOK);
-    return COPY_READY;
+    return plan_of(PLAN_PASS);
 }
 
 /* For what can do without the catalog: it waits only for a reply that is likely to come soon. */
-static enum copy_state at_best(
-    struct catalog_copy *copy, enum copy_state state, const struct copy_need *need)
+static struct plan at_best(struct catalog_copy *copy, struct plan plan, struct copy_need need)
 {
     struct node *node = copy->host->node;
-    bool hangs = copy->renewal.open && need->now_ns >= copy->renewal.asked_ns + COPY_PATIENCE_NS;
-    bool waits = state == COPY_WAITS && !copy->unreachable && !hangs &&
-        need->now_ns < need->since_ns + COPY_PATIENCE_NS &&
-        (node_serves(node, CATALOG_RANGE) || node_leader_elsewhere(node, CATALOG_RANGE) != 0);
-    return waits ? COPY_WAITS : COPY_READY;
+    bool hangs = copy->renewal.open && need.now_ns >= copy->renewal.asked_ns + COPY_PATIENCE_NS;
+    return plan_wait_if(plan.action == PLAN_WAIT && !copy->unreachable && !hangs &&
+        need.now_ns < need.since_ns + COPY_PATIENCE_NS &&
+        (node_serves(node, CATALOG_RANGE) || node_leader_elsewhere(node, CATALOG_RANGE) != 0));
 }
 
-enum copy_state copy_need_script(
-    struct catalog_copy *copy, const struct sha *sha, struct copy_need *need)
+struct plan copy_need_script(
+    struct catalog_copy *copy, const struct sha *sha, struct copy_need need)
 {
     struct entry *entry = entry_find(copy, sha);
     if (entry != NULL && entry->has_text) {
         uint64_t epoch = copy->epoch;
-        enum copy_state state = at_best(copy, need_lease(copy, need), need);
-        if (epoch == copy->epoch) return state;
+        struct plan plan = at_best(copy, need_lease(copy, need), need);
+        if (epoch == copy->epoch) return plan;
     }
-    entry = entry_of(copy, sha, need->now_ns);
-    if (entry == NULL) return no_memory(need);
-    entry->wanted_until_ns = need->now_ns + copy->host->deadline_ns;
+    entry = entry_of(copy, sha, need.now_ns);
+    if (entry == NULL) return plan_refuse(ANSWER_FAILED, "out of memory");
+    entry->wanted_until_ns = need.now_ns + copy->host->deadline_ns;
     if (!serves(&entry->inquiry, need)) ask(copy, entry, CATALOG_LOOK);
-    return state_of(&entry->inquiry, need);
+    return plan_for(&entry->inquiry, need);
 }
 
-enum copy_state copy_need_function(
-    struct catalog_copy *copy, struct bytes name, struct copy_need *need)
+struct plan copy_need_function(struct catalog_copy *copy, struct bytes name, struct copy_need need)
 {
-    bool fresh = copy->known && copy->asked_ns >= need->since_ns;
+    bool fresh = copy->known && copy->asked_ns >= need.since_ns;
     return fresh || copy_function(copy, name) != NULL ? need_lease(copy, need) : renew(copy, need);
 }
 
@@ -434,28 +402,28 @@ static bool is_stored(const struct catalog_copy *copy, const struct entry *entry
         (entry->place == 0 || (!loaded && entry->place >= copy->oldest_place));
 }
 
-enum copy_state copy_add(struct catalog_copy *copy, const struct sha *sha, struct bytes text,
-    bool loaded, struct copy_need *need)
+struct plan copy_add(struct catalog_copy *copy, const struct sha *sha, struct bytes text,
+    bool loaded, struct copy_need need)
 {
     enum { UNANSWERED_MAX = 64 };
     if (is_stored(copy, entry_find(copy, sha), loaded)) {
-        enum copy_state state = need_lease(copy, need);
-        if (!loaded) state = at_best(copy, state, need);
-        if (state != COPY_READY || is_stored(copy, entry_find(copy, sha), loaded)) return state;
+        struct plan plan = need_lease(copy, need);
+        if (!loaded) plan = at_best(copy, plan, need);
+        if (plan.action != PLAN_PASS || is_stored(copy, entry_find(copy, sha), loaded)) return plan;
     }
-    struct entry *entry = entry_of(copy, sha, need->now_ns);
+    struct entry *entry = entry_of(copy, sha, need.now_ns);
     if (entry == NULL || !take_text(copy, entry, text))
-        return loaded ? no_memory(need) : COPY_READY;
+        return loaded ? plan_refuse(ANSWER_FAILED, "out of memory") : plan_of(PLAN_PASS);
     const struct inquiry *inquiry = &entry->inquiry;
     bool failed_lately =
-        inquiry->failure.error != ANSWER_SOUND && need->now_ns < inquiry->answered_ns + RETRY_NS;
+        inquiry->failure.error != ANSWER_SOUND && need.now_ns < inquiry->answered_ns + RETRY_NS;
     /* nobody waits for these then, so they would pile up */
     bool spared =
         !loaded && (failed_lately || (copy->unreachable && copy->unanswered >= UNANSWERED_MAX));
     if (!inquiry->open && !has_failed(inquiry, need) && !spared)
         ask(copy, entry, loaded ? CATALOG_LOAD : CATALOG_SEEN);
-    enum copy_state state = state_of(inquiry, need);
-    return loaded ? state : at_best(copy, state, need);
+    struct plan plan = plan_for(inquiry, need);
+    return loaded ? plan : at_best(copy, plan, need);
 }
 
 /* ---- changes made here ---- */
@@ -491,6 +459,7 @@ void copy_free(struct catalog_copy *copy)
     if (copy == NULL) return;
     LIST_EACH (&copy->by_use, struct entry, by_use, entry)
         entry_free(copy, entry);
+    rpc_cancel(&copy->renewal.rpc);
     table_deinit(&copy->entries);
     buffer_deinit(&copy->libraries);
     free(copy->functions.at);

@@ -1,6 +1,7 @@
 #ifndef MODULES_LUA_CATALOG_COPY_H
 #define MODULES_LUA_CATALOG_COPY_H
 
+#include "exec/call/plan.h"
 #include "modules/lua/catalog.h"
 
 /* What a node knows of the catalog (modules/lua/catalog.h), in memory: all libraries, and the scripts that it has used.
@@ -17,30 +18,24 @@ struct catalog_copy;
 /* answered() is called after each reply: whoever waits asks the copy again. NULL: no memory. */
 struct catalog_copy *copy_new(
     struct op_host *host, struct catalog_leases *leases, void (*answered)(struct op_host *host));
-/* After waiters_close(). */
+/* Cancels its RPCs. */
 void copy_free(struct catalog_copy *copy);
 
 /* A command's need of the copy. */
 struct copy_need {
     uint64_t now_ns, since_ns; /* by op_clock_ns(); when the command has come */
-    struct answer_failure failure; /* set with COPY_FAILED */
-};
-enum copy_state {
-    COPY_READY,
-    COPY_WAITS, /* for a reply, or until COPY_PATIENCE_NS have passed since the command has come */
-    COPY_FAILED,
 };
 #define COPY_PATIENCE_NS UINT64_C(500000000)
 
-/* COPY_READY: copy_script() and copy_function() tell the truth about it. */
-enum copy_state copy_need_script(
-    struct catalog_copy *copy, const struct sha *sha, struct copy_need *need);
-enum copy_state copy_need_function(
-    struct catalog_copy *copy, struct bytes name, struct copy_need *need);
-/* Adds a script to the catalog, outside a transaction. One that is not `loaded` never fails: COPY_READY also means that
+/* These three return PLAN_PASS if copy_script() and copy_function() are up to date for the command; PLAN_WAIT until a
+ * reply arrives, or until COPY_PATIENCE_NS after `since_ns`; or a refusal, whose text lasts until the copy changes. */
+struct plan copy_need_script(
+    struct catalog_copy *copy, const struct sha *sha, struct copy_need need);
+struct plan copy_need_function(struct catalog_copy *copy, struct bytes name, struct copy_need need);
+/* Adds a script to the catalog, outside a transaction. One that is not `loaded` never fails: PLAN_PASS also means that
  * it is known only here. */
-enum copy_state copy_add(struct catalog_copy *copy, const struct sha *sha, struct bytes text,
-    bool loaded, struct copy_need *need);
+struct plan copy_add(struct catalog_copy *copy, const struct sha *sha, struct bytes text,
+    bool loaded, struct copy_need need);
 
 /* The text, which lasts until the copy is next asked or told anything. False: there is no such script. */
 bool copy_script(struct catalog_copy *copy, const struct sha *sha, struct bytes *text_out);

@@ -203,21 +203,16 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     return goes_on;
 }
 
-static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
-{
-    (void)ctx;
-    (void)argc;
-    return command_find(argv[0]) != NULL;
-}
-
-static bool may_run(void *ctx, uint32_t argc, const struct bytes *argv)
+static enum err may_run(void *ctx, uint32_t argc, const struct bytes *argv)
 {
     const struct run *run = ctx;
     struct refusal refusal;
+    if (command_find(argv[0]) == NULL) return ERR_NOT_FOUND;
     struct call one = client_call(run->call->client, command_resolve(argc, argv, NULL), argc, argv);
     one.bucket = run->bucket;
     one.in_script = true;
-    return one.command != NULL ? rights_allow(&one, &refusal) : client_may_all(one.client);
+    bool allowed = one.command != NULL ? rights_allow(&one, &refusal) : client_may_all(one.client);
+    return allowed ? OK : ERR_PERMISSION;
 }
 
 static void on_log(void *ctx, int level, struct bytes text)
@@ -295,10 +290,9 @@ const struct script *eval_compile(
 
 /* ---- what is to run ---- */
 
-/* Where the text is, and its SHA-1 unless the command has the text itself. */
+/* Where the text is, and its SHA-1; that is empty if the command has the text itself. */
 struct source {
-    struct bytes text;
-    struct sha sha;
+    struct bytes text, sha;
 };
 
 /* False, here and below: an error is answered. */
@@ -316,27 +310,28 @@ static bool find_function(struct call *call, struct source *source_out)
     } else if (function == NULL) {
         answer_error(&call->answer, ANSWER_WRONG, "Function not found");
     } else {
-        *source_out = (struct source){.text = function->text, .sha = function->sha};
+        *source_out = (struct source){.text = function->text, .sha = sha_bytes(&function->sha)};
     }
     return function != NULL;
 }
 
 static bool find_script(struct call *call, struct source *source_out)
 {
-    struct catalog_script stored;
-    enum err err = sha_of_argument(call->argv[1], &source_out->sha) ? OK : ERR_NOT_FOUND;
-    if (err == OK && eval_reads_catalog(call)) {
-        err = catalog_find(call->node, NODE_PENDING, &source_out->sha, &stored);
-        if (err == OK) source_out->text = stored.text;
-    } else if (err == OK &&
-        !copy_script(scripts_of(call->host)->copy, &source_out->sha, &source_out->text)) {
-        err = ERR_NOT_FOUND;
+    struct catalog_script found = {0};
+    struct sha sha;
+    enum err err = ERR_NOT_FOUND;
+    if (eval_reads_catalog(call)) {
+        err = catalog_find(call->node, NODE_PENDING, call->argv[1], &found);
+    } else if (sha_of_argument(call->argv[1], &sha) &&
+        copy_script(scripts_of(call->host)->copy, &sha, &found.text)) {
+        err = OK;
     }
     if (err == ERR_NOT_FOUND) {
         answer_error(&call->answer, ANSWER_NO_SCRIPT, "No matching script. Please use EVAL.");
     } else if (err != OK) {
         reply_unreadable(call, err);
     }
+    *source_out = (struct source){.text = found.text, .sha = call->argv[1]};
     return err == OK;
 }
 
@@ -384,10 +379,7 @@ static bool take_script(struct run *run, const struct source *source, struct scr
     bool of_library = call->command->kind == KIND_FUNCTION_CALL;
     bool reads = !command_has(call->command, COMMAND_WRITE);
     enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
-    if (call->command->kind != KIND_SCRIPT_TEXT) {
-        what->script =
-            script_find(scripts_of(call->host)->interpreter, kind, sha_bytes(&source->sha));
-    }
+    what->script = script_find(scripts_of(call->host)->interpreter, kind, source->sha);
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;
     what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;
@@ -409,7 +401,7 @@ static bool take_script(struct run *run, const struct source *source, struct scr
 static enum script_outcome attempt(struct run *run)
 {
     static const struct script_host host = {
-        .command = on_command, .is_command = is_command, .may_run = may_run, .log = on_log};
+        .command = on_command, .may_run = may_run, .log = on_log};
     struct call *call = run->call;
     struct script_run what = {.host = &host, .ctx = run};
     struct source source;

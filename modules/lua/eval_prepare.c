@@ -114,15 +114,15 @@ static struct plan await(struct call *call, uint64_t since_ns, uint64_t for_ns)
     return plan_of(PLAN_WAIT);
 }
 
-static struct plan follow(struct call *call, enum copy_state state, const struct copy_need *need)
+/* Carries out what the copy has decided: blocks the client, or takes the text of the refusal out of the copy. */
+static struct plan follow(struct call *call, struct plan plan, struct copy_need need)
 {
-    if (state == COPY_READY) return plan_of(PLAN_PASS);
-    if (state == COPY_FAILED)
-        return plan_refusef(call, need->failure.error, "%s", need->failure.text);
+    if (plan.action == PLAN_PASS) return plan;
+    if (plan.action == PLAN_REFUSE) return plan_refusef(call, plan.error, "%s", plan.text);
     if (call->execution != NULL && call->execution->late)
         return plan_refuse(ANSWER_UNAVAILABLE, CATALOG_UNREACHED_TEXT);
-    uint64_t waited_ns = need->now_ns - need->since_ns;
-    return await(call, need->since_ns, COPY_PATIENCE_NS - waited_ns % COPY_PATIENCE_NS);
+    uint64_t waited_ns = need.now_ns - need.since_ns;
+    return await(call, need.since_ns, COPY_PATIENCE_NS - waited_ns % COPY_PATIENCE_NS);
 }
 
 bool eval_rest(struct call *call, struct script_use use)
@@ -151,7 +151,15 @@ bool eval_rest(struct call *call, struct script_use use)
 
 /* ---- the node's state ---- */
 
-static void eval_close(struct op_host *host);
+static void eval_close(struct op_host *host)
+{
+    struct scripts *scripts = scripts_of(host);
+    if (scripts == NULL) return;
+    script_close(scripts->interpreter);
+    copy_free(scripts->copy);
+    free(scripts);
+    MODULE_STATE(host, lua_module, struct scripts *) = NULL;
+}
 
 static bool open_scripts(struct op_host *host)
 {
@@ -169,16 +177,6 @@ static bool open_scripts(struct op_host *host)
     waiter_add(&scripts->catalog_alarm, &alarm_kind, host, NULL);
     waiter_add(&scripts->rest_alarm, &alarm_kind, host, NULL);
     return true;
-}
-
-static void eval_close(struct op_host *host)
-{
-    struct scripts *scripts = scripts_of(host);
-    if (scripts == NULL) return;
-    if (scripts->interpreter != NULL) script_close(scripts->interpreter);
-    copy_free(scripts->copy);
-    free(scripts);
-    MODULE_STATE(host, lua_module, struct scripts *) = NULL;
 }
 
 struct eval_figures eval_figures(const struct op_host *host)
@@ -230,16 +228,6 @@ bool eval_reads_catalog(const struct call *call)
 
 /* ---- taking a command ---- */
 
-/* FUNCTION FLUSH has always been answered: there are no functions then. */
-static struct plan check_level(struct call *call, const struct command *command)
-{
-    if (node_level(call->node) >= LEVEL_PROGRAMS) return plan_of(PLAN_PASS);
-    if (command->kind == KIND_FUNCTION_FLUSH) return plan_of(PLAN_PASS);
-    return plan_refusef(call, ANSWER_WRONG,
-        "scripts and functions cannot be used until all members run %s or newer",
-        release_with(LEVEL_PROGRAMS));
-}
-
 /* What does not compile is not added; the command will say why. */
 static bool compiles(const struct call *call, struct bytes text)
 {
@@ -264,14 +252,19 @@ static struct plan add_text(struct call *call, struct bytes text, bool loaded)
         if (is_put_off(call)) return plan_of(PLAN_WAIT);
         if (!compiles(call, text)) return plan_of(PLAN_PASS);
     }
-    return follow(call, copy_add(scripts->copy, &sha, text, loaded, &need), &need);
+    return follow(call, copy_add(scripts->copy, &sha, text, loaded, need), need);
 }
 
 static struct plan take_command(struct call *call)
 {
     uint32_t skipped;
     const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
-    PLAN_TRY(check_level(call, command));
+    /* FUNCTION FLUSH has always been answered: there are no functions then */
+    if (node_level(call->node) < LEVEL_PROGRAMS && command->kind != KIND_FUNCTION_FLUSH) {
+        return plan_refusef(call, ANSWER_WRONG,
+            "scripts and functions cannot be used until all members run %s or newer",
+            release_with(LEVEL_PROGRAMS));
+    }
     if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
     if (command->kind == KIND_SCRIPT_FLUSH && !call->client->in_multi) {
@@ -313,14 +306,11 @@ static struct plan eval_prepare(
         return plan_of(PLAN_WAIT);
     if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return plan_of(PLAN_PASS);
     struct copy_need need = need_of(call);
-    enum copy_state state = COPY_READY;
     struct sha sha;
-    if (command->kind == KIND_FUNCTION_CALL) {
-        state = copy_need_function(scripts->copy, argv[1], &need);
-    } else if (sha_of_argument(argv[1], &sha)) {
-        state = copy_need_script(scripts->copy, &sha, &need);
-    }
-    return follow(call, state, &need);
+    if (command->kind == KIND_FUNCTION_CALL)
+        return follow(call, copy_need_function(scripts->copy, argv[1], need), need);
+    if (!sha_of_argument(argv[1], &sha)) return plan_of(PLAN_PASS);
+    return follow(call, copy_need_script(scripts->copy, &sha, need), need);
 }
 
 const struct command_hooks eval_hooks = {

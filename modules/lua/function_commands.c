@@ -90,12 +90,6 @@ static bool store(struct call *call, const struct buffer *libraries, bool takes_
     return false;
 }
 
-static void append(struct buffer *libraries, struct bytes more)
-{
-    if (more.size > 0 && buffer_append(libraries, more.at, more.size) != OK)
-        libraries->failed = true;
-}
-
 enum policy { POLICY_APPEND, POLICY_REPLACE, POLICY_FLUSH };
 
 /* `quote` stands around the name of a library that is in the way. */
@@ -114,11 +108,11 @@ static bool merge(struct call *call, struct bytes added, enum policy policy, con
                 SHOWN(old.name), quote);
             sound = false;
         }
-        if (!meets && policy != POLICY_FLUSH) append(&all, old.whole);
+        if (!meets && policy != POLICY_FLUSH) codec_put_bytes(&all, old.whole);
         takes_back = takes_back || (!same && (meets || policy == POLICY_FLUSH));
         unchanged += same ? old.whole.size : 0;
     }
-    append(&all, added);
+    codec_put_bytes(&all, added);
     /* programs load their libraries anew at each start */
     if (sound && (takes_back || unchanged != added.size)) sound = store(call, &all, takes_back);
     buffer_deinit(&all);
@@ -172,8 +166,8 @@ static void run_delete(struct call *call)
         return;
     }
     size_t front = (size_t)(library.whole.at - before.at);
-    append(&all, bytes_of(before.at, front));
-    append(&all, bytes_skip(before, front + library.whole.size));
+    codec_put_bytes(&all, bytes_of(before.at, front));
+    codec_put_bytes(&all, bytes_skip(before, front + library.whole.size));
     if (store(call, &all, true)) reply_ok(call);
     buffer_deinit(&all);
 }

@@ -30,10 +30,7 @@ static void run_exists(struct call *call)
     answer_array(&call->answer, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
         struct catalog_script script;
-        struct sha sha;
-        enum err err = sha_of_argument(call->argv[i], &sha)
-            ? catalog_find(call->node, call->view, &sha, &script)
-            : ERR_NOT_FOUND;
+        enum err err = catalog_find(call->node, call->view, call->argv[i], &script);
         if (err != OK && err != ERR_NOT_FOUND) {
             answer_back(&call->answer, mark);
             reply_unreadable(call, err);
@@ -46,10 +43,7 @@ static void run_exists(struct call *call)
 static void run_show(struct call *call)
 {
     struct catalog_script script;
-    struct sha sha;
-    enum err err = sha_of_argument(call->argv[2], &sha)
-        ? catalog_find(call->node, call->view, &sha, &script)
-        : ERR_NOT_FOUND;
+    enum err err = catalog_find(call->node, call->view, call->argv[2], &script);
     if (err == OK) {
         answer_bytes(&call->answer, script.text);
     } else if (err == ERR_NOT_FOUND) {

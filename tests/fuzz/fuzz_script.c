@@ -25,10 +25,10 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     return true;
 }
 
-static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
+static enum err may_run(void *ctx, uint32_t argc, const struct bytes *argv)
 {
     (void)ctx;
-    return argv[argc - 1].size > 0;
+    return argv[argc - 1].size > 0 ? OK : ERR_NOT_FOUND;
 }
 
 static void on_log(void *ctx, int level, struct bytes text)
@@ -54,7 +54,7 @@ static bool returns(
 {
     const struct clock clock = clock_real();
     static const struct script_host host = {
-        .command = on_command, .is_command = is_command, .log = on_log};
+        .command = on_command, .may_run = may_run, .log = on_log};
     const uint8_t *end = memchr(input.at, '\n', input.size);
     struct bytes key = bytes_of(input.at, end != NULL ? (size_t)(end - input.at) : 0);
     struct bytes argument = bytes_skip(input, key.size + (end != NULL));

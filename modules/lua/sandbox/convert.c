@@ -155,34 +155,23 @@ static void write_value(struct result *result, int depth);
 
 /* Each of these is given the field that makes a table special, on top. */
 
-static void write_error(struct result *result, int depth)
+static void write_message(struct result *result, char mark)
 {
     struct bytes text = bytes_of_text(lua_tostring(result->lua, -1));
     make_room(result, text.size);
-    write_line(result->answer, '-', text);
-    if (depth == 0) result->answer->error = ANSWER_WRONG;
+    write_line(result->answer, mark, text);
 }
 
-static void write_status(struct result *result, int depth)
-{
-    struct bytes text = bytes_of_text(lua_tostring(result->lua, -1));
-    (void)depth;
-    make_room(result, text.size);
-    write_line(result->answer, '+', text);
-}
-
-static void write_double(struct result *result, int depth)
+static void write_double(struct result *result)
 {
     char room[SCORE_TEXT_MAX];
     double number = lua_tonumber(result->lua, -1);
-    (void)depth;
     answer_real(result->answer, isnan(number) ? bytes_of_text("nan") : score_text(number, room));
 }
 
-static void write_big_number(struct result *result, int depth)
+static void write_big_number(struct result *result)
 {
     struct bytes text = bytes_at(result->lua, -1);
-    (void)depth;
     make_room(result, text.size);
     if (result->resp_3) {
         write_line(result->answer, '(', text);
@@ -192,12 +181,11 @@ static void write_big_number(struct result *result, int depth)
     }
 }
 
-static void write_verbatim(struct result *result, int depth)
+static void write_verbatim(struct result *result)
 {
     lua_State *lua = result->lua;
     struct buffer *out = result->answer->out;
     int table = lua_gettop(lua);
-    (void)depth;
     if (push_raw_field(lua, table, "format") != LUA_TSTRING ||
         push_raw_field(lua, table, "string") != LUA_TSTRING) {
         answer_array(result->answer, 0);
@@ -231,27 +219,16 @@ static void write_pairs(struct result *result, int depth, bool with_values)
     }
 }
 
-static void write_map(struct result *result, int depth)
+/* Pushes a field of the table on top, if the field has this type. No metatable is asked: no script runs any more. */
+static bool push_field(lua_State *lua, const char *name, int type)
 {
-    write_pairs(result, depth, true);
+    if (push_raw_field(lua, lua_gettop(lua), name) == type) return true;
+    lua_pop(lua, 1);
+    return false;
 }
 
-static void write_set(struct result *result, int depth)
-{
-    write_pairs(result, depth, false);
-}
-
-/* No metatable is asked: no script runs any more. */
 static void write_table(struct result *result, int depth)
 {
-    static const struct {
-        const char *name;
-        int type;
-        void (*write)(struct result *result, int depth);
-    } specials[] = {{"err", LUA_TSTRING, write_error}, {"ok", LUA_TSTRING, write_status},
-        {"double", LUA_TNUMBER, write_double}, {"big_number", LUA_TSTRING, write_big_number},
-        {"verbatim_string", LUA_TTABLE, write_verbatim}, {"map", LUA_TTABLE, write_map},
-        {"set", LUA_TTABLE, write_set}};
     lua_State *lua = result->lua;
     int table = lua_gettop(lua), count = 0;
     if (depth == SCRIPT_DEPTH_MAX || !lua_checkstack(lua, PLACES_EACH)) {
@@ -259,19 +236,29 @@ static void write_table(struct result *result, int depth)
         return;
     }
     meter_spend(&result->interpreter->meter, 20);
-    for (size_t i = 0; i < sizeof specials / sizeof *specials; i++) {
-        if (push_raw_field(lua, table, specials[i].name) == specials[i].type) {
-            specials[i].write(result, depth);
-            return;
+    if (push_field(lua, "err", LUA_TSTRING)) {
+        write_message(result, '-');
+        if (depth == 0) result->answer->error = ANSWER_WRONG;
+    } else if (push_field(lua, "ok", LUA_TSTRING)) {
+        write_message(result, '+');
+    } else if (push_field(lua, "double", LUA_TNUMBER)) {
+        write_double(result);
+    } else if (push_field(lua, "big_number", LUA_TSTRING)) {
+        write_big_number(result);
+    } else if (push_field(lua, "verbatim_string", LUA_TTABLE)) {
+        write_verbatim(result);
+    } else if (push_field(lua, "map", LUA_TTABLE)) {
+        write_pairs(result, depth, true);
+    } else if (push_field(lua, "set", LUA_TTABLE)) {
+        write_pairs(result, depth, false);
+    } else {
+        for (; lua_rawgeti(lua, table, count + 1), !lua_isnil(lua, -1); lua_pop(lua, 1), count++)
+            meter_spend(&result->interpreter->meter, 1);
+        answer_array(result->answer, (uint64_t)count);
+        for (int i = 1; i <= count; i++) {
+            lua_rawgeti(lua, table, i);
+            write_value(result, depth + 1);
         }
-        lua_pop(lua, 1);
-    }
-    for (; lua_rawgeti(lua, table, count + 1), !lua_isnil(lua, -1); lua_pop(lua, 1), count++)
-        meter_spend(&result->interpreter->meter, 1);
-    answer_array(result->answer, (uint64_t)count);
-    for (int i = 1; i <= count; i++) {
-        lua_rawgeti(lua, table, i);
-        write_value(result, depth + 1);
     }
 }
 

@@ -27,44 +27,27 @@ struct matcher {
 
 /* ---- one character ---- */
 
+static int is_nul(int byte)
+{
+    return byte == 0;
+}
+
+/* An upper-case letter stands for the complement of its class; any other byte that names no class, for itself. */
 static bool in_class(uint8_t byte, uint8_t letter)
 {
-    bool in;
-    switch (letter | 0x20) {
-    case 'a':
-        in = isalpha(byte);
-        break;
-    case 'c':
-        in = iscntrl(byte);
-        break;
-    case 'd':
-        in = isdigit(byte);
-        break;
-    case 'l':
-        in = islower(byte);
-        break;
-    case 'p':
-        in = ispunct(byte);
-        break;
-    case 's':
-        in = isspace(byte);
-        break;
-    case 'u':
-        in = isupper(byte);
-        break;
-    case 'w':
-        in = isalnum(byte);
-        break;
-    case 'x':
-        in = isxdigit(byte);
-        break;
-    case 'z':
-        in = byte == 0;
-        break;
-    default:
-        return byte == letter;
-    }
-    return in == (letter >= 'a');
+    static int (*const classes[UINT8_MAX + 1])(int) = {['a'] = isalpha,
+        ['c'] = iscntrl,
+        ['d'] = isdigit,
+        ['l'] = islower,
+        ['p'] = ispunct,
+        ['s'] = isspace,
+        ['u'] = isupper,
+        ['w'] = isalnum,
+        ['x'] = isxdigit,
+        ['z'] = is_nul};
+    int (*contains)(int) = classes[letter | 0x20];
+    if (contains == NULL) return byte == letter;
+    return (contains(byte) != 0) == (letter >= 'a');
 }
 
 /* The set is with its brackets. */

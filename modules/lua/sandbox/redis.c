@@ -96,11 +96,10 @@ static int redis_acl_check_cmd(lua_State *lua)
     const struct script_run *run = interpreter->run;
     const char *complaint = take_arguments(interpreter, lua);
     if (complaint != NULL) redis_raise(lua, complaint);
-    uint32_t argc = (uint32_t)interpreter->argv.count;
-    const struct bytes *argv = interpreter->argv.at;
-    if (!run->host->is_command(run->ctx, argc, argv))
-        redis_raise(lua, "Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(lua, run->host->may_run == NULL || run->host->may_run(run->ctx, argc, argv));
+    enum err err =
+        run->host->may_run(run->ctx, (uint32_t)interpreter->argv.count, interpreter->argv.at);
+    if (err == ERR_NOT_FOUND) redis_raise(lua, "Invalid command passed to redis.acl_check_cmd()");
+    lua_pushboolean(lua, err == OK);
     return 1;
 }
 

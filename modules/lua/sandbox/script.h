@@ -36,8 +36,6 @@ enum script_flag {
 };
 /* As texts spell it; up to SCRIPT_FLAG_LAST. */
 const char *script_flag_name(enum script_flag flag);
-/* Those of a script, without compiling it; 0 if its first line is wrong. */
-unsigned script_flags(struct bytes text);
 
 /* Lower case, with a NUL. */
 void script_sha(struct bytes text, char sha_out[SCRIPT_SHA_SIZE + 1]);
@@ -91,9 +89,8 @@ struct script_host {
     /* Runs a command (argc is at least 1) and writes one answer to `reply`, which is empty and in RESP 2, or in 3 after
      * redis.setresp(3). An error there is one that the script may catch. False ends the run: SCRIPT_STOPPED. */
     bool (*command)(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply);
-    /* For redis.acl_check_cmd(): there is such a command; its user may run it (NULL: any). */
-    bool (*is_command)(void *ctx, uint32_t argc, const struct bytes *argv);
-    bool (*may_run)(void *ctx, uint32_t argc, const struct bytes *argv);
+    /* For redis.acl_check_cmd(). ERR_NOT_FOUND: there is no such command. ERR_PERMISSION: the user may not run it. */
+    enum err (*may_run)(void *ctx, uint32_t argc, const struct bytes *argv);
     /* For redis.log(); levels are 0 (debug) to 3 (warning). The text is any bytes, at most 1 KiB. */
     void (*log)(void *ctx, int level, struct bytes text);
 };

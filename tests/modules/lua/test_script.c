@@ -38,10 +38,10 @@ static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struc
     return !bytes_is_word(argv[0], "stop");
 }
 
-static bool is_command(void *ctx, uint32_t argc, const struct bytes *argv)
+static enum err may_run(void *ctx, uint32_t argc, const struct bytes *argv)
 {
     (void)ctx;
-    return argc > 0 && bytes_is_word(argv[0], "echo");
+    return argc > 0 && bytes_is_word(argv[0], "echo") ? OK : ERR_NOT_FOUND;
 }
 
 static void on_log(void *ctx, int level, struct bytes text)
@@ -99,7 +99,7 @@ static const struct script *compile(enum script_kind kind, const char *text)
 static const char *run(const struct script *script, const char *function)
 {
     static const struct script_host host = {
-        .command = on_command, .is_command = is_command, .log = on_log};
+        .command = on_command, .may_run = may_run, .log = on_log};
     const struct bytes words[] = {bytes_of_text("k"), bytes_of_text("a"), bytes_of_text("")};
     struct answer answer = {.format = resp_format(dialect), .out = &out};
     if (script == NULL) return answered();
@@ -230,10 +230,9 @@ Test(script, the_first_line_has_flags)
 {
     const char *text = "#!lua flags=no-writes,allow-oom\nreturn x";
     unsigned flags = SCRIPT_DECLARED | SCRIPT_NO_WRITES | SCRIPT_ALLOW_OOM;
-    cr_assert_eq(script_flags(bytes_of_text(text)), flags);
     cr_assert_eq(compile(SCRIPT_PLAIN, text)->flags, flags);
-    cr_assert_eq(script_flags(bytes_of_text("#!lua flags=\n")), SCRIPT_DECLARED);
-    cr_assert_eq(script_flags(bytes_of_text("return 1")), 0);
+    cr_assert_eq(compile(SCRIPT_PLAIN, "#!lua flags=\n")->flags, SCRIPT_DECLARED);
+    cr_assert_eq(compile(SCRIPT_PLAIN, "return 1")->flags, 0);
     fails(text, "user_script:2:");
     gives("#!lua", "-ERR Invalid script shebang");
     gives("#!js\n", "-ERR Unexpected engine in script shebang: #!js");
