@@ -189,6 +189,8 @@ def restore(source, target):
 def test_a_restore_leaves_no_field_expiry_without_its_hash():
     with Node(args=["--ranges", "2"]) as source, Node(args=["--ranges", "2"]) as target:
         run_all(source.client(), [("HSETEX", f"hash{i}", "EX", 86400, "FIELDS", 1, "f", "v") for i in range(1000)])
+        # The records of field expiry are sent last. These values go before them, so that hashes are evicted by then.
+        run_all(source.client(), [("SELECT", 1)] + [("SET", i, "x" * 100000) for i in range(200)])
         client = target.client()
         client.must("BUCKET", "SET", 0, "MAXBYTES", 10000, "EVICTION", "allkeys-lru")
         restore(source, target)

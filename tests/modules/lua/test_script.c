@@ -758,8 +758,13 @@ static bool interrupt(
     return reached;
 }
 
-static void interrupt_everywhere(const struct workload *load, bool in_library, enum fault fault)
+/* The number of allocations that load a library varies by one with the heap's addresses. Faults that are counted from
+ * before the load can therefore skip an allocation of the call; AS_LOADED_LIBRARY counts from the call. */
+enum form { AS_SCRIPT, AS_LIBRARY, AS_LOADED_LIBRARY };
+
+static void interrupt_everywhere(const struct workload *load, enum form form, enum fault fault)
 {
+    bool in_library = form != AS_SCRIPT;
     char text[3000];
     (void)snprintf(text, sizeof text,
         in_library ? "#!lua name=a\n%s redis.register_function('work', function() %s end) "
@@ -769,6 +774,7 @@ static void interrupt_everywhere(const struct workload *load, bool in_library, e
     const char *function = in_library ? "work" : NULL;
     int64_t point = 0;
     for (bool reached = true; reached; point++) {
+        if (form == AS_LOADED_LIBRARY) cr_assert_not_null(compile(SCRIPT_LIBRARY, text));
         reached = interrupt(text, function, load->result, fault, point);
         if (in_library) {
             /* a second error would follow any stale jump buffer that the first has left */
@@ -791,8 +797,10 @@ static void interrupt_everywhere(const struct workload *load, bool in_library, e
 static void interrupt_all_workloads(enum fault fault)
 {
     for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++) {
-        interrupt_everywhere(&workloads[i], false, fault);
-        interrupt_everywhere(&workloads[i], true, fault);
+        interrupt_everywhere(&workloads[i], AS_SCRIPT, fault);
+        interrupt_everywhere(&workloads[i], AS_LIBRARY, fault);
+        if (fault <= FAULT_ALL_ALLOCATIONS)
+            interrupt_everywhere(&workloads[i], AS_LOADED_LIBRARY, fault);
     }
 }
 
