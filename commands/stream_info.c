@@ -235,19 +235,15 @@ static void run_stream(struct call *call)
     }
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "CONSUMERS <key> <groupname>",
-        "    Show the consumers of a group.",
-        "GROUPS <key>",
-        "    Show the groups of a stream.",
-        "STREAM <key> [FULL [COUNT <count>]]",
-        "    Show the stream; with FULL its entries and groups too.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const xinfo_help[] = {
+    "CONSUMERS <key> <groupname>",
+    "    Show the consumers of a group.",
+    "GROUPS <key>",
+    "    Show the groups of a stream.",
+    "STREAM <key> [FULL [COUNT <count>]]",
+    "    Show the stream; with FULL its entries and groups too.",
+    NULL,
+};
 
 const struct command commands_stream_info[] = {
     {"xinfo", -2, 0, NO_KEYS, NULL, "", "stream", "5.0.0", "Depends on subcommand.",
@@ -256,8 +252,8 @@ const struct command commands_stream_info[] = {
         "stream", "5.0.0", "O(log N) for each consumer", "Get the consumers of a group"},
     {"xinfo|groups", 3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_groups, "key", "stream", "5.0.0",
         "O(log N) for each group", "Get the groups of a stream"},
-    {"xinfo|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "stream", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"xinfo|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "stream", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = xinfo_help},
     {"xinfo|stream", -3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_stream,
         "key [FULL [COUNT count]]", "stream", "5.0.0", "O(log N)",
         "Get information about a stream"},

@@ -149,12 +149,39 @@ void reply_no_memory(struct call *call);
 void reply_unreadable(struct call *call, enum err err);
 /* Answers that there is no room for a write, and has the transaction aborted. */
 void reply_no_room(struct call *call);
-/* Answers the help text of a container: a NULL-terminated list of lines. */
-void reply_help(struct call *call, const char *const *lines);
+/* Refuses the arguments of a subcommand, and refers to the HELP of its container. */
+void reply_wrong_subcommand(struct call *call);
+/* Replies with the `help` of the command's row. The row of a HELP subcommand has this as its `run`. */
+void reply_help(struct call *call);
 /* The answer since `mark` is too long. A command that may find much stops then. */
 bool call_too_long(const struct call *call, size_t mark);
 /* Puts the error in the place of what was answered since `mark`. */
 void call_refuse_long(struct call *call, size_t mark);
+
+/* The arguments for "%.*s" in an error that quotes the client: cut as Redis does. */
+#define QUOTED(text) (int)((text).size < 128 ? (text).size : 128), (const char *)(text).at
+
+/* Members of a map: the name, and a text, bytes, a number or the head of an inner map. */
+static inline void reply_text_field(struct call *call, const char *name, const char *value)
+{
+    answer_text(&call->answer, name);
+    answer_text(&call->answer, value);
+}
+static inline void reply_bytes_field(struct call *call, const char *name, struct bytes value)
+{
+    answer_text(&call->answer, name);
+    answer_bytes(&call->answer, value);
+}
+static inline void reply_integer_field(struct call *call, const char *name, int64_t value)
+{
+    answer_text(&call->answer, name);
+    answer_integer(&call->answer, value);
+}
+static inline void reply_map_field(struct call *call, const char *name, uint64_t count)
+{
+    answer_text(&call->answer, name);
+    answer_map(&call->answer, count);
+}
 
 /* ---- for those who run commands (exec/call/run.c) ---- */
 

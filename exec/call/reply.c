@@ -101,15 +101,33 @@ void reply_no_room(struct call *call)
     answer_error(&call->answer, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
 }
 
-void reply_help(struct call *call, const char *const *lines)
+/* Writes the name of the command in upper case; of a subcommand, that of its container. */
+static void container_name(const struct command *command, char name_out[COMMAND_NAME_MAX + 1])
 {
+    size_t size = strcspn(command->name, "|");
+    for (size_t i = 0; i < size; i++)
+        name_out[i] = (char)toupper((unsigned char)command->name[i]);
+    name_out[size] = '\0';
+}
+
+void reply_wrong_subcommand(struct call *call)
+{
+    char name[COMMAND_NAME_MAX + 1];
+    container_name(call->command, name);
+    answer_error(&call->answer, ANSWER_WRONG,
+        "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
+        QUOTED(call->argv[1]), name);
+}
+
+void reply_help(struct call *call)
+{
+    const char *const *lines = call->command->help;
     uint64_t count = 0;
-    char name[COMMAND_NAME_MAX + 1] = {0};
+    char name[COMMAND_NAME_MAX + 1];
     char first[96];
     while (lines[count] != NULL)
         count++;
-    for (size_t i = 0; call->command->name[i] != 0 && call->command->name[i] != '|'; i++)
-        name[i] = (char)toupper((unsigned char)call->command->name[i]);
+    container_name(call->command, name);
     snprintf(
         first, sizeof first, "%s <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", name);
     answer_array(&call->answer, count + 3);

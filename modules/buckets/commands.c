@@ -330,21 +330,17 @@ static void run_list(struct call *call)
     waiter_block(call, command, command->change != NULL);
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
-        "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
-        "    Create a bucket with the given mode.", "DROP <name>",
-        "    Drop a bucket and all its keys.", "INFO <name>",
-        "    What kind of bucket it is, and how it is used.", "LIST",
-        "    All named buckets, and numbered ones that are together or have a quota.",
-        "SET <name>|<number> TOGETHER",
-        "    Keep all keys of a bucket, which is empty now, in one range.",
-        "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
-        "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
-    reply_help(call, lines);
-}
+static const char *const bucket_help[] = {
+    "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
+    "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
+    "    Create a bucket with the given mode.", "DROP <name>",
+    "    Drop a bucket and all its keys.", "INFO <name>",
+    "    What kind of bucket it is, and how it is used.", "LIST",
+    "    All named buckets, and numbered ones that are together or have a quota.",
+    "SET <name>|<number> TOGETHER",
+    "    Keep all keys of a bucket, which is empty now, in one range.",
+    "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
+    "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
 
 /* ---- SELECT ---- */
 
@@ -462,8 +458,8 @@ const struct command commands_bucket[] = {
     {"bucket|drop", 3, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_drop, "bucket",
         "server", "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
         .categories = "@keyspace @write @admin @slow @dangerous"},
-    {"bucket|help", 2, 0, NO_KEYS, run_help, "", "server", "1.0.0", "O(1)",
-        "Return helpful text about the different subcommands"},
+    {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "server", "1.0.0", "O(1)",
+        "Return helpful text about the different subcommands", .help = bucket_help},
     {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
         "server", "1.0.0", "O(1)", "What kind of bucket it is"},
     {"bucket|list", 2, 0, NO_KEYS, run_list, "", "server", "1.0.0", "O(N) with the buckets",

@@ -7,8 +7,6 @@
 
 /* FUNCTION: the libraries of the catalog (modules/lua/catalog.h). These commands run where that is led. */
 
-#define SHOWN(text) (int)((text).size < 128 ? (text).size : 128), (const char *)(text).at
-
 /* False, here and below: an error is answered. */
 static bool read_libraries(struct call *call, struct bytes *libraries_out)
 {
@@ -25,13 +23,6 @@ static bool find_library(
         if (bytes_equal(library_out->name, name)) return true;
     }
     return false;
-}
-
-static void reply_wrong_subcommand(struct call *call)
-{
-    answer_error(&call->answer, ANSWER_WRONG,
-        "unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.",
-        SHOWN(call->argv[1]));
 }
 
 /* ---- changing ---- */
@@ -70,7 +61,7 @@ static bool fit_together(struct call *call, struct bytes libraries)
         twice++;
     if (twice < found) {
         answer_error(
-            &call->answer, ANSWER_WRONG, "Function %.*s already exists", SHOWN(names[twice]));
+            &call->answer, ANSWER_WRONG, "Function %.*s already exists", QUOTED(names[twice]));
     }
     free(names);
     return twice >= found;
@@ -105,7 +96,7 @@ static bool merge(struct call *call, struct bytes added, enum policy policy, con
         bool same = meets && bytes_equal(old.whole, other.whole);
         if (meets && policy == POLICY_APPEND) {
             answer_error(&call->answer, ANSWER_WRONG, "Library %s%.*s%s already exists", quote,
-                SHOWN(old.name), quote);
+                QUOTED(old.name), quote);
             sound = false;
         }
         if (!meets && policy != POLICY_FLUSH) codec_put_bytes(&all, old.whole);
@@ -127,7 +118,7 @@ static bool compile(struct call *call, struct bytes text, uint64_t *spent_ns, st
     if (library == NULL) return false;
     if (find_library(buffer_view(added), library->name, &other)) {
         answer_error(
-            &call->answer, ANSWER_WRONG, "Library '%.*s' already exists", SHOWN(library->name));
+            &call->answer, ANSWER_WRONG, "Library '%.*s' already exists", QUOTED(library->name));
         return false;
     }
     catalog_put_library(added, library, text);
@@ -143,7 +134,7 @@ static void run_load(struct call *call)
     for (uint32_t i = 2; i + 1 < call->argc; i++) {
         if (argument_is(call->argv[i], "replace")) continue;
         answer_error(
-            &call->answer, ANSWER_WRONG, "Unknown option given: %.*s", SHOWN(call->argv[i]));
+            &call->answer, ANSWER_WRONG, "Unknown option given: %.*s", QUOTED(call->argv[i]));
         return;
     }
     if (compile(call, call->argv[call->argc - 1], &spent_ns, &added)) {
@@ -302,7 +293,7 @@ static void run_list(struct call *call)
             with_code = true;
         } else if (pattern != NULL || !argument_is(call->argv[i], "libraryname")) {
             answer_error(
-                &call->answer, ANSWER_WRONG, "Unknown argument %.*s", SHOWN(call->argv[i]));
+                &call->answer, ANSWER_WRONG, "Unknown argument %.*s", QUOTED(call->argv[i]));
             return;
         } else if (++i < call->argc) {
             pattern = &call->argv[i];
@@ -347,29 +338,25 @@ static void run_stats(struct call *call)
     answer_integer(answer, functions);
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "LOAD [REPLACE] <FUNCTION CODE>",
-        "    Create a new library with the given library name and code.",
-        "DELETE <LIBRARY NAME>",
-        "    Delete the given library.",
-        "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-        "    Return the libraries with their functions.",
-        "STATS",
-        "    Return how many libraries and functions there are.",
-        "KILL",
-        "    Never needed: a function that takes too long is ended, and changes nothing.",
-        "FLUSH [ASYNC|SYNC]",
-        "    Delete all the libraries.",
-        "DUMP",
-        "    Return a serialized payload representing the current libraries.",
-        "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-        "    Restore the libraries represented by the given payload.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const function_help[] = {
+    "LOAD [REPLACE] <FUNCTION CODE>",
+    "    Create a new library with the given library name and code.",
+    "DELETE <LIBRARY NAME>",
+    "    Delete the given library.",
+    "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
+    "    Return the libraries with their functions.",
+    "STATS",
+    "    Return how many libraries and functions there are.",
+    "KILL",
+    "    Never needed: a function that takes too long is ended, and changes nothing.",
+    "FLUSH [ASYNC|SYNC]",
+    "    Delete all the libraries.",
+    "DUMP",
+    "    Return a serialized payload representing the current libraries.",
+    "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
+    "    Restore the libraries represented by the given payload.",
+    NULL,
+};
 
 #define ALL "O(N) with the size of all libraries"
 
@@ -387,8 +374,9 @@ const struct command commands_function[] = {
         NO_KEYS, run_flush, "[ASYNC|SYNC]", "scripting", "7.0.0", ALL,
         "Delete all libraries and functions", .kind = KIND_FUNCTION_FLUSH,
         .categories = "@write @slow @scripting", .hooks = &eval_hooks},
-    {"function|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "scripting", "7.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
+    {"function|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "scripting", "7.0.0", "O(1)",
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting",
+        .help = function_help},
     {"function|kill", 2, 0, NO_KEYS, reply_not_busy, "", "scripting", "7.0.0", "O(1)",
         "Say that no function is running", .categories = "@slow @scripting"},
     {"function|list", -2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_list,

@@ -75,23 +75,19 @@ void reply_not_busy(struct call *call)
     answer_error(&call->answer, ANSWER_NOT_BUSY, "No scripts in execution right now.");
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "EXISTS <sha1> [<sha1> ...]",
-        "    Return information about the existence of the scripts in the script cache.",
-        "FLUSH [ASYNC|SYNC]",
-        "    Remove all scripts, on all nodes.",
-        "KILL",
-        "    Never needed: a script that takes too long is ended, and changes nothing.",
-        "LOAD <script>",
-        "    Load a script into the scripts cache without executing it.",
-        "SHOW <sha1>",
-        "    Show a script from the scripts cache.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const script_help[] = {
+    "EXISTS <sha1> [<sha1> ...]",
+    "    Return information about the existence of the scripts in the script cache.",
+    "FLUSH [ASYNC|SYNC]",
+    "    Remove all scripts, on all nodes.",
+    "KILL",
+    "    Never needed: a script that takes too long is ended, and changes nothing.",
+    "LOAD <script>",
+    "    Load a script into the scripts cache without executing it.",
+    "SHOW <sha1>",
+    "    Show a script from the scripts cache.",
+    NULL,
+};
 
 #define DEPENDS "Depends on the script that is executed."
 
@@ -129,8 +125,9 @@ const struct command commands_script[] = {
     {"script|flush", -2, COMMAND_WRITE | COMMAND_NAMES | COMMAND_REMOVES | COMMAND_CATALOG, NO_KEYS,
         run_flush, "[ASYNC|SYNC]", "scripting", "2.6.0", "O(1)", "Remove all scripts",
         .kind = KIND_SCRIPT_FLUSH, .categories = "@slow @scripting", .hooks = &eval_hooks},
-    {"script|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "scripting", "5.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
+    {"script|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "scripting", "5.0.0", "O(1)",
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting",
+        .help = script_help},
     {"script|kill", 2, 0, NO_KEYS, reply_not_busy, "", "scripting", "2.6.0", "O(1)",
         "Say that no script is running", .categories = "@slow @scripting"},
     {"script|load", 3, 0, NO_KEYS, run_load, "script", "scripting", "2.6.0",

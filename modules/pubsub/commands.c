@@ -262,9 +262,7 @@ static void list_channels(struct call *call, enum topic_kind kind)
 {
     struct listing listing = {.call = call, .mark = answer_size(&call->answer)};
     if (call->argc > 3) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
-            (int)call->argv[1].size, (const char *)call->argv[1].at);
+        reply_wrong_subcommand(call);
         return;
     }
     const struct messages *messages = call_messages(call);
@@ -316,24 +314,20 @@ static void run_numpat(struct call *call)
     answer_integer(&call->answer, (int64_t)listing.count);
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "CHANNELS [<pattern>]",
-        "    Return the currently active channels matching a <pattern> (default: '*').",
-        "NUMPAT",
-        "    Return number of subscriptions to patterns.",
-        "NUMSUB [<channel> ...]",
-        "    Return the number of subscribers for the specified channels, excluding",
-        "    pattern subscriptions(default: no channels).",
-        "SHARDCHANNELS [<pattern>]",
-        "    Return the currently active shard level channels matching a <pattern> (default: '*').",
-        "SHARDNUMSUB [<shardchannel> ...]",
-        "    Return the number of subscribers for the specified shard level channel(s)",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const pubsub_help[] = {
+    "CHANNELS [<pattern>]",
+    "    Return the currently active channels matching a <pattern> (default: '*').",
+    "NUMPAT",
+    "    Return number of subscriptions to patterns.",
+    "NUMSUB [<channel> ...]",
+    "    Return the number of subscribers for the specified channels, excluding",
+    "    pattern subscriptions(default: no channels).",
+    "SHARDCHANNELS [<pattern>]",
+    "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+    "SHARDNUMSUB [<shardchannel> ...]",
+    "    Return the number of subscribers for the specified shard level channel(s)",
+    NULL,
+};
 
 #define EACH_NAME "O(N) where N is the number of names"
 #define EACH_TOPIC "O(N) where N is the number of active channels or patterns"
@@ -352,8 +346,9 @@ const struct command commands_pubsub[] = {
         "A container for Pub/Sub commands"},
     {"pubsub|channels", -2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS,
         run_channels, "[pattern]", "pubsub", "2.8.0", EACH_TOPIC, "List active channels"},
-    {"pubsub|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "pubsub", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", .categories = "@slow"},
+    {"pubsub|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "pubsub", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", .categories = "@slow",
+        .help = pubsub_help},
     {"pubsub|numpat", 2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS, run_numpat,
         "", "pubsub", "2.8.0", EACH_TOPIC,
         "Get the count of unique patterns that are subscribed to"},

@@ -30,26 +30,6 @@ static inline struct server *call_server(const struct call *call)
     return call->host->ctx;
 }
 
-/* The arguments for "%.*s" in an error that quotes the client: cut as Redis does. */
-#define QUOTED(text) (int)((text).size < 128 ? (text).size : 128), (const char *)(text).at
-
-/* Members of a map: the name, and a text, a number or the head of an inner map. */
-static inline void reply_text_field(struct call *call, const char *name, const char *value)
-{
-    answer_text(&call->answer, name);
-    answer_text(&call->answer, value);
-}
-static inline void reply_integer_field(struct call *call, const char *name, int64_t value)
-{
-    answer_text(&call->answer, name);
-    answer_integer(&call->answer, value);
-}
-static inline void reply_map_field(struct call *call, const char *name, uint64_t count)
-{
-    answer_text(&call->answer, name);
-    answer_map(&call->answer, count);
-}
-
 static inline void reply_verbatim_and_free(struct call *call, struct buffer *text)
 {
     if (text->failed) call->answer.out->failed = true;

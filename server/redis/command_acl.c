@@ -10,13 +10,6 @@
 
 /* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (modules/acl/users_requests.h). */
 
-static void refuse_arguments(struct call *call)
-{
-    answer_error(&call->answer, ANSWER_WRONG,
-        "unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
-        QUOTED(call->argv[1]));
-}
-
 static void reply_bytes_and_free(struct call *call, struct buffer *text)
 {
     if (text->failed) call->answer.out->failed = true;
@@ -192,7 +185,7 @@ static void run_cat(struct call *call)
 {
     uint32_t category;
     if (call->argc > 3) {
-        refuse_arguments(call);
+        reply_wrong_subcommand(call);
     } else if (call->argc == 2) {
         answer_array(&call->answer, ACL_CATEGORIES);
         for (category = 0; category < ACL_CATEGORIES; category++)
@@ -243,14 +236,11 @@ static void reply_denial(struct call *call, const struct denial_entry *entry)
     reply_integer_field(call, "count", (int64_t)entry->count);
     reply_text_field(call, "reason", denial_reason_name(entry->reason));
     reply_text_field(call, "context", entry->context);
-    answer_text(&call->answer, "object");
-    answer_bytes(&call->answer, entry->object);
-    answer_text(&call->answer, "username");
-    answer_bytes(&call->answer, entry->user);
+    reply_bytes_field(call, "object", entry->object);
+    reply_bytes_field(call, "username", entry->user);
     answer_text(&call->answer, "age-seconds");
     answer_real(&call->answer, bytes_of_text(age));
-    answer_text(&call->answer, "client-info");
-    answer_bytes(&call->answer, buffer_view(&entry->client_info));
+    reply_bytes_field(call, "client-info", buffer_view(&entry->client_info));
     reply_integer_field(call, "entry-id", (int64_t)entry->id);
     reply_integer_field(call, "timestamp-created", entry->first_ms);
     reply_integer_field(call, "timestamp-last-updated", entry->last_ms);
@@ -261,7 +251,7 @@ static void run_log(struct call *call)
     struct denials *denials = &call_server(call)->denials;
     int64_t wanted = 10;
     if (call->argc > 3) {
-        refuse_arguments(call);
+        reply_wrong_subcommand(call);
         return;
     }
     if (call->argc == 3 && argument_is(call->argv[2], "reset")) {
@@ -287,7 +277,7 @@ static void run_genpass(struct call *call)
 {
     int64_t bits = GENPASS_BITS;
     if (call->argc > 3) {
-        refuse_arguments(call);
+        reply_wrong_subcommand(call);
         return;
     }
     if (call->argc == 3 && !integer_argument(call, call->argv[2], &bits)) return;
@@ -309,33 +299,29 @@ static void run_genpass(struct call *call)
     answer_bytes(&call->answer, bytes_of(digits, (size_t)(bits + 3) / 4));
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "CAT [<category>]",
-        "    List all commands that belong to <category>, or all command categories.",
-        "DELUSER <username> [<username> ...]",
-        "    Delete users, and close their connections on all nodes.",
-        "DRYRUN <username> <command> [<arg> ...]",
-        "    Say whether the user may give this command. Nothing is run.",
-        "GENPASS [<bits>]",
-        "    Return a random password, of 256 bits unless another number is given.",
-        "GETUSER <username>",
-        "    Get the user's details.",
-        "LIST",
-        "    Show all users, each as the rules that make it.",
-        "LOG [<count> | RESET]",
-        "    Show what this node has refused lately, or forget it.",
-        "SETUSER <username> [<rule> ...]",
-        "    Make a user, or change one, on all nodes.",
-        "USERS",
-        "    List all usernames.",
-        "WHOAMI",
-        "    Return the current connection username.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const acl_help[] = {
+    "CAT [<category>]",
+    "    List all commands that belong to <category>, or all command categories.",
+    "DELUSER <username> [<username> ...]",
+    "    Delete users, and close their connections on all nodes.",
+    "DRYRUN <username> <command> [<arg> ...]",
+    "    Say whether the user may give this command. Nothing is run.",
+    "GENPASS [<bits>]",
+    "    Return a random password, of 256 bits unless another number is given.",
+    "GETUSER <username>",
+    "    Get the user's details.",
+    "LIST",
+    "    Show all users, each as the rules that make it.",
+    "LOG [<count> | RESET]",
+    "    Show what this node has refused lately, or forget it.",
+    "SETUSER <username> [<rule> ...]",
+    "    Make a user, or change one, on all nodes.",
+    "USERS",
+    "    List all usernames.",
+    "WHOAMI",
+    "    Return the current connection username.",
+    NULL,
+};
 
 const struct command commands_acl[] = {
     {"acl", -2, 0, NO_KEYS, NULL, "", "server", "6.0.0", "Depends on subcommand.",
@@ -352,8 +338,8 @@ const struct command commands_acl[] = {
         "Make a random password"},
     {"acl|getuser", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_getuser, "user", "server",
         "6.0.0", "O(1)", "Get the rules of a user"},
-    {"acl|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "server", "6.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"acl|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "6.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = acl_help},
     {"acl|list", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_list, "", "server", "6.0.0",
         "O(N) where N is the number of users", "List the rules of all users"},
     {"acl|load", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_without_file, "", "server",

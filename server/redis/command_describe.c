@@ -268,8 +268,7 @@ static void reply_argument(struct argument_docs *docs, struct bytes syntax)
         : count_parts(syntax, ' ') > 1              ? "block"
                                                     : type_of_word(docs, syntax);
     answer_map(&call->answer, 2U + (strcmp(type, "string") != 0) + (flag_count > 0));
-    answer_text(&call->answer, "name");
-    answer_bytes(&call->answer, syntax);
+    reply_bytes_field(call, "name", syntax);
     reply_text_field(call, "type", type);
     if (flag_count > 0) {
         answer_text(&call->answer, "flags");
@@ -279,8 +278,7 @@ static void reply_argument(struct argument_docs *docs, struct bytes syntax)
         reply_integer_field(call, "key_spec_index", docs->keys);
         docs->keys += docs->keys + 1 < docs->specs;
     } else if (strcmp(type, "pure-token") == 0) {
-        answer_text(&call->answer, "token");
-        answer_bytes(&call->answer, syntax);
+        reply_bytes_field(call, "token", syntax);
     } else if (strcmp(type, "string") != 0) {
         reply_arguments(docs, syntax, strcmp(type, "oneof") == 0 ? '|' : ' ');
     }
@@ -435,27 +433,23 @@ static void run_command_getkeys(struct call *call)
         answer_bytes(&call->answer, key_list_at(&keys, i));
 }
 
-static void run_command_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "(no subcommand)",
-        "    Return details about all commands.",
-        "COUNT",
-        "    Return the total number of commands in this server.",
-        "LIST [FILTERBY (MODULE|ACLCAT|PATTERN) <filter>]",
-        "    Return a list of all commands in this server.",
-        "INFO [<command-name> ...]",
-        "    Return details about multiple commands.",
-        "    If no command names are given, details for all commands are returned.",
-        "DOCS [<command-name> ...]",
-        "    Return documentation details about multiple commands.",
-        "    If no command names are given, details for all commands are returned.",
-        "GETKEYS <full-command>",
-        "    Return the keys from a full command.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const command_help[] = {
+    "(no subcommand)",
+    "    Return details about all commands.",
+    "COUNT",
+    "    Return the total number of commands in this server.",
+    "LIST [FILTERBY (MODULE|ACLCAT|PATTERN) <filter>]",
+    "    Return a list of all commands in this server.",
+    "INFO [<command-name> ...]",
+    "    Return details about multiple commands.",
+    "    If no command names are given, details for all commands are returned.",
+    "DOCS [<command-name> ...]",
+    "    Return documentation details about multiple commands.",
+    "    If no command names are given, details for all commands are returned.",
+    "GETKEYS <full-command>",
+    "    Return the keys from a full command.",
+    NULL,
+};
 
 const struct command commands_describe[] = {
     {"command", -1, COMMAND_LOADING, NO_KEYS, run_command_all, "", "server", "2.8.13",
@@ -471,8 +465,9 @@ const struct command commands_describe[] = {
         "command [argument]...", "server", "2.8.13",
         "O(N) where N is the number of arguments to the command",
         "Extract keys given a full command", .categories = "@slow @connection"},
-    {"command|help", 2, COMMAND_LOADING, NO_KEYS, run_command_help, "", "server", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .categories = "@slow @connection"},
+    {"command|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .categories = "@slow @connection",
+        .help = command_help},
     {"command|info", -2, COMMAND_LOADING, NO_KEYS, run_command_info, "[command]...", "server",
         "2.8.13", "O(N) where N is the number of commands to look up",
         "Get array of specific command details, or all when no argument is given.",

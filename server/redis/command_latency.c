@@ -211,25 +211,21 @@ static void run_histogram(struct call *call)
     }
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "DOCTOR",
-        "    Return a human readable latency analysis report.",
-        "GRAPH <event>",
-        "    Return an ASCII latency graph for the <event> class.",
-        "HISTORY <event>",
-        "    Return time-latency samples for the <event> class.",
-        "LATEST",
-        "    Return the latest latency samples for all events.",
-        "RESET [<event> ...]",
-        "    Reset latency data of one or more <event> classes (default: all).",
-        "HISTOGRAM [<command> ...]",
-        "    Return a cumulative distribution of latencies for these commands (default: all).",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const latency_help[] = {
+    "DOCTOR",
+    "    Return a human readable latency analysis report.",
+    "GRAPH <event>",
+    "    Return an ASCII latency graph for the <event> class.",
+    "HISTORY <event>",
+    "    Return time-latency samples for the <event> class.",
+    "LATEST",
+    "    Return the latest latency samples for all events.",
+    "RESET [<event> ...]",
+    "    Reset latency data of one or more <event> classes (default: all).",
+    "HISTOGRAM [<command> ...]",
+    "    Return a cumulative distribution of latencies for these commands (default: all).",
+    NULL,
+};
 
 const struct command commands_latency[] = {
     {"latency", -2, 0, NO_KEYS, NULL, "", "server", "2.8.13", "Depends on subcommand.",
@@ -238,8 +234,8 @@ const struct command commands_latency[] = {
         "2.8.13", "O(1)", "Return a human readable latency analysis report"},
     {"latency|graph", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_graph, "event", "server",
         "2.8.13", "O(1)", "Return a latency graph for the event"},
-    {"latency|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "server", "2.8.13", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"latency|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "2.8.13", "O(1)",
+        "Show helpful text about the different subcommands", .help = latency_help},
     {"latency|histogram", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_histogram,
         "[command]...", "server", "7.0.0", "O(N) where N is the number of commands",
         "Return the cumulative distribution of latencies of some commands or all"},

@@ -114,8 +114,7 @@ static void begin_instance(struct call *call, const struct instance *instance, s
     const char *flags, uint64_t more)
 {
     answer_map(&call->answer, 5 + more);
-    answer_text(&call->answer, "name");
-    answer_bytes(&call->answer, name);
+    reply_bytes_field(call, "name", name);
     reply_text_field(call, "ip", instance->endpoint.host);
     reply_number_field(call, "port", instance->endpoint.port);
     answer_text(&call->answer, "runid");
@@ -233,27 +232,23 @@ static void run_myid(struct call *call)
     endpoint_reply_id(call, node_number(call->node));
 }
 
-static void run_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "CKQUORUM <master-name>",
-        "    Check that this node reaches a majority of the members.",
-        "GET-MASTER-ADDR-BY-NAME <master-name>",
-        "    Return ip and port of this node, whatever the name; of another if it cannot serve.",
-        "MASTER <master-name>",
-        "    Show the state and info of that node.",
-        "MASTERS",
-        "    Show it under each name of the setting sentinel-names.",
-        "MYID",
-        "    Return the ID of this node.",
-        "REPLICAS <master-name>",
-        "    Show the other nodes as replicas.",
-        "SENTINELS <master-name>",
-        "    Show the other nodes as Sentinels.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const sentinel_help[] = {
+    "CKQUORUM <master-name>",
+    "    Check that this node reaches a majority of the members.",
+    "GET-MASTER-ADDR-BY-NAME <master-name>",
+    "    Return ip and port of this node, whatever the name; of another if it cannot serve.",
+    "MASTER <master-name>",
+    "    Show the state and info of that node.",
+    "MASTERS",
+    "    Show it under each name of the setting sentinel-names.",
+    "MYID",
+    "    Return the ID of this node.",
+    "REPLICAS <master-name>",
+    "    Show the other nodes as replicas.",
+    "SENTINELS <master-name>",
+    "    Show the other nodes as Sentinels.",
+    NULL,
+};
 
 #define MEMBERS "O(N) where N is the number of nodes"
 
@@ -268,8 +263,8 @@ const struct command commands_sentinel[] = {
     {"sentinel|get-primary-addr-by-name", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS,
         run_master_address, "name", "sentinel", "8.0.0", MEMBERS,
         "Get the address of a node that takes all commands"},
-    {"sentinel|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "sentinel", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"sentinel|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "sentinel", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = sentinel_help},
     {"sentinel|master", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_master, "name", "sentinel",
         "2.8.4", MEMBERS, "Get the state of a node that takes all commands"},
     {"sentinel|masters", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_masters, "", "sentinel",

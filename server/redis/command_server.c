@@ -510,19 +510,15 @@ static void run_config_resetstat(struct call *call)
     reply_ok(call);
 }
 
-static void run_config_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "GET <pattern>",
-        "    Return parameters matching the glob-like <pattern> and their values.",
-        "SET <directive> <value>",
-        "    Set the configuration <directive> to <value>.",
-        "RESETSTAT",
-        "    Reset statistics reported by the INFO command.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const config_help[] = {
+    "GET <pattern>",
+    "    Return parameters matching the glob-like <pattern> and their values.",
+    "SET <directive> <value>",
+    "    Set the configuration <directive> to <value>.",
+    "RESETSTAT",
+    "    Reset statistics reported by the INFO command.",
+    NULL,
+};
 
 /* INFO, TIME, ROLE, WAIT, DEBUG */
 
@@ -616,11 +612,8 @@ static void run_module_list(struct call *call)
     answer_array(&call->answer, 0);
 }
 
-static void run_module_help(struct call *call)
-{
-    static const char *const lines[] = {"LIST", "    Return a list of loaded modules: none.", NULL};
-    reply_help(call, lines);
-}
+static const char *const module_help[] = {
+    "LIST", "    Return a list of loaded modules: none.", NULL};
 
 static void run_debug(struct call *call)
 {
@@ -646,9 +639,7 @@ static void run_debug(struct call *call)
         reply_ok(call);
         return;
     }
-    answer_error(&call->answer, ANSWER_WRONG,
-        "unknown subcommand or wrong number of arguments for '%.*s'. Try DEBUG HELP.",
-        QUOTED(call->argv[1]));
+    reply_wrong_subcommand(call);
 }
 
 /* SLOWLOG */
@@ -693,22 +684,18 @@ static void run_slowlog_reset(struct call *call)
     reply_ok(call);
 }
 
-static void run_slowlog_help(struct call *call)
-{
-    static const char *const lines[] = {
-        "GET [<count>]",
-        "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
-        "    Entries are made of:",
-        "    id, timestamp, time in microseconds, arguments array, client IP and port,",
-        "    client name",
-        "LEN",
-        "    Return the length of the slowlog.",
-        "RESET",
-        "    Reset the slowlog.",
-        NULL,
-    };
-    reply_help(call, lines);
-}
+static const char *const slowlog_help[] = {
+    "GET [<count>]",
+    "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
+    "    Entries are made of:",
+    "    id, timestamp, time in microseconds, arguments array, client IP and port,",
+    "    client name",
+    "LEN",
+    "    Return the length of the slowlog.",
+    "RESET",
+    "    Reset the slowlog.",
+    NULL,
+};
 
 const struct command commands_server[] = {
     {"config", -2, 0, NO_KEYS, NULL, "", "server", "2.0.0", "Depends on subcommand.",
@@ -716,8 +703,8 @@ const struct command commands_server[] = {
     {"config|get", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_get, "pattern...",
         "server", "2.0.0", "O(N) when N is the number of configuration parameters provided",
         "Get the values of configuration parameters"},
-    {"config|help", 2, COMMAND_LOADING, NO_KEYS, run_config_help, "", "server", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"config|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = config_help},
     {"config|resetstat", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_resetstat, "",
         "server", "2.0.0", "O(1)", "Reset the stats returned by INFO"},
     {"config|rewrite", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_rewrite, "",
@@ -740,8 +727,8 @@ const struct command commands_server[] = {
         .categories = "@read @fast"},
     {"module", -2, 0, NO_KEYS, NULL, "", "server", "4.0.0", "Depends on subcommand.",
         "A container for module commands"},
-    {"module|help", 2, COMMAND_LOADING, NO_KEYS, run_module_help, "", "server", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"module|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "5.0.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = module_help},
     {"module|list", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_module_list, "", "server",
         "4.0.0", "O(1)", "List all modules loaded by the server"},
     {"role", 1, COMMAND_FAST | COMMAND_LOADING, NO_KEYS, run_role, "", "server", "2.8.12", "O(1)",
@@ -752,8 +739,8 @@ const struct command commands_server[] = {
     {"slowlog|get", -2, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_ALL_BUCKETS,
         SPECS(ALL_KEYS(READ)), run_slowlog_get, "[count]", "server", "2.2.12",
         "O(N) where N is the number of entries returned", "Get the slow log's entries"},
-    {"slowlog|help", 2, COMMAND_LOADING, NO_KEYS, run_slowlog_help, "", "server", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {"slowlog|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "server", "6.2.0", "O(1)",
+        "Show helpful text about the different subcommands", .help = slowlog_help},
     {"slowlog|len", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_slowlog_len, "", "server",
         "2.2.12", "O(1)", "Get the slow log's length"},
     {"slowlog|reset", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_slowlog_reset, "", "server",
