@@ -1,7 +1,7 @@
 layer(cluster_message SOURCES net/message.c USES base)
 layer(cluster_net SOURCES net/envelope.c net/trust.c net/seal.c net/session.c net/secrets.c net/rotation.c
   net/keys.c net/inbox.c net/notices.c net/name.c net/link.c net/lane.c net/nng.c USES base nng::nng PkgConfig::SODIUM)
-layer(cluster_map SOURCES map/map.c map/bucket_record.c map/bucket_quota.c map/user_record.c map/members.c map/members_decide.c map/members_level.c map/release.c map/place.c map/place_quota.c map/place_lead.c map/place_record.c map/reconcile.c map/move_settings.c USES base)
+layer(cluster_map SOURCES map/map.c map/bucket_record.c map/members.c map/members_decide.c map/members_level.c map/release.c map/place.c map/place_share.c map/place_lead.c map/place_record.c map/reconcile.c map/move_settings.c USES base)
 set_property(SOURCE map/release.c PROPERTY COMPILE_DEFINITIONS DURAMEN_VERSION="${PROJECT_VERSION}")
 layer(cluster_swim SOURCES swim/swim.c swim/wire.c USES base)
 layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
@@ -12,6 +12,6 @@ layer(cluster_replica
     replica/outgoing.c replica/pace.c replica/moves.c replica/throttle.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/tuning.c node/use.c node/use_check.c node/quota.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
+  SOURCES node/node.c node/node_check.c node/peer.c node/view.c node/serves.c node/txn.c node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/tuning.c node/use_record.c node/use_check.c node/usage.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
     node/announce.c node/join.c node/starts.c node/detector.c node/reports.c node/survey.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/last_backup.c node/past.c
   USES modules_leaderless_gossip cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)

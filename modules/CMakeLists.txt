@@ -27,7 +27,7 @@ layer(modules_leaderless_replica SOURCES leaderless/replica/check.c leaderless/r
   leaderless/replica/tend.c
   USES cluster_node exec_wire modules_leaderless_quorum)
 layer(modules_acl SOURCES acl/rights.c acl/rights_wire.c acl/sight.c acl/users.c acl/users_change.c acl/users_execute.c
-  acl/users_news.c
+  acl/users_news.c acl/user_limits.c acl/user_record.c
   USES exec_dispatch modules_acl_rules modules_pubsub_core)
 layer(modules_directory SOURCES directory/commands.c directory/own.c directory/own_module.c directory/own_request.c
   directory/own_view.c
@@ -42,7 +42,8 @@ layer(modules_pubsub SOURCES pubsub/classes.c pubsub/commands.c pubsub/messages.
 layer(modules_lua SOURCES lua/catalog.c lua/catalog_copy.c lua/eval.c lua/eval_prepare.c lua/eval_time.c
   lua/function_commands.c lua/script_commands.c
   USES modules_acl modules_lua_sandbox types_rdb)
-layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c USES modules_pubsub modules_quota_ledger)
+layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota/syntax.c
+  USES modules_pubsub modules_quota_ledger)
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c
   USES modules_directory modules_quota)
 layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/job_queue.c jobs/job_run.c

@@ -8,7 +8,7 @@ layer(server_security SOURCES security/audit.c security/audit_commands.c securit
   security/login.c security/secret.c security/secret_file.c
   USES cluster_net modules_acl server_core)
 layer(server_observe SOURCES observe/activity.c observe/activity_report.c observe/buckets.c observe/diagnosis.c
-  observe/hitters.c observe/info.c observe/metrics.c observe/quotas.c observe/report.c
+  observe/hitters.c observe/info.c observe/metrics.c observe/report.c
   observe/report_timeline.c observe/settings.c observe/slowlog.c observe/status.c observe/timeline.c observe/verdict.c
   USES modules_buckets modules_jobs modules_leaderless modules_lua server_security)
 layer(server_redis

@@ -9,6 +9,7 @@
 #include "cli/backup/backup_structure.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
+#include "modules/quota/syntax.h"
 #include "modules/restore/fill_source.h"
 
 /* `duramen restore --node`: the file is read several times. First all of it is checked, before anything is written, and

@@ -1,9 +1,82 @@
 #ifndef CLUSTER_MAP_BUCKET_RECORD_H
 #define CLUSTER_MAP_BUCKET_RECORD_H
 
-#include "cluster/map/bucket_quota.h"
+#include "base/bytes.h"
 
-/* What kind a bucket is, and the record of range 0 that says it. Pure; base only. */
+/* The settings of a bucket, and the two records of range 0 that store them. Pure; base only. */
+
+/* ---- the quota, which modules/quota enforces (docs/QUOTAS.md) ---- */
+
+enum quota_measure { QUOTA_KEYS, QUOTA_BYTES, QUOTA_MEASURES };
+
+struct quota_amount {
+    int64_t of[QUOTA_MEASURES];
+};
+
+/* No limit is higher, so sums over all ranges stay far from the end of their type. */
+#define QUOTA_MAX (INT64_C(1) << 50)
+
+enum quota_policy {
+    QUOTA_NOEVICTION,
+    QUOTA_ALLKEYS_LRU,
+    QUOTA_ALLKEYS_LFU,
+    QUOTA_ALLKEYS_RANDOM,
+    QUOTA_VOLATILE_LRU, /* from here on: only keys that expire */
+    QUOTA_VOLATILE_LFU,
+    QUOTA_VOLATILE_RANDOM,
+    QUOTA_VOLATILE_TTL,
+    QUOTA_POLICIES
+};
+
+/* All zero: it never had one. */
+struct bucket_quota {
+    struct quota_amount most; /* 0: any */
+    uint32_t serial; /* counts its changes */
+    uint8_t policy; /* enum quota_policy */
+};
+
+/* What somebody wants of a quota: the parts that are not `given` stay as they are. */
+enum { QUOTA_GIVES_POLICY = 1 << QUOTA_MEASURES, QUOTA_GIVES_ALL = 2 * QUOTA_GIVES_POLICY - 1 };
+struct quota_wish {
+    struct bucket_quota quota;
+    uint8_t given; /* a bit for each measure, and one for the policy */
+};
+
+static inline bool quota_limits(const struct bucket_quota *quota)
+{
+    return (quota->most.of[QUOTA_KEYS] | quota->most.of[QUOTA_BYTES]) != 0;
+}
+
+/* It limits, or has a policy for when it will. */
+static inline bool quota_is_set(const struct bucket_quota *quota)
+{
+    return quota_limits(quota) || quota->policy != QUOTA_NOEVICTION;
+}
+
+static inline bool quota_evicts(const struct bucket_quota *quota)
+{
+    return quota->policy != QUOTA_NOEVICTION && quota_limits(quota);
+}
+
+static inline void quota_add(struct quota_amount *sum, struct quota_amount more, int64_t times)
+{
+    for (int i = 0; i < QUOTA_MEASURES; i++)
+        sum->of[i] += more.of[i] * times;
+}
+
+/* Gives the quota the parts that are wished, and its next serial number. */
+void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota);
+
+/* u64 keys, u64 bytes, u32 serial, u8 policy. Its key is META_QUOTA_PREFIX and the bucket's id in decimal. */
+enum { QUOTA_RECORD_SIZE = 21 };
+void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE]);
+/* False: it is no such record. */
+bool quota_decode(struct bytes record, struct bucket_quota *quota_out);
+/* The same for a key of range 0 and its value. Ids are below `id_end`. */
+bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, uint16_t *id_out,
+    struct bucket_quota *quota_out);
+
+/* ---- the kind of bucket ---- */
 
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
 

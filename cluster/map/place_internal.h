@@ -3,7 +3,7 @@
 
 #include "cluster/map/place.h"
 
-/* What place.c, place_quota.c and place_lead.c share. While a placement is computed its ranges name nodes by their
+/* What place.c, place_share.c and place_lead.c share. While a placement is computed its ranges name nodes by their
  * place among the sorted ones, not by number. */
 
 enum { PLACE_NOBODY = UINT16_MAX };

@@ -8,7 +8,7 @@
  *   dropped/ID    u64 when, in milliseconds since 1970
  *   bucket/ID     u32 generation of numbers in which it got its name, or was dropped; absent: 0
  *   bucket/       u32 present generation; absent: 0
- *   quota/ID      cluster/map/bucket_quota.h; it stays, without limits, when the bucket is dropped
+ *   quota/ID      cluster/map/bucket_record.h; it stays, without limits, when the bucket is dropped
  *   closings      u32 how often buckets were closed (together.c); absent: 0
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
@@ -254,7 +254,7 @@ static enum err read_quota(struct node *node, uint16_t id, struct bucket_quota *
     return quota_decode(value.bytes, quota_out) ? OK : ERR_CORRUPT;
 }
 
-enum err bucket_write_quota(
+static enum err bucket_write_quota(
     struct node *node, uint16_t id, const struct quota_wish *wish, uint32_t *serial_out)
 {
     uint8_t key[NUMBER_KEY_MAX];
@@ -268,6 +268,15 @@ enum err bucket_write_quota(
     quota_encode(&quota, at);
     *serial_out = quota.serial;
     return OK;
+}
+
+enum err node_quota_change(
+    struct node *node, uint16_t bucket, const struct quota_wish *wish, uint32_t *serial_out)
+{
+    struct bucket_record record;
+    TRY(bucket_read(node, bucket, &record));
+    if (record.settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
+    return bucket_write_quota(node, bucket, wish, serial_out);
 }
 
 /* What this node has made alone is there at once: commands behind it in the same turn use it. */

@@ -387,7 +387,8 @@ enum {
     LEVEL_PROGRAMS =
         4, /* scripts, waiting for keys, messages, changes; writes that are sent again */
     LEVEL_USERS = 5, /* users with rights; quotas of buckets */
-    LEVEL_REPLY_NOTES = 6, /* a forwarded reply names derived keys, and marks a script's own error */
+    LEVEL_REPLY_NOTES =
+        6, /* a forwarded reply names derived keys, and marks a script's own error */
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
@@ -514,6 +515,10 @@ enum err node_bucket_create(struct node *node, struct bytes name,
 /* Within a txn, of range 0. What is in it goes a moment later. ERR_NOT_FOUND: none has this id, or a numbered one.
  * ERR_AGAIN, as above. */
 enum err node_bucket_drop(struct node *node, uint16_t bucket) MUST_CHECK;
+/* Within a txn, of range 0. node_bucket_settings() shows it when it is committed. ERR_NOT_FOUND; ERR_MISMATCH: the
+ * bucket is not of mode leader. */
+enum err node_quota_change(struct node *node, uint16_t bucket, const struct quota_wish *wish,
+    uint32_t *serial_out) MUST_CHECK;
 /* Name of a bucket, "3" for numbered ones; NULL if there is none. */
 const char *node_bucket_name(const struct node *node, uint16_t bucket);
 /* What kind it is; all zero if it was dropped. NULL: this node does not know of it yet. */

@@ -84,7 +84,7 @@ struct lead {
     uint64_t keys, keys_ns; /* that it has, and when they were counted; 0: never */
     /* txn.c */
     uint64_t parts_index; /* of the last entry that was drafted here with parts or chores */
-    /* use.c */
+    /* use_record.c */
     uint64_t use_term; /* in which this was found out: */
     uint64_t counts[NODE_BUCKETS_MAX / 64]; /* buckets that the range may count, a bit for each */
 };
@@ -135,7 +135,7 @@ struct node_txn {
     uint32_t ids; /* of large values, that all transactions have made */
 };
 
-/* use.c: what an effect of the open transaction adds to a bucket that is counted */
+/* use_record.c: what an effect of the open transaction adds to a bucket that is counted */
 struct use_note {
     size_t effects; /* before it */
     uint16_t bucket;
@@ -363,9 +363,6 @@ enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *recor
 /* In the open transaction: writes one that was read; counts one more closing, and gives its number. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
 enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
-/* In the open transaction: changes the bucket's quota as the pending view has it. */
-enum err bucket_write_quota(
-    struct node *node, uint16_t id, const struct quota_wish *wish, uint32_t *serial_out) MUST_CHECK;
 
 /* users.c: range 0 has come as a stored record of META_BUCKET, as a whole copy, as an entry */
 void users_loaded(struct node *node, struct bytes key, struct bytes value);

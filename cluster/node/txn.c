@@ -3,7 +3,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/chore.h"
 #include "cluster/node/request_internal.h"
-#include "cluster/node/use.h"
+#include "cluster/node/use_record.h"
 
 /* Transactions: effects collect side by side and become one entry of their range at commit. While this node is alone
  * they may touch several ranges: then the entries share one log record, which is there as a whole or not at all. */

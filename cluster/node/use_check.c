@@ -1,8 +1,8 @@
 #include "cluster/node/chore.h"
-#include "cluster/node/quota.h"
-#include "cluster/node/use.h"
+#include "cluster/node/usage.h"
+#include "cluster/node/use_record.h"
 
-/* The invariant of use.c: what a range has counted for a bucket is what it stores. */
+/* The invariant of use_record.c: what a range has counted for a bucket is what it stores. */
 
 struct audit {
     struct node *node;

@@ -5,7 +5,7 @@
 
 /* In META_BUCKET:
  *
- *   user/NAME   cluster/map/user_record.h
+ *   user/NAME   modules/acl/user_record.h
  *   users       u64 version | u32 how many there are | u32 bytes of their names and records
  *
  * The second, the ledger, is written with every change. So a version stands for one state of all users, deletions

@@ -1,11 +1,10 @@
 #ifndef CLUSTER_NODE_USERS_H
 #define CLUSTER_NODE_USERS_H
 
-#include "cluster/map/user_record.h"
 #include "cluster/node/node.h"
 
-/* Users as records of range 0, which every member has: in its replica, or in its copy. What their rules mean is not
- * known here. docs/formats/store.md has the bytes. */
+/* Users as records of range 0, which every member has: in its replica, or in its copy. The node replicates the records
+ * and does not decode them. docs/formats/store.md has the bytes. */
 
 enum {
     USERS_MAX = 10000,

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "exec/call/hooks.h"
 #include "exec/call/wait.h"
 #include "exec/wire/versioned_v1.h"

@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/logger.h"
 #include "cluster/node/users.h"
+#include "modules/acl/user_record.h"
 
 /* A record is parsed when its bytes differ from those that the user was made from. So a change costs one user's rules,
  * and a new copy of all records a comparison of each. */

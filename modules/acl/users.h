@@ -22,7 +22,7 @@ struct user {
         takes_node_password; /* only `default`: the node's own password, if it has one, is one of its passwords */
     /* Marks the user's jobs and stored replies: the name and, if the user has an id, a space and that in hex. */
     char owner[USER_OWNER_SIZE];
-    /* server/observe/quotas.c's */
+    /* modules/acl/user_limits.c's */
     uint32_t connections;
     uint64_t requests_paid_ns, refusals_paid_ns, rests_until_ns;
     uint64_t requests_refused, connections_refused;

@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/execute.h"
+#include "modules/acl/user_record.h"
 #include "modules/acl/users_requests.h"
 
 /* The leader of range 0 changes users: each request in one transaction, over the pending view. */

@@ -10,6 +10,7 @@
 #include "modules/buckets/together.h"
 #include "modules/directory/own.h"
 #include "modules/directory/own_view.h"
+#include "modules/quota/syntax.h"
 
 /* ---- what is wished ---- */
 

@@ -9,6 +9,7 @@
 #include "modules/buckets/together.h"
 #include "modules/directory/own_view.h"
 #include "modules/quota/quota.h"
+#include "modules/quota/syntax.h"
 
 /* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
 

@@ -1,6 +1,6 @@
 #include "modules/buckets/quota_requests.h"
 
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/quota/quota.h"

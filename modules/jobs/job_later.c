@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
 #include "modules/acl/rights.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "modules/pubsub/messages.h"
 
 /* A tree has no random keys, so a hand goes round all keys that this node leads, range by range, some for each

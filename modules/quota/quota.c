@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/call/wait.h"
 #include "modules/quota/quota_book.h"
@@ -113,7 +113,7 @@ static void refuse(struct call *call, struct book *book, int measure)
         "command not allowed: bucket '%s' would be over its quota of %lld %s%s; nothing was "
         "changed",
         name != NULL ? name : "", (long long)book->ledger.quota.most.of[measure],
-        quota_measure_name((enum quota_measure)measure),
+        measure == QUOTA_KEYS ? "keys" : "bytes",
         book->evictor != NULL ? ", whatever is evicted" : "");
     answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", quotas->refusal);
     book->refusals++;

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/units.h"
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 #include "exec/call/collections.h"
 
 /* The driver of the ledgers: it gives them the figures of this node's ranges, carries their messages, and evicts.

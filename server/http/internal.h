@@ -7,6 +7,7 @@
 #include "cluster/node/backup.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/page.h"
+#include "modules/acl/user_limits.h"
 #include "modules/acl/users.h"
 #include "modules/acl/users_requests.h"
 #include "modules/buckets/bucket.h"
@@ -16,7 +17,6 @@
 #include "modules/restore/fill.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
-#include "server/observe/quotas.h"
 #include "web/assets.h"
 
 /* The parts of the HTTP door (server/http/http.c has the map). All of it belongs to the loop's thread. */

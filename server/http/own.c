@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/together.h"
+#include "modules/quota/syntax.h"
 #include "server/http/internal.h"
 
 /* Buckets that are made with a kind, and, in directories, the exclusive right to a key: waited for, renewed, given up

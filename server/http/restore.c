@@ -2,6 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/users.h"
+#include "modules/quota/syntax.h"
 #include "server/http/internal.h"
 #include "storage/archive/backup_format.h"
 

@@ -2,6 +2,7 @@
 #include "exec/call/mode.h"
 #include "modules/buckets/together.h"
 #include "modules/quota/quota.h"
+#include "modules/quota/syntax.h"
 #include "server/observe/report_internal.h"
 
 /* What clients do in each bucket: counted here, told to the other members once a second. */

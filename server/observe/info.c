@@ -10,6 +10,7 @@
 #include "modules/lua/eval.h"
 #include "modules/pubsub/messages.h"
 #include "modules/quota/quota.h"
+#include "modules/quota/syntax.h"
 #include "server/core/tls.h"
 #include "server/observe/activity.h"
 #include "server/observe/report_internal.h"

@@ -17,6 +17,7 @@
 #include "modules/buckets/quota_requests.h"
 #include "modules/pubsub/messages.h"
 #include "modules/quota/quota.h"
+#include "modules/quota/syntax.h"
 #include "resp/glob.h"
 #include "server/observe/settings.h"
 #include "server/observe/slowlog.h"

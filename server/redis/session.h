@@ -2,8 +2,8 @@
 #define SERVER_REDIS_SESSION_H
 
 #include "base/ring.h"
+#include "modules/acl/user_limits.h"
 #include "server/core/server.h"
-#include "server/observe/quotas.h"
 #include "server/redis/conn.h"
 
 /* A RESP client: all that the server keeps for it, apart from the network side (server/redis/conn.h).

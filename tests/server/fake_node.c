@@ -6,8 +6,8 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
-#include "cluster/node/quota.h"
 #include "cluster/node/survey.h"
+#include "cluster/node/usage.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/execute.h"
 

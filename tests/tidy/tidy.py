@@ -24,7 +24,7 @@ CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h "
 CALL = STORE + TYPES + "resp exec/wire cluster/node/node.h cluster/node/past.h cluster/node/chore.h " \
-    "cluster/node/quota.h cluster/node/users.h "
+    "cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "
 MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
@@ -53,7 +53,7 @@ FOLDERS = {
     "modules/lua/sandbox": "resp types",
     "modules/pubsub/core": "resp exec/wire",
     "cluster/map": "",
-    "modules/quota/ledger": "exec/wire cluster/map/bucket_quota.h",
+    "modules/quota/ledger": "exec/wire cluster/map/bucket_record.h",
     "cluster/raft": "",
     "cluster/swim": "",
     "cluster/ring": "",

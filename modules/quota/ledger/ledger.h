@@ -1,7 +1,7 @@
 #ifndef MODULES_QUOTA_LEDGER_LEDGER_H
 #define MODULES_QUOTA_LEDGER_LEDGER_H
 
-#include "cluster/map/bucket_quota.h"
+#include "cluster/map/bucket_record.h"
 #include "exec/wire/wire.h"
 
 /* What one node knows of how much a bucket has in the whole cluster, and whether it may add to that. Pure.

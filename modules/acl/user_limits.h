@@ -1,5 +1,5 @@
-#ifndef SERVER_OBSERVE_QUOTAS_H
-#define SERVER_OBSERVE_QUOTAS_H
+#ifndef MODULES_ACL_USER_LIMITS_H
+#define MODULES_ACL_USER_LIMITS_H
 
 #include "modules/acl/users.h"
 

@@ -1,4 +1,4 @@
-#include "cluster/node/use.h"
+#include "cluster/node/use_record.h"
 
 /* What a bucket uses in a range is a record of that range, written with each effect on the bucket. So it is replicated,
  * rolled back, moved and backed up with the keys, and a new leader has nothing to find out. The engine could not say it

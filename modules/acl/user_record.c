@@ -1,4 +1,4 @@
-#include "cluster/map/user_record.h"
+#include "modules/acl/user_record.h"
 
 #include "base/codec.h"
 

@@ -1,14 +1,6 @@
-#include "cluster/map/bucket_quota.h"
-
-#include "base/codec.h"
-#include "base/registry.h"
+#include "modules/quota/syntax.h"
 
 enum { POLICY = QUOTA_MEASURES, NO_PROPERTY };
-
-const char *quota_measure_name(enum quota_measure measure)
-{
-    return measure == QUOTA_KEYS ? "keys" : "bytes";
-}
 
 const char *quota_policy_name(enum quota_policy policy)
 {
@@ -79,48 +71,4 @@ const char *quota_wish_take(struct quota_wish *wish, struct bytes property, stru
         return "a quota is a number up to 2^50, such as 5000 or 64mb; 0 is none";
     wish->quota.most.of[which] = (int64_t)number;
     return NULL;
-}
-
-void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota)
-{
-    for (int i = 0; i < QUOTA_MEASURES; i++) {
-        if ((wish->given >> i & 1) != 0) quota->most.of[i] = wish->quota.most.of[i];
-    }
-    if ((wish->given & QUOTA_GIVES_POLICY) != 0) quota->policy = wish->quota.policy;
-    quota->serial++;
-}
-
-void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE])
-{
-    struct buffer out = buffer_fixed(at, QUOTA_RECORD_SIZE);
-    codec_put_u64(&out, (uint64_t)quota->most.of[QUOTA_KEYS]);
-    codec_put_u64(&out, (uint64_t)quota->most.of[QUOTA_BYTES]);
-    codec_put_u32(&out, quota->serial);
-    codec_put_u8(&out, quota->policy);
-}
-
-bool quota_decode(struct bytes record, struct bucket_quota *quota_out)
-{
-    struct codec_reader in = {.rest = record};
-    uint64_t keys = codec_get_u64(&in), bytes = codec_get_u64(&in);
-    uint32_t serial = codec_get_u32(&in);
-    uint8_t policy = codec_get_u8(&in);
-    if (!codec_at_end(&in) || keys > QUOTA_MAX || bytes > QUOTA_MAX || policy >= QUOTA_POLICIES)
-        return false;
-    *quota_out = (struct bucket_quota){
-        .most = {{(int64_t)keys, (int64_t)bytes}}, .serial = serial, .policy = policy};
-    return true;
-}
-
-bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, uint16_t *id_out,
-    struct bucket_quota *quota_out)
-{
-    struct bytes prefix = bytes_of_text(META_QUOTA_PREFIX);
-    uint64_t id;
-    if (!bytes_have_prefix(key, prefix) ||
-        !bytes_decimal(bytes_skip(key, prefix.size), id_end - 1, &id) ||
-        !quota_decode(value, quota_out))
-        return false;
-    *id_out = (uint16_t)id;
-    return true;
 }

@@ -1,17 +1,11 @@
-#ifndef CLUSTER_NODE_QUOTA_H
-#define CLUSTER_NODE_QUOTA_H
+#ifndef CLUSTER_NODE_USAGE_H
+#define CLUSTER_NODE_USAGE_H
 
 #include "cluster/node/node.h"
 
-/* Quotas of buckets in range 0, and what a bucket uses in each other range: its keys, and their bytes with those of
- * their values, parts, field expiries, stored replies and jobs. A range that counts a bucket has the figures among its
- * data, and every transaction there keeps them exact (cluster/node/use.c). Figures are those of the pending view, for
- * ranges that this node serves. */
-
-/* Within a txn, of range 0. node_bucket_settings() shows it when it is committed. ERR_NOT_FOUND; ERR_MISMATCH: the
- * bucket is not of mode leader. */
-enum err node_quota_change(struct node *node, uint16_t bucket, const struct quota_wish *wish,
-    uint32_t *serial_out) MUST_CHECK;
+/* What a bucket uses in each data range: its keys, and their bytes with those of their values, parts, field expiries,
+ * stored replies and jobs. A range that counts a bucket has the figures among its data, and every transaction there
+ * keeps them exact (use_record.c). Figures are those of the pending view, for ranges that this node serves. */
 
 /* False: that is only what was counted so far. */
 bool node_use(struct node *node, uint16_t range, uint16_t bucket, struct quota_amount *use_out);

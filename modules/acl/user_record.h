@@ -1,5 +1,5 @@
-#ifndef CLUSTER_MAP_USER_RECORD_H
-#define CLUSTER_MAP_USER_RECORD_H
+#ifndef MODULES_ACL_USER_RECORD_H
+#define MODULES_ACL_USER_RECORD_H
 
 #include "base/buffer.h"
 

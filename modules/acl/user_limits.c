@@ -1,4 +1,4 @@
-#include "server/observe/quotas.h"
+#include "modules/acl/user_limits.h"
 
 #include <stdio.h>
 

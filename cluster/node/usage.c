@@ -1,21 +1,10 @@
-#include "cluster/node/quota.h"
+#include "cluster/node/usage.h"
 
 #include <stdlib.h>
 
-#include "cluster/node/use.h"
+#include "cluster/node/use_record.h"
 
 enum { RECORD_ROOM = 2 * KEY_SIZE_MAX };
-
-enum err node_quota_change(
-    struct node *node, uint16_t bucket, const struct quota_wish *wish, uint32_t *serial_out)
-{
-    struct bucket_record record;
-    TRY(bucket_read(node, bucket, &record));
-    if (record.settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
-    return bucket_write_quota(node, bucket, wish, serial_out);
-}
-
-/* ---- what buckets use ---- */
 
 static bool find_record(
     struct node *node, const struct group *group, uint16_t bucket, struct use_record *record_out)

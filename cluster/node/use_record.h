@@ -1,10 +1,10 @@
-#ifndef CLUSTER_NODE_USE_H
-#define CLUSTER_NODE_USE_H
+#ifndef CLUSTER_NODE_USE_RECORD_H
+#define CLUSTER_NODE_USE_RECORD_H
 
 #include "cluster/node/chore.h"
 #include "cluster/node/node_internal.h"
 
-/* The records in which ranges count what buckets use; for txn.c, quota.c and use_check.c. Nothing here writes an
+/* The records in which ranges count what buckets use; for txn.c, usage.c and use_check.c. Nothing here writes an
  * effect. */
 
 /* A key of USE_BUCKET is a bucket's id, big-endian. */
