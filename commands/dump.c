@@ -146,7 +146,7 @@ static void run_restore(struct call *call)
     reply_ok(call);
 }
 
-/* ---- small collections as they are stored, for a restore of a backup: modules/restore/fill_owned.c ---- */
+/* ---- small collections as they are stored, for a restore of a backup: modules/restore/fill_direct.c ---- */
 
 static bool type_argument(struct call *call, uint8_t *type_out)
 {

@@ -49,6 +49,6 @@ layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_
 layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/job_queue.c jobs/job_run.c
   jobs/job_text.c jobs/job_use.c
   USES modules_directory modules_jobs_language modules_quota)
-layer(modules_restore SOURCES restore/fill.c restore/fill_owned.c restore/fill_range.c restore/fill_records.c
-  restore/fill_source.c restore/structure.c
+layer(modules_restore SOURCES restore/fill.c restore/fill_direct.c restore/fill_range.c restore/fill_source.c
+  restore/structure.c
   USES modules_jobs modules_leaderless modules_lua)

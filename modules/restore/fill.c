@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "modules/restore/fill_owned.h"
-#include "modules/restore/fill_records.h"
+#include "modules/leaderless/leaderless.h"
+#include "modules/restore/fill_internal.h"
 
 /* The side that asks. A filling begins with a look at all ranges, so that a cluster with keys is refused before
  * anything is written, and a filling that was broken off is known again: by any range that has keys. If none has, or
@@ -35,8 +35,7 @@ struct fill {
     size_t bytes;
     struct scatter scatter;
     struct fill_found found;
-    struct fill_records records;
-    struct fill_owned owned;
+    struct fill_direct direct;
     uint16_t wholes[NODE_BUCKETS_MAX]; /* ranges that have a bucket which is together, each once */
     uint32_t whole_count;
     uint32_t ranges;
@@ -71,8 +70,7 @@ struct fill *fill_new(const struct fill_request *request)
     fill->request.id.at = fill->id;
     fill->ranges = ranges;
     fill->bytes = sizeof *fill + (ranges + 1) * sizeof fill->parts[0];
-    fill->records.host = fill->owned.host = request->host;
-    fill->records.found = fill->owned.found = &fill->found;
+    fill->direct = (struct fill_direct){.host = request->host, .found = &fill->found};
     fill->found.node = request->host->node;
     find_wholes(fill);
     return fill;
@@ -84,8 +82,7 @@ void fill_free(struct fill *fill)
     scatter_cancel(&fill->scatter);
     for (uint32_t range = 0; range <= fill->ranges; range++)
         buffer_deinit(&fill->parts[range].entries);
-    fill_records_free(&fill->records);
-    fill_owned_free(&fill->owned);
+    fill_direct_deinit(&fill->direct);
     free(fill);
 }
 
@@ -237,7 +234,7 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     if (!mode_has(mode, MODE_LEADERS)) {
         fill->parts[range].records = true;
         fill->bytes += key.size + value->bytes.size;
-        return fill_records_add(&fill->records, bucket, key, value);
+        return fill_direct_add_leaderless(&fill->direct, bucket, key, value);
     }
     if (value->flags == TYPE_RECORD &&
         !leaderless_value(value->bytes, node_now_ms(node), number, &shown)) {
@@ -309,9 +306,10 @@ static void take_fates(struct fill *fill, struct part *part, struct codec_reader
             forward_get_entry(&entries, &entry);
         }
         if (reader->failed) return;
+        struct value value = fill_value_of(&entry);
         if (fate != FILL_ELSEWHERE)
             fill_note(&fill->found, bucket, entry.key, fate);
-        else if (fill_owned_add(&fill->owned, bucket, &entry) != OK)
+        else if (fill_direct_add(&fill->direct, bucket, entry.key, &value) != OK)
             reader->failed = true;
     }
 }
@@ -365,7 +363,7 @@ static const char *judge(struct fill *fill)
 static void answer(struct fill *fill, const struct answer_failure *failure)
 {
     struct fill_found *found = &fill->found;
-    ASSERT(fill->scatter.running == 0 && fill->records.running == 0 && fill->owned.running == 0);
+    ASSERT(fill->scatter.running == 0 && fill->direct.running == 0);
     struct answer_failure wrong = {.error = ANSWER_WRONG};
     if (failure == NULL && found->wrong > 0) {
         char more[64] = "";
@@ -381,23 +379,11 @@ static void answer(struct fill *fill, const struct answer_failure *failure)
             .done = fill->done, .keys = fill->step == FILL_CHECK ? found->keys : 0});
 }
 
-static void on_owned(struct fill_owned *owned)
+static void on_direct_done(struct fill_direct *direct)
 {
-    struct fill *fill = CONTAINER_OF(owned, struct fill, owned);
-    ASSERT(!fill->records.failed);
-    answer(fill, owned->failure.error != ANSWER_SOUND ? &owned->failure : NULL);
-}
-
-static void on_records(struct fill_records *records)
-{
-    struct fill *fill = CONTAINER_OF(records, struct fill, records);
+    struct fill *fill = CONTAINER_OF(direct, struct fill, direct);
     ASSERT(has_entries(fill->step));
-    struct answer_failure failure = answer_failure_of(
-        ANSWER_UNAVAILABLE, "the replicas of some key could not be reached; send it again");
-    if (records->failed)
-        answer(fill, &failure);
-    else if (fill->owned.all.count == 0 || !fill_owned_start(&fill->owned))
-        on_owned(&fill->owned);
+    answer(fill, direct->failure.error != ANSWER_SOUND ? &direct->failure : NULL);
 }
 
 static void on_done(struct scatter *scatter, const struct answer_failure *failure)
@@ -405,8 +391,7 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
     struct fill *fill = fill_of(scatter);
     struct answer_failure refusal;
     if (failure == NULL && has_entries(fill->step)) {
-        if (fill->records.all.count == 0 || !fill_records_start(&fill->records))
-            on_records(&fill->records);
+        fill_direct_run(&fill->direct);
         return;
     }
     if (failure != NULL && failure->error == ANSWER_UNAVAILABLE) {
@@ -431,11 +416,10 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
 
 enum err fill_start(struct fill *fill, enum fill_step step)
 {
-    size_t entries = fill->records.all.count;
+    size_t entries = fill->direct.entries.count;
     ASSERT(fill->scatter.running == 0 && fill->step == 0);
-    fill->records.done = on_records;
-    fill->owned.done = on_owned;
-    fill->records.checks = fill->owned.checks = step == FILL_CHECK;
+    fill->direct.done = on_direct_done;
+    fill->direct.checks = step == FILL_CHECK;
     for (uint32_t range = 1; range <= fill->ranges; range++)
         entries += fill->parts[range].count;
     if (has_entries(step) && entries == 0) return ERR_NOT_FOUND;

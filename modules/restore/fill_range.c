@@ -9,7 +9,7 @@
 #include "modules/leaderless/leaderless.h"
 #include "modules/quota/evict.h"
 #include "modules/restore/fill.h"
-#include "modules/restore/fill_found.h"
+#include "modules/restore/fill_internal.h"
 #include "types/collection/collection.h"
 
 /* The side of a range: what it remembers of a filling, and whether it takes part.
@@ -45,6 +45,7 @@ struct filling {
     uint64_t known; /* done, by the record */
     bool sealed; /* before this request */
     bool seals; /* this request has a header or a chore */
+    struct buffer fates; /* for the reply: u32 index and u8 fate of some entries */
 };
 
 static struct bytes record_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
@@ -156,27 +157,12 @@ static void answer_look(const struct filling *filling)
 
 /* ---- entries ---- */
 
-/* What is to be said of some of them, in the form of the reply. */
-struct fates {
-    struct buffer list;
-    uint32_t count;
-};
+enum { FATE_SIZE = sizeof(uint32_t) + sizeof(uint8_t) };
 
-static void say(struct fates *fates, uint32_t index, enum fill_fate fate)
+static void say(struct filling *filling, uint32_t index, enum fill_fate fate)
 {
-    codec_put_u32(&fates->list, index);
-    codec_put_u8(&fates->list, (uint8_t)fate);
-    fates->count++;
-}
-
-static void reply_fates(struct filling *filling, struct fates *fates)
-{
-    struct buffer *reply = filling->execution->reply;
-    codec_put_u8(reply, FORWARD_DONE);
-    codec_put_u32(reply, fates->count);
-    codec_put_bytes(reply, buffer_view(&fates->list));
-    if (fates->list.failed) reply->failed = true;
-    buffer_deinit(&fates->list);
+    codec_put_u32(&filling->fates, index);
+    codec_put_u8(&filling->fates, (uint8_t)fate);
 }
 
 /* Somebody has had the right to the key of a directory bucket since the filling began: what is put here now would not
@@ -215,8 +201,7 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     ASSERT(filling->own && !filling->ended);
     if (is_known(host, bucket, entry, &value)) return true;
     watch_touch(host, bucket, entry->key);
-    value = (struct value){
-        .bytes = entry->value, .expires_ms = entry->expires_ms, .flags = (uint8_t)entry->version};
+    value = fill_value_of(entry);
     return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
 }
 
@@ -263,8 +248,8 @@ static bool may_be_evicted(
 }
 
 /* False: the value cannot be read. */
-static bool check_entry(struct filling *filling, uint16_t bucket, const struct forward_entry *entry,
-    uint32_t index, struct fates *fates)
+static bool check_entry(
+    struct filling *filling, uint16_t bucket, const struct forward_entry *entry, uint32_t index)
 {
     struct op_host *host = filling->host;
     struct value value;
@@ -273,10 +258,11 @@ static bool check_entry(struct filling *filling, uint16_t bucket, const struct f
     if (err != OK && err != ERR_NOT_FOUND) return false;
     if (is_known(host, bucket, entry, &value)) return true;
     if (err == ERR_NOT_FOUND)
-        say(fates, index, may_be_evicted(host->node, bucket, entry) ? FILL_EXPIRED : FILL_MISSING);
+        say(filling, index,
+            may_be_evicted(host->node, bucket, entry) ? FILL_EXPIRED : FILL_MISSING);
     else if (!bytes_equal(value.bytes, entry->value) || value.expires_ms != entry->expires_ms ||
         value.flags != entry->version)
-        say(fates, index, FILL_DIFFERENT);
+        say(filling, index, FILL_DIFFERENT);
     return true;
 }
 
@@ -293,8 +279,7 @@ static bool is_sound(
 enum taken { TAKEN, TAKEN_NO_ROOM, TAKEN_NO_SENSE, TAKEN_DAMAGED };
 
 /* Puts the entries in the open transaction, or compares them. */
-static enum taken take_entries(
-    struct filling *filling, struct codec_reader *reader, struct fates *fates)
+static enum taken take_entries(struct filling *filling, struct codec_reader *reader)
 {
     struct op_host *host = filling->host;
     uint32_t count = codec_get_u32(reader);
@@ -315,12 +300,12 @@ static enum taken take_entries(
         bool stays = (entry.version & VALUE_LARGE) != 0 && filling->step == FILL_PUT;
         bool expires = entry.expires_ms != 0 && bucket < NODE_BUCKETS_DUE && !stays;
         if (removal == OK || (expires && entry.expires_ms <= node_now_ms(host->node))) {
-            say(fates, i, FILL_EXPIRED);
+            say(filling, i, FILL_EXPIRED);
         } else if (bucket_has(host->node, bucket, MODE_LEASES) &&
             is_used(host, bucket, entry.key)) {
-            say(fates, i, FILL_ELSEWHERE);
+            say(filling, i, FILL_ELSEWHERE);
         } else if (filling->step == FILL_CHECK) {
-            if (!check_entry(filling, bucket, &entry, i, fates)) return TAKEN_DAMAGED;
+            if (!check_entry(filling, bucket, &entry, i)) return TAKEN_DAMAGED;
         } else if (!put_entry(filling, bucket, &entry)) {
             return TAKEN_NO_ROOM;
         }
@@ -358,23 +343,28 @@ static const char *refusal(const struct filling *filling)
     return NULL;
 }
 
-static bool refuse_taken(struct node_execution *execution, enum taken taken)
+/* Replies with the fates of the entries, or with the error. Returns true: the RPC is done. */
+static bool reply_taken(const struct filling *filling, enum taken taken)
 {
+    struct node_execution *execution = filling->execution;
     if (taken == TAKEN_NO_SENSE) return execution_malformed(execution);
     if (taken == TAKEN_DAMAGED)
         return execution_fail(execution, ANSWER_DAMAGED, "a value that was restored is damaged");
-    return execution_fail(execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+    if (taken == TAKEN_NO_ROOM)
+        return execution_fail(
+            execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u32(execution->reply, (uint32_t)(filling->fates.size / FATE_SIZE));
+    codec_put_bytes(execution->reply, buffer_view(&filling->fates));
+    if (filling->fates.failed) execution->reply->failed = true;
+    return true;
 }
 
 static bool check(struct filling *filling, struct codec_reader *reader)
 {
-    struct fates fates = {0};
     const char *why = refusal(filling);
     if (why != NULL) return execution_fail(filling->execution, ANSWER_WRONG, why);
-    enum taken taken = take_entries(filling, reader, &fates);
-    if (taken == TAKEN) reply_fates(filling, &fates);
-    buffer_deinit(&fates.list);
-    return taken == TAKEN || refuse_taken(filling->execution, taken);
+    return reply_taken(filling, take_entries(filling, reader));
 }
 
 /* In the open transaction: what this cluster numbers by the time goes on from where the other one was. */
@@ -430,22 +420,18 @@ static bool write(struct filling *filling, struct codec_reader *reader)
     ASSERT_IF(!begin, filling->own && done >= filling->known);
     /* a restore that starts over in an empty range needs its parts again */
     if (begin && done == 0 && !has_parts(filling)) filling->sealed = false;
-    struct fates fates = {0};
     node_hear_time(node, filling->time_ms);
     node_txn_begin(node);
-    enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader, &fates) : TAKEN;
+    enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader) : TAKEN;
     if (begin && begins_anew(filling) && !forget_done(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && begin && !go_on_from(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && !write_record(filling, filling->step == FILL_END, done))
         taken = TAKEN_NO_ROOM;
-    if (taken != TAKEN) {
+    if (taken == TAKEN)
+        execution->ticket = node_txn_commit(node);
+    else
         node_txn_abort(node);
-        buffer_deinit(&fates.list);
-        return refuse_taken(execution, taken);
-    }
-    execution->ticket = node_txn_commit(node);
-    reply_fates(filling, &fates);
-    return true;
+    return reply_taken(filling, taken);
 }
 
 static bool fill_execute(
@@ -479,6 +465,7 @@ static bool fill_execute(
         answer_look(&filling);
     else if (!(filling.step == FILL_CHECK ? check : write)(&filling, reader))
         return false;
+    buffer_deinit(&filling.fates);
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
     return true;
