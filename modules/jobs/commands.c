@@ -1,4 +1,3 @@
-#include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/jobs/job.h"
 
@@ -6,26 +5,20 @@
 
 /* ---- names ---- */
 
-static bool refuse_unknown(struct call *call)
-{
-    struct bytes name = call->argv[JOB_NAME];
-    answer_error(&call->answer, ANSWER_WRONG, "there is no job '%.*s'",
-        (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
-    return false;
-}
-
 /* The text of the job that is named; false: an error is answered. */
 static bool find_text(struct call *call, struct bytes *text_out)
 {
+    struct bytes name = call->argv[JOB_NAME];
     struct value value = {0};
-    enum err err = node_get(call->node, call->view, JOB_TEXT_BUCKET, call->argv[JOB_NAME], &value);
-    if (err == ERR_NOT_FOUND) return refuse_unknown(call);
-    if (err != OK) {
+    enum err err = node_get(call->node, call->view, JOB_TEXT_BUCKET, name, &value);
+    if (err == ERR_NOT_FOUND) {
+        answer_error(&call->answer, ANSWER_WRONG, "there is no job '%.*s'",
+            (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
+    } else if (err != OK) {
         answer_error(&call->answer, ANSWER_DAMAGED, "the job cannot be read: %s", err_text(err));
-        return false;
     }
     *text_out = value.bytes;
-    return true;
+    return err == OK;
 }
 
 static void run_define(struct call *call)
@@ -84,24 +77,7 @@ struct job_wait {
     struct waiter waiter;
     struct rpc rpc;
     bool heard; /* that the job still waits */
-    uint64_t until_ns;
-    size_t id_size;
-    uint8_t id[KEY_SIZE_SHORT];
 };
-
-static void on_end(void *ctx, struct rpc_reply *reply);
-
-static bool ask(struct job_wait *wait)
-{
-    struct op_host *host = wait->waiter.host;
-    struct bytes id = bytes_of(wait->id, wait->id_size);
-    struct buffer body = {0};
-    /* at first to hear how it stands, however short the wait is */
-    job_put_ask(&body, wait->heard ? JOB_ASK_END : JOB_ASK_STATE, id);
-    struct rpc_options options = {
-        .range = node_range_of(host->node, JOB_WAITING_BUCKET, id), .done = on_end};
-    return waiter_rpc(&wait->waiter, &wait->rpc, options, &body) == OK;
-}
 
 static void on_deadline(struct waiter *waiter)
 {
@@ -114,6 +90,7 @@ static void on_deadline(struct waiter *waiter)
 static void on_end(void *ctx, struct rpc_reply *reply)
 {
     struct job_wait *wait = ctx;
+    struct bytes id = wait->waiter.command->argv[JOB_NAME];
     struct op_host *host = wait->waiter.host;
     const struct answer_failure *failure = rpc_failure(reply);
     if (failure != NULL && reply->outcome == NODE_REPLIED) {
@@ -123,16 +100,12 @@ static void on_end(void *ctx, struct rpc_reply *reply)
     struct bytes record = codec_get_text(&reply->reader);
     wait->heard = true; /* or there is no leader, and may be one again before the wait is over */
     if (failure == NULL && record.size > 0) {
-        struct answer answer = waiter_call(&wait->waiter).answer;
-        if (job_end_is_open_to(wait->waiter.client, record)) {
-            job_answer_end(&answer, record);
-        } else {
-            answer_error(&answer, ANSWER_WRONG, JOB_UNKNOWN);
-        }
+        struct call call = waiter_call(&wait->waiter);
+        job_answer_end(&call, record);
         waiter_finish(&wait->waiter);
-    } else if (host->turn_ns(host->ctx) >= wait->until_ns) {
+    } else if (host->turn_ns(host->ctx) >= wait->waiter.deadline_ns) {
         on_deadline(&wait->waiter);
-    } else if (!ask(wait)) {
+    } else if (!job_start_ask(&wait->waiter, &wait->rpc, JOB_ASK_END, id, on_end)) {
         waiter_fail(&wait->waiter, NULL);
     }
 }
@@ -153,13 +126,11 @@ static void run_wait(struct call *call)
         return;
     }
     struct job_wait *wait = waiter_new(&waits, sizeof *wait, call->host, call->client);
-    if (wait != NULL) {
-        wait->until_ns = call->host->turn_ns(call->host->ctx) + (uint64_t)ms * 1000000;
-        wait->id_size = id.size;
-        if (id.size > 0) memcpy(wait->id, id.at, id.size);
-        waiter_sleep(&wait->waiter, wait->until_ns, AWAITS_NOTHING);
-    }
-    waiter_block(call, wait, wait != NULL && ask(wait));
+    uint64_t deadline_ns = call->host->turn_ns(call->host->ctx) + (uint64_t)ms * 1000000;
+    if (wait != NULL) waiter_sleep(&wait->waiter, deadline_ns, AWAITS_NOTHING);
+    /* the first RPC is answered at once, so the client learns the state however short its timeout is */
+    waiter_block(call, wait,
+        wait != NULL && job_start_ask(&wait->waiter, &wait->rpc, JOB_ASK_STATE, id, on_end));
 }
 
 /* ---- JOB LIST and JOB NAMES ---- */
@@ -223,12 +194,12 @@ static void list_end(struct waiter *waiter)
     buffer_deinit(&list->found);
 }
 
-static void list_jobs(struct call *call, enum job_ask what)
+static void run_list(struct call *call)
 {
     static const struct waiter_kind waits = {.end = list_end};
     struct job_list *list = waiter_new(&waits, sizeof *list, call->host, call->client);
     if (list != NULL) {
-        list->what = what;
+        list->what = (enum job_ask)call->command->variant;
         list->scatter = (struct scatter){.host = call->host,
             .first = 1,
             .last = (uint16_t)node_ranges(call->node),
@@ -237,16 +208,6 @@ static void list_jobs(struct call *call, enum job_ask what)
             .done = on_listed};
     }
     waiter_block(call, list, list != NULL && scatter_start(&list->scatter) == OK);
-}
-
-static void run_list(struct call *call)
-{
-    list_jobs(call, JOB_ASK_LIST);
-}
-
-static void run_names(struct call *call)
-{
-    list_jobs(call, JOB_ASK_NAMES);
 }
 
 static const char *const job_help[] = {"DEFINE <name> <text>",
@@ -289,9 +250,9 @@ const struct command commands_job[] = {
         .help = job_help},
     {"job|list", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_list, "",
         "generic", "1.0.0", "O(N) with the jobs", "All submitted jobs with their states",
-        .categories = "@read @slow @scripting"},
-    {"job|names", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_names, "",
-        "generic", "1.0.0", "O(N) with the programs", "All programs",
+        .variant = JOB_ASK_LIST, .categories = "@read @slow @scripting"},
+    {"job|names", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_list, "",
+        "generic", "1.0.0", "O(N) with the programs", "All programs", .variant = JOB_ASK_NAMES,
         .categories = "@read @slow @scripting"},
     {"job|read", -5, COMMAND_READ | COMMAND_JOB, SPECS(KEYS_COUNTED(JOB_NAME + 2, READ)), run_run,
         "name KEYS count key... [ARGS argument...]", "generic", "1.0.0", "That of the program",

@@ -5,6 +5,7 @@
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/score.h"
+#include "exec/call/waiter.h"
 #include "exec/wire/wire.h"
 #include "modules/acl/rules/acl.h"
 #include "modules/jobs/language/program.h"
@@ -86,14 +87,12 @@ bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out);
 /* Takes the owner off the name in a record. False: the job is another user's, and the client may not use all keys of
  * all buckets in this way. To such a client there is no such job. */
 bool job_is_open_to(const struct op_client *client, enum acl_access access, struct bytes *name);
-/* The same of a record of JOB_ENDED_BUCKET, for reading it. */
-bool job_end_is_open_to(const struct op_client *client, struct bytes record);
 /* What is known of a job: ERR_NOT_FOUND, or its record in JOB_ENDED_BUCKET, empty while it waits. */
 enum err job_look(
     struct node *node, enum node_view view, struct bytes id, struct bytes *record_out) MUST_CHECK;
 #define JOB_UNKNOWN "there is no job with this id; what became of one is kept for an hour"
-/* Answers state and result, by what job_look() has found. */
-void job_answer_end(struct answer *answer, struct bytes record);
+/* Answers state and result, by what job_look() has found; JOB_UNKNOWN if the job has ended and is another user's. */
+void job_answer_end(struct call *call, struct bytes record);
 
 /* Runs a job of a range that this node leads, if it still waits. False: not now. */
 bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id);
@@ -145,6 +144,9 @@ enum job_ask {
     JOB_ASK_NAMES, /* of jobs that are defined, in the same form */
 };
 void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name);
+/* Starts the waiter's RPC to the range of a name or id. False: no memory. */
+bool job_start_ask(
+    struct waiter *waiter, struct rpc *rpc, enum job_ask what, struct bytes name, rpc_done *done);
 bool job_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 

@@ -1,7 +1,24 @@
 #include "exec/dispatch/execute.h"
 #include "modules/jobs/job.h"
 
-/* What the leader of a range answers about its jobs: FORWARD_JOB. */
+/* FORWARD_JOB: the RPC about the jobs of a range, and what the range's leader answers. */
+
+void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name)
+{
+    forward_put_head(body, FORWARD_JOB);
+    codec_put_u8(body, (uint8_t)what);
+    codec_put_text(body, name);
+}
+
+bool job_start_ask(
+    struct waiter *waiter, struct rpc *rpc, enum job_ask what, struct bytes name, rpc_done *done)
+{
+    struct buffer body = {0};
+    job_put_ask(&body, what, name);
+    struct rpc_options options = {
+        .range = node_range_of(waiter->host->node, JOB_TEXT_BUCKET, name), .done = done};
+    return waiter_rpc(waiter, rpc, options, &body) == OK;
+}
 
 struct listing {
     struct buffer *reply;

@@ -82,13 +82,6 @@ bool job_is_open_to(const struct op_client *client, enum acl_access access, stru
     return bytes_equal(owner, rights_owner(client)) || client_may_use_all(client, access);
 }
 
-bool job_end_is_open_to(const struct op_client *client, struct bytes record)
-{
-    struct job_record job = {0};
-    (void)job_read(JOB_ENDED_BUCKET, record, &job); /* what cannot be read is default's */
-    return job_is_open_to(client, ACL_READ, &job.name);
-}
-
 const char *job_state_name(enum job_state state)
 {
     static const char *const names[] = {"waiting", "finished", "failed", "cancelled"};
@@ -168,43 +161,35 @@ static bool finish(struct call *call, struct bytes id, const struct job_work *wo
     return done && call->answer.error == ANSWER_SOUND;
 }
 
-/* Runs it in the open transaction; false: an error is answered. */
-static bool run(struct call *call, struct bytes id, bool sound, enum node_bucket_state state,
-    struct job_work *work)
-{
-    uint16_t range;
-    if (!sound)
-        answer_error(&call->answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
-    else if (state == NODE_BUCKET_GONE)
-        answer_error(&call->answer, ANSWER_WRONG, "its bucket was dropped");
-    else if (!command_range(
-                 call->node, call->bucket, call->command, call->argc, call->argv, &range) ||
-        range !=
-            call->range) /* it is from a cluster with fewer ranges, or the keys are together now */
-        answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    else
-        return job_work_of(call, work) && finish(call, id, work);
-    return false;
-}
-
-/* What it does, and how it ended, in the open transaction; false: not now. */
-static bool perform(struct call *call, struct bytes id, bool sound, enum node_bucket_state state)
+/* Runs the job and records its end, in the open transaction. The call has no command if the job's record cannot be
+ * read. False: try again later. */
+static bool perform(struct call *call, struct bytes id, enum node_bucket_state state)
 {
     struct job_work work = {0};
-    /* also one that does not get to run is somebody's */
-    if (sound && call->argc > JOB_NAME)
+    uint16_t range;
+    /* the record of a job that fails before it runs needs its owner, too */
+    if (call->command != NULL && call->argc > JOB_NAME)
         (void)job_get_text(call->argv[JOB_NAME], &work.name, &work.text);
-    bool done = run(call, id, sound, state, &work);
-    ASSERT_IF(!done, call->answer.error != ANSWER_SOUND);
-    if (!done && !call->retry) {
-        /* only why it has failed is kept: also if there can be no room for what it writes */
-        node_txn_abort(call->node);
-        node_txn_begin(call->node);
-        struct job_record ended = {
-            .state = JOB_STATE_FAILED, .name = work.name, .result = error_text(&call->answer)};
-        done = put_end(call, id, &ended);
+    if (call->command == NULL) {
+        answer_error(&call->answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
+    } else if (state == NODE_BUCKET_GONE) {
+        answer_error(&call->answer, ANSWER_WRONG, "its bucket was dropped");
+    } else if (!command_range(
+                   call->node, call->bucket, call->command, call->argc, call->argv, &range) ||
+        range != call->range) {
+        /* it is from a cluster with fewer ranges, or the keys are together now */
+        answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    } else if (job_work_of(call, &work) && finish(call, id, &work)) {
+        return true;
     }
-    return done;
+    ASSERT(call->answer.error != ANSWER_SOUND);
+    if (call->retry) return false;
+    /* only why it has failed is kept: also if there can be no room for what it writes */
+    node_txn_abort(call->node);
+    node_txn_begin(call->node);
+    struct job_record ended = {
+        .state = JOB_STATE_FAILED, .name = work.name, .result = error_text(&call->answer)};
+    return put_end(call, id, &ended);
 }
 
 bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
@@ -233,7 +218,7 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
         (state != NODE_BUCKET_UNHEARD &&
             node_bucket_access(node, waiting.bucket) == NODE_ACCESS_OPEN);
     if (known) node_txn_begin(node);
-    bool done = known && perform(&call, id, sound && call.command != NULL, state);
+    bool done = known && perform(&call, id, state);
     if (done) {
         (void)node_txn_commit(node); /* if it comes to nothing, the record is still there */
     } else if (known) {
@@ -357,10 +342,17 @@ static bool find(struct call *call, struct bytes *record_out, struct bytes *owne
     return err == OK;
 }
 
-void job_answer_end(struct answer *answer, struct bytes record)
+void job_answer_end(struct call *call, struct bytes record)
 {
+    struct answer *answer = &call->answer;
     struct job_record ended = {.state = JOB_STATE_WAITING};
-    if (record.size > 0 && !job_read(JOB_ENDED_BUCKET, record, &ended)) {
+    bool readable = record.size == 0 || job_read(JOB_ENDED_BUCKET, record, &ended);
+    /* a record that cannot be read belongs to the user `default` */
+    if (record.size > 0 && !job_is_open_to(call->client, ACL_READ, &ended.name)) {
+        answer_error(answer, ANSWER_WRONG, JOB_UNKNOWN);
+        return;
+    }
+    if (!readable) {
         answer_error(answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
         return;
     }
@@ -377,7 +369,7 @@ void job_answer_end(struct answer *answer, struct bytes record)
 void job_run_result(struct call *call)
 {
     struct bytes record, owner;
-    if (find(call, &record, &owner)) job_answer_end(&call->answer, record);
+    if (find(call, &record, &owner)) job_answer_end(call, record);
 }
 
 void job_run_cancel(struct call *call)

@@ -24,8 +24,9 @@ enum {
 
 /* What a leader knows of its range. */
 struct job_range {
+    uint16_t range;
     uint64_t term; /* in which all this is so */
-    bool ready; /* it is in job_queue.ready */
+    struct list_link ready; /* in job_queue.ready */
     bool found; /* none is there from before, behind this one: */
     uint8_t size;
     uint8_t id[JOB_ID_MAX];
@@ -35,7 +36,7 @@ struct job_range {
 };
 
 struct job_queue {
-    RING(uint16_t) ready; /* ranges where jobs may wait */
+    struct list ready; /* ranges where jobs may wait */
     uint32_t range_count;
     struct job_range ranges[]; /* by range */
 };
@@ -56,7 +57,6 @@ static void job_close(struct op_host *host)
     if (queue == NULL) return;
     for (uint32_t i = 0; i < queue->range_count; i++)
         free(queue->ranges[i].submitted.at);
-    free(queue->ready.at);
     free(queue);
     job_host(host)->queue = NULL;
 }
@@ -65,10 +65,9 @@ uint32_t job_queue_length(const struct op_host *host)
 {
     const struct job_queue *queue = job_host(host)->queue;
     uint64_t length = 0;
-    for (size_t i = 0; queue != NULL && i < queue->ready.count; i++) {
-        length +=
-            node_count(host->node, NODE_COMMITTED, *RING_AT(&queue->ready, i), JOB_WAITING_BUCKET);
-    }
+    if (queue == NULL) return 0;
+    LIST_EACH (&queue->ready, struct job_range, ready, known)
+        length += node_count(host->node, NODE_COMMITTED, known->range, JOB_WAITING_BUCKET);
     return (uint32_t)length;
 }
 
@@ -87,24 +86,21 @@ static struct job_range *range_of(struct op_host *host, uint16_t range)
     return known;
 }
 
-/* False: no memory. */
-static bool make_ready(struct op_host *host, uint16_t range, struct job_range *known)
+static void make_ready(struct op_host *host, uint16_t range, struct job_range *known)
 {
-    uint16_t *place = known->ready ? NULL : RING_ADD(&job_host(host)->queue->ready);
-    if (place != NULL) *place = range;
-    known->ready = known->ready || place != NULL;
+    known->range = range;
+    if (!list_is_linked(&known->ready)) list_append(&job_host(host)->queue->ready, &known->ready);
     host->wake(host->ctx);
-    return known->ready;
 }
 
 void job_ready(struct op_host *host, uint16_t range)
 {
     if (queue_of(host) == NULL) return; /* the node tells of it again */
     struct job_range *known = range_of(host, range);
-    if (known->ready) return;
+    if (list_is_linked(&known->ready)) return;
     known->found = false;
     known->size = 0;
-    (void)make_ready(host, range, known);
+    make_ready(host, range, known);
 }
 
 /* ---- numbers ---- */
@@ -166,7 +162,8 @@ struct bytes job_new_id(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZ
         number++;
     ASSERT_IF(known->submitted.count > 0,
         number > *RING_AT(&known->submitted, known->submitted.count - 1));
-    uint64_t *place = make_ready(host, range, known) ? RING_ADD(&known->submitted) : NULL;
+    make_ready(host, range, known);
+    uint64_t *place = RING_ADD(&known->submitted);
     if (place == NULL) return (struct bytes){0};
     *place = known->newest = number;
     known->numbered = true;
@@ -234,15 +231,10 @@ static void job_turn(struct op_host *host)
     if (queue == NULL || queue->ready.count == 0) return;
     uint64_t until_ns = op_clock_ns(host) + TURN_NS;
     while (later < queue->ready.count) {
-        const uint16_t *first = RING_FIRST(&queue->ready);
-        ASSERT(first != NULL);
-        uint16_t range = *first;
-        ASSERT(queue->ranges[range].ready && queue->ready.count <= queue->range_count);
-        enum step step = run_next(host, range);
-        RING_DROP(&queue->ready);
-        queue->ranges[range].ready = step != STEP_NOTHING;
-        uint16_t *last = step == STEP_NOTHING ? NULL : RING_ADD(&queue->ready);
-        if (last != NULL) *last = range; /* where it was there is room */
+        struct job_range *known = LIST_HEAD_OF(&queue->ready, struct job_range, ready);
+        enum step step = run_next(host, known->range);
+        list_remove(&known->ready);
+        if (step != STEP_NOTHING) list_append(&queue->ready, &known->ready);
         later = step == STEP_LATER ? later + 1 : 0;
         if (op_clock_ns(host) < until_ns) continue;
         if (later < queue->ready.count) host->wake(host->ctx);

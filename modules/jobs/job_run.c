@@ -152,10 +152,7 @@ static enum err put(void *ctx, uint32_t key, struct bytes value, int64_t expires
         return ERR_TOO_LARGE;
     }
     uint8_t *at = malloc(value.size + 1);
-    if (at == NULL) {
-        answer_error(&run->call->answer, ANSWER_FAILED, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (at == NULL) return ERR_NOMEM;
     if (value.size > 0) memcpy(at, value.at, value.size); /* it may be this slot's own */
     slot_clear(run, slot, SLOT_PUT);
     slot->at = at;
@@ -299,17 +296,14 @@ static bool run_program(struct run *run, const struct job_program *program, stru
     return false;
 }
 
-/* The range whose leader has the keys. */
-static uint16_t range_of(const struct call *call, struct bytes key)
+/* Counts the run for the metrics: on the leader of its keys, or on a replica. */
+static void count(const struct call *call, const struct job_input *input)
 {
-    return call->place != 0 ? call->place : node_range_of(call->node, call->bucket, key);
-}
-
-static void count(const struct call *call, const struct job_work *work)
-{
-    bool led =
-        work->input.key_count == 0 || node_serves(call->node, range_of(call, work->input.keys[0]));
     struct job_host *jobs = job_host(call->host);
+    uint16_t range = call->place;
+    if (range == 0 && input->key_count > 0)
+        range = node_range_of(call->node, call->bucket, input->keys[0]);
+    bool led = input->key_count == 0 || node_serves(call->node, range);
     *(led ? &jobs->runs : &jobs->runs_on_copies) += 1;
 }
 
@@ -346,7 +340,7 @@ bool job_perform(struct call *call, const struct job_work *work, struct buffer *
         job_program_free(program);
         return refuse(call, "this program writes, so it needs JOB RUN");
     }
-    count(call, work);
+    count(call, &work->input);
     struct run run = {.call = call, .input = &work->input};
     find_same_keys(&run);
     size_t before = answer_size(&call->answer);

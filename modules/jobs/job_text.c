@@ -1,7 +1,7 @@
+#include <ctype.h>
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "exec/call/waiter.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/pipeline.h"
 #include "modules/acl/rights.h"
@@ -27,13 +27,11 @@ struct job_found {
 
 bool job_name_is_legal(struct bytes name)
 {
-    for (size_t i = 0; i < name.size; i++) {
-        uint8_t byte = name.at[i], small = byte | 0x20;
-        bool letter = small >= 'a' && small <= 'z';
-        bool other = (byte >= '0' && byte <= '9') || byte == '_' || byte == '.' || byte == '-';
-        if (!letter && !(other && i > 0)) return false;
+    for (size_t i = 1; i < name.size; i++) {
+        uint8_t byte = name.at[i];
+        if (!isalnum(byte) && byte != '_' && byte != '.' && byte != '-') return false;
     }
-    return name.size > 0 && name.size <= JOB_NAME_MAX;
+    return name.size > 0 && name.size <= JOB_NAME_MAX && isalpha(name.at[0]);
 }
 
 /* No name begins like that. */
@@ -73,24 +71,6 @@ static void on_text(void *ctx, struct rpc_reply *reply)
     client_unblock(found->waiter.client);
 }
 
-void job_put_ask(struct buffer *body, enum job_ask what, struct bytes name)
-{
-    forward_put_head(body, FORWARD_JOB);
-    codec_put_u8(body, (uint8_t)what);
-    codec_put_text(body, name);
-}
-
-static bool ask(struct job_found *found, struct bytes name)
-{
-    struct node *node = found->waiter.client->host->node;
-    struct buffer body = {0};
-    ASSERT(!pipeline_defines(found->waiter.client));
-    job_put_ask(&body, JOB_ASK_TEXT, name);
-    struct rpc_options options = {
-        .range = node_range_of(node, JOB_TEXT_BUCKET, name), .done = on_text};
-    return waiter_rpc(&found->waiter, &found->rpc, options, &body) == OK;
-}
-
 /* Appends name and text, if there is such a job. */
 static enum err read_text(
     struct node *node, enum node_view view, struct bytes name, struct buffer *out)
@@ -124,9 +104,9 @@ static bool search(struct job_found *found, struct bytes name)
 {
     struct op_client *client = found->waiter.client;
     struct node *node = client->host->node;
-    ASSERT(!found->waiter.client->blocked && found->text.size == 0);
+    ASSERT(!client->blocked && found->text.size == 0 && !pipeline_defines(client));
     if (!node_alone(node)) {
-        client->blocked = ask(found, name);
+        client->blocked = job_start_ask(&found->waiter, &found->rpc, JOB_ASK_TEXT, name, on_text);
         return client->blocked;
     }
     /* what the client has defined, and was not yet told of, is told before the answer to this */

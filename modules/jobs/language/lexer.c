@@ -1,15 +1,13 @@
 #include "modules/jobs/language/lexer.h"
 
+#include <ctype.h>
+#include <stdlib.h>
+
 #include "base/text.h"
 
-static bool is_letter(uint8_t byte)
+static bool is_word_byte(uint8_t byte)
 {
-    return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') || byte == '_';
-}
-
-static bool is_digit(uint8_t byte)
-{
-    return byte >= '0' && byte <= '9';
+    return isalnum(byte) || byte == '_';
 }
 
 static struct bytes take(struct lexer *lexer, size_t size)
@@ -36,13 +34,6 @@ static void skip_blanks(struct lexer *lexer)
     }
 }
 
-static int hex_digit(uint8_t byte)
-{
-    if (is_digit(byte)) return byte - '0';
-    byte |= 0x20;
-    return byte >= 'a' && byte <= 'f' ? byte - 'a' + 10 : -1;
-}
-
 /* What follows a backslash; false: nothing that means something. */
 static bool take_escape(struct lexer *lexer, uint8_t *byte_out)
 {
@@ -51,10 +42,10 @@ static bool take_escape(struct lexer *lexer, uint8_t *byte_out)
     uint8_t name = take(lexer, 1).at[0];
     if (name == 'x') {
         if (lexer->rest.size < 2) return false;
-        struct bytes digits = take(lexer, 2);
-        int high = hex_digit(digits.at[0]), low = hex_digit(digits.at[1]);
-        *byte_out = (uint8_t)(high * 16 + low);
-        return high >= 0 && low >= 0;
+        char digits[3] = {0};
+        memcpy(digits, take(lexer, 2).at, 2);
+        *byte_out = (uint8_t)strtol(digits, NULL, 16);
+        return isxdigit((uint8_t)digits[0]) && isxdigit((uint8_t)digits[1]);
     }
     const char *found = name == '\0' ? NULL : strchr(names, name);
     if (found == NULL) return false;
@@ -107,13 +98,12 @@ const char *lexer_next(struct lexer *lexer, struct token *token_out)
     if (lexer->rest.size == 0) return NULL;
     uint8_t byte = lexer->rest.at[0];
     if (byte == '"' || byte == '\'') return take_text(lexer, token_out);
-    if (!is_letter(byte) && !is_digit(byte)) return take_sign(lexer, token_out);
+    if (!is_word_byte(byte)) return take_sign(lexer, token_out);
     size_t size = 1;
-    while (size < lexer->rest.size &&
-        (is_letter(lexer->rest.at[size]) || is_digit(lexer->rest.at[size])))
+    while (size < lexer->rest.size && is_word_byte(lexer->rest.at[size]))
         size++;
     token_out->bytes = take(lexer, size);
-    token_out->kind = is_digit(byte) ? TOKEN_INTEGER : TOKEN_NAME;
+    token_out->kind = isdigit(byte) ? TOKEN_INTEGER : TOKEN_NAME;
     if (token_out->kind == TOKEN_INTEGER && !bytes_integer(token_out->bytes, &token_out->integer))
         return "this is neither a number of at most 64 bits nor a name";
     return NULL;

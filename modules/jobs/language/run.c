@@ -109,6 +109,13 @@ static void pop(struct run *run, size_t count)
     }
 }
 
+/* Takes `count` values off the stack and puts a number there. */
+static void replace_by_integer(struct run *run, size_t count, int64_t integer)
+{
+    pop(run, count);
+    push_integer(run, integer);
+}
+
 /* Takes `count` values off the stack and puts a text there, made of two parts, which may be bytes of those values. */
 static void replace(struct run *run, size_t count, struct bytes front, struct bytes back)
 {
@@ -178,12 +185,15 @@ static void calculate(struct run *run, enum job_code code)
     if (code == JOB_DIVIDE) fits = right != -1 || left != INT64_MIN;
     if (code == JOB_DIVIDE && fits) number = left / right;
     if (code == JOB_REMAINDER) number = right == -1 ? 0 : left % right;
+    if (code == JOB_LESS) number = left < right;
+    if (code == JOB_LESS_EQUAL) number = left <= right;
+    if (code == JOB_GREATER) number = left > right;
+    if (code == JOB_GREATER_EQUAL) number = left >= right;
     if (!fits) {
         BREAK(run, "the result does not fit in a number of 64 bits");
         return;
     }
-    pop(run, 2);
-    push_integer(run, number);
+    replace_by_integer(run, 2, number);
 }
 
 static void negate(struct run *run)
@@ -195,25 +205,12 @@ static void negate(struct run *run)
     calculate(run, JOB_SUBTRACT);
 }
 
-static void order(struct run *run, enum job_code code)
-{
-    int64_t left, right;
-    if (!number_at(run, 1, &left) || !number_at(run, 0, &right)) return;
-    bool holds = code == JOB_LESS ? left < right
-        : code == JOB_LESS_EQUAL  ? left <= right
-        : code == JOB_GREATER     ? left > right
-                                  : left >= right;
-    pop(run, 2);
-    push_integer(run, holds);
-}
-
 static void equate(struct run *run, bool wanted)
 {
     const struct job_value *left = &peek(run, 1)->value, *right = &peek(run, 0)->value;
     bool equal = job_equal(left, right);
     if (left->type == JOB_BYTES) count_bytes(run, left->bytes.size);
-    pop(run, 2);
-    push_integer(run, equal == wanted);
+    replace_by_integer(run, 2, equal == wanted);
 }
 
 /* In bytes. A part of up to 256 bytes may be compared with the text at every place, some bytes at once; for a longer
@@ -245,8 +242,7 @@ static void pair(struct run *run, enum job_code code)
         number = found == NULL ? 0 : found - left.at + 1;
         count_bytes(run, search_cost(left, right));
     }
-    pop(run, 2);
-    push_integer(run, number);
+    replace_by_integer(run, 2, number);
 }
 
 static void length(struct run *run)
@@ -254,8 +250,7 @@ static void length(struct run *run)
     char room[JOB_INTEGER_ROOM];
     struct bytes text;
     if (!text_at(run, 0, room, &text)) return;
-    pop(run, 1);
-    push_integer(run, (int64_t)text.size);
+    replace_by_integer(run, 1, (int64_t)text.size);
 }
 
 static void substring(struct run *run)
@@ -284,8 +279,7 @@ static void convert(struct run *run, enum job_code code)
         if (value->type == JOB_BYTES) return;
         replace(run, 1, job_text(value, room), bytes_of(NULL, 0));
     } else if (value->type == JOB_NULL || number_at(run, 0, &number)) {
-        pop(run, 1);
-        push_integer(run, number);
+        replace_by_integer(run, 1, number);
     }
 }
 
@@ -295,8 +289,7 @@ static void truth(struct run *run, bool wanted)
 {
     int64_t number;
     if (!number_at(run, 0, &number)) return;
-    pop(run, 1);
-    push_integer(run, (number != 0) == wanted);
+    replace_by_integer(run, 1, (number != 0) == wanted);
 }
 
 /* Takes a condition off, and goes on at `target` if it is as said; `keep`: and leaves it there then, as 0 or 1. */
@@ -357,15 +350,13 @@ static void look(struct run *run, enum job_code code)
     if (err != OK && err != ERR_NOT_FOUND) {
         stop(run, err);
     } else if (code == JOB_EXISTS) {
-        pop(run, 1);
-        push_integer(run, err == OK);
+        replace_by_integer(run, 1, err == OK);
     } else if (err == ERR_NOT_FOUND || (code == JOB_TTL && expires_ms == 0)) {
         pop(run, 1);
         push_value(run, (struct job_value){.type = JOB_NULL});
     } else if (code == JOB_TTL) {
         int64_t now_ms = run->store->now_ms;
-        pop(run, 1);
-        push_integer(run, expires_ms > now_ms ? expires_ms - now_ms : 1);
+        replace_by_integer(run, 1, expires_ms > now_ms ? expires_ms - now_ms : 1);
     } else {
         replace(run, 1, value, bytes_of(NULL, 0));
     }
@@ -512,13 +503,11 @@ static void execute(struct run *run, const struct job_op *op)
     case JOB_MULTIPLY:
     case JOB_DIVIDE:
     case JOB_REMAINDER:
-        calculate(run, op->code);
-        return;
     case JOB_LESS:
     case JOB_LESS_EQUAL:
     case JOB_GREATER:
     case JOB_GREATER_EQUAL:
-        order(run, op->code);
+        calculate(run, op->code);
         return;
     case JOB_EQUAL:
     case JOB_NOT_EQUAL:
