@@ -2,7 +2,6 @@
 
 #include "base/codec.h"
 #include "cluster/node/backup_internal.h"
-#include "modules/leaderless/gossip/record.h"
 #include "storage/archive/part.h"
 
 /* A leader's part in a backup. It keeps an image ready (storage/image.h); takes no writes while the moment is looked
@@ -344,14 +343,6 @@ static void look_whether_confirmed(struct node *node)
 
 /* ---- sending ---- */
 
-/* What a backup has of a record here: nobody's, for the numbers of nodes begin anew in another cluster. */
-static enum err carry_record(struct bytes key, struct bytes stored, struct buffer *out)
-{
-    if (load_u16_be(key.at) >= NODE_BUCKETS_MAX) return OK; /* a note of this node's */
-    struct stamp stamp = {.time = record_newest(stored).time, .node = RECORD_NOBODY};
-    return record_carry(stored, &stamp, out);
-}
-
 static enum err open_part(struct node *node)
 {
     struct backup_share *share = node->backups.share;
@@ -368,7 +359,7 @@ static enum err open_part(struct node *node)
         .ranges = ids,
         .count = (uint32_t)share->ranges.count,
         .local = node_local_range(node),
-        .record = carry_record,
+        .record = node->config.export_record,
         .left_out = RECEIPT_BUCKET, /* a restored cluster gives the numbers of nodes anew */
         .background = node->config.background,
         .wake_ctx = node->config.ctx,

@@ -113,6 +113,8 @@ struct node_config {
      * were acknowledged before this was first asked. Asked again and again, as settled(). NULL: there are no such keys.
      */
     bool (*gathered)(void *ctx, uint16_t range, uint64_t backup);
+    /* Converts a record of the local range for a backup, on any thread: backup_part_config.record. May be NULL. */
+    enum err (*export_record)(struct bytes key, struct bytes stored, struct buffer *out);
     /* Before the cluster's level rises (node_level()): whatever is written here from now on may be of that level, so
      * the folder says durably that older programs cannot read it. False: not now; it is asked again. Called again for a
      * level that the folder has already. NULL: folders say nothing of it. */

@@ -46,6 +46,8 @@ struct module {
     bool (*has_spread)(const struct op_host *host);
     bool (*settled)(struct op_host *host, uint16_t range);
     bool (*gathered)(struct op_host *host, uint16_t range, uint64_t backup);
+    /* See node_config.export_record. At most one module has this function. */
+    enum err (*export_record)(struct bytes key, struct bytes stored, struct buffer *out);
 
     uint8_t slot; /* in op_host.module_states; set by module_register() */
 };

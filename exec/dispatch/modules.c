@@ -174,6 +174,15 @@ static bool on_gathered(void *ctx, uint16_t range, uint64_t backup)
     return true;
 }
 
+static enum err on_export_record(struct bytes key, struct bytes stored, struct buffer *out)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->export_record != NULL) return module->export_record(key, stored, out);
+    }
+    return OK;
+}
+
 void op_configure_node(struct op_host *host, struct node_config *config)
 {
     config->ctx = host;
@@ -183,6 +192,7 @@ void op_configure_node(struct op_host *host, struct node_config *config)
     config->ending = on_ending;
     config->settled = on_settled;
     config->gathered = on_gathered;
+    config->export_record = on_export_record;
 }
 
 void op_close(struct op_host *host)

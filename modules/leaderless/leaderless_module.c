@@ -55,6 +55,14 @@ static bool has_gathered(struct op_host *host, uint16_t range, uint64_t backup)
     return op_leaderless(host) != NULL && leaderless_gathered(leaderless_of(host), range, backup);
 }
 
+/* What a backup has of a record here: nobody's, for the numbers of nodes begin anew in another cluster. */
+static enum err carry_record(struct bytes key, struct bytes stored, struct buffer *out)
+{
+    if (load_u16_be(key.at) >= NODE_BUCKETS_MAX) return OK; /* a note of this node's */
+    struct stamp stamp = {.time = record_newest(stored).time, .node = RECORD_NOBODY};
+    return record_carry(stored, &stamp, out);
+}
+
 struct module leaderless_module = {.turn = on_turn,
     .tickets = on_tickets,
     .ending = on_ending,
@@ -63,4 +71,5 @@ struct module leaderless_module = {.turn = on_turn,
     .message_last = LEADERLESS_WORDS_END - 1,
     .has_spread = has_spread,
     .settled = is_settled,
+    .export_record = carry_record,
     .gathered = has_gathered};

@@ -59,7 +59,7 @@ FOLDERS = {
     "cluster/ring": "",
     "cluster/net": "",
     "cluster/replica": STORE + "cluster/raft cluster/net cluster/map/move_settings.h",
-    "cluster/node": STORE + CORES + "cluster/ring cluster/replica modules/leaderless/gossip/record.h",
+    "cluster/node": STORE + CORES + "cluster/ring cluster/replica",
     "exec/call": CALL,
     "exec/dispatch": CALL + "exec/call",
     "modules/acl": EXEC + "modules/acl/rules/acl.h modules/pubsub/core/pubsub.h",
