@@ -1,4 +1,3 @@
-#include "base/check.h"
 #include "exec/call/waiter.h"
 #include "modules/directory/own.h"
 #include "modules/directory/own_view.h"
@@ -7,14 +6,10 @@
 
 struct own_command {
     struct waiter waiter;
-    enum own_ask what;
-    struct own_object object;
-    uint8_t tag[KEY_SIZE_SHORT];
+    struct own_operation operation;
+    uint64_t object; /* own_object_hash() */
     struct own_request *request;
     struct own_view_request *view;
-    uint64_t epoch; /* that the others are about */
-    uint32_t ttl_ms, wait_ms; /* of OWN */
-    bool renews; /* OWN by who has the right already */
 };
 
 static void command_end(struct waiter *waiter)
@@ -24,38 +19,51 @@ static void command_end(struct waiter *waiter)
     own_view_free(own->view);
 }
 
-/* NULL: no memory, the error is answered. */
-static struct own_command *command_new(
-    struct call *call, enum own_ask what, const struct own_object *object)
+static own_done on_done;
+static own_viewed on_viewed;
+
+/* Blocks the client until the operation, or the view of OWN_SHOW, has its reply. */
+static void start(
+    struct call *call, const struct own_object *object, struct own_operation operation)
 {
     /* a client that has ended its side of the connection is not to get the right */
     static const struct waiter_kind acquires = {.end = command_end, .is_long = true};
     static const struct waiter_kind asks = {.end = command_end};
-    struct own_command *own =
-        waiter_new(what == OWN_ACQUIRE ? &acquires : &asks, sizeof *own, call->host, call->client);
+    struct own_command *own = waiter_new(
+        operation.what == OWN_ACQUIRE ? &acquires : &asks, sizeof *own, call->host, call->client);
     if (own == NULL) {
         reply_no_memory(call);
-        return NULL;
+        return;
     }
-    ASSERT(object->tag.size <= KEY_SIZE_SHORT);
-    if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
-    own->object = (struct own_object){call->bucket, bytes_of(own->tag, object->tag.size)};
-    own->what = what;
-    return own;
+    own->operation = operation;
+    own->object = own_object_hash(object);
+    if (operation.what == OWN_SHOW)
+        own->view = own_view_start(call->host, object, on_viewed, own);
+    else
+        own->request = own_request_start(call->host, object, operation, on_done, own);
+    waiter_block(call, own, own->view != NULL || own->request != NULL);
 }
 
 /* ---- the right ---- */
 
-static void finish(struct own_command *own, uint64_t epoch)
+static void on_done(
+    void *ctx, const struct answer_failure *failure, uint64_t epoch, uint64_t left_ms)
 {
+    struct own_command *own = ctx;
+    (void)left_ms;
+    if (failure != NULL) {
+        waiter_fail(&own->waiter, failure);
+        return;
+    }
     struct call call = waiter_call(&own->waiter);
-    bool acquire = own->what == OWN_ACQUIRE;
+    enum own_ask what = own->operation.what;
+    bool acquire = what == OWN_ACQUIRE;
     const char *text;
-    if (acquire || (epoch != 0 && own->what == OWN_RENEW))
-        own_remember(call.client, &own->object, epoch);
-    else if (own->what == OWN_RELEASE)
-        own_forget(call.client, own->epoch); /* it may have a newer one */
-    if (own->what == OWN_CHECK) {
+    if (acquire || (epoch != 0 && what == OWN_RENEW))
+        own_remember(call.client, own->object, epoch);
+    else if (what == OWN_RELEASE)
+        own_forget(call.client, own->operation.epoch); /* it may have a newer one */
+    if (what == OWN_CHECK) {
         answer_integer(&call.answer, epoch != 0);
     } else if (epoch == 0 && acquire) {
         answer_null(&call.answer);
@@ -68,22 +76,6 @@ static void finish(struct own_command *own, uint64_t epoch)
         reply_ok(&call);
     }
     waiter_finish(&own->waiter);
-}
-
-static void on_done(
-    void *ctx, const struct answer_failure *failure, uint64_t epoch, uint64_t left_ms)
-{
-    struct own_command *own = ctx;
-    (void)left_ms;
-    if (own->renews && failure == NULL && epoch == 0) {
-        /* it had the right and has lost it: it waits as anybody */
-        own->renews = false;
-        if (own_acquire(own->request, own->ttl_ms, own->wait_ms)) return;
-    }
-    if (failure != NULL)
-        waiter_fail(&own->waiter, failure);
-    else
-        finish(own, epoch);
 }
 
 /* The object of the first argument; false: an error is answered. */
@@ -146,43 +138,27 @@ static uint64_t epoch_argument(
 static void run_own(struct call *call)
 {
     struct own_object object;
-    uint32_t ttl_ms = OWN_TTL_MS, wait_ms = OWN_WAIT_MS;
-    if (!object_argument(call, &object) || !times(call, 2, &ttl_ms, &wait_ms)) return;
-    struct own_command *own = command_new(call, OWN_ACQUIRE, &object);
-    if (own == NULL) return;
-    own->ttl_ms = ttl_ms;
-    own->wait_ms = wait_ms;
-    own->request = own_request_new(call->host, &own->object, on_done, own);
-    uint64_t epoch = own_epoch_of(call->client, &object);
-    own->renews = epoch != 0;
-    waiter_block(call, own,
-        own->request != NULL &&
-            (own->renews ? own_renew(own->request, epoch, ttl_ms)
-                         : own_acquire(own->request, ttl_ms, wait_ms)));
+    struct own_operation operation = {
+        .what = OWN_ACQUIRE, .ttl_ms = OWN_TTL_MS, .wait_ms = OWN_WAIT_MS};
+    if (!object_argument(call, &object) || !times(call, 2, &operation.ttl_ms, &operation.wait_ms))
+        return;
+    operation.epoch = own_epoch_of(call->client, &object);
+    start(call, &object, operation);
 }
 
 /* Those that are about an epoch. */
 static void run_epoch(struct call *call, enum own_ask what)
 {
     struct own_object object;
-    uint32_t ttl_ms = OWN_TTL_MS;
-    bool renew = what == OWN_RENEW, check = what == OWN_CHECK;
+    struct own_operation operation = {.what = what, .ttl_ms = OWN_TTL_MS};
     if (!object_argument(call, &object)) return;
-    if (!renew && call->argc > 3) {
+    if (what != OWN_RENEW && call->argc > 3) {
         reply_syntax_error(call);
         return;
     }
-    if (renew && !times(call, 3, &ttl_ms, NULL)) return;
-    uint64_t epoch = epoch_argument(call, &object, call->argc > 2 ? &call->argv[2] : NULL);
-    struct own_command *own = epoch == 0 ? NULL : command_new(call, what, &object);
-    if (own == NULL) return;
-    own->epoch = epoch;
-    own->request = own_request_new(call->host, &own->object, on_done, own);
-    waiter_block(call, own,
-        own->request != NULL &&
-            (renew          ? own_renew(own->request, epoch, ttl_ms)
-                    : check ? own_verify(own->request, epoch)
-                            : own_release(own->request, epoch)));
+    if (!times(call, 3, &operation.ttl_ms, NULL)) return;
+    operation.epoch = epoch_argument(call, &object, call->argc > 2 ? &call->argv[2] : NULL);
+    if (operation.epoch != 0) start(call, &object, operation);
 }
 
 static void run_check(struct call *call)
@@ -220,12 +196,11 @@ static void answer_missing_nodes(
 {
     uint16_t missing[16];
     uint32_t count = own_view_missing(view, node, missing, 16);
-    size_t place = answer_array_begin(answer);
+    answer_array(answer, count);
     for (uint32_t i = 0; i < count; i++) {
         const char *name = node_member_name(node, missing[i]);
         answer_text(answer, name == NULL ? "" : name);
     }
-    answer_array_end(answer, place, count);
 }
 
 static void on_viewed(void *ctx, const struct answer_failure *failure, const struct own_view *view)
@@ -237,7 +212,7 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
         return;
     }
     struct answer answer = waiter_call(&own->waiter).answer;
-    const struct bucket_settings *settings = node_bucket_settings(node, own->object.bucket);
+    const struct bucket_settings *settings = node_bucket_settings(node, view->object.bucket);
     uint16_t owner = view->owner == NULL ? 0 : view->owner->range;
     const char *machine = owner == 0 ? NULL : own_view_machine(node, owner);
     answer_map(&answer, 9);
@@ -265,11 +240,8 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
 static void run_info(struct call *call)
 {
     struct own_object object;
-    if (!object_argument(call, &object)) return;
-    struct own_command *own = command_new(call, OWN_SHOW, &object);
-    if (own == NULL) return;
-    own->view = own_view_start(call->host, &own->object, on_viewed, own);
-    waiter_block(call, own, own->view != NULL);
+    if (object_argument(call, &object))
+        start(call, &object, (struct own_operation){.what = OWN_SHOW});
 }
 
 /* ---- FENCE ---- */

@@ -70,13 +70,12 @@ void own_forget_all(struct op_client *client)
     }
 }
 
-void own_remember(struct op_client *client, const struct own_object *object, uint64_t epoch)
+void own_remember(struct op_client *client, uint64_t object, uint64_t epoch)
 {
-    uint64_t awaits = own_object_hash(object);
-    forget(client, awaits, epoch);
+    forget(client, object, epoch);
     struct client_epoch *added = epoch == 0 ? NULL : malloc(sizeof *added);
     if (added == NULL) return;
-    *added = (struct client_epoch){.next = client->epochs, .object = awaits, .epoch = epoch};
+    *added = (struct client_epoch){.next = client->epochs, .object = object, .epoch = epoch};
     client->epochs = added;
 }
 

@@ -20,26 +20,30 @@ enum answer_error own_state_error(enum own_state state, const char **text_out);
 /* ---- epochs that a client has, so that it need not give them ---- */
 
 uint64_t own_epoch_of(const struct op_client *client, const struct own_object *object);
-/* 0: it has the right no longer. */
-void own_remember(struct op_client *client, const struct own_object *object, uint64_t epoch);
+/* `object` is an own_object_hash(). Epoch 0: the client has lost the lease. */
+void own_remember(struct op_client *client, uint64_t object, uint64_t epoch);
 void own_forget(struct op_client *client, uint64_t epoch);
 void own_forget_all(struct op_client *client);
 
 /* ---- modules/directory/own_request.c: a right for a client of any door ---- */
+
+struct own_operation {
+    /* OWN_ACQUIRE, OWN_RENEW, OWN_RELEASE or OWN_CHECK. OWN_ACQUIRE with an epoch renews that lease, and queues for a
+     * new one only if it is lost. */
+    enum own_ask what;
+    uint64_t epoch;
+    uint32_t ttl_ms; /* of the lease that is acquired or renewed */
+    uint32_t wait_ms; /* in the queue, at most */
+};
 
 struct own_request;
 /* Comes once for each request, never from within the call that starts it. epoch 0: the right was not given, or is not
  * held any more. */
 typedef void own_done(
     void *ctx, const struct answer_failure *failure, uint64_t epoch, uint64_t left_ms);
-/* NULL: no memory. One thing at a time. */
-struct own_request *own_request_new(
-    struct op_host *host, const struct own_object *object, own_done *done, void *ctx);
-/* Waits in the queue for up to wait_ms, and has the right for ttl_ms then. False for each of these: no memory. */
-bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms);
-bool own_renew(struct own_request *own, uint64_t epoch, uint32_t ttl_ms);
-bool own_release(struct own_request *own, uint64_t epoch);
-bool own_verify(struct own_request *own, uint64_t epoch);
+/* Sends the operation to the vertex that is responsible for it. NULL: no memory. */
+struct own_request *own_request_start(struct op_host *host, const struct own_object *object,
+    struct own_operation operation, own_done *done, void *ctx);
 /* Also while something is under way: what it waits for is given up. NULL is fine. */
 void own_request_free(struct own_request *own);
 

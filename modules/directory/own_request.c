@@ -12,10 +12,10 @@ struct own_request {
     struct rpc rpc;
     bool queued; /* the vertex may have heard that it waits, and not that it does no longer */
     bool orphan; /* nobody waits for it: it ends by itself */
-    enum own_ask what;
+    struct own_operation operation;
+    enum own_ask what; /* of the last RPC */
     uint16_t range;
     uint64_t id; /* of who waits; or the epoch */
-    uint32_t ttl_ms;
     uint64_t until_ns;
     uint32_t generation; /* of the number of its bucket */
     struct own_object object;
@@ -31,7 +31,7 @@ static bool ask(struct own_request *own, enum own_ask what)
     own->what = what;
     own_put_ask(&body, what, &own->object);
     codec_put_u64(&body, own->id);
-    if (what == OWN_ACQUIRE || what == OWN_RENEW) codec_put_u32(&body, own->ttl_ms);
+    if (what == OWN_ACQUIRE || what == OWN_RENEW) codec_put_u32(&body, own->operation.ttl_ms);
     /* each of them may be evaluated twice */
     struct rpc_options options = {.range = own->range,
         .done = on_reply,
@@ -41,10 +41,34 @@ static bool ask(struct own_request *own, enum own_ask what)
     return err == OK;
 }
 
-static void tell_failure(struct own_request *own, enum answer_error error, const char *text)
+/* Joins the queue at this node's vertex. False: no memory. */
+static bool acquire(struct own_request *own)
+{
+    enum { LEAST_MS = 100 }; /* a right that nobody uses comes within that */
+    struct op_host *host = own->waiter.host;
+    uint64_t wait_ms = own->operation.wait_ms < LEAST_MS ? LEAST_MS : own->operation.wait_ms;
+    own->range = own_vertex_of(op_own(host), &own->object);
+    own->id = 1 + op_random(host, UINT64_MAX >> 1);
+    own->until_ns = host->turn_ns(host->ctx) + wait_ms * 1000000;
+    own->queued = true;
+    return ask(own, OWN_ACQUIRE);
+}
+
+/* To the vertex that gave the epoch; one that none can have given is refused by the key's own range. */
+static bool ask_epoch(struct own_request *own, enum own_ask what)
+{
+    ASSERT(!own->orphan && !own->queued);
+    uint16_t range = own_epoch_range(own->waiter.host->node, own->operation.epoch);
+    own->range =
+        range != 0 ? range : node_range_of(own->waiter.host->node, NODE_SPREAD, own->object.tag);
+    own->id = own->operation.epoch;
+    return ask(own, what);
+}
+
+static void fail_no_memory(struct own_request *own)
 {
     ASSERT(!own->orphan);
-    struct answer_failure failure = answer_failure_of(error, text);
+    struct answer_failure failure = answer_failure_of(ANSWER_FAILED, "out of memory");
     own->done(own->ctx, &failure, 0, 0);
 }
 
@@ -63,9 +87,11 @@ static void take(struct own_request *own, enum own_result result, uint64_t epoch
         if (own->what != OWN_GIVE_UP || result != OWN_GRANTED || !ask(own, OWN_RELEASE))
             waiter_end(&own->waiter);
     } else if (result != OWN_WAITS) {
+        bool lost = own->what == OWN_RENEW && result != OWN_GRANTED;
+        if (lost && own->operation.what == OWN_ACQUIRE && acquire(own)) return;
         own->done(own->ctx, NULL, result == OWN_GRANTED ? epoch : 0, left_ms);
     } else if (!ask(own, late ? OWN_GIVE_UP : OWN_ACQUIRE)) {
-        tell_failure(own, ANSWER_FAILED, "out of memory");
+        fail_no_memory(own);
     }
 }
 
@@ -94,11 +120,11 @@ static void on_deadline(struct waiter *waiter)
     struct own_request *own = (struct own_request *)waiter;
     if (!own->rpc.active || own->what != OWN_ACQUIRE) return;
     rpc_cancel(&own->rpc);
-    if (!ask(own, OWN_GIVE_UP)) tell_failure(own, ANSWER_FAILED, "out of memory");
+    if (!ask(own, OWN_GIVE_UP)) fail_no_memory(own);
 }
 
-struct own_request *own_request_new(
-    struct op_host *host, const struct own_object *object, own_done *done, void *ctx)
+struct own_request *own_request_start(struct op_host *host, const struct own_object *object,
+    struct own_operation operation, own_done *done, void *ctx)
 {
     static const struct waiter_kind waits = {.wake = on_deadline};
     struct own_request *own =
@@ -107,50 +133,17 @@ struct own_request *own_request_new(
     ASSERT(object->tag.size <= KEY_SIZE_SHORT);
     own->done = done;
     own->ctx = ctx;
+    own->operation = operation;
     own->generation = node_bucket_generation(host->node);
     if (object->tag.size > 0) memcpy(own->tag, object->tag.at, object->tag.size);
     own->object = (struct own_object){object->bucket, bytes_of(own->tag, object->tag.size)};
-    return own;
-}
-
-bool own_acquire(struct own_request *own, uint32_t ttl_ms, uint32_t wait_ms)
-{
-    enum { LEAST_MS = 100 }; /* a right that nobody uses comes within that */
-    struct op_host *host = own->waiter.host;
-    uint64_t wait_ns = (uint64_t)(wait_ms < LEAST_MS ? LEAST_MS : wait_ms) * 1000000;
-    own->range = own_vertex_of(op_own(host), &own->object);
-    own->id = 1 + op_random(host, UINT64_MAX >> 1);
-    own->ttl_ms = ttl_ms;
-    own->until_ns = host->turn_ns(host->ctx) + wait_ns;
-    own->queued = true;
-    return ask(own, OWN_ACQUIRE);
-}
-
-/* To the vertex that gave the epoch; one that none can have given is refused by the key's own range. */
-static bool ask_epoch(struct own_request *own, enum own_ask what, uint64_t epoch, uint32_t ttl_ms)
-{
-    ASSERT(!own->orphan && !own->queued);
-    uint16_t range = own_epoch_range(own->waiter.host->node, epoch);
-    own->range =
-        range != 0 ? range : node_range_of(own->waiter.host->node, NODE_SPREAD, own->object.tag);
-    own->id = epoch;
-    own->ttl_ms = ttl_ms;
-    return ask(own, what);
-}
-
-bool own_renew(struct own_request *own, uint64_t epoch, uint32_t ttl_ms)
-{
-    return ask_epoch(own, OWN_RENEW, epoch, ttl_ms);
-}
-
-bool own_release(struct own_request *own, uint64_t epoch)
-{
-    return ask_epoch(own, OWN_RELEASE, epoch, 0);
-}
-
-bool own_verify(struct own_request *own, uint64_t epoch)
-{
-    return ask_epoch(own, OWN_CHECK, epoch, 0);
+    bool acquires = operation.what == OWN_ACQUIRE;
+    bool started = acquires && operation.epoch == 0
+        ? acquire(own)
+        : ask_epoch(own, acquires ? OWN_RENEW : operation.what);
+    if (started) return own;
+    own_request_free(own);
+    return NULL;
 }
 
 void own_request_free(struct own_request *own)
@@ -160,7 +153,7 @@ void own_request_free(struct own_request *own)
     ASSERT(!own->orphan);
     rpc_cancel(&own->rpc);
     own->orphan = true;
-    uint64_t left_ms = (uint64_t)own->ttl_ms + FORGOTTEN_MS;
+    uint64_t left_ms = (uint64_t)own->operation.ttl_ms + FORGOTTEN_MS;
     own->until_ns = own->waiter.host->turn_ns(own->waiter.host->ctx) + left_ms * 1000000;
     if (!own->queued || !ask(own, OWN_GIVE_UP)) waiter_end(&own->waiter);
 }

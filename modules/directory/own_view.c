@@ -3,14 +3,12 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "exec/call/rpc.h"
 
 struct own_view_request {
     struct op_host *host;
     own_viewed *done;
     void *ctx;
     struct rpc home;
-    struct rpc *rpcs; /* one for each of view.vertices */
     uint32_t running;
     struct own_view view;
     uint8_t tag[KEY_SIZE_SHORT];
@@ -68,7 +66,7 @@ static int by_time(const void *a, const void *b)
     return first->number < second->number ? -1 : first->number > second->number;
 }
 
-static const struct own_view_vertex *vertex_of(const struct own_view *view, uint32_t range)
+static struct own_view_vertex *vertex_of(const struct own_view *view, uint32_t range)
 {
     for (uint32_t i = 0; i < view->count; i++) {
         if (view->vertices[i].range == range) return &view->vertices[i];
@@ -79,19 +77,16 @@ static const struct own_view_vertex *vertex_of(const struct own_view *view, uint
 /* Follows the turns from the owner on. */
 static void line_up(struct own_view *view)
 {
-    uint32_t *begun = calloc(view->count + 1u, sizeof *begun); /* turns of each that were passed */
-    const struct own_view_vertex *vertex = view->owner;
-    while (begun != NULL && vertex != NULL && vertex->answered) {
-        uint32_t *turn = &begun[vertex - view->vertices];
-        if (*turn >= vertex->turn_count) break;
-        for (uint32_t i = 0; i < vertex->turns[*turn].clients; i++) {
+    struct own_view_vertex *vertex = view->owner;
+    while (vertex != NULL && vertex->answered && vertex->turns_listed < vertex->core.turn_count) {
+        const struct directory_turn *turn = &vertex->core.turns[vertex->turns_listed++];
+        for (uint32_t i = 0; i < turn->clients; i++) {
             uint16_t *place = ARRAY_ADD(&view->queue);
             if (place == NULL) break;
             *place = vertex->range;
         }
-        vertex = vertex_of(view, vertex->turns[(*turn)++].next);
+        vertex = vertex_of(view, turn->next);
     }
-    free(begun);
 }
 
 static void sum_up(struct own_view_request *request)
@@ -100,11 +95,11 @@ static void sum_up(struct own_view_request *request)
     struct node *node = request->host->node;
     ASSERT(request->running == 0 && request->view.owner == NULL);
     for (uint32_t i = 0; i < view->count; i++) {
-        const struct own_view_vertex *vertex = &view->vertices[i];
-        if (!vertex->owns) continue;
+        struct own_view_vertex *vertex = &view->vertices[i];
+        if (!vertex->core.owns) continue;
         view->owner = vertex;
-        if (vertex->held && vertex->holder != OWN_COMMANDS && vertex->left_ms > 0)
-            view->epoch = own_epoch(node, vertex->range, vertex->fence);
+        if (vertex->core.held && vertex->holder != OWN_COMMANDS && vertex->left_ms > 0)
+            view->epoch = own_epoch(node, vertex->range, vertex->core.fence);
     }
     if (view->events.count > 0)
         qsort(view->events.at, view->events.count, sizeof *view->events.at, by_time);
@@ -128,17 +123,10 @@ static void take_vertex(
     }
     shown->answered = !reader->failed;
     if (record.size > 0 && own_get_vertex(record, &vertex) == OK) {
-        const struct directory_vertex *core = &vertex.core;
-        shown->owns = core->owns;
-        shown->held = core->held;
-        shown->frozen = core->phase == DIRECTORY_FROZEN;
+        shown->core = vertex.core;
         shown->holder = vertex.holder;
         shown->left_ms = vertex.until_ms - node_now_ms(request->host->node);
-        shown->parent = (uint16_t)core->parent;
-        shown->turn_count = core->turn_count;
-        memcpy(shown->turns, core->turns, sizeof shown->turns);
-        shown->late = core->late;
-        shown->fence = core->fence;
+        shown->waiting = vertex.waiters.count;
         shown->grants = vertex.grants;
         shown->moves = vertex.moves;
     }
@@ -149,10 +137,9 @@ static void take_vertex(
 static void on_vertex(void *ctx, struct rpc_reply *reply)
 {
     struct own_view_request *request = ctx;
-    size_t index = (size_t)(reply->rpc - request->rpcs);
-    ASSERT(request->running > 0 && index < request->view.count);
-    if (rpc_failure(reply) == NULL)
-        take_vertex(request, &request->view.vertices[index], &reply->reader);
+    struct own_view_vertex *vertex = CONTAINER_OF(reply->rpc, struct own_view_vertex, rpc);
+    ASSERT(request->running > 0);
+    if (rpc_failure(reply) == NULL) take_vertex(request, vertex, &reply->reader);
     if (--request->running == 0) sum_up(request);
 }
 
@@ -178,16 +165,15 @@ static void ask_vertices(struct own_view_request *request, const struct own_home
     view->repairs = home->repairs;
     view->repairing = home->core.phase != DIRECTORY_ACTIVE;
     view->vertices = calloc(count + 1u, sizeof *view->vertices);
-    request->rpcs = calloc(count + 1u, sizeof *request->rpcs);
-    if (view->vertices == NULL || request->rpcs == NULL) {
+    if (view->vertices == NULL) {
         fail(request, ANSWER_FAILED, "out of memory");
         return;
     }
     view->count = count;
     for (uint32_t i = 0; i < count; i++) {
-        view->vertices[i].range = (uint16_t)home->core.members[i].vertex;
-        if (ask(request, &request->rpcs[i], view->vertices[i].range, OWN_SHOW, on_vertex))
-            request->running++;
+        struct own_view_vertex *vertex = &view->vertices[i];
+        vertex->range = (uint16_t)home->core.members[i].vertex;
+        if (ask(request, &vertex->rpc, vertex->range, OWN_SHOW, on_vertex)) request->running++;
     }
     if (request->running == 0) sum_up(request);
 }
@@ -198,7 +184,7 @@ static void on_home(void *ctx, struct rpc_reply *reply)
     struct own_home home = {0};
     const struct answer_failure *failure =
         rpc_failure_saying(reply, NULL, "no majority can be reached in the key's own range");
-    ASSERT(request->rpcs == NULL);
+    ASSERT(request->view.vertices == NULL);
     if (failure != NULL) {
         request->done(request->ctx, failure, NULL);
         return;
@@ -210,7 +196,7 @@ static void on_home(void *ctx, struct rpc_reply *reply)
         fail(request, ANSWER_DAMAGED, "what is stored about the right to this key is damaged");
     else
         ask_vertices(request, &home);
-    free(home.members);
+    free(home.core.members);
 }
 
 struct own_view_request *own_view_start(
@@ -236,10 +222,9 @@ void own_view_free(struct own_view_request *request)
 {
     if (request == NULL) return;
     rpc_cancel(&request->home);
-    for (uint32_t i = 0; request->rpcs != NULL && i < request->view.count; i++) {
-        rpc_cancel(&request->rpcs[i]);
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        rpc_cancel(&request->view.vertices[i].rpc);
     }
-    free(request->rpcs);
     free(request->view.vertices);
     free(request->view.events.at);
     free(request->view.queue.at);

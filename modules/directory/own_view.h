@@ -2,6 +2,7 @@
 #define MODULES_DIRECTORY_OWN_VIEW_H
 
 #include "exec/call/call.h"
+#include "exec/call/rpc.h"
 #include "modules/directory/own/own.h"
 #include "modules/directory/own/record.h"
 
@@ -11,14 +12,13 @@
 struct own_view_vertex {
     uint16_t range;
     bool answered; /* else its range has no majority that can be reached */
-    bool owns, held, frozen;
+    struct directory_vertex core;
     uint64_t holder; /* OWN_COMMANDS: no client, only commands for a moment */
     int64_t left_ms; /* of the holder's lease */
-    uint16_t parent; /* the link; itself: the queue ends here; 0: it has none yet */
-    uint32_t turn_count;
-    struct directory_turn turns[DIRECTORY_TURNS_MAX];
-    uint32_t late;
-    uint64_t fence, grants, moves;
+    size_t waiting; /* clients in the queue at this vertex */
+    uint64_t grants, moves;
+    uint32_t turns_listed; /* in own_view.queue */
+    struct rpc rpc;
 };
 
 struct own_view {
@@ -27,7 +27,7 @@ struct own_view {
     bool repairing;
     uint32_t count;
     struct own_view_vertex *vertices; /* the first to take part is first */
-    const struct own_view_vertex *owner; /* NULL: on its way, or it does not answer */
+    struct own_view_vertex *owner; /* NULL: on its way, or it does not answer */
     uint64_t epoch; /* of the holder; 0: no client has the right */
     ARRAY(struct own_event) events; /* the oldest first */
     ARRAY(uint16_t) queue; /* the vertices of those who wait, one for each, in their order */

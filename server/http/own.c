@@ -294,17 +294,16 @@ static bool read_own_wish(struct request *request, struct own_wish *wish)
     return request->outcome.status == 0;
 }
 
-static bool start_own(struct request *request, const struct own_wish *wish)
+static struct own_operation operation_of(const struct request *request, const struct own_wish *wish)
 {
-    struct own_request *own = request->operation.own;
-    if (request->method == METHOD_DELETE) return own_release(own, wish->epoch);
-    if (request->method != METHOD_POST) return own_verify(own, wish->epoch);
-    if (wish->epoch != 0) return own_renew(own, wish->epoch, (uint32_t)wish->ttl_ms);
-    request->own_acquires = true;
-    request_keep_checking(request, "own KEY");
-    connection_of(request)->ends_with_client = true;
-    connection_wake(connection_of(request)); /* it may have closed its side already */
-    return own_acquire(own, (uint32_t)wish->ttl_ms, (uint32_t)wish->wait_ms);
+    struct own_operation operation = {.what = wish->epoch != 0 ? OWN_RENEW : OWN_ACQUIRE,
+        .epoch = wish->epoch,
+        .ttl_ms = (uint32_t)wish->ttl_ms,
+        .wait_ms = (uint32_t)wish->wait_ms};
+    if (request->method != METHOD_POST) {
+        operation.what = request->method == METHOD_DELETE ? OWN_RELEASE : OWN_CHECK;
+    }
+    return operation;
 }
 
 void request_run_own(struct request *request)
@@ -316,9 +315,16 @@ void request_run_own(struct request *request)
         !request_demand(request, wish.epoch != 0 ? "own.renew KEY" : "own KEY"))
         return;
     if (!find_object(request, &object)) return;
+    struct own_operation operation = operation_of(request, &wish);
+    if (operation.what == OWN_ACQUIRE) {
+        request->own_acquires = true;
+        request_keep_checking(request, "own KEY");
+        connection_of(request)->ends_with_client = true;
+        connection_wake(connection_of(request)); /* it may have closed its side already */
+    }
     request->operation.own =
-        own_request_new(&request->http->server->op, &object, on_own_done, request);
-    if (request->operation.own != NULL && start_own(request, &wish)) return;
+        own_request_start(&request->http->server->op, &object, operation, on_own_done, request);
+    if (request->operation.own != NULL) return;
     request_end_operation(request);
     request->outcome = outcome_err(ERR_NOMEM);
 }
@@ -335,14 +341,12 @@ void request_stop_waiting(struct request *request)
 static void put_vertex(struct json_writer *json, const struct node *node,
     const struct own_view *view, const struct own_view_vertex *vertex)
 {
-    uint32_t waiting = vertex->late;
-    for (uint32_t i = 0; i < vertex->turn_count; i++)
-        waiting += vertex->turns[i].clients;
+    size_t waiting = vertex->waiting;
     json_begin_object(json, NULL);
     json_put_uint(json, "group", vertex->range);
     json_put_text(json, "machine", own_view_machine(node, vertex->range));
-    json_put_text(json, "role", vertex->owns ? "owner" : waiting > 0 ? "waiter" : "idle");
-    json_put_uint(json, "link", vertex->parent);
+    json_put_text(json, "role", vertex->core.owns ? "owner" : waiting > 0 ? "waiter" : "idle");
+    json_put_uint(json, "link", vertex->core.parent);
     json_put_bool(json, "held", vertex == view->owner && view->epoch != 0);
     json_put_bool(json, "answered", vertex->answered);
     json_put_uint(json, "waiting", waiting);

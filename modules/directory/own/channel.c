@@ -52,10 +52,8 @@ enum err channel_get_number(
 
 enum err channel_put_number(struct node *node, uint16_t range, struct bytes key, uint64_t number)
 {
-    uint8_t *at = node_put_in(node, range, OWN_LANE_BUCKET, key, sizeof number, 0);
-    if (at == NULL) return ERR_NOMEM;
-    store_u64(at, number);
-    return OK;
+    struct value value = {.bytes = bytes_of(&number, sizeof number)};
+    return node_put_value(node, range, OWN_LANE_BUCKET, key, &value) ? OK : ERR_NOMEM;
 }
 
 void channel_send(struct step *step, uint16_t to, const struct own_message *message)
@@ -72,7 +70,7 @@ void channel_send(struct step *step, uint16_t to, const struct own_message *mess
     own_put_message(&step->message, &written);
     if (step->message.failed || !ARRAY_ROOM(&step->ends, 1)) step_fail(step, ERR_NOMEM);
     step_put(step, OWN_LANE_BUCKET, own_lane_key(at, OWN_LANE_MESSAGE, to, number + 1),
-        buffer_view(&step->message), 0);
+        &(struct value){.bytes = buffer_view(&step->message)});
     if (step->err != OK) return;
     step->ends.at[step->ends.count++] = (struct lane_end){.to = to, .last = number + 1};
     step->err = channel_put_number(step->node, step->range, given, number + 1);

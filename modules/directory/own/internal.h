@@ -72,8 +72,7 @@ void step_turn_to(struct step *step, const struct own_object *object);
 /* Dooms the transaction, unless `err` is OK; the first error counts. */
 void step_fail(struct step *step, enum err err);
 /* Puts a key in the step's range, unless the step has failed. */
-void step_put(
-    struct step *step, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms);
+void step_put(struct step *step, uint16_t bucket, struct bytes key, const struct value *value);
 /* The object's vertex here; NULL: it cannot be read. */
 struct own_vertex *step_vertex(struct step *step);
 /* One more client, or (id OWN_COMMANDS) the commands that wait here, unless they do already. */

@@ -273,7 +273,6 @@ static bool run_change(struct own *own, const struct asked *asked, struct node_e
     }
     if (err == ERR_AGAIN) return false;
     if (err != OK) {
-        execution->reply->size = execution->reply->head;
         forward_put_failure(
             execution->reply, err == ERR_FULL ? ANSWER_NO_ROOM : ANSWER_FAILED, err_text(err));
         return true;

@@ -1,7 +1,5 @@
 #include "modules/directory/own/record.h"
 
-#include <stdlib.h>
-
 #include "base/check.h"
 
 enum { RECORD_VERSION = 1 };
@@ -160,21 +158,12 @@ void own_put_home(struct buffer *out, const struct own_home *home)
     }
 }
 
-static bool reserve(struct own_home *home, uint32_t count)
-{
-    if (count <= home->capacity) return true;
-    uint32_t capacity = count < 4 ? 4 : 2 * count;
-    struct directory_member *members = realloc(home->members, capacity * sizeof *members);
-    if (members == NULL) return false;
-    home->core.members = home->members = members;
-    home->capacity = capacity;
-    return true;
-}
-
 bool own_home_reserve(struct own_home *home)
 {
-    ASSERT(home->core.members == home->members);
-    return reserve(home, home->core.count + 1);
+    struct directory_home *core = &home->core;
+    if (core->count == home->capacity)
+        core->members = array_grow(core->members, &home->capacity, 1, sizeof *core->members);
+    return core->count < home->capacity;
 }
 
 enum err own_get_home(struct bytes record, struct own_home *home)
@@ -182,7 +171,7 @@ enum err own_get_home(struct bytes record, struct own_home *home)
     struct codec_reader reader = {.rest = record};
     struct directory_home *core = &home->core;
     if (codec_get_u8(&reader) != RECORD_VERSION) return ERR_CORRUPT;
-    *core = (struct directory_home){.members = home->members};
+    *core = (struct directory_home){.members = core->members};
     core->phase = codec_get_u8(&reader);
     core->hurries = codec_get_u8(&reader) != 0;
     core->retires = codec_get_u8(&reader) != 0;
@@ -193,8 +182,8 @@ enum err own_get_home(struct bytes record, struct own_home *home)
     home->repairs = codec_get_u32(&reader);
     uint32_t count = codec_get_u32(&reader);
     if (count > record.size) return ERR_CORRUPT;
-    if (!reserve(home, count)) return ERR_NOMEM;
     for (; core->count < count; core->count++) {
+        if (!own_home_reserve(home)) return ERR_NOMEM;
         struct directory_member *member = &core->members[core->count];
         *member = (struct directory_member){.vertex = codec_get_u32(&reader)};
         member->role = codec_get_u8(&reader);

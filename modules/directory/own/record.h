@@ -52,8 +52,7 @@ struct own_glance {
 
 struct own_home {
     struct directory_home core;
-    struct directory_member *members;
-    uint32_t capacity;
+    size_t capacity; /* of core.members */
     int64_t
         repaired_ms; /* when the last repair began, or the last look whether the key is needed */
     uint32_t repairs;

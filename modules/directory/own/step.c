@@ -34,13 +34,10 @@ void step_fail(struct step *step, enum err err)
     if (step->err == OK) step->err = err;
 }
 
-void step_put(
-    struct step *step, uint16_t bucket, struct bytes key, struct bytes value, int64_t expires_ms)
+void step_put(struct step *step, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    if (step->err != OK) return;
-    uint8_t *at = node_put_in(step->node, step->range, bucket, key, value.size, expires_ms);
-    if (at == NULL) step->err = ERR_NOMEM;
-    if (at != NULL && value.size > 0) memcpy(at, value.at, value.size);
+    if (step->err == OK && !node_put_value(step->node, step->range, bucket, key, value))
+        step->err = ERR_NOMEM;
 }
 
 static enum err get(
@@ -56,7 +53,6 @@ static void remove_key(struct step *step, uint16_t bucket, struct bytes key)
 
 static void clear_vertex(struct own_vertex *vertex)
 {
-    vertex->core = (struct directory_vertex){0};
     vertex->holder = vertex->grants = vertex->moves = 0;
     vertex->until_ms = vertex->look_ms = 0;
     vertex->waiters.count = 0;
@@ -97,7 +93,7 @@ static struct own_home *home_of(struct step *step)
     if (err == ERR_NOT_FOUND) {
         /* seconds: there are fewer repairs */
         uint32_t epoch = (uint32_t)(node_now_ms(step->node) / 1000);
-        directory_home_init(&home->core, HOME_BIT | step->range, epoch, home->members);
+        directory_home_init(&home->core, HOME_BIT | step->range, epoch, home->core.members);
         home->repaired_ms = home->repairs = 0;
         err = OK;
     }
@@ -160,13 +156,12 @@ static int64_t vertex_due_ms(const struct step *step)
 static void put_record(struct step *step, uint16_t bucket, int64_t due_ms)
 {
     ASSERT(step->record.size > 0 || step->record.failed);
-    struct bytes record = buffer_view(&step->record);
-    struct value old;
+    struct value old, record = {.bytes = buffer_view(&step->record), .expires_ms = due_ms};
     bool same = get(step, bucket, step->object.tag, &old) == OK && old.expires_ms == due_ms &&
-        bytes_equal(old.bytes, record);
+        bytes_equal(old.bytes, record.bytes);
     if (same) return;
     if (step->record.failed) step_fail(step, ERR_NOMEM);
-    step_put(step, bucket, step->object.tag, record, due_ms);
+    step_put(step, bucket, step->object.tag, &record);
 }
 
 static void store_vertex(struct step *step)
@@ -332,9 +327,7 @@ static void take_value(struct step *step, const struct own_message *message)
         .bytes = message->value, .expires_ms = message->expires_ms, .flags = message->type};
     if (step_vertex(step) == NULL) return;
     if (value.bytes.size > ASKED_FOR) step_fail(step, node_admit(step->node, value.bytes.size));
-    if (step->err == OK &&
-        !node_put_value(step->node, step->range, message->bucket, message->name, &value))
-        step_fail(step, ERR_NOMEM);
+    step_put(step, message->bucket, message->name, &value);
     note_name(step, message->name);
 }
 
@@ -747,7 +740,7 @@ void step_free(struct step *step)
     ASSERT(!step->has_vertex && !step->has_home); /* no change is lost */
     free(step->vertex.waiters.at);
     buffer_deinit(&step->vertex.names);
-    free(step->home.members);
+    free(step->home.core.members);
     free(step->here.at);
     free(step->ends.at);
     free(step->wakes.at);

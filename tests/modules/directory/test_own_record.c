@@ -28,7 +28,7 @@ static enum err read_home(struct bytes record)
 {
     struct own_home home = {0};
     enum err err = own_get_home(record, &home);
-    free(home.members);
+    free(home.core.members);
     return err;
 }
 
@@ -233,7 +233,7 @@ Test(own_record, a_home_comes_back)
         cr_assert_eq(back.repairs, home.repairs);
         cr_assert_eq(back.core.count, count);
         for (uint32_t i = 0; i < count; i++) {
-            const struct directory_member *a = &home.members[i], *b = &back.core.members[i];
+            const struct directory_member *a = &home.core.members[i], *b = &back.core.members[i];
             cr_assert_eq(a->vertex, b->vertex);
             cr_assert_eq(a->role, b->role);
             cr_assert_eq(a->next, b->next);
@@ -251,7 +251,7 @@ Test(own_record, a_home_comes_back)
 
         /* each further member has another one of the flags */
         cr_assert(own_home_reserve(&home));
-        home.members[home.core.count++] = (struct directory_member){.vertex = 10 + count,
+        home.core.members[home.core.count++] = (struct directory_member){.vertex = 10 + count,
             .role = DIRECTORY_OWNS,
             .next = 20 + count,
             .sent_to = 30 + count,
@@ -270,8 +270,8 @@ Test(own_record, a_home_comes_back)
         home.repaired_ms = INT64_MAX;
         home.repairs = 4;
     }
-    free(home.members);
-    free(back.members);
+    free(home.core.members);
+    free(back.core.members);
 }
 
 /* ---- messages ---- */
