@@ -1,1 +1,1 @@
-layer(resp SOURCES answer.c glob.c reply.c resp.c resp_answer.c resp_queue.c USES base)
+layer(resp SOURCES answer.c glob.c reply.c resp.c resp_queue.c USES base)

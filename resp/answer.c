@@ -70,6 +70,17 @@ const char *answer_own_word(enum answer_error error)
     return words[error].own != NULL ? words[error].own : answer_exact_word(error);
 }
 
+const struct answer_format *resp_format(int dialect)
+{
+    static const struct answer_format formats[] = {
+        {2, answer_word},
+        {3, answer_word},
+        {3, answer_exact_word},
+        {3, answer_own_word},
+    };
+    return &formats[dialect >= 3 && dialect <= RESP_VERSIONED ? dialect - 2 : 0];
+}
+
 enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
 {
     /* backwards: ERR is also the beginning of a later one */

@@ -92,6 +92,13 @@ struct answer_format {
     const char *(*word)(enum answer_error error); /* that begins the error's text */
 };
 
+/* The dialects are RESP's versions, 2 and 3, and two for front ends that parse the replies, as HTTP does. Both are
+ * version 3, with answer_exact_word() for any command, and with answer_own_word() for the versioned commands
+ * (exec/wire/versioned.h). */
+enum { RESP_EXACT = 4, RESP_VERSIONED = 5 };
+/* Returns the format of a dialect; that of version 2 if the dialect is unknown. */
+const struct answer_format *resp_format(int dialect);
+
 /* Returns the error that a written answer is, and its text; ANSWER_SOUND: it is none. */
 enum answer_error answer_error_in(struct bytes answer, struct bytes *text_out);
 

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "commands/families.h"
-#include "resp/resp_answer.h"
 #include "sim/sim_cluster_internal.h"
 
 enum {
@@ -101,7 +100,6 @@ void door_open(struct machine *machine)
         .ran = on_ran,
         .refused = on_refused,
         .relayed = on_relayed,
-        .format = resp_format,
         .forget_after_ms = FORGET_AFTER_MS};
 }
 

@@ -2,8 +2,8 @@
 #define CLI_COMMON_CLIENT_RESP_H
 
 #include "cli/common/client_http.h"
+#include "resp/answer.h"
 #include "resp/reply.h"
-#include "resp/resp_answer.h"
 
 /* A command's connection to an address that may be a node's RESP door. Blocks.
  *

@@ -3,7 +3,6 @@
 
 #include "base/list.h"
 #include "exec/call/command.h"
-#include "resp/resp_answer.h"
 
 /* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
 

@@ -66,8 +66,6 @@ struct op_host {
     void (*admitted)(void *ctx, const struct call *call);
     /* Set together with `admitted`: the command must be reported there, so it is not sent behind others in flight. */
     bool (*needs_admission)(const struct call *call);
-    /* The form that the answers to clients of this dialect have, here and on their way from other nodes. */
-    const struct answer_format *(*format)(int dialect);
     /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
      * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
     bool (*run_executable)(void *ctx, struct call *call);

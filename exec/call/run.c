@@ -19,7 +19,7 @@ struct exec_hooks exec_hooks;
 
 struct answer client_answer(const struct op_client *client)
 {
-    return (struct answer){.format = client->host->format(client->dialect), .out = client->out};
+    return (struct answer){.format = resp_format(client->dialect), .out = client->out};
 }
 
 struct call client_call(struct op_client *client, const struct command *command, uint32_t argc,

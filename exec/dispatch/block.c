@@ -119,7 +119,7 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
         .reply_key = bytes_of(wait->reply_key, wait->reply_key_size)};
     if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
     buffer_deinit(reply);
-    struct answer answer = {.format = host->format(head.dialect), .out = reply};
+    struct answer answer = {.format = resp_format(head.dialect), .out = reply};
     answer_error(&answer, ANSWER_FAILED, "out of memory");
 }
 
@@ -203,7 +203,7 @@ static void on_stays(struct node_request *request)
 static bool is_null(const struct op_client *client, struct bytes reply)
 {
     struct buffer null = {0};
-    struct answer answer = {.format = client->host->format(client->dialect), .out = &null};
+    struct answer answer = {.format = resp_format(client->dialect), .out = &null};
     answer_null_array(&answer);
     bool is = bytes_equal(reply, buffer_view(&null));
     buffer_deinit(&null);

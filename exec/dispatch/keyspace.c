@@ -108,7 +108,7 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
 static struct answer found_answer(struct keyspace_command *command)
 {
     const struct op_client *client = command->waiter.client;
-    return (struct answer){.format = client->host->format(client->dialect), .out = &command->found};
+    return (struct answer){.format = resp_format(client->dialect), .out = &command->found};
 }
 
 /* ---- requests and their replies ---- */

@@ -208,7 +208,7 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
         .node = node,
         .argc = waiting.arguments.argc,
         .argv = waiting.arguments.argv,
-        .answer = {.format = host->format(client.dialect), .out = &answer},
+        .answer = {.format = resp_format(client.dialect), .out = &answer},
         .bucket = waiting.bucket,
         .range = range,
         .view = NODE_PENDING};

@@ -95,7 +95,7 @@ static void perform(struct run *run, struct call *one)
     uint64_t ran_ns = client->ran_ns;
     int dialect = client->dialect;
     client->bucket = run->bucket;
-    client->dialect = one->answer.format == one->host->format(3) ? 3 : 2;
+    client->dialect = one->answer.format == resp_format(3) ? 3 : 2;
     call_run_limited(one);
     run->bucket = client->bucket;
     client->bucket = bucket;

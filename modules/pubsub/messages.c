@@ -81,7 +81,7 @@ static void on_deliver(
     if (!message->again) both[0].size = both[1].size = 0;
     if (client->closing || (!client_may_all(client) && !client_may_hear(client, message))) return;
     if (encoded->size == 0)
-        encode(&(struct answer){.format = host->format(client->dialect), .out = encoded}, message);
+        encode(&(struct answer){.format = resp_format(client->dialect), .out = encoded}, message);
     if (!encoded->failed) {
         client_push(client, buffer_view(encoded));
         return;

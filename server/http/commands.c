@@ -3,7 +3,6 @@
  * is never acknowledged, or be old. */
 
 #include "base/check.h"
-#include "resp/resp_answer.h"
 #include "server/http/internal.h"
 #include "server/security/audit_commands.h"
 

@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "resp/resp_answer.h"
 #include "server/http/internal.h"
 
 struct outcome outcome_err(enum err err)

@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "modules/jobs/job.h"
 #include "resp/reply.h"
-#include "resp/resp_answer.h"
 #include "server/jobs/child.h"
 
 enum stage {

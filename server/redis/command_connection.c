@@ -177,7 +177,7 @@ static void finish_hello(struct call *call, const struct hello *hello)
         return;
     }
     if (hello->version != 0) session->client.dialect = hello->version;
-    call->answer.format = call->host->format(session->client.dialect);
+    call->answer.format = resp_format(session->client.dialect);
     reply_hello(call);
 }
 

@@ -23,7 +23,7 @@ static void push_event(struct op_client *client, const struct changefeed_event *
     bool changes = event->kind == EVENT_CHANGE;
     bool of_key = changes && change->kind != CHANGE_CLEAR, puts = change->kind == CHANGE_PUT;
     struct buffer message = {0};
-    struct answer answer = {.format = client->host->format(client->dialect), .out = &message};
+    struct answer answer = {.format = resp_format(client->dialect), .out = &message};
     answer_push(&answer, puts ? 7 : of_key ? 5 : event->reason != NULL ? 4 : 3);
     answer_text(&answer, "duramen.watch");
     answer_text(&answer, changes ? change_name(change) : names[event->kind]);

@@ -6,7 +6,6 @@
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"
 #include "modules/quota/quota.h"
-#include "resp/resp_answer.h"
 #include "server/observe/activity.h"
 #include "server/observe/slowlog.h"
 #include "server/redis/command.h"
@@ -193,8 +192,7 @@ void operations_open(struct server *server)
         .denied = denials_receive,
         .relayed = on_relayed,
         .user_changed = on_user_changed,
-        .has_password = auth_required(server),
-        .format = resp_format};
+        .has_password = auth_required(server)};
     if (users_open(&server->op) == OK) users_turn(&server->op);
     quota_turn(&server->op);
 }

@@ -3,7 +3,6 @@
 #include "commands/families.h"
 #include "exec/dispatch/bucket_request.h"
 #include "exec/dispatch/execute.h"
-#include "resp/resp_answer.h"
 #include "tests/server/fake_node.h"
 
 /* Emptying and dropping buckets, between nodes that differ in what they have heard of, in their versions, or in room.
@@ -72,8 +71,7 @@ static void start(void)
         .answer_max = on_answer_max,
         .ran = on_ran,
         .refused = on_refused,
-        .relayed = on_relayed,
-        .format = resp_format};
+        .relayed = on_relayed};
     commands_register();
     asker.node = fake_node_new();
     leader.node = fake_node_new();

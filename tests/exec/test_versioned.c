@@ -74,8 +74,7 @@ static void start(void)
         .answer_max = little,
         .ran = on_ran,
         .refused = on_refused,
-        .relayed = on_relayed,
-        .format = resp_format};
+        .relayed = on_relayed};
     asker.node = fake_node_new();
     leader.node = fake_node_new();
     leader.node->alone = false;

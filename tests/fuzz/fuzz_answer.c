@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "resp/answer.h"
 #include "resp/reply.h"
-#include "resp/resp_answer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

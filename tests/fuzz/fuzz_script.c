@@ -1,7 +1,7 @@
 #include "base/check.h"
 #include "modules/lua/sandbox/script.h"
+#include "resp/answer.h"
 #include "resp/reply.h"
-#include "resp/resp_answer.h"
 
 /* The first byte says what the others are: a script, a library, or what one of the decoders and the matcher of patterns
  * get; those before the first line's end are its format or pattern. Whatever they are, there is one whole answer, and

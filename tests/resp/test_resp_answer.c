@@ -1,5 +1,5 @@
+#include "resp/answer.h"
 #include "resp/reply.h"
-#include "resp/resp_answer.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

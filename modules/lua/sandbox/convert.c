@@ -7,9 +7,9 @@
 
 #include "base/check.h"
 #include "modules/lua/sandbox/script_internal.h"
+#include "resp/answer.h"
 #include "resp/reply.h"
 #include "resp/resp.h"
-#include "resp/resp_answer.h"
 #include "types/score_text.h"
 
 enum { PLACES_EACH = 8, ERROR_SIZE_MAX = 64 << 10, FORMAT_SIZE = 3 };

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "modules/lua/sandbox/script_internal.h"
-#include "resp/resp_answer.h"
+#include "resp/answer.h"
 #include "types/score_text.h"
 
 enum { LOG_WARNING = 3, LOG_SIZE_MAX = 1024, REPL_ALL = 3, COMMAND_STEPS = 50 };

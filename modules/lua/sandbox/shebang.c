@@ -1,8 +1,8 @@
 /* The first line of a script ("#!lua flags=no-writes,allow-oom") or of a library ("#!lua name=mine"). */
 #include "base/check.h"
 #include "modules/lua/sandbox/script_internal.h"
+#include "resp/answer.h"
 #include "resp/resp.h"
-#include "resp/resp_answer.h"
 
 static const char *const flag_names[] = {
     "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"};

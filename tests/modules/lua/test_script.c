@@ -4,7 +4,6 @@
 
 #include "base/thread.h"
 #include "modules/lua/sandbox/script_internal.h"
-#include "resp/resp_answer.h"
 
 static struct interpreter *interpreter;
 static struct script_limits limits;

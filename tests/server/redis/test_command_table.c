@@ -1,7 +1,6 @@
 #include "commands/families.h"
 #include "exec/dispatch/once.h"
 #include "exec/dispatch/transaction.h"
-#include "resp/resp_answer.h"
 #include "server/redis/command.h"
 
 #include <criterion/criterion.h>
